@@ -73,8 +73,7 @@ func (f *Fault) Unwrap() error { return f.Err }
 // the wrapped Fault. If err's text does not end with that of a Fault, as with joined errors, the
 // whole text becomes the What of a new Fault.
 func FaultOf(err error) (doing string, f Fault) {
-	var found *Fault
-	if errors.As(err, &found) {
+	if found, ok := errors.AsType[*Fault](err); ok {
 		if doing, ends := strings.CutSuffix(err.Error(), found.Error()); ends {
 			return doing, *found
 		}
@@ -84,8 +83,7 @@ func FaultOf(err error) (doing string, f Fault) {
 
 // ClassOf returns the class of the first Fault in err's chain; Retry if there is none.
 func ClassOf(err error) Class {
-	var f *Fault
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*Fault](err); ok {
 		return f.Class
 	}
 	return Retry

@@ -45,10 +45,13 @@ func mayImport() map[string][]string {
 		// AWS IAM authentication. No other package imports the SDK.
 		"internal/lib/awsiam": {".", "github.com/aws/aws-sdk-go-v2"},
 
+		// The functions on slices that the standard library lacks.
+		"internal/lib/slicesx": nil,
+
 		// "Did you mean" suggestions.
 		"internal/lib/typo": nil,
 
-		// Formats numbers, durations and lists for display.
+		// Formats numbers, durations, lists and text for display.
 		"internal/lib/human": nil,
 
 		// Shared by the sources: preflight findings, and the mapping of errors to faults.
@@ -128,16 +131,16 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one external system each. They never import each other.
-		"source/postgres": {".", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
-		"source/mysql":    {".", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
-		"sink/kafka":      {".", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
+		"source/postgres": {".", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/mysql":    {".", "internal/lib/slicesx", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
+		"sink/kafka":      {".", "internal/lib/slicesx", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
 		"raftstate":       {".", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},
 
 		// The delayer, which publishes messages again after their delay.
 		"delayer": {".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", kafka},
 
 		// The library for consumers: no Raft, no database driver.
-		"consumer":              {".", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/gtid", "internal/lib/wait", kafka, "golang.org/x/text"},
+		"consumer":              {".", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/gtid", "internal/lib/human", "internal/lib/wait", kafka, "golang.org/x/text"},
 		"consumer/metrics":      {"consumer", "github.com/prometheus"},
 		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka"},
 
@@ -151,7 +154,7 @@ func mayImport() map[string][]string {
 		"internal/store/redis":     {".", "internal/store", "github.com/redis/go-redis/v9"},
 		"internal/store/redstream": {".", "internal/store", "internal/store/redis", "github.com/redis/go-redis/v9"},
 		"internal/store/webhook":   {".", "internal/store"},
-		"internal/store/pgtable":   {".", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store", "internal/store/record", "github.com/cespare/xxhash/v2", pgx},
+		"internal/store/pgtable":   {".", "internal/lib/slicesx", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store", "internal/store/record", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store"},
 
 		// Copies the tables of the sources' type tests into Postgres targets.
@@ -188,16 +191,16 @@ func mayImport() map[string][]string {
 		// The control plane of a node.
 		"internal/control/cluster":             {".", "source", "raftstate", "internal/control/api", "internal/lib/human", "internal/lib/typo"},
 		"internal/datapath/backfill/raftstore": {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
-		"internal/control/supervisor":          {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/typo", "internal/lib/wait"},
+		"internal/control/supervisor":          {".", "internal/lib/slicesx", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/human", "internal/lib/typo", "internal/lib/wait"},
 		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
-		"internal/control/database":            {".", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema"},
+		"internal/control/database":            {".", "internal/lib/slicesx", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema"},
 		"internal/control/status":              {".", "source", "sink/kafka", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
 		"internal/control/admin":               {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 		"internal/store/leader":                {".", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                           {".", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "internal/store/embedding", "internal/store/targets", "internal/lib/typo", "github.com/goccy/go-yaml"},
-		"internal/control/node":            append(everyone, "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/store/leader", "internal/control/supervisor", "github.com/prometheus"),
+		"config":                           {".", "internal/lib/slicesx", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "internal/store/embedding", "internal/store/targets", "internal/lib/human", "internal/lib/typo", "github.com/goccy/go-yaml"},
+		"internal/control/node":            append(everyone, "internal/lib/slicesx", "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/store/leader", "internal/control/supervisor", "github.com/prometheus"),
 		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/embedding", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
 		"internal/kafka/embedded":          {".", "internal/lib/wait", embedded},
 		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},

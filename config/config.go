@@ -23,6 +23,8 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -189,14 +191,7 @@ func (c *Config) NodeNumber() int {
 }
 
 func (c *Config) nodeNames() string {
-	names := make([]string, len(c.Cluster.Nodes))
-	for i, n := range c.Cluster.Nodes {
-		names[i] = strconv.Quote(n.ID)
-	}
-	if len(names) == 1 {
-		return "node " + names[0]
-	}
-	return "nodes " + strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
+	return human.Nodes(slicesx.Map(c.Cluster.Nodes, func(n Node) string { return strconv.Quote(n.ID) }))
 }
 
 func (r *reader) readConfig(root field) *Config {

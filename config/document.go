@@ -86,8 +86,7 @@ func parseYAML(tokens token.Tokens) (file *ast.File, err error) {
 func (r *reader) reportSyntaxError(err error) {
 	what, fix := "invalid YAML", "check the quotes, brackets and indentation on this line and the lines above it"
 	var at *token.Token
-	var known yaml.Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[yaml.Error](err); ok {
 		at = known.GetToken()
 		switch message := known.GetMessage(); {
 		case at != nil && r.view.revealProperties(r.view.line(at.Position.Line)):

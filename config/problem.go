@@ -8,6 +8,8 @@ import (
 	"unicode"
 
 	"github.com/goccy/go-yaml/token"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Problem is one thing that is wrong in the file. No part of it holds a secret.
@@ -37,11 +39,7 @@ type Problems []Problem //nolint:errname // its elements are no errors: they are
 
 // Error returns one block for each problem, with an empty line between them.
 func (ps Problems) Error() string {
-	blocks := make([]string, len(ps))
-	for i, p := range ps {
-		blocks[i] = p.String()
-	}
-	return strings.Join(blocks, "\n\n")
+	return strings.Join(slicesx.Map(ps, Problem.String), "\n\n")
 }
 
 const (

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -217,10 +218,7 @@ func joinKeyPath(path, key string) string {
 }
 
 func describeKeyPath(path string) string {
-	if path == "" {
-		return "the config file"
-	}
-	return path
+	return cmp.Or(path, "the config file")
 }
 
 func isText(node ast.Node) bool {

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
@@ -352,7 +353,7 @@ func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 // String returns the settings without the tokens.
 func (h HTTP) String() string {
-	return fmt.Sprintf("{Listen:%s Token:%s ReadToken:%s TLS:%+v}", h.Listen, maskSecret(h.Token), maskSecret(h.ReadToken), h.TLS)
+	return fmt.Sprintf("{Listen:%s Token:%s ReadToken:%s TLS:%+v}", h.Listen, human.Secret(h.Token), human.Secret(h.ReadToken), h.TLS)
 }
 
 // GoString returns String, so that %#v shows no secret either.
@@ -363,10 +364,3 @@ func (h HTTP) MarshalText() ([]byte, error) { return []byte(h.String()), nil }
 
 // LogValue returns String, so that no log shows a secret either.
 func (h HTTP) LogValue() slog.Value { return slog.StringValue(h.String()) }
-
-func maskSecret(secret string) string {
-	if secret == "" {
-		return "(none)"
-	}
-	return "(set)"
-}

@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,24 +125,12 @@ const (
 )
 
 func (c Config) withDefaults() Config {
-	if c.BatchSize == 0 {
-		c.BatchSize = 1000
-	}
-	if c.Memory == 0 {
-		c.Memory = defaultMemory
-	}
-	if c.RetryMin == 0 {
-		c.RetryMin = 100 * time.Millisecond
-	}
-	if c.RetryMax == 0 {
-		c.RetryMax = max(30*time.Second, c.RetryMin)
-	}
-	if c.Retries == 0 {
-		c.Retries = 10
-	}
-	if c.Drain == 0 {
-		c.Drain = 30 * time.Second
-	}
+	c.BatchSize = cmp.Or(c.BatchSize, 1000)
+	c.Memory = cmp.Or(c.Memory, defaultMemory)
+	c.RetryMin = cmp.Or(c.RetryMin, 100*time.Millisecond)
+	c.RetryMax = cmp.Or(c.RetryMax, max(30*time.Second, c.RetryMin))
+	c.Retries = cmp.Or(c.Retries, 10)
+	c.Drain = cmp.Or(c.Drain, 30*time.Second)
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}

@@ -2,6 +2,7 @@ package consumer
 
 import (
 	"bytes"
+	"cmp"
 	"encoding"
 	"encoding/hex"
 	"encoding/json"
@@ -114,8 +115,7 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 // unwrapNumError strips the function name and input from a strconv error. readColumn's error
 // already quotes the input.
 func unwrapNumError(err error) error {
-	var e *strconv.NumError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*strconv.NumError](err); ok {
 		return e.Err
 	}
 	return err
@@ -170,9 +170,7 @@ func idPlanFor[T comparable]() (*idPlan, error) {
 	for i := range p.of.NumField() {
 		f := p.of.Field(i)
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if name == "" {
-			name = f.Name
-		}
+		name = cmp.Or(name, f.Name)
 		switch {
 		case name == "-":
 			continue

@@ -227,8 +227,7 @@ func (c Config) checkTopicExists(ctx context.Context, topic string) error {
 // error if the producer's files, such as its certificate, have changed.
 func (s *kafkaSender) Send(ctx context.Context, letters []broker.Letter) error {
 	used, err := s.sendOnce(ctx, letters)
-	var e ck.Error
-	if errors.As(err, &e) && (e.IsFatal() || used.files.Changed()) {
+	if e, ok := errors.AsType[ck.Error](err); ok && (e.IsFatal() || used.files.Changed()) {
 		err = errors.Join(err, s.replaceProducer(used))
 	}
 	return s.cfg.explainProducerError(s.topic, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -329,18 +330,10 @@ func partitionsBehind(partitions []rdkafka.PartitionOffsets) (behind []rdkafka.P
 
 // describePartitions lists the first few partitions, for an error.
 func describePartitions(partitions []rdkafka.PartitionOffsets) string {
-	const maxListed = 3
-	var b strings.Builder
+	var all []string
 	for i := range partitions {
 		p := &partitions[i]
-		switch {
-		case i == maxListed:
-			fmt.Fprintf(&b, " and %d more", len(partitions)-maxListed)
-			return b.String()
-		case i > 0:
-			b.WriteString(", ")
-		}
-		fmt.Fprintf(&b, "offset %d of partition %d of %s (the consumer is at %d)", p.End, p.Number, p.Topic, max(p.Committed, p.Begin))
+		all = append(all, fmt.Sprintf("offset %d of partition %d of %s (the consumer is at %d)", p.End, p.Number, p.Topic, max(p.Committed, p.Begin)))
 	}
-	return b.String()
+	return human.AbridgedList(all, 3)
 }

@@ -1,6 +1,7 @@
 package raftstate
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -135,27 +136,19 @@ func (c Config) validatePeers() (problems []error) {
 
 // withDefaults returns c with defaults for the fields that are not set.
 func (c Config) withDefaults() Config {
-	if c.ElectionTimeout == 0 {
-		c.ElectionTimeout = DefaultElectionTimeout
-	}
-	if c.SnapshotThreshold == 0 {
-		c.SnapshotThreshold = defaultSnapshotThreshold
-	}
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, DefaultElectionTimeout)
+	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, defaultSnapshotThreshold)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.Listen == "" {
-		c.Listen = c.Address
-	}
+	c.Listen = cmp.Or(c.Listen, c.Address)
 	if c.Dial == nil {
 		c.Dial = dialTCP
 	}
 	if c.Disk == nil {
 		c.Disk = func() error { return nil }
 	}
-	if c.DiskTimeout == 0 {
-		c.DiskTimeout = defaultDiskTimeout
-	}
+	c.DiskTimeout = cmp.Or(c.DiskTimeout, defaultDiskTimeout)
 	if c.Observe == nil {
 		c.Observe = func(time.Duration) {}
 	}

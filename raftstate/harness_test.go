@@ -165,7 +165,7 @@ func (c *cluster) awaitVoters(ids ...string) {
 	c.t.Helper()
 	for id, n := range c.nodes {
 		eventually(c.t, "node "+id+" to see the voters "+strings.Join(ids, ", "), func() bool {
-			members, incarnations := n.Members(), n.Incarnations()
+			members, incarnations := n.Status().Nodes, n.Incarnations()
 			if len(members) != len(ids) || len(incarnations) != len(ids) {
 				return false
 			}

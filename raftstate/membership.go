@@ -272,12 +272,6 @@ func (m *membership) caughtUpNonvoters(ctx context.Context, r *raft.Raft) map[ra
 	return ready
 }
 
-// Members returns the nodes of the cluster as far as this node knows them; none while it is
-// starting.
-func (n *Node) Members() []Member {
-	return n.Status().Nodes
-}
-
 // AddMember allows a node to join. The node joins when it starts with an empty data directory, and
 // becomes a voter once it has caught up. Adding an existing member does nothing.
 func (n *Node) AddMember(ctx context.Context, p Peer) error {

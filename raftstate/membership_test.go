@@ -29,7 +29,7 @@ func TestMembership_AddAndRemove(t *testing.T) {
 			}
 		}
 		eventually(t, "the node to be awaited", func() bool {
-			members := follower.Members()
+			members := follower.Status().Nodes
 			return len(members) == 4 && members[3] == raftstate.Member{ID: "d", Address: added.Address, Role: "awaited"}
 		})
 		for _, p := range []raftstate.Peer{{ID: "d", Address: "x:1"}, {ID: "e", Address: added.Address}} {
@@ -175,7 +175,7 @@ func TestDiscovery_FindsRelocatedNodes(t *testing.T) {
 				}
 				c.awaitVoters("a", "b", "c")
 				eventually(t, "the leader to know the new addresses", func() bool {
-					members := c.nodes[c.leader()].Members()
+					members := c.nodes[c.leader()].Status().Nodes
 					return !slices.ContainsFunc(members, func(m raftstate.Member) bool { return to[m.ID] != "" && m.Address != to[m.ID] })
 				})
 				c.stop(c.leader())
@@ -216,7 +216,7 @@ func TestAddMember_GrowsSingleNodeIntoCluster(t *testing.T) {
 
 		a := c.start("a")
 		eventually(t, "the node to know its address", func() bool {
-			members := a.Members()
+			members := a.Status().Nodes
 			return len(members) == 1 && members[0].Address == c.peers[0].Address
 		})
 		for _, p := range c.peers[1:] {

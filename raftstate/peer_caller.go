@@ -76,8 +76,7 @@ func (r *hangUpError) Unwrap() error { return r.err }
 // newHangUpError strips from err the details that vary between attempts. Nodes log every change of
 // the error text, so one cause must always produce the same text.
 func newHangUpError(err error) *hangUpError {
-	var op *net.OpError
-	if errors.As(err, &op) { // its text contains an ephemeral port
+	if op, ok := errors.AsType[*net.OpError](err); ok { // its text contains an ephemeral port
 		err = op.Err
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, new(syscall.Errno)) {

@@ -90,11 +90,7 @@ func newBackfillList() *cobra.Command {
 		Short:   "List backfills and their progress",
 		Example: "  kafkasync backfill list\n  kafkasync backfill list --json",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			node, err := r.newClient(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: r.withClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			if follow {
 				return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, nil)
 			}
@@ -108,7 +104,7 @@ func newBackfillList() *cobra.Command {
 			}
 			escapeNewlines(&status)
 			return writeBackfills(cmd.OutOrStdout(), &status, time.Now())
-		},
+		}),
 	}
 	r.addFlags(cmd)
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until all backfills have ended, "+

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 )
 
@@ -32,11 +33,7 @@ role "awaited" was added but has not joined yet.`,
 		Example: `  kafkasync member list
   kafkasync member list --json | jq -r '.[] | select(.reachable | not) | .id'`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			node, err := r.newClient(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: r.withClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			answer, err := node.Status(cmd.Context())
 			if err != nil {
 				return err
@@ -46,7 +43,7 @@ role "awaited" was added but has not joined yet.`,
 				return writeJSON(cmd.OutOrStdout(), append([]api.Node{}, answer.Status.Cluster.Nodes...))
 			}
 			return writeMembers(cmd.OutOrStdout(), answer.Status.Cluster)
-		},
+		}),
 	}
 	r.addFlags(cmd)
 	return cmd

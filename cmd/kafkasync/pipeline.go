@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 )
 
@@ -121,11 +122,7 @@ func newPositionShow() *cobra.Command {
 		Example: `  kafkasync position show shop
   kafkasync position show shop --json | jq -r .position`,
 		Args: needArgs("PIPELINE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			node, err := r.newClient(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: r.withClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
 			answer, err := node.Status(cmd.Context())
 			if err != nil {
 				return err
@@ -139,7 +136,7 @@ func newPositionShow() *cobra.Command {
 				return writeJSON(cmd.OutOrStdout(), at)
 			}
 			return writePosition(cmd.OutOrStdout(), at)
-		},
+		}),
 	}
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.completePipelineNames

@@ -52,10 +52,10 @@ func formatError(err error) string {
 func riskAndFixLines(risk, fix string) []string {
 	var lines []string
 	if risk != "" {
-		lines = append(lines, indent("  ", withLabel("at risk", risk)))
+		lines = append(lines, human.Indent("  ", withLabel("at risk", risk)))
 	}
 	if fix != "" {
-		lines = append(lines, indent("  ", withLabel("to fix", fix)))
+		lines = append(lines, human.Indent("  ", withLabel("to fix", fix)))
 	}
 	return lines
 }
@@ -63,11 +63,8 @@ func riskAndFixLines(risk, fix string) []string {
 // withLabel prefixes text with a label, and aligns its further lines with the first one.
 func withLabel(label, text string) string {
 	label += ": "
-	return label + indent(strings.Repeat(" ", len(label)), text)
+	return label + human.Indent(strings.Repeat(" ", len(label)), text)
 }
-
-// indent prefixes every line of text but the first with blanks.
-func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }
 
 // writeJSONLine prints v as one line of JSON.
 func writeJSONLine(w io.Writer, v any) error {
@@ -109,7 +106,7 @@ func appendTable(text *strings.Builder, rows [][]string) {
 		for i, cell := range row[:len(row)-1] {
 			fmt.Fprintf(&line, "%-*s  ", widths[i], cell)
 		}
-		last := indent(strings.Repeat(" ", utf8.RuneCountInString(line.String())), row[len(row)-1])
+		last := human.Indent(strings.Repeat(" ", utf8.RuneCountInString(line.String())), row[len(row)-1])
 		text.WriteString(strings.TrimRight(line.String()+last, " ") + "\n")
 	}
 }

@@ -30,6 +30,17 @@ func (r *remote) newClient(cmd *cobra.Command, keys ...string) (*client.Client, 
 	return newNodeClient(cmd, r.file, r.address, keys...)
 }
 
+// withClient returns the RunE of a command that needs a client of the node.
+func (r *remote) withClient(run func(*cobra.Command, []string, *client.Client) error, keys ...string) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		node, err := r.newClient(cmd, keys...)
+		if err != nil {
+			return err
+		}
+		return run(cmd, args, node)
+	}
+}
+
 // completePipelineNames completes the first argument with the names in the file.
 func (r *remote) completePipelineNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string

@@ -34,11 +34,7 @@ With --json --watch, each poll prints one line.`,
   kafkasync status --address 10.0.0.2:7480
   kafkasync status --json | jq '.pipelines[] | {name, state, lag_seconds}'`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			node, err := r.newClient(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: r.withClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			s := screen{out: cmd.OutOrStdout(), asJSON: r.asJSON, follow: follow}
 			if follow {
 				return watchStatus(cmd.Context(), node, s)
@@ -48,7 +44,7 @@ With --json --watch, each poll prints one line.`,
 				return err
 			}
 			return s.show(answer)
-		},
+		}),
 	}
 	r.addFlags(cmd)
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until interrupted")

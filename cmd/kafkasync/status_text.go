@@ -67,7 +67,7 @@ func appendPendingConfig(text *strings.Builder, c api.Cluster) {
 func appendProblem(text *strings.Builder, p *health.Problem) {
 	lines := []string{p.What}
 	if p.Detail != "" {
-		lines = append(lines, indent("  ", withLabel("details", p.Detail)))
+		lines = append(lines, human.Indent("  ", withLabel("details", p.Detail)))
 	}
 	if len(p.Also) > 0 {
 		lines = append(lines, withLabel("also affects", human.ListUpTo(p.Also, 5)))
@@ -154,7 +154,7 @@ func pipelineRows(s *api.Status) [][]string {
 
 // appendPipeline prints the details of a pipeline that do not fit into its row.
 func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now time.Time) {
-	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(abridgeTableList(p.Tables), "none yet"))
+	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(human.AbridgedList(p.Tables, maxTables), "none yet"))
 	if p.MessagesPerSecond != nil {
 		fmt.Fprintf(text, "  published: %s\n", human.PerSecond(*p.MessagesPerSecond))
 	}
@@ -170,7 +170,7 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 	}
 	for _, u := range p.Uncovered[:min(maxTables, len(p.Uncovered))] {
 		why := health.UncoveredProblem(u)
-		fmt.Fprintf(text, "  %s\n", indent("  ", withLabel("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
+		fmt.Fprintf(text, "  %s\n", human.Indent("  ", withLabel("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
 	if more := len(p.Uncovered) - maxTables; more > 0 {
 		fmt.Fprintf(text, "  and %d more tables that are not captured\n", more)
@@ -180,14 +180,12 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 // appendError prints an error of the status.
 func appendError(text *strings.Builder, t api.LastError) {
 	fault := t.AsFault()
-	lines := append([]string{indent("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
+	lines := append([]string{human.Indent("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
 	fmt.Fprintf(text, "  %s\n", strings.Join(lines, "\n  "))
 }
 
 // maxTables is how many tables are named.
 const maxTables = 100
-
-func abridgeTableList(tables []string) string { return human.AbridgedList(tables, maxTables) }
 
 // appendDelays prints the delays, the shortest first.
 func appendDelays(text *strings.Builder, all []api.Delay, now time.Time) {

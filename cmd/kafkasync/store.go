@@ -87,11 +87,7 @@ func newStoreList() *cobra.Command {
 		Short:   "List stores with their document count, lag and rejected documents",
 		Example: "  kafkasync store list\n  kafkasync store list --json | jq '.[].refused'",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			node, err := r.newClient(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: r.withClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			status, err := node.LeaderStatus(cmd.Context())
 			if err != nil {
 				return err
@@ -111,7 +107,7 @@ func newStoreList() *cobra.Command {
 			}
 			_, err = io.WriteString(cmd.OutOrStdout(), strings.TrimPrefix(text.String(), "\n"))
 			return err
-		},
+		}),
 	}
 	r.addFlags(cmd)
 	return cmd
@@ -157,11 +153,7 @@ The comparison continues if this command is interrupted; 'kafkasync store list' 
 the result. kafkasync also verifies and repairs each store once a week, at a low rate.`,
 		Example: "  kafkasync store verify search\n  kafkasync store verify search --repair",
 		Args:    needArgs("STORE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			node, err := r.newClient(cmd, "http.token")
-			if err != nil {
-				return err
-			}
+		RunE: r.withClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
 			result, err := node.Execute(cmd.Context(), storePath(args[0], "verify"), request)
 			if err != nil {
 				return err
@@ -171,7 +163,7 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 				return err
 			}
 			return writeVerification(cmd.OutOrStdout(), verified, r.asJSON)
-		},
+		}, "http.token"),
 	}
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.completeStoreNames

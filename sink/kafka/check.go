@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 const (
@@ -213,11 +214,7 @@ func (s *Sink) checkTotalPartitions(ctx context.Context, topics []Topic, brokers
 }
 
 func topicNames(topics []Topic) []string {
-	names := make([]string, len(topics))
-	for i, t := range topics {
-		names[i] = t.Name
-	}
-	return names
+	return slicesx.Map(topics, func(t Topic) string { return t.Name })
 }
 
 // fetchTopicSettings returns a topic's effective settings, including the brokers' defaults.

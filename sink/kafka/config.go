@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -117,19 +118,9 @@ func (c Config) grantACLCommand(rights string) string {
 	return rdkafka.GrantACLCommand(c.Brokers, c.Properties, rights)
 }
 
-func (c Config) partitions() int {
-	if c.Topics.Partitions == 0 {
-		return DefaultPartitions
-	}
-	return c.Topics.Partitions
-}
+func (c Config) partitions() int { return cmp.Or(c.Topics.Partitions, DefaultPartitions) }
 
-func (c Config) replication() int {
-	if c.Topics.Replication == 0 {
-		return DefaultReplication
-	}
-	return c.Topics.Replication
-}
+func (c Config) replication() int { return cmp.Or(c.Topics.Replication, DefaultReplication) }
 
 // producerProperties returns librdkafka's properties for a sink with at most inFlight bytes in
 // flight.

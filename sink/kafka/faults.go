@@ -16,12 +16,10 @@ import (
 
 // explainKafkaError turns a librdkafka error into a Fault for the operator.
 func (s *Sink) explainKafkaError(err error, msgs []kafkasync.Message) error {
-	var refused *deliveryError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*deliveryError](err); ok {
 		return s.deliveryFault(refused, msgs)
 	}
-	var e ck.Error
-	if errors.As(err, &e) && e.IsFatal() {
+	if e, ok := errors.AsType[ck.Error](err); ok && e.IsFatal() {
 		return s.fatalFault(err)
 	}
 	return err

@@ -14,6 +14,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -88,9 +89,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if opts.Appended == nil {
 		opts.Appended = func(time.Time) {}
 	}
-	if opts.InFlight == 0 {
-		opts.InFlight = DefaultInFlight
-	}
+	opts.InFlight = cmp.Or(opts.InFlight, DefaultInFlight)
 	files := rdkafka.HashCredentialFiles(cfg.Properties)
 	producer, err := rdkafka.NewProducer(cfg.producerProperties(opts.InFlight))
 	if err != nil {

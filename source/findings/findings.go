@@ -74,8 +74,7 @@ func (l *List) HasProblem(ids ...string) bool {
 // pipeline would not start. command substitutes the placeholders in the Fault's fix.
 func (l *List) ReportFailure(id string, err error, command func(fix string) string) {
 	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
-	var fault *kafkasync.Fault
-	if errors.As(err, &fault) {
+	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		what, why = fault.What, cmp.Or(fault.Risk, "the pipeline does not start until this is fixed")
 		if fault.Err != nil {
 			why = fault.Err.Error()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -47,18 +48,11 @@ func (t *checkedTable) fullName() string { return source.FullName(t.schema, t.na
 func (t *checkedTable) quotedName() string { return quoteName(t.schema) + "." + quoteName(t.name) }
 
 func (t *checkedTable) columnNames() []string {
-	names := make([]string, len(t.columns))
-	for i, c := range t.columns {
-		names[i] = c.name
-	}
-	return names
+	return slicesx.Map(t.columns, func(c checkedColumn) string { return c.name })
 }
 
 func (t *checkedTable) column(name string) *checkedColumn {
-	if i := slices.IndexFunc(t.columns, func(c checkedColumn) bool { return c.name == name }); i >= 0 {
-		return &t.columns[i]
-	}
-	return nil
+	return slicesx.Find(t.columns, func(c checkedColumn) bool { return c.name == name })
 }
 
 // notVirtualSchema is the SQL condition that excludes the virtual databases, whose tables never

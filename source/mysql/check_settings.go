@@ -2,7 +2,7 @@ package mysql
 
 import (
 	"context"
-	"strconv"
+	"slices"
 	"strings"
 	"time"
 
@@ -138,12 +138,7 @@ func (f serverFacts) binlogInEngine() bool { return f.variableIs("binlog_storage
 // variableIs reports whether a variable has one of the values, ignoring case.
 func (f serverFacts) variableIs(variable string, values ...string) bool {
 	has, ok := f.variables[variable]
-	for _, value := range values {
-		if ok && strings.EqualFold(has, value) {
-			return true
-		}
-	}
-	return false
+	return ok && slices.ContainsFunc(values, func(value string) bool { return strings.EqualFold(has, value) })
 }
 
 // firstVariable returns the first of the variables that exists. Many variables were renamed between
@@ -164,11 +159,6 @@ func (f serverFacts) isEnabled(names ...string) bool {
 
 // versionAtLeast reports whether the server version is major.minor or later.
 func (f serverFacts) versionAtLeast(major, minor int) bool {
-	parts := strings.SplitN(f.version, ".", 3)
-	if len(parts) < 2 {
-		return false
-	}
-	has, err := strconv.Atoi(parts[0])
-	hasMinor, minorErr := strconv.Atoi(parts[1])
-	return err == nil && minorErr == nil && (has > major || has == major && hasMinor >= minor)
+	order, ok := compareVersion(f.version, major, minor)
+	return ok && order >= 0
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
@@ -76,7 +77,7 @@ func (c Config) configFault(what, fix string) error {
 
 // String formats the settings with the password and the URL masked. The URL may contain a password.
 func (c Config) String() string {
-	return fmt.Sprintf("{Flavour:%s URL:%s Password:%s ServerID:%d}", c.Flavour, maskSecret(c.URL), maskSecret(c.Password), c.ServerID)
+	return fmt.Sprintf("{Flavour:%s URL:%s Password:%s ServerID:%d}", c.Flavour, human.Secret(c.URL), human.Secret(c.Password), c.ServerID)
 }
 
 // GoString returns String, so that %#v shows no secrets.
@@ -87,13 +88,6 @@ func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 // LogValue returns String, so that logs show no secrets.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
-
-func maskSecret(secret string) string {
-	if secret == "" {
-		return "(none)"
-	}
-	return "(set)"
-}
 
 const defaultPort = "3306"
 

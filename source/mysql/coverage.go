@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -163,11 +164,7 @@ func (c *coverage) onPositionReached(ctx context.Context, at position) error {
 	if err := c.recheckOmittedTables(ctx, at, anyTable); err != nil || len(c.unregistered) == 0 {
 		return err
 	}
-	tables := make([]string, 0, len(c.unregistered))
-	for table := range c.unregistered {
-		tables = append(tables, table)
-	}
-	slices.Sort(tables)
+	tables := slices.Sorted(maps.Keys(c.unregistered))
 	clear(c.unregistered)
 	return c.registerNew(ctx, tables, c.from, causeLate)
 }

@@ -102,7 +102,9 @@ func TestDecoder_SkipsUnknownEventWithGap(t *testing.T) {
 		if got := slices.Sorted(maps.Keys(dec.coverage.pendingGaps)); !slices.Equal(got, tt.wants) {
 			t.Errorf("%s: got gaps of %q, want %q", tt.name, got, tt.wants)
 		}
-		if ends := tt.kind == replication.INCIDENT_EVENT; dec.at.set.Has(id) != ends {
+		var tx gtid.Set
+		tx.Add(id)
+		if ends := tt.kind == replication.INCIDENT_EVENT; dec.at.set.Contains(tx) != ends {
 			t.Errorf("%s: the transaction has ended: %t, want %t", tt.name, !ends, ends)
 		}
 	}

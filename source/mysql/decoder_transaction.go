@@ -94,7 +94,6 @@ const (
 	mariaStandalone  = 1
 	mariaGroupCommit = 2
 	mariaPreparedXA  = 64
-	mariaCompletedXA = 128
 )
 
 // beginMariaDB handles the GTID event that starts every MariaDB transaction. A standalone

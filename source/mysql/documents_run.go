@@ -13,6 +13,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/client"
 	"github.com/go-mysql-org/go-mysql/mysql"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
@@ -51,11 +52,7 @@ func (s *documentStatement) resultColumns(ctx context.Context, sql string) ([]my
 }
 
 func fieldNames(columns []mysql.Field) []string {
-	names := make([]string, len(columns))
-	for i := range columns {
-		names[i] = string(columns[i].Name)
-	}
-	return names
+	return slicesx.Map(columns, func(f mysql.Field) string { return string(f.Name) })
 }
 
 // Run implements documents.Statement.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -99,12 +100,7 @@ const erConnectionKilled = 1927
 // identifies the cause. The message is never localized.
 func binlogFault(text string) (fault *kafkasync.Fault, lost bool) {
 	has := func(words ...string) bool {
-		for _, w := range words {
-			if strings.Contains(text, w) {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
 	}
 	stop := func(what, risk, fix string) *kafkasync.Fault {
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: risk, Fix: fix}

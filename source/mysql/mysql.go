@@ -32,7 +32,6 @@ import (
 type Options struct {
 	Pipeline    string // the pipeline's name, as passed to `kafkasync recover`
 	Application string // the name under which the server shows the connections
-	Node        string // this node's name; "" for a single node
 	Selector    source.Selector
 	Logger      *slog.Logger
 	// TempDir is an existing directory for temporary files, which never outlive the process. ""
@@ -53,7 +52,6 @@ type Source struct {
 	pipeline string
 	// application is the name that SHOW REPLICAS shows for this reader.
 	application string
-	node        string
 	// writeTimeout is the dump's net_write_timeout.
 	writeTimeout time.Duration
 	tempDir      string
@@ -82,7 +80,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, errors.New("mysql source: a selector and a logger must be set")
 	}
 	return &Source{
-		cfg: cfg, address: to, tls: reloadingTLS(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warnings{}, former: map[string]string{}, node: o.Node,
+		cfg: cfg, address: to, tls: reloadingTLS(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warnings{}, former: map[string]string{},
 		writeTimeout: netWriteTimeout, catchUp: catchUpTimer{limit: catchUpTimeout}, tempDir: o.TempDir, skips: o.Skips, selector: o.Selector, log: o.Logger,
 	}, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
@@ -302,9 +303,5 @@ func noUsableIndexFault(table, name string, columns, key []string) error {
 }
 
 func quoteNames(names []string) []string {
-	all := make([]string, len(names))
-	for i, name := range names {
-		all[i] = quoteName(name)
-	}
-	return all
+	return slicesx.Map(names, quoteName)
 }

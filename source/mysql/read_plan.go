@@ -17,6 +17,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/client"
 	"github.com/go-mysql-org/go-mysql/mysql"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
@@ -146,10 +147,7 @@ func (p *readPlan) selectKeyPart(k *keyPart, c *columnFacts) {
 }
 
 func (f *tableFacts) column(name string) *columnFacts {
-	if i := slices.IndexFunc(f.columns, func(c columnFacts) bool { return c.name == name }); i >= 0 {
-		return &f.columns[i]
-	}
-	return nil
+	return slicesx.Find(f.columns, func(c columnFacts) bool { return c.name == name })
 }
 
 // chooseScanIndex returns the index to read by: the primary key, otherwise the index on the message

@@ -83,8 +83,7 @@ func (s *Source) probeDump(ctx context.Context, c *session, at position) error {
 // Reach returns nil if a usable server accepts a new connection and responds before ctx ends.
 func (s *Source) Reach(ctx context.Context) error {
 	c, err := s.connect(ctx)
-	var serverErr *mysql.MyError
-	if errors.As(err, &serverErr) && !kafkasync.Unreachable(err) {
+	if _, ok := errors.AsType[*mysql.MyError](err); ok && !kafkasync.Unreachable(err) {
 		return nil // an error response still proves that the server is reachable
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -94,21 +95,22 @@ func (s *Source) requireFlavour(version string) error {
 // binlogStatusSQL returns the statement that shows where the binlog ends. MySQL renamed it in 8.2,
 // and dropped the old name in 8.4.
 func (s server) binlogStatusSQL(mariaDB bool) string {
-	if mariaDB || s.versionBefore(8, 2) {
+	if order, ok := compareVersion(s.version, 8, 2); mariaDB || ok && order < 0 {
 		return "SHOW MASTER STATUS"
 	}
 	return "SHOW BINARY LOG STATUS"
 }
 
-// versionBefore reports whether the MySQL version is older than major.minor.
-func (s server) versionBefore(major, minor int) bool {
-	parts := strings.SplitN(s.version, ".", 3)
+// compareVersion compares a server version with major.minor, like cmp.Compare. ok is false if the
+// version is malformed.
+func compareVersion(version string, major, minor int) (order int, ok bool) {
+	parts := strings.SplitN(version, ".", 3)
 	if len(parts) < 2 {
-		return false
+		return 0, false
 	}
-	has, err := strconv.Atoi(parts[0])
+	hasMajor, majorErr := strconv.Atoi(parts[0])
 	hasMinor, minorErr := strconv.Atoi(parts[1])
-	return err == nil && minorErr == nil && (has < major || has == major && hasMinor < minor)
+	return cmp.Or(cmp.Compare(hasMajor, major), cmp.Compare(hasMinor, minor)), majorErr == nil && minorErr == nil
 }
 
 // currentPosition returns the end of the server's binlog as a position at which reading can start.

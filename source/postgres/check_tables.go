@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
@@ -139,11 +140,7 @@ func (c *checker) checkKeyNotNull(t *table) {
 }
 
 func attributeNames(columns []attribute) []string {
-	all := make([]string, len(columns))
-	for i, a := range columns {
-		all[i] = a.Name
-	}
-	return all
+	return slicesx.Map(columns, func(a attribute) string { return a.Name })
 }
 
 // checkFanOutColumns checks that the WAL contains the old values of the columns that the touches

@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source/peer"
 )
 
@@ -274,7 +275,7 @@ func parameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 // String formats the settings without the password and without the URL, which may
 // contain one.
 func (c Config) String() string {
-	return fmt.Sprintf("{URL:%s Password:%s Slot:%s Publication:%s}", maskSecret(c.URL), maskSecret(c.Password), c.Slot, c.Publication)
+	return fmt.Sprintf("{URL:%s Password:%s Slot:%s Publication:%s}", human.Secret(c.URL), human.Secret(c.Password), c.Slot, c.Publication)
 }
 
 // GoString is String, so that %#v shows no secret either.
@@ -285,13 +286,6 @@ func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 // LogValue is String for a logger.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
-
-func maskSecret(secret string) string {
-	if secret == "" {
-		return "(none)"
-	}
-	return "(set)"
-}
 
 // errOtherServer is the connection error of pinToServer settings that reach another server.
 var errOtherServer = errors.New("the connection reached a server other than the one whose WAL is being read")

@@ -214,8 +214,7 @@ func firstRowIsNewer(ctx context.Context, conn *pgx.Conn, table string, lastInsp
 	// fails rather than hide rows.
 	const first = "SET LOCAL row_security = off; SET LOCAL lock_timeout = 100; SELECT age(xmin) <= age('%d'::xid) FROM ONLY %s LIMIT 1"
 	results, err := conn.PgConn().Exec(ctx, fmt.Sprintf(first, uint32(lastInspection), table)).ReadAll()
-	var refused *pgconn.PgError
-	if errors.As(err, &refused) {
+	if _, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return true, nil
 	}
 	if err != nil {

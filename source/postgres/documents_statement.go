@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -14,7 +15,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -51,12 +51,7 @@ func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.S
 }
 
 func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*documentStatement, error) {
-	t, _, err := findTable(ctx, c.conn, q.Table)
-	var missing *kafkasync.Fault
-	if errors.As(err, &missing) && missing.What == "there is no table "+q.Table {
-		// The original fix is about backfills.
-		missing.Fix = "correct the store's table name, or create the table"
-	}
+	t, _, err := findTable(ctx, c.conn, q.Table, "correct the store's table name, or create the table")
 	if err != nil {
 		return nil, err
 	}
@@ -65,9 +60,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 	from := t.quotedName()
-	if q.SQL == "" {
-		q.SQL = "SELECT * FROM " + from
-	}
+	q.SQL = cmp.Or(q.SQL, "SELECT * FROM "+from)
 	if s.text, err = documents.Parse(q, documents.Postgres); err != nil {
 		return nil, err
 	}
@@ -77,8 +70,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	}
 	// Privileges are checked only when a statement runs.
 	if err := s.Run(ctx, nil, nil); err != nil {
-		var failed *documents.RowError
-		if errors.As(err, &failed) && !failed.Slow { // no row can be the cause
+		if failed, ok := errors.AsType[*documents.RowError](err); ok && !failed.Slow { // no row can be the cause
 			return nil, documents.InvalidQueryFault(s.spec, -1, failed.Err)
 		}
 		return nil, err

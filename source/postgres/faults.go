@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -250,12 +251,7 @@ func faultForSQLState(code string) kafkasync.Fault {
 func objectStateFault(pg *pgconn.PgError) *kafkasync.Fault {
 	text := pg.Message + " " + pg.Detail
 	has := func(words ...string) bool {
-		for _, w := range words {
-			if strings.Contains(text, w) {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
 	}
 	switch {
 	case has("wal_level"):

@@ -171,16 +171,14 @@ func networkFault(err error) *kafkasync.Fault {
 			Unreachable: true,
 		}
 	}
-	var dns *net.DNSError
-	if errors.As(err, &dns) {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok {
 		fault := &kafkasync.Fault{What: fmt.Sprintf("the host name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {
 			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in source.postgres.url, or fix its DNS record"
 		}
 		return fault
 	}
-	var connecting *pgconn.ConnectError
-	if errors.As(err, &connecting) && pgconn.Timeout(err) {
+	if _, ok := errors.AsType[*pgconn.ConnectError](err); ok && pgconn.Timeout(err) {
 		return &kafkasync.Fault{
 			What:        "the server does not respond",
 			Fix:         "correct host and port in source.postgres.url, or allow the connection through the firewall",

@@ -246,8 +246,7 @@ func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
 	if w.node != "" {
 		to = " to node " + w.node
 	}
-	var known *kafkasync.Fault
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		err = known.Err // without the advice in it: Fix below replaces it
 	}
 	return &kafkasync.Fault{

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -370,20 +371,12 @@ func execPublicationDDL(ctx context.Context, conn *pgx.Conn, statement string) e
 const runAsOwnerNote = " -- run this as a superuser, or as a role that owns the tables and has CREATE on the database"
 
 func tableNames(found []table) []string {
-	list := make([]string, len(found))
-	for i := range found {
-		list[i] = found[i].Name
-	}
-	return list
+	return slicesx.Map(found, func(t table) string { return t.Name })
 }
 
 // tableListSQL returns the table list for a statement on a publication.
 func tableListSQL(found []table) string {
-	list := make([]string, len(found))
-	for i := range found {
-		list[i] = withOnlyKeyword(found[i].quotedName())
-	}
-	return strings.Join(list, ", ")
+	return strings.Join(slicesx.Map(found, func(t table) string { return withOnlyKeyword(t.quotedName()) }), ", ")
 }
 
 // withOnlyKeyword prefixes a table name with ONLY. Without it, Postgres would also add or remove

@@ -148,8 +148,7 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 // Fault. keyFix is the result of missingKeyFix.
 func ruleMismatchFault(t *table, err error, keyFix string) *kafkasync.Fault {
 	fault := faults.WaitFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
-	var known *kafkasync.Fault
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		fault.What, fault.Fix = known.What, cmp.Or(known.Fix, fault.Fix)
 	}
 	fault.Fix = cmp.Or(keyFix, fault.Fix)

@@ -44,7 +44,7 @@ func (p *pageReader) cachedPlan(ctx context.Context, name string) (*pagePlan, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	t, total, err := findTable(ctx, p.conn, name)
+	t, total, err := findTable(ctx, p.conn, name, fixDroppedTable)
 	if err != nil {
 		return nil, err
 	}
@@ -106,9 +106,11 @@ const countSQL = `WITH RECURSIVE tree (oid) AS (
 		SELECT i.inhrelid FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT coalesce(sum(l.reltuples)::bigint, -1) FROM tree t JOIN pg_class l ON l.oid = t.oid WHERE l.relkind = 'r' AND l.reltuples >= 0`
 
+const fixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"
+
 // findTable returns a table with its columns and indexes, and an estimate of its number of rows; -1
-// if there is none.
-func findTable(ctx context.Context, conn *pgx.Conn, name string) (*table, int64, error) {
+// if there is none. fixIfMissing is the fix of the Fault for a table that does not exist.
+func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*table, int64, error) {
 	doing := "inspecting table " + name
 	schema, rel := source.SplitName(name)
 	heaps, err := queryHeaps(ctx, conn, findTableSQL, schema, rel)
@@ -116,8 +118,7 @@ func findTable(ctx context.Context, conn *pgx.Conn, name string) (*table, int64,
 		return nil, 0, classifyError(err, doing)
 	}
 	if len(heaps) == 0 {
-		return nil, 0, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: "no action is needed if the " +
-			"table was dropped: its backfill ends automatically"}
+		return nil, 0, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: fixIfMissing}
 	}
 	t := &table{heap: heaps[0].heap}
 	if err := t.loadColumnsAndIndexes(ctx, conn); err != nil {

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,10 +69,7 @@ func isEarlierRun(reader, ours string) bool {
 
 // describeReader describes the process that reads the slot.
 func (s *slotState) describeReader() string {
-	name := s.Application
-	if name == "" {
-		name = "application name not visible to kafkasync"
-	}
+	name := cmp.Or(s.Application, "application name not visible to kafkasync")
 	if s.Address != "" {
 		name += ", from " + s.Address
 	}

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -39,16 +40,14 @@ func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, 
 // inputWithoutPlan returns the input of the analysis for a query that cannot be prepared.
 func (s *Source) inputWithoutPlan(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
 	in := trace.Input{Table: q.Table}
-	t, _, err := findTable(ctx, conn, q.Table)
+	t, _, err := findTable(ctx, conn, q.Table, fixDroppedTable)
 	if err != nil {
 		return in, err
 	}
 	if in.Key, err = s.selector.Columns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
-	if q.SQL == "" {
-		q.SQL = "SELECT * FROM ONLY " + t.quotedName()
-	}
+	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+t.quotedName())
 	text, err := documents.Parse(q, documents.Postgres)
 	in.SQL = text.SQL
 	return in, err

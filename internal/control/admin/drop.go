@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -111,7 +112,7 @@ func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate
 	if len(unreachable) > 0 {
 		slices.Sort(unreachable)
 		result.Text += fmt.Sprintf(" There was no response from %s. Remove the pipeline from every config file; "+
-			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", nodesText(unreachable))
+			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", human.Nodes(unreachable))
 	}
 	return l.Drop(ctx)
 }

@@ -60,8 +60,7 @@ func outcomeOf(result api.Result, err error) Outcome {
 		return v
 	}
 	v.Error = err.Error()
-	var refused *api.Refusal
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*api.Refusal](err); ok {
 		v.Code = refused.Code
 	}
 	if found := (*kafkasync.Fault)(nil); errors.As(err, &found) {

@@ -13,7 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -158,14 +157,6 @@ func rangeStartText(p source.Position) string {
 		return ""
 	}
 	return " after " + string(p) + " and"
-}
-
-// nodesText formats node IDs for a message: "node a", or "nodes a and b".
-func nodesText(ids []string) string {
-	if len(ids) == 1 {
-		return "node " + ids[0]
-	}
-	return "nodes " + human.List(ids)
 }
 
 // awaitLeader waits for a leader to be elected, so that "store wait" does not fail on a node that

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -47,7 +48,7 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 			"To resume, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog. " +
 			"'kafkasync status' shows whether the WAL or binlog is at risk."
 		if len(unreachable) > 0 {
-			text += " There was no response from " + nodesText(unreachable) + ". Older releases ignore the pause, " +
+			text += " There was no response from " + human.Nodes(unreachable) + ". Older releases ignore the pause, " +
 				"so do not let a node that runs an older release become the leader."
 		}
 		since = time.Now()
@@ -77,8 +78,8 @@ func (op *Operator) checkPauseSupport(ctx context.Context) (unreachable []string
 	slices.Sort(unreachable)
 	slices.Sort(older)
 	if len(older) > 0 {
-		return nil, api.Refuse(api.Unavailable, "the release on "+nodesText(older)+" does not support pausing", "",
-			"upgrade "+nodesText(older)+", so that all nodes run the same release")
+		return nil, api.Refuse(api.Unavailable, "the release on "+human.Nodes(older)+" does not support pausing", "",
+			"upgrade "+human.Nodes(older)+", so that all nodes run the same release")
 	}
 	return unreachable, nil
 }

@@ -168,6 +168,10 @@ func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.Existing }
 // and a backfill with an error is reported as a separate problem.
 func (g *Gap) IsProblem() bool { return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil }
 
+// NeedsCommand reports whether Fix is a command that an operator can run now to close the gap: the
+// gap has ended, and no backfill is closing it or has reported an error.
+func (g *Gap) NeedsCommand() bool { return g.To != "" && !g.Closing && g.Fault == nil }
+
 // FixText returns the fix for display.
 func (g *Gap) FixText() string {
 	if g.Fault != nil && g.Fault.Fix != "" {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -133,7 +134,7 @@ type mysqlEngine struct {
 func (e mysqlEngine) open(o openOptions) (Source, error) {
 	e.cfg.ServerID += uint32(e.number)
 	return mysql.New(e.cfg, mysql.Options{
-		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, TempDir: e.dir, Skips: o.Skips,
+		Pipeline: o.Pipeline, Application: o.Application, Selector: o.Selector, Logger: o.Logger, TempDir: e.dir, Skips: o.Skips,
 	})
 }
 
@@ -147,9 +148,5 @@ func (mysqlEngine) hasSlots() bool { return false }
 
 // PipelineNames returns the names of the configured pipelines.
 func PipelineNames(cfg *config.Config) []string {
-	names := make([]string, len(cfg.Pipelines))
-	for i := range cfg.Pipelines {
-		names[i] = cfg.Pipelines[i].Name
-	}
-	return names
+	return slicesx.Map(cfg.Pipelines, func(p config.Pipeline) string { return p.Name })
 }

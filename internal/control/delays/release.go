@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -25,14 +26,7 @@ type pairKey struct {
 // silently on followers.
 func (d *Runner) releaseUnusedPeriodically(ctx context.Context) {
 	since := map[pairKey]time.Time{} // when each pair became unmatched and empty
-	tick := time.NewTicker(d.releaseAfter / releaseChecks)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for range wait.Ticks(ctx, d.releaseAfter/releaseChecks) {
 		d.releaseUnusedTopics(ctx, since, time.Now())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -44,20 +45,13 @@ const (
 // leader accepts them. Followers do this too: the cluster must not release a delay that only a
 // follower's rules use.
 func (n *Node) registerDelayRules(ctx context.Context) {
-	tick := time.NewTicker(registerEvery)
-	defer tick.Stop()
-	for {
+	wait.Poll(ctx, registerEvery, func() bool {
 		asking, cancel := context.WithTimeout(ctx, registerTimeout)
+		defer cancel()
 		err := n.raft.Name(asking, n.delayRules)
-		cancel()
-		if err == nil {
-			return
+		if err != nil {
+			n.log.DebugContext(ctx, "could not register the topics that use delay messages; retrying", "err", err)
 		}
-		n.log.DebugContext(ctx, "could not register the topics that use delay messages; retrying", "err", err)
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
+		return err == nil
+	})
 }

@@ -181,16 +181,7 @@ func (h *handover) transferTo(ctx context.Context, to string, why handoverReason
 // before ctx ended. A transfer that has timed out may still complete: raftstate then stops waiting
 // for the remaining runs and transfers anyway.
 func (h *handover) awaitStepDown(ctx context.Context) bool {
-	tick := time.NewTicker(cluster.LeaderPollInterval)
-	defer tick.Stop()
-	for cluster.IsLeader(h.report.Peers.Status()) {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return false
-		}
-	}
-	return true
+	return wait.Poll(ctx, cluster.LeaderPollInterval, func() bool { return !cluster.IsLeader(h.report.Peers.Status()) })
 }
 
 // recordIncomingTransfer records that the leader is about to transfer leadership to this node, and

@@ -191,15 +191,8 @@ const removedEvery = 10 * time.Second
 
 // warnOfRemovedPipelines logs each removed pipeline once, while this node leads.
 func (n *Node) warnOfRemovedPipelines(ctx context.Context) {
-	tick := time.NewTicker(removedEvery)
-	defer tick.Stop()
 	warned := map[string]bool{}
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for range wait.Ticks(ctx, removedEvery) {
 		state := n.raft.Status()
 		if !cluster.IsLeader(state) {
 			continue

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -128,11 +129,7 @@ func withTopicClaimsReset(router *route.Router, run func(context.Context, pipeli
 // topicNamesOf returns the names of the topics of the captured tables.
 func topicNamesOf(router *route.Router, tables []string) ([]string, error) {
 	topics, err := router.Topics(tables)
-	names := make([]string, len(topics))
-	for i, t := range topics {
-		names[i] = t.Name
-	}
-	return names, err
+	return slicesx.Map(topics, func(t route.Topic) string { return t.Name }), err
 }
 
 // tablesByTopic returns which of the tables each topic carries.

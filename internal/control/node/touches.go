@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -62,14 +63,8 @@ func withTableDefsReloaded(beside func(context.Context, *pipeline.Outlet) error,
 		defer describing.Wait()
 		defer cancel()
 		describing.Go(func() {
-			tick := time.NewTicker(describeEvery)
-			defer tick.Stop()
-			for outdated := false; ; {
-				select {
-				case <-tick.C:
-				case <-ctx.Done():
-					return
-				}
+			outdated := false
+			for range wait.Ticks(ctx, describeEvery) {
 				if outdated = router.TakeSchemaChanged() || outdated; !outdated {
 					continue
 				}

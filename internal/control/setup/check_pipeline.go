@@ -183,7 +183,7 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 	var unsent, lost []api.Gap
 	for _, g := range status.Gaps {
 		switch {
-		case g.Pipeline != pipeline || !strings.HasPrefix(g.Fix, "kafkasync "): // a backfill closes it, or says what it waits for
+		case g.Pipeline != pipeline || !g.NeedsCommand():
 		case g.Cause == source.Existing:
 			unsent = append(unsent, g)
 		default:

@@ -192,7 +192,9 @@ func TestGapFindings_ReportGapsThatNeedOperator(t *testing.T) {
 		gap("shop", "public.a", source.Existing, "kafkasync backfill start shop --table public.a"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
-		gap("shop", "public.c", "a lost slot", "wait: a backfill will resend the table"),
+		{Pipeline: "shop", Table: "public.c", To: "2", Fix: "wait: a backfill will resend the table", Closing: true},
+		{Pipeline: "shop", Table: "public.open", Fix: "once the pipeline captures the table's changes again: ..."},
+		{Pipeline: "shop", Table: "public.failed", To: "2", Fix: "no privileges", Fault: &kafkasync.Fault{What: "no privileges"}},
 		gap("other", "public.d", source.Existing, "kafkasync backfill start other --table public.d"),
 	}}, "shop")
 	if len(got) != 2 {

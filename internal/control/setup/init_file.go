@@ -280,6 +280,3 @@ func databaseOf(address string) string {
 
 // shortList joins the first few names, and counts the rest.
 func shortList(names []string) string { return human.AbridgedList(names, 8) }
-
-// indent prefixes every line of text but the first with blanks.
-func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }

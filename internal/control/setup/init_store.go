@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -118,7 +119,7 @@ const draftStoreText = `  - name: {{yaml .Name}}
 // indentation.
 func (s *draftStore) Block() string {
 	const margin = "      "
-	return margin + indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
+	return margin + human.Indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
 }
 
 // traceDependencies derives the dependencies of the query. It returns the rules of the pipeline,

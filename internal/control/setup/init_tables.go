@@ -24,8 +24,7 @@ type catalog struct {
 // listTables asks the database for its tables.
 func (d *draft) listTables(ctx context.Context) (catalog, error) {
 	found, err := d.listTablesWithCurrentKind(ctx)
-	var wrong *flavourError
-	if errors.As(err, &wrong) { // a URL that starts with mysql:// is usual for MariaDB too
+	if _, ok := errors.AsType[*flavourError](err); ok { // a URL that starts with mysql:// is usual for MariaDB too
 		other := map[string]string{"mysql": "mariadb", "mariadb": "mysql"}[d.Kind]
 		d.URL = strings.Replace(d.URL, d.Kind+"://", other+"://", 1)
 		d.Kind = other

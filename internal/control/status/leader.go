@@ -3,10 +3,10 @@ package status
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // errDeposed means that the node which was asked does not lead any more.
@@ -18,16 +18,9 @@ func (r *Collector) askLeader(ctx context.Context, leader string) (api.Status, e
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
-		tick := time.NewTicker(cluster.LeaderPollInterval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				if r.Peers.Status().Leader != leader {
-					cancel(errDeposed)
-				}
-			case <-ctx.Done():
-				return
+		for range wait.Ticks(ctx, cluster.LeaderPollInterval) {
+			if r.Peers.Status().Leader != leader {
+				cancel(errDeposed)
 			}
 		}
 	}()
@@ -40,14 +33,5 @@ func (r *Collector) askLeader(ctx context.Context, leader string) (api.Status, e
 
 // awaitLeader waits until this node knows a leader, and reports whether it did before ctx ended.
 func (r *Collector) awaitLeader(ctx context.Context) bool {
-	tick := time.NewTicker(cluster.LeaderPollInterval)
-	defer tick.Stop()
-	for r.Peers.Status().Leader == "" {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return false
-		}
-	}
-	return true
+	return wait.Poll(ctx, cluster.LeaderPollInterval, func() bool { return r.Peers.Status().Leader != "" })
 }

@@ -67,15 +67,7 @@ func (r *Reach) databaseAnswer(pipeline string) ServerAnswer {
 
 // UnreachableServers returns the names of these pipelines' servers that do not respond.
 func (r *Reach) UnreachableServers(pipelines []string) (names []string) {
-	if r.Kafka.Unreachable {
-		names = append(names, "Kafka")
-	}
-	for _, p := range pipelines {
-		if r.databaseAnswer(p).Unreachable {
-			names = append(names, databaseLabel(p))
-		}
-	}
-	return names
+	return r.serversWhere(pipelines, func(a ServerAnswer) bool { return a.Unreachable })
 }
 
 // ServersBlockingTransfer returns nil if the node that other describes would be a better leader.
@@ -100,17 +92,16 @@ func (r *Reach) ServersBlockingTransfer(other *Reach, waiting []string) (lacks [
 			return nil
 		}
 	}
-	return other.failingServers(waiting)
+	return other.serversWhere(waiting, func(a ServerAnswer) bool { return a.Error != "" })
 }
 
-// failingServers returns the names of these pipelines' servers that do not respond or reject the
-// node.
-func (r *Reach) failingServers(pipelines []string) (names []string) {
-	if r.Kafka.Error != "" {
+// serversWhere returns the names of these pipelines' servers whose answer matches.
+func (r *Reach) serversWhere(pipelines []string, matches func(ServerAnswer) bool) (names []string) {
+	if matches(r.Kafka) {
 		names = append(names, "Kafka")
 	}
 	for _, p := range pipelines {
-		if r.databaseAnswer(p).Error != "" {
+		if matches(r.databaseAnswer(p)) {
 			names = append(names, databaseLabel(p))
 		}
 	}

@@ -2,7 +2,6 @@ package supervisor
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -50,10 +50,7 @@ type Pipelines []Pipeline
 
 // Find returns the pipeline with a name, or nil.
 func (all Pipelines) Find(name string) *Pipeline {
-	if i := slices.IndexFunc(all, func(p Pipeline) bool { return p.Name == name }); i >= 0 {
-		return &all[i]
-	}
-	return nil
+	return slicesx.Find(all, func(p Pipeline) bool { return p.Name == name })
 }
 
 // RemovedFromConfig returns the pipelines that are in the Raft state but not in the config file,

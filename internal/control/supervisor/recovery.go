@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -161,9 +162,4 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 const maxCause = 300
 
 // TruncateCause truncates a cause to the length that is stored with each gap.
-func TruncateCause(cause string) string {
-	if runes := []rune(cause); len(runes) > maxCause {
-		return string(runes[:maxCause]) + "..."
-	}
-	return cause
-}
+func TruncateCause(cause string) string { return human.Abbreviate(cause, maxCause) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -113,7 +114,7 @@ func (w *worker) conditionFailed(ctx context.Context, bf *Backfill, err error) b
 func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
-			"because the query for the related rows (touches setting, WHERE %s) failed", abbreviateCondition(b.Where)), Err: why, Fix: fix,
+			"because the query for the related rows (touches setting, WHERE %s) failed", human.Abbreviate(b.Where, 100)), Err: why, Fix: fix,
 	}
 	err := queueAllRows(ctx, w.Repository, w.Router, route.TouchQuery{Table: b.Table, Through: b.Through})
 	if err == nil {
@@ -131,15 +132,6 @@ func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fi
 		w.Logger.DebugContext(ctx, "the query for related rows (touches setting) failed, "+
 			"and the fallback backfill of the whole table could not be started", "table", b.Table, "err", err)
 	}
-}
-
-// abbreviateCondition returns the beginning of a condition, which may be very long.
-func abbreviateCondition(where string) string {
-	const maxRunes = 100
-	if runes := []rune(where); len(runes) > maxRunes {
-		return string(runes[:maxRunes]) + "..."
-	}
-	return where
 }
 
 // hasFallenBack reports whether the status already shows that a query for related rows of the table

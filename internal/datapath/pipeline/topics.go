@@ -130,14 +130,7 @@ func (m *topicMonitor) topicsByTable() map[string]string {
 
 // checkPeriodically checks the topics periodically until ctx is canceled or a loss is found.
 func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duration) error {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+	for range wait.Ticks(ctx, every) {
 		if err := m.detectLostMessages(ctx, pollTimeout); err != nil {
 			if errors.Is(err, errTopicsLost) {
 				// The offsets acknowledged to this sink are lost, and the next run must not expect
@@ -147,6 +140,7 @@ func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duratio
 			return err
 		}
 	}
+	return context.Cause(ctx)
 }
 
 // detectLostMessages compares the topics in Kafka with the expected state. It stores gaps for any

@@ -128,28 +128,24 @@ func (r *Router) Touched(table string) []string {
 
 // Touching implements source.Touching.
 func (r *Router) Touching(table string) []string {
-	rule := r.findRule(table)
-	if rule == nil {
-		return nil
-	}
-	var names []string
-	for i := range rule.Touches {
-		names = append(names, rule.Touches[i].sourceColumns()...)
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return r.columnsOfTouches(table, (*Touch).sourceColumns)
 }
 
 // ComparedColumns returns the columns that a table's touches list under changed. They can be
 // compared only if the WAL or binlog has the old row.
 func (r *Router) ComparedColumns(table string) []string {
+	return r.columnsOfTouches(table, func(t *Touch) []string { return t.Changed })
+}
+
+// columnsOfTouches returns the columns of all touches of a table, sorted and without duplicates.
+func (r *Router) columnsOfTouches(table string, columnsOf func(*Touch) []string) []string {
 	rule := r.findRule(table)
 	if rule == nil {
 		return nil
 	}
 	var names []string
 	for i := range rule.Touches {
-		names = append(names, rule.Touches[i].Changed...)
+		names = append(names, columnsOf(&rule.Touches[i])...)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)

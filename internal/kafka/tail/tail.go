@@ -7,7 +7,6 @@ package tail
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -126,7 +125,7 @@ func fetchWatermarks(ctx context.Context, consumer *ck.Consumer, topic string, p
 	defer cancel()
 	for {
 		low, high, err = consumer.QueryWatermarkOffsets(topic, partition, int(metadataTimeout.Milliseconds()))
-		if !isCode(err, ck.ErrNotLeaderForPartition) && !isCode(err, ck.ErrLeaderNotAvailable) {
+		if !rdkafka.IsCode(err, ck.ErrNotLeaderForPartition, ck.ErrLeaderNotAvailable) {
 			return low, high, err
 		}
 		select {
@@ -171,7 +170,7 @@ func deliverRecord(consumer *ck.Consumer, opts Options, record *ck.Message, fn f
 	if opts.Group == "" {
 		return nil
 	}
-	if _, err := consumer.StoreMessage(record); err != nil && !isCode(err, ck.ErrState) {
+	if _, err := consumer.StoreMessage(record); err != nil && !rdkafka.IsCode(err, ck.ErrState) {
 		// ErrState means that the partition has been reassigned meanwhile.
 		return fmt.Errorf("storing the consumer offset %s: %w", record.TopicPartition, err)
 	}
@@ -200,9 +199,4 @@ func isPermanentError(code ck.ErrorCode) bool {
 	default:
 		return false
 	}
-}
-
-func isCode(err error, code ck.ErrorCode) bool {
-	var e ck.Error
-	return errors.As(err, &e) && e.Code() == code
 }

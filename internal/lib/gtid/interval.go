@@ -30,11 +30,6 @@ func (s intervals) add(i interval) intervals {
 	return slices.Replace(s, from, to, i)
 }
 
-func (s intervals) has(n int64) bool {
-	at := sort.Search(len(s), func(i int) bool { return s[i].last >= n })
-	return at < len(s) && s[at].first <= n
-}
-
 // minus returns the numbers of s that are not in other.
 func (s intervals) minus(other intervals) intervals {
 	var remaining intervals

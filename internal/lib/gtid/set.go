@@ -137,9 +137,6 @@ func (s *Set) add(t tsid, i interval) {
 	s.byTSID[t] = s.byTSID[t].add(i)
 }
 
-// Has reports whether a transaction is in the set.
-func (s Set) Has(id ID) bool { return s.byTSID[tsid{id.Source, id.Tag}].has(id.Number) }
-
 // HasSource reports whether the set has any transaction that originated on source.
 func (s Set) HasSource(source UUID) bool {
 	for t := range s.byTSID {

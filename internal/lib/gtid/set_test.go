@@ -155,13 +155,15 @@ func TestSet_AddInAnyOrder(t *testing.T) {
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	var s gtid.Set
 	for n, id := range all {
-		if s.Has(id) {
+		var one gtid.Set
+		one.Add(id)
+		if s.Contains(one) {
 			t.Fatalf("%s is in %s already", id, s)
 		}
 		before := s.Clone()
 		s.Add(id)
 		s.Add(id) // again, as after a reconnect
-		if !s.Has(id) || before.Has(id) || s.Count() != int64(n+1) || s.Minus(before).String() != id.String() {
+		if !s.Contains(one) || before.Contains(one) || s.Count() != int64(n+1) || s.Minus(before).String() != id.String() {
 			t.Fatalf("adding %s to %s: got %s", id, before, s)
 		}
 	}

@@ -1,4 +1,4 @@
-// Package human formats numbers, durations and lists for display.
+// Package human formats numbers, durations, lists and text for display.
 package human
 
 import (
@@ -143,3 +143,30 @@ func ListUpTo(names []string, maxListed int) string {
 
 // List formats all names as "a, b and c".
 func List(names []string) string { return ListUpTo(names, len(names)) }
+
+// Secret says whether a secret is set, without showing it.
+func Secret(secret string) string {
+	if secret == "" {
+		return "(none)"
+	}
+	return "(set)"
+}
+
+// Abbreviate cuts text after maxRunes characters, and marks the cut with "...".
+func Abbreviate(text string, maxRunes int) string {
+	if runes := []rune(text); len(runes) > maxRunes {
+		return string(runes[:maxRunes]) + "..."
+	}
+	return text
+}
+
+// Indent prefixes every line of text but the first with blanks.
+func Indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }
+
+// Nodes formats node IDs as "node a", or "nodes a and b".
+func Nodes(ids []string) string {
+	if len(ids) == 1 {
+		return "node " + ids[0]
+	}
+	return "nodes " + List(ids)
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -22,6 +23,40 @@ func For(ctx context.Context, d time.Duration) bool {
 	case <-timer.C:
 		return true
 	}
+}
+
+// Ticks yields once per interval until ctx ends. Like a time.Ticker, it drops the ticks that a slow
+// loop misses.
+func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for {
+			select {
+			case now := <-tick.C:
+				if !yield(now) {
+					return
+				}
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// Poll calls done at once and then once per interval, and reports whether done returned true before
+// ctx ended.
+func Poll(ctx context.Context, interval time.Duration, done func() bool) bool {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for !done() {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
 }
 
 // Aligned returns a pause of about d that ends on a multiple of d, or on a whole second if d is
@@ -101,8 +136,7 @@ func (n *ErrorDeduper) Is(err error) bool {
 // StableErrorText returns the part of an error's text that stays the same when the error recurs. It
 // omits the library error inside a Fault, which may contain a changing port or duration.
 func StableErrorText(err error) string {
-	var fault *kafkasync.Fault
-	if errors.As(err, &fault) {
+	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		return fault.What
 	}
 	return err.Error()

@@ -104,3 +104,40 @@ func TestDutyCycle_IgnoresSingleSlowRun(t *testing.T) {
 		}
 	}
 }
+
+func TestTicks_KeepRateUntilContextEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
+		defer cancel()
+		began := time.Now()
+		var got []time.Duration
+		for range wait.Ticks(ctx, time.Second) {
+			got = append(got, time.Since(began))
+			wait.For(ctx, 300*time.Millisecond)
+		}
+		if want := "[1s 2s 3s]"; fmt.Sprint(got) != want {
+			t.Errorf("got ticks at %v, want %s", got, want)
+		}
+	})
+}
+
+func TestPoll_EndsWhenDoneOrContextEnds(t *testing.T) {
+	for _, tt := range []struct {
+		doneAfter, wantTook time.Duration
+		want                bool
+	}{
+		{0, 0, true},
+		{1500 * time.Millisecond, 2 * time.Second, true},
+		{time.Hour, 2500 * time.Millisecond, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond)
+			defer cancel()
+			began := time.Now()
+			got := wait.Poll(ctx, time.Second, func() bool { return time.Since(began) >= tt.doneAfter })
+			if took := time.Since(began); got != tt.want || took != tt.wantTook {
+				t.Errorf("done after %v: got %t after %v, want %t after %v", tt.doneAfter, got, took, tt.want, tt.wantTook)
+			}
+		})
+	}
+}

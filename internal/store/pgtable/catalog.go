@@ -9,6 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
@@ -48,10 +49,7 @@ func (t *target) readColumns(ctx context.Context, conn *pgx.Conn) ([]column, err
 }
 
 func findColumn(columns []column, name string) *column {
-	if at := slices.IndexFunc(columns, func(c column) bool { return c.Name == name }); at >= 0 {
-		return &columns[at]
-	}
-	return nil
+	return slicesx.Find(columns, func(c column) bool { return c.Name == name })
 }
 
 // primaryKey returns the key columns in key order.

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -269,9 +270,5 @@ func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) er
 }
 
 func withVersion(ids []string, version int64) []store.Document {
-	docs := make([]store.Document, len(ids))
-	for i, id := range ids {
-		docs[i] = store.Document{ID: id, Version: version}
-	}
-	return docs
+	return slicesx.Map(ids, func(id string) store.Document { return store.Document{ID: id, Version: version} })
 }

@@ -6,6 +6,7 @@
 package record
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -266,9 +267,7 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	if e.Created && f.Stage == Planned {
 		f.Stage, f.Marked = Created, now
 	}
-	if f.Outdated == "" {
-		f.Outdated = e.Outdated
-	}
+	f.Outdated = cmp.Or(f.Outdated, e.Outdated)
 	if e.Mark > f.Mark {
 		f.Mark, f.Marked = e.Mark, now
 	}

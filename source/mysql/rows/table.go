@@ -113,15 +113,7 @@ func (t *TableInfo) mayBeRowEnd(m *replication.TableMapEvent, i int) bool {
 // IsSequence reports whether t has the columns of a MariaDB sequence, which is logged as a table.
 func (t *TableInfo) IsSequence() bool {
 	names := [...]string{"next_not_cached_value", "minimum_value", "maximum_value", "start_value", "increment", "cache_size", "cycle_option", "cycle_count"}
-	if len(t.Columns) != len(names) || len(t.PrimaryKey) > 0 {
-		return false
-	}
-	for i, name := range names {
-		if t.Columns[i].Name != name {
-			return false
-		}
-	}
-	return true
+	return len(t.PrimaryKey) == 0 && slices.EqualFunc(t.Columns, names[:], func(c ColumnInfo, name string) bool { return c.Name == name })
 }
 
 func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, error) {

@@ -1,6 +1,7 @@
 package pgoutput
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -235,10 +236,7 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 
 // limitMemory moves the largest transactions to files until the total is within the limit.
 func (d *Decoder) limitMemory() {
-	limit := d.streams.limit
-	if limit == 0 {
-		limit = maxStreamedBytes
-	}
+	limit := cmp.Or(d.streams.limit, maxStreamedBytes)
 	for {
 		held, largest := 0, (*transaction)(nil)
 		for _, t := range d.streams.running {

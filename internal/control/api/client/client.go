@@ -136,10 +136,12 @@ func (c *Client) unexpectedStatusError(code int, path string, body []byte) error
 		c.address, path, code, http.StatusText(code), strings.TrimSpace(string(body)))
 }
 
+// isTLSError reports whether a node responded, but the TLS handshake failed.
+func isTLSError(err error) bool { return fixForTLSError(err) != "" }
+
 // noAnswerFault returns the error for a request that got no response.
 func (c *Client) noAnswerFault(err error) error {
-	var failed *url.Error
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
 		err = failed.Err // drop the URL: the Fault has the address
 	}
 	fault := &kafkasync.Fault{

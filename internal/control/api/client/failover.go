@@ -134,7 +134,7 @@ func queryWithFailover[T any](ctx context.Context, node *Client, one func(contex
 				}
 			case !kafkasync.Unreachable(l.err):
 				return l.answer, l.err // the node is reachable, and the others would return the same error
-			case failed == nil || strings.HasPrefix(failed.What, noAnswer): // a TLS error is more informative than a refused connection
+			case failed == nil || !isTLSError(failed): // a TLS error is more informative than a refused connection
 				errors.As(l.err, &failed)
 			}
 		case <-timer.C:
@@ -154,7 +154,7 @@ func queryWithFailover[T any](ctx context.Context, node *Client, one func(contex
 		return best.answer, nil
 	}
 	var none T
-	if strings.HasPrefix(failed.What, noAnswer) {
+	if !isTLSError(failed) {
 		failed.What = noAnswer + strings.Join(asked, " or ")
 	}
 	return none, failed

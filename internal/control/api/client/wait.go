@@ -28,7 +28,7 @@ func (c *Client) Wait(ctx context.Context, request api.WaitStore, timeout time.D
 		switch {
 		case err == nil, time.Since(began) >= timeout:
 			return result, err
-		case kafkasync.Unreachable(err) && fixForTLSError(err) == "", refused && (refusal.Code == api.Unavailable || refusal.Code == api.TimedOut):
+		case kafkasync.Unreachable(err) && !isTLSError(err), refused && (refusal.Code == api.Unavailable || refusal.Code == api.TimedOut):
 		case refused && refusal.Code != api.Conflict && request.WaitedSeconds > 0:
 			resumes = false // a node of an earlier release rejects WaitedSeconds
 		default:

@@ -16,8 +16,7 @@ import (
 // RequireReady returns an error until every node can read backfills from the Raft log.
 func (b *Repository) RequireReady(ctx context.Context) error {
 	err := b.Ready(ctx, false)
-	var fault *kafkasync.Fault
-	if errors.As(err, &fault) {
+	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		return &api.Refusal{Code: api.Unavailable, Fault: *fault}
 	}
 	return err
