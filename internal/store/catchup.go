@@ -21,7 +21,8 @@ func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known 
 	if err := f.refresh(ctx); err != nil {
 		return err
 	}
-	// While the provider is unavailable, the wait ends, and lists the pending vectors as excepted.
+	// While the embedding provider is unavailable, 'store wait' returns, and lists the pending
+	// vectors as an exception.
 	waiting, err := f.awaitsVectors(ctx)
 	if err != nil || waiting && f.canEmbed() {
 		return err

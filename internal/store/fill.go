@@ -15,8 +15,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fill is this process's share of one fill. Every process consumes the table's topic; the process
-// in charge also runs the remaining tasks.
+// fill is this process's part in one generation of the documents: the initial load or a reindex.
+// Every process consumes the table's topic; the process in charge (chosen by the leader) also runs
+// the remaining tasks.
 type fill struct {
 	store     *Store
 	name      string
@@ -45,15 +46,15 @@ type fill struct {
 	edits      edits
 	// verifier is the latest verification. Only the step verify uses it.
 	verifier *verifier
-	derived  time.Time // when the dependencies were last derived; only derive uses it
-	// pass is the pass that this process runs, or nil. Only its task uses it.
+	derived  time.Time // only refreshDependencies uses it
+	// pass is the reconciliation pass that this process runs, or nil. Only its task uses it.
 	pass *pass
 
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
 
 	foreign   error // the ownership conflict that blocks createAsOwner; only that step uses it
 	monitored bool  // only the step restIfIdle uses it
-	claimed   bool  // only the step claim uses it
+	claimed   bool  // only the step setMissingOwner uses it
 }
 
 func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {

@@ -27,15 +27,16 @@ func (f *fill) create(ctx context.Context, answer *record.Answer, known *record.
 	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Created: true})
 }
 
-// finish runs the pending sweep, and starts serving a new fill. Both wait until every partition has
-// consumed the backfill. An earlier sweep would reload the documents that other partitions are
-// about to write.
+// finish runs the pending purge of stale documents (sweep), and switches applications to a new
+// fill. Both wait until every partition has consumed the backfill. An earlier purge would reload
+// the documents that other partitions are about to write.
 func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
-	// No pass advances during a resend, and only the sweep ends the resend.
+	// Do not wait for a reconciliation pass while all rows are being resent: no pass advances
+	// during the resend, and only the purge ends the resend.
 	if f.target.Reader == nil && !known.Resending && known.Passes.HoldsSweep() {
 		return nil
 	}
@@ -50,8 +51,8 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 			return err
 		}
 	}
-	// A process reports a sweep before it commits the offset. So after the barrier, the leader
-	// knows the sweep of the fill's own backfill.
+	// A process reports a sweep message before it commits the message's offset. So after the
+	// barrier, the leader knows about the sweep that ends this fill's backfill.
 	answer, err := f.store.report(ctx, record.Report{})
 	if err != nil {
 		return err
@@ -71,9 +72,9 @@ func (f *fill) sweep(ctx context.Context, version int64) error {
 	return f.list(ctx, version, func(ids []string) error { return f.write(ctx, withVersion(ids, version)) })
 }
 
-// sweepWriteOnly is sweep for a target without a Reader. It also deletes the rejected documents,
-// because they still have their old versions. It therefore waits while many documents are rejected;
-// otherwise a mistake in the query would empty the target.
+// sweepWriteOnly purges the stale documents of a target without a Reader. It also deletes the
+// rejected documents, because they still have their old versions. It therefore waits while many
+// documents are rejected; otherwise a mistake in the query would empty the target.
 func (f *fill) sweepWriteOnly(ctx context.Context, version int64) error {
 	answer, err := f.store.report(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
@@ -106,7 +107,8 @@ func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
 		if err := f.checkSwitch(ctx, next, former); err != nil {
 			return err
 		}
-		// A search by meaning would miss documents. The task maintainEmbedder reports an outage.
+		// Wait for pending vectors, or vector searches would miss documents. The task
+		// maintainEmbedder reports an outage.
 		if waiting, err := f.awaitsVectors(ctx); err != nil || waiting && !next.Adopt {
 			return err
 		}

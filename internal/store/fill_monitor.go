@@ -11,18 +11,19 @@ import (
 )
 
 const (
-	// checkInterval is how often the target's mark is checked and its documents are counted.
+	// checkInterval is how often the target's watermark (see Marker) is checked and its documents
+	// are counted.
 	checkInterval = 5 * time.Second
 	// The interval of an idle store is checkCost for each store of the process, up to
 	// maxCheckInterval. Each check sends three requests to the target.
 	checkCost, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
-	// markInterval is how often the mark is raised. A restored backup is assumed to be older.
+	// markInterval is how often the watermark is raised. A restored backup is assumed to be older.
 	markInterval = time.Minute
 	// countPause is the minimum time between two counts of a table, as a multiple of their duration.
 	countPause = 50
 )
 
-// restIfIdle postpones the checks of an idle store in a process with many stores. The rest ends
+// restIfIdle postpones the checks of an idle store in a process with many stores. The delay ends
 // once the store has work or an error.
 func (f *fill) restIfIdle(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
 	s := f.store
@@ -46,7 +47,7 @@ func (f *fill) restIfIdle(ctx context.Context, _ *record.Answer, _ *record.Fill)
 	return nil
 }
 
-// checkTarget detects data loss in the target. The process in charge also raises the mark, and
+// checkTarget detects data loss in the target. The process in charge also raises the watermark, and
 // counts the documents.
 func (f *fill) checkTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if known.Stage == record.Planned {
@@ -82,7 +83,8 @@ func (f *fill) checkTarget(ctx context.Context, answer *record.Answer, known *re
 	return err
 }
 
-// watchTarget requests a pass after a change to the target that the mark does not reveal.
+// watchTarget requests a reconciliation pass after a change to the target that the watermark does
+// not reveal, such as a TRUNCATE.
 func (f *fill) watchTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if f.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
 		return nil

@@ -48,8 +48,8 @@ func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (alive
 	return alive
 }
 
-// listen waits for news or for the pause, and reports whether the leader has renewed the last
-// report.
+// listen waits until the leader's state changes or the pause ends. It reports whether the leader
+// has kept the process's last report alive, so that no new report is needed.
 func (s *Store) listen(ctx context.Context, news int64, pause time.Duration) bool {
 	began := time.Now()
 	if news != 0 {

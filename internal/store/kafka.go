@@ -41,8 +41,8 @@ func KafkaClient() Client {
 // barrier returns once the fill has handled every message that its topic contains now.
 func (f *fill) barrier(ctx context.Context) error { return f.store.cfg.Client.Barrier(ctx, f.group) }
 
-// tail reads a topic from shortly before its end, because an edit may have arrived before the store
-// noticed its backlog.
+// tail reads a topic from shortly before its end, because a small transaction may have arrived
+// before the store noticed its backlog.
 func (s *Store) tail(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
 	options := tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic, Rewind: maxEdits}
 	return s.cfg.Client.Tail(ctx, options, each)

@@ -144,9 +144,9 @@ func (f *fill) isLive() bool {
 }
 
 // overtake writes the edits of a batch's partition, except those of busy documents, until stop is
-// called. The partition's worker calls overtake, and stop waits for the last write, so each ID
-// still has one writer at a time. A second writer could load a row, stall, and write the row back
-// after the worker has applied a truncate.
+// called. The partition's worker calls this, and stop waits for the last write, so each ID still
+// has one writer at a time. A second writer could load a row, stall, and write the row back after
+// the worker has applied a truncate.
 func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
 	// The last batch of a backlog may be smaller than backlogBatch, and still queues behind the
 	// batches of all other partitions.

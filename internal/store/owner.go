@@ -28,8 +28,8 @@ func (s *Store) owner(answer *record.Answer) Owner {
 	return Owner{Installation: answer.Installation, Store: s.cfg.Name, Ephemeral: answer.Ephemeral}
 }
 
-// foreignClaims returns the fills in the target that are not this store's. A fill without an owner
-// belongs to the record that names the fill.
+// foreignClaims returns the fills (indexes or key spaces) in the target that are not this store's.
+// A fill without an owner belongs to the store whose record lists the fill.
 func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Claim, error) {
 	own, known := s.owner(answer), &answer.Record
 	if s.cfg.Target.Owners == nil || own == (Owner{}) {
@@ -40,7 +40,7 @@ func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Cla
 	// Otherwise the index that a takeover leaves behind would block every later reindex.
 	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c Claim) bool {
-		if c.Fill == "" { // after the first fill, these are the store's own rows without their state
+		if c.Fill == "" { // once served: the store's own rows, whose state tables were lost
 			return known.Served != nil
 		}
 		if c.Owner == (Owner{}) {
@@ -62,7 +62,8 @@ func (s *Store) checkTakeOver(answer *record.Answer, foreign []Claim) error {
 	return nil
 }
 
-// Fault returns the error for the store to, whose target belongs to the claim's owner.
+// Fault returns the error for a store whose target belongs to the claim's owner. to identifies that
+// store.
 func (c Claim) Fault(place string, to Owner) *kafkasync.Fault {
 	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
 	switch c.Owner.Installation {

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// flushInterval is how long a pass collects suspects before it writes them.
+	// flushInterval is how long a reconciliation pass collects suspects (documents that seem to
+	// differ) before it repairs them.
 	flushInterval = 5 * time.Second
 	// saveInterval is how often a pass stores its cursor.
 	saveInterval = time.Minute
@@ -38,15 +39,15 @@ type pass struct {
 	drift    *record.Drift      // includes this pass's findings; nil if there are none
 
 	suspects map[string]pair // the documents that seemed to differ
-	// held holds up to maxSuspects withheld deletes, because the walk and the listing may both find
-	// a document.
+	// held has the IDs of up to maxSuspects deletes that the delete guard has withheld, because the
+	// table scan and the listing of the target may both find a document.
 	held           map[string]bool
 	flushed, saved time.Time
 	unthrottled    *pacer
 }
 
-// reconcile starts the pass that is due, or resumes the current one. The leader does that for a
-// target that cannot be read back.
+// reconcile starts the reconciliation pass that is due, or resumes the current one. The leader does
+// that for a target that cannot be read back.
 func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	mayRun := f.store.queryBlocked(f.def.Query) == nil // checkQuery reports why not
 	if known != answer.Record.Served || f.target.Reader == nil || known.Lost() || known.Resending || !mayRun {
@@ -54,7 +55,8 @@ func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *reco
 	}
 	passes := &known.Passes
 	hurried := passes.Requested != nil && answer.Hurry >= passes.NextID()
-	// After a start, the changes of the downtime have the database and the target to themselves.
+	// Right after a start, run no pass, so that the changes made during the downtime are applied at
+	// full speed.
 	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.PassGap && !passes.Repair && answer.Hurry < passes.NextID() {
 		return nil
 	}
@@ -98,8 +100,8 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 	}
 	current := passes.Current
 	if f.pass == nil || f.pass.replaced() {
-		// A listing has no stored cursor. If it restarted after each deployment, a large store
-		// would never get another walk.
+		// Abort instead of resuming: the listing of the target has no stored cursor. If the listing
+		// restarted after each deployment, a large store would never get another table scan.
 		if current.Walked || current.Background() && f.store.backgroundPacer == nil {
 			end := &record.PassEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
 			return f.store.sendEvent(ctx, record.Event{Fill: f.name, Pass: end, RequestPass: current.Why})
@@ -178,7 +180,8 @@ func (p *pass) runUntilReplaced(ctx context.Context) error {
 }
 
 func (p *pass) run(ctx context.Context) error {
-	// A retry can rest for hours, and status must not show the last attempt's error meanwhile.
+	// A retried background pass can pause for hours, and status must not show the last attempt's
+	// error meanwhile.
 	if p.stored.Background() {
 		p.fill.store.setLastError("reconcile "+p.fill.name, nil)
 	}

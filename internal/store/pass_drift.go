@@ -26,7 +26,7 @@ type drift struct {
 // A doubtful document does not count as drift: the pass repairs it anyway, and a false alarm costs
 // more than a missed one.
 func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
-	// Most suspects were in flight, and have arrived by now.
+	// Most suspects only had a change in flight, which has been applied by now.
 	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
 		return found, err
 	}
@@ -44,8 +44,9 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 			wait.For(ctx, checkInterval+time.Second)
 		}
 		if p.differencesExpected() || p.fill.store.cfg.CatchUp(ctx) != nil || p.differencesExpected() {
-			// A later pass deletes. Ahead of a lagging pipeline, deletes could trip the delete
-			// guard; during a gap, they would bypass the guard of the sweep.
+			// Leave the deletes to a later pass. While the pipeline lags, they could trip the
+			// delete guard; while the table has a gap (missed changes), they would bypass the guard
+			// on the purge that follows the backfill.
 			maps.DeleteFunc(p.suspects, func(_ string, one pair) bool { return !one.want.exists })
 			clear(found.documents)
 		} else if versions == nil {

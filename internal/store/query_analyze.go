@@ -61,8 +61,9 @@ func (s *Store) queryBlocked(query string) error {
 	if query != s.cfg.Definition.Query {
 		return nil
 	}
-	// Analyses run one at a time, so a restart would delay the last of many stores by seconds. With
-	// the embedded broker, no other process could run the served query instead.
+	// With the embedded broker, let an unchanged query run before it is analyzed. Analyses run one
+	// at a time, so a restart would delay the last of many stores by seconds, and no other process
+	// could run the query meanwhile.
 	known := &s.answer.Load().Record
 	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Served != nil && known.Served.Definition.Hash == s.cfg.Definition.Hash {
 		return nil

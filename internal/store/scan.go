@@ -17,7 +17,7 @@ import (
 // error, a scan resumes at its cursor.
 type scan struct {
 	fill   *fill
-	pacer  func() *pacer // a pass changes its pace when it finds drift
+	pacer  func() *pacer // a function, because a pass speeds up when it finds drift
 	work   atomic.Int64  // see record.PassProgress.Work
 	cursor string
 	walked bool
@@ -96,8 +96,9 @@ func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error
 	defer cancel()
 	pages, cursor := make(chan tablePage, pagesAhead), s.cursor
 	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
-	// Each row that is inserted between the listing and the walk costs a second load of its bucket,
-	// so a slow scan lists at its end.
+	// Only a fast scan lists the target concurrently. Each row that is inserted between the listing
+	// and the table scan costs a second load of its idSums bucket, so a slow scan lists the target
+	// at its end.
 	if s.pacer().atFullSpeed() && s.listed == nil {
 		// After an error, listUnseen lists again.
 		helpers.Go(func() { s.listed, _ = s.listSums(ctx) })
@@ -241,8 +242,8 @@ func (f *fill) list(ctx context.Context, below int64, each func(ids []string) er
 	}
 }
 
-// rechecks is how often a suspect is compared again. Once would be enough, except for a row that is
-// changed and changed back in between.
+// rechecks is how often a document that seems to differ is compared again. Once would be enough,
+// except for a row that is changed and changed back in between.
 const rechecks = 2
 
 // recheck keeps only the suspects that are really wrong: those whose row and document stay

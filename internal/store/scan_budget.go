@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// Budgets limit the passes of all stores that read from one pipeline's database.
+// Budgets throttle the reconciliation passes of all stores that read from one pipeline's database.
 type Budgets struct {
 	background *budget // nil if background passes are off
 	waits      *pacer  // for the passes that 'store wait' needs
@@ -133,7 +133,8 @@ func (p *pacer) await(ctx context.Context) error {
 	}
 }
 
-// do runs a step in the database once the earlier steps are paid for, and returns its duration.
+// do runs a step in the database after the pause that the earlier steps require, and returns its
+// duration.
 func (p *pacer) do(ctx context.Context, step func() (rows int, err error)) (time.Duration, error) {
 	if err := p.await(ctx); err != nil {
 		return 0, err
@@ -141,9 +142,9 @@ func (p *pacer) do(ctx context.Context, step func() (rows int, err error)) (time
 	return p.doNow(step)
 }
 
-// doNow is do without the pause.
+// doNow runs a step at once, charges its cost, and returns its duration.
 func (p *pacer) doNow(step func() (rows int, err error)) (time.Duration, error) {
-	p.budget.charge(p, 0) // idle time must not pay for the step
+	p.budget.charge(p, 0) // drops the credit for idle time, which must not offset the step
 	began := time.Now()
 	rows, err := step()
 	took := min(time.Since(began), maxStep)

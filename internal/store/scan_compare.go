@@ -31,7 +31,7 @@ func stateOf(d *Document, rejected map[string]error) state {
 	return state{}
 }
 
-// loadHashes returns the query's side of each pair.
+// loadHashes returns the state of each document as the query returns it.
 func (f *fill) loadHashes(ctx context.Context, ids []string) (map[string]pair, error) {
 	pairs := make(map[string]pair, len(ids))
 	return pairs, f.load(ctx, withVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
@@ -42,7 +42,7 @@ func (f *fill) loadHashes(ctx context.Context, ids []string) (map[string]pair, e
 	})
 }
 
-// readHashes adds the target's side to each pair.
+// readHashes adds the target's state of each document to pairs.
 func (f *fill) readHashes(ctx context.Context, pairs map[string]pair) error {
 	want := make(map[string]uint64, len(pairs))
 	for id, p := range pairs {
@@ -109,7 +109,7 @@ func (f *fill) compare(ctx context.Context, ids []string) (map[string]pair, erro
 	})
 }
 
-// stored returns the target's side of documents, and sees every acknowledged write.
+// stored returns the state of documents in the target, and sees every acknowledged write.
 func (f *fill) stored(ctx context.Context, ids []string) (map[string]state, error) {
 	states := make(map[string]state, len(ids))
 	if reader, ok := f.target.Reader.(VersionReader); ok {

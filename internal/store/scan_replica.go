@@ -23,8 +23,8 @@ const (
 	replicaWarningTTL = 2 * time.Minute
 )
 
-// replicaScan is a scan's use of the read replica. The replica only nominates suspects: they are
-// loaded from the primary before they are counted, written or deleted.
+// replicaScan is a scan's use of the read replica. The replica only finds documents that seem to
+// differ: they are loaded from the primary before they are counted, written or deleted.
 type replicaScan struct {
 	// mayWait reports whether the scan waits for an unusable replica, instead of reading the
 	// primary. It is nil if the scan reads only the primary.
@@ -105,7 +105,8 @@ func (f *fill) replicaWarnings() []kafkasync.Fault {
 	return []kafkasync.Fault{{What: truncateText(what, maxErrorBytes), Fix: fault.Fix}}
 }
 
-// mayWaitForReplica reports whether nothing depends on the pass.
+// mayWaitForReplica reports whether the pass may wait for an unusable replica: it is a background
+// pass that neither the store nor a 'store wait' depends on.
 func (p *pass) mayWaitForReplica() bool {
 	return p.stored.Background() && p.fill.known().Passes.Regular == "" && p.fill.store.answer.Load().Hurry < p.stored.ID
 }

@@ -76,7 +76,7 @@ type Store struct {
 	caughtUp    atomic.Int64                  // see record.Report.CaughtUp
 	analyzed    atomic.Int64                  // see record.Report.Analyzed
 	reported    atomic.Pointer[record.Report] // the status in the last successful report
-	analysisDue atomic.Int64                  // when derive must run next, in Unix nanoseconds
+	analysisDue atomic.Int64                  // the next refreshDependencies, in Unix nanoseconds
 	step        wait.Signal                   // wakes the tasks that run afterReport
 
 	mu            sync.Mutex
@@ -86,7 +86,7 @@ type Store struct {
 	queueWarnings []kafkasync.Fault // from Queue.Trim
 	queryErr      error             // why the configured query must not run; nil if it may
 	queryTrial    queryTrial        // set if the configured query would overwrite documents
-	targetOK      bool              // the target has passed Writer.Try
+	targetOK      bool              // the target has passed Writer.TryWrite
 }
 
 const (

@@ -13,9 +13,10 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Target holds the documents of a store. Its methods take the name of a fill, such as
-// "20261121-103000". They must be idempotent, and safe for concurrent use by several goroutines and
-// processes. If the target is down or overloaded, they return an error, and the store retries.
+// Target holds the documents of a store. Its methods take the name of a fill (an initial load or a
+// reindex), such as "20261121-103000". They must be idempotent, and safe for concurrent use by
+// several goroutines and processes. If the target is down or overloaded, they return an error, and
+// the store retries.
 type Target struct {
 	Writer Writer
 	// Marker is nil if the target cannot hold metadata. Data loss then goes undetected.
@@ -47,7 +48,7 @@ type Writer interface {
 	// DeleteOlder deletes all documents with a lower version.
 	DeleteOlder(ctx context.Context, fill string, version int64) error
 	// Try returns an error if the target is unreachable or would reject doc. It leaves no data
-	// behind. If doc has no body, Try tests only the address and the credentials.
+	// behind. If doc has no body, TryWrite tests only the address and the credentials.
 	Try(ctx context.Context, doc Document) error
 }
 
@@ -149,7 +150,7 @@ type Mapper interface {
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
 }
 
-// Watcher detects changes to many documents that leave the mark intact, such as a TRUNCATE.
+// Watcher detects changes to many documents that leave the watermark intact, such as a TRUNCATE.
 type Watcher interface {
 	// Watch calls requestPass if there was such a change since the last successful call.
 	Watch(ctx context.Context, fill string, requestPass func(why string) error) error

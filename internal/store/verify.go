@@ -67,7 +67,7 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	r := &v.result
 	f.store.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
 	event := record.Event{Fill: f.name, Verified: r}
-	if v.withheld { // passes display the hold, and lift it when the rows come back
+	if v.withheld { // a pass reports the withheld deletes, and clears them if the rows return
 		event.RequestPass = "the weekly verification has found documents that the query does not return"
 	}
 	return f.store.sendEvent(ctx, event)
@@ -143,7 +143,8 @@ func (v *verifier) confirm(ctx context.Context) error {
 			r.Examples = append(r.Examples, truncateText(id, maxReason))
 		}
 	}
-	// The walk's count gives the number of extra documents, unless the query has lost rows since.
+	// The table scan's count gives the number of extra documents, unless the query has lost rows
+	// since.
 	extra, guard := max(r.Extra, v.had-r.Checked), v.known().Passes.GuardAt(time.Now(), v.had)
 	if v.withheld = r.Automatic && r.Extra > 0 && !guard.Allows(extra, v.had-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
@@ -170,7 +171,8 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 }
 
 // catchUp waits until the fill has applied all changes committed so far: the pipeline has published
-// them and the rows that they touch, and the consumers have handled those messages.
+// them and the related rows that they affect (touches), and the consumers have handled those
+// messages.
 func (v *verifier) catchUp(ctx context.Context) error {
 	// The pipeline's lag is based on a slightly old response of the database server.
 	const margin = time.Second

@@ -66,8 +66,8 @@ func (f *fill) planBatch(batch []kafkasync.Message) batchWork {
 			}
 			continue
 		}
-		// A public backfill omits inheriting tables. Without a Reader, its sweep would delete
-		// their documents.
+		// A backfill for all consumers omits inheriting tables. Without a Reader, the purge (sweep)
+		// after that backfill would delete their documents.
 		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.known().ReadsChildren() {
 			w.pass = m.Table + " was backfilled without its inheriting tables"
 		} else {
@@ -93,7 +93,7 @@ func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error 
 		return f.enqueue(ctx, batch)
 	}
 	w := f.planBatch(batch)
-	// Without a Reader, a pass is a backfill, and backfill messages carry no commit.
+	// Without a Reader, reconciliation runs as a backfill, and backfill messages carry no commit.
 	if pass := f.known().Passes.Current; pass != nil && f.target.Reader == nil {
 		w.commits = append(w.commits, pass.Commits()...)
 	}
@@ -118,8 +118,8 @@ func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error 
 }
 
 // writeBatch loads and writes the documents of a batch. A large batch spends most of its time
-// queued for a writer token, and any edit may overtake it meanwhile. Once the batch is being
-// written, only edits of other documents may.
+// queued for a writer token, and any small transaction (edit) may be written ahead of it meanwhile.
+// Once the batch is being written, only edits of other documents may.
 func (f *fill) writeBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil

@@ -11,7 +11,7 @@ func fromDelayMessage(d *Document) bool { return d.Version%2 == 1 }
 
 // redundant reports whether writing a delay message's document would change nothing. An equal hash
 // is not enough: a slow writer may still hold an intermediate value of the row, and the target
-// rejects that write only if it has the version of the instant message.
+// rejects that write only if it has the version of the original, undelayed message.
 func redundant(d *Document, stored Stored) bool {
 	return stored.Version >= d.Version-1 && stored.Hash == Hash(d.Body)
 }

@@ -51,7 +51,7 @@ func (d *Document) AppendVectors(dst []byte) []byte {
 	return dst
 }
 
-// AppendSources appends a JSON object with the source of each vector that the document has.
+// AppendSources appends a JSON object with the Source hash of each vector that the document has.
 func (d *Document) AppendSources(dst []byte) []byte {
 	dst = append(dst, '{')
 	separator := ""

@@ -4,13 +4,14 @@ import "sync"
 
 const (
 	// cacheBytes is the size of each of the cache's two generations. One generation holds the
-	// vectors of all parts in flight, so a write that the target fails is retried for free.
+	// vectors of all parts in flight, so retrying a write that the target has failed needs no
+	// provider request.
 	cacheBytes    = 16 << 20
 	entryOverhead = 128
 )
 
 // cache holds the recent vectors by source. It also knows the texts in flight, so that concurrent
-// writes of one text, as to both fills of a reindex, pay once.
+// writes of one text, as to the old and the new index of a reindex, need only one provider request.
 type cache struct {
 	mu           sync.Mutex
 	fresh, stale map[string][]byte
@@ -37,8 +38,8 @@ func (c *cache) getLocked(source string) []byte {
 	return c.stale[source]
 }
 
-// claim returns the flight that embeds t's content. If own is set, that is t itself: the caller
-// embeds it, calls finish, and closes done.
+// claim returns the in-flight text that has t's content. If own is set, that is t itself: the
+// caller embeds it, calls storeResults, and closes done.
 func (c *cache) claim(t *text, done <-chan struct{}) (f flight, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 const (
 	// requestsPerMinute is the least number of requests over which tokens_per_minute is spread.
 	requestsPerMinute = 20
-	// editLead is how far an edit may run ahead of the rate limit. It exceeds the share of one bulk
-	// request, so an edit never waits for the bulk.
+	// editLead is how far a small write (edit) may run ahead of the rate limit. It exceeds the
+	// share of one large request, so a small write never waits behind large ones.
 	editLead = 2 * time.Minute / requestsPerMinute
 	// maxRequestTokens is a third of OpenAI's limit, because tokens are only estimated.
 	maxRequestTokens = 100_000

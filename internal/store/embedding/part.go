@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// part is the share of a write whose vectors are in memory together.
+// part is a chunk of one write's documents, whose vectors are in memory together.
 type part struct {
 	step    *Step
 	call    call
@@ -29,8 +29,8 @@ type part struct {
 	missing []gap
 }
 
-// gap is a vector of a document that does not belong to its text yet. Meanwhile the vector holds
-// the previous values, if any.
+// gap is a vector of a document that has not been computed for the current text yet. Meanwhile the
+// vector holds the previous values, if any.
 type gap struct {
 	doc   *store.Document
 	embed int // index into part.embeds and Document.Vectors
@@ -92,7 +92,7 @@ func (p *part) findGaps() {
 	}
 }
 
-// reuse fills the gaps whose vectors a fill already has.
+// reuse copies the missing vectors that the target already stores under the given fill.
 func (p *part) reuse(ctx context.Context, fill string) error {
 	if len(p.missing) == 0 {
 		return nil

@@ -25,7 +25,8 @@ type provider struct {
 	model  string // see record.Embed.Model
 	counts *counts
 
-	// slots is a semaphore for the requests in flight, and editSlot is an extra one for edits.
+	// slots is a semaphore for the requests in flight, and editSlot is an extra slot for small
+	// writes.
 	slots, editSlot chan struct{}
 	// batchSize is halved after a failure, because a slow server may need smaller requests.
 	batchSize  atomic.Int64
@@ -47,7 +48,7 @@ func newProvider(cfg Config, counts *counts) (*provider, error) {
 	return p, nil
 }
 
-// maxBatchSize leaves room for the probe.
+// maxBatchSize returns the most texts per request, leaving room for the Probe text.
 func (p *provider) maxBatchSize() int64 {
 	return int64(max(cmp.Or(p.client.cfg.BatchSize, DefaultBatchSize)-1, 1))
 }
@@ -64,7 +65,7 @@ type text struct {
 // call is the context of one write.
 type call struct {
 	leader   store.Leader
-	edit     bool      // the write is small, and goes before any bulk
+	edit     bool      // the write is small, and has priority over large writes
 	deadline time.Time // no request starts later
 }
 
@@ -186,7 +187,7 @@ func (p *provider) maintain(ctx context.Context, leader store.Leader) error {
 	return cmp.Or(p.limits.report(ctx, leader), p.limits.blocked(leader))
 }
 
-// acquire takes a token from a semaphore. An edit may take the extra token instead.
+// acquire takes a token from a semaphore. A small write (edit) may take the extra token instead.
 func acquire(ctx context.Context, tokens, extra chan struct{}, edit bool) (release func(), ok bool) {
 	if !edit {
 		extra = nil

@@ -16,11 +16,12 @@ import (
 )
 
 const (
-	// patience is how long a write starts requests. With requestTimeout, it stays below maxAge.
+	// patience is how long a write may keep starting provider requests. With requestTimeout, it
+	// stays below maxAge.
 	patience = 20 * time.Second
 	// maxAge is the longest allowed time between loading and writing a document, as in the store.
 	maxAge = time.Minute
-	// editDocuments is the size of the largest write that counts as an edit.
+	// editDocuments is the size of the largest write that counts as an edit, which has priority.
 	editDocuments = 10
 	// partBytes bounds the vectors of one part.
 	partBytes = 2 << 20
@@ -99,7 +100,8 @@ func (s *Step) Counts() record.EmbedCounts {
 }
 
 // Write implements store.Embedder. It writes parts concurrently, each as soon as it has its
-// vectors. After an error, the parts in flight still complete, because they are paid for.
+// vectors. After an error, the parts in flight still complete, because the provider has already
+// billed their texts.
 func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
 	began := time.Now()
 	c := call{leader: leader, edit: len(docs) <= editDocuments, deadline: began.Add(patience)}

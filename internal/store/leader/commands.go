@@ -120,8 +120,8 @@ func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
 	})
 }
 
-// adopt lifts the hold that status displays. Without a hold, adopt approves a resend or a new index
-// in advance.
+// adopt confirms the blocked action that status displays, such as a mass delete. If nothing is
+// blocked, adopt approves a resend or a new index in advance.
 func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	if o.awaitsTakeover() {
 		return o.takeOver(ctx)
@@ -156,7 +156,7 @@ func (s *Leader) holdOf(name string, known *record.Record) *kafkasync.Fault {
 	h, live := s.stateOf(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// A hold's error remains until the first report after 'store adopt'.
+	// The error of a blocked action remains until the first report after 'store adopt'.
 	foreign := known.Next != nil && !s.mayTakeOver(name, known)
 	adopted := known.Newest() != nil && known.Newest().Adopt
 	if hold, ok := errors.AsType[record.HoldError](h.lastError); ok && !adopted {

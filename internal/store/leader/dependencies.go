@@ -71,8 +71,8 @@ func (s *Leader) Targets(pipeline string) []string {
 // Changed returns a channel that is closed when this node has changed the record of a store.
 func (s *Leader) Changed() <-chan struct{} { return s.changed.Next() }
 
-// RequestPass requests a pass for a fill after a commit, and returns once the request is stored in
-// Raft.
+// RequestPass requests a reconciliation pass for a fill after a commit, and returns once the
+// request is stored in Raft.
 func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {
 	h, _ := s.stateOf(f.Store, nil)
 	h.recordMu.Lock()
@@ -130,8 +130,8 @@ func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Repor
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(f.Definition.Table) || slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
-	// The record must show that a table is captured before the fill starts, or Follow would request
-	// a pass for the table.
+	// The record must show that a table is captured before the fill starts, or
+	// MarkDependenciesTracked would request a reconciliation pass for the table.
 	outdated := f.Passes.Regular != dependency.WhyContinuousPasses(f.Trace, s.tablesOf(f, m))
 	return (joining || outdated) && time.Since(since) < coverTimeout
 }

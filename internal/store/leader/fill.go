@@ -23,7 +23,7 @@ type driver struct {
 	*Leader
 
 	name     string
-	known    *record.Record // edit keeps it up to date
+	known    *record.Record // updateFill keeps it up to date
 	report   *record.Report
 	pipeline *supervisor.Pipeline
 }
@@ -168,8 +168,8 @@ func snapshotPending(m *supervisor.Pipeline, view *backfill.View, table string) 
 	})
 }
 
-// startedOnPreviousBroker reports whether a public backfill of the table has sent rows to a broker
-// that is gone.
+// startedOnPreviousBroker reports whether a backfill of the table for all consumers has sent rows
+// to a broker that is gone.
 func startedOnPreviousBroker(known *record.Record, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Backfills, func(b backfill.Backfill) bool {
 		return b.Table == table && b.Why == backfill.Closing && b.Since != 0 && b.State != backfill.Done && b.Began.Before(known.BrokerSince)

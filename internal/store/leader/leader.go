@@ -51,7 +51,7 @@ type Leader struct {
 	changed        wait.Signal // see Changed
 	announced      wait.Signal // signaled when the news of any store changes
 	decoded        decodedRecords
-	starting       chan struct{} // a semaphore for driver.begin
+	starting       chan struct{} // a semaphore for driver.startLoad
 	installationMu wait.Mutex    // held while the installation's id is created
 
 	mu         sync.Mutex

@@ -37,9 +37,9 @@ func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, err
 	return api.Result{}, nil
 }
 
-// ListenAll is a long poll for all stores of a process: it returns once the news of any of them
-// differs, or after record.ReportEvery. It also keeps the process's reports from expiring, so that
-// an idle store need not repeat its report.
+// ListenAll is a long poll for all stores of a process: it returns once the revision
+// (record.Answer.News) of any of them differs, or after record.ReportEvery. It also keeps the
+// process's reports from expiring, so that an idle store need not repeat its report.
 func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.Result, err error) {
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return result, err

@@ -92,7 +92,7 @@ func (s *Leader) AdoptTargets(ctx context.Context, pipeline string) error {
 	return nil
 }
 
-// awaitsTakeover reports whether the hold that status displays is about another owner's target.
+// awaitsTakeover reports whether the store is blocked because its target has another owner.
 func (o *storeCommand) awaitsTakeover() bool {
 	return o.known.Next != nil && slices.ContainsFunc(o.live, func(r record.Report) bool { return r.Foreign })
 }

@@ -16,8 +16,8 @@ import (
 )
 
 // resend sends all rows to one fill, using a backfill addressed to the fill's consumer group. A
-// reindex, too many rejected documents, and the pass or repair of an HTTP store all use
-// resend. recordBackfill stores the backfill's ID in the fill.
+// reindex, too many rejected documents, and the pass or repair of an HTTP store all use this
+// function. recordBackfill stores the backfill's ID in the fill.
 func (d *driver) resend(ctx context.Context, f *record.Fill, recordBackfill func(*record.Fill, uint64)) error {
 	if err := d.pipeline.Backfills.RequireReady(ctx); err != nil {
 		return err
@@ -31,8 +31,8 @@ func (d *driver) resend(ctx context.Context, f *record.Fill, recordBackfill func
 }
 
 // awaitResend returns the backfill if it is done, an error if it is stuck, and nil while it runs.
-// It calls resend if the backfill was never started, or its record expired while no process was
-// reporting.
+// It calls resendAllRows if the backfill was never started, or its record expired while no process
+// was reporting.
 func (d *driver) awaitResend(ctx context.Context, f *record.Fill, id uint64, recordBackfill func(*record.Fill, uint64)) (*backfill.Backfill, error) {
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
@@ -110,7 +110,8 @@ func (d *driver) reconcile(ctx context.Context) error {
 		if !resendDue(f, cmp.Or(r.PassShare, record.DefaultShare), now) {
 			return nil
 		}
-		// Store the pass first, because a stored pass holds back the sweep of its backfill.
+		// Store the pass first, because a stored pass postpones the purge (sweep) that follows its
+		// backfill.
 		return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Passes.Apply(event, now) })
 	}
 	b, err := d.awaitResend(ctx, f, f.Passes.Current.Backfill, func(f *record.Fill, id uint64) {
@@ -136,7 +137,7 @@ func (d *driver) reconcile(ctx context.Context) error {
 // share determines the pause after the backfill.
 func resendDue(f *record.Fill, runShared float64, now time.Time) bool {
 	p := &f.Passes
-	// The new pass would hold back the last one's sweep.
+	// A new pass would postpone the purge (sweep) that the last pass has left pending.
 	if !p.Due(now) || f.Sweep > f.Swept && p.Held() == 0 {
 		return false
 	}

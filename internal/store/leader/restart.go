@@ -21,8 +21,8 @@ import (
 //	any other                    readable      one pass writes what differs
 //	any other                    write-only    a backfill resends all rows
 
-// UseBroker makes all records refer to the node's new embedded broker, which clears their clean
-// marks. It must return before a pipeline acquires its lease, or no store resumes.
+// UseBroker makes all records refer to the node's new embedded broker, which clears their
+// record.CleanStop. It must return before a pipeline acquires its lease, or no store resumes.
 func (s *Leader) UseBroker(ctx context.Context) error {
 	return s.eachStore(func(name string) error { return s.changeLocked(ctx, name, s.useBroker) })
 }
@@ -50,7 +50,7 @@ func (s *Leader) eachStore(do func(name string) error) error {
 	return errors.Join(errs...)
 }
 
-// changeLocked is change for a caller that does not hold storeState.recordMu.
+// changeLocked is updateRecord for a caller that does not hold storeState.recordMu.
 func (s *Leader) changeLocked(ctx context.Context, name string, edit func(*record.Record)) error {
 	h, _ := s.stateOf(name, nil)
 	h.recordMu.Lock()
@@ -107,8 +107,8 @@ type StoppedBroker interface {
 	Err() error
 }
 
-// Drain waits until the stores have handled all messages, and marks each store that has, so that
-// the next start resumes it. Nothing may publish any more.
+// Drain waits until the stores have handled all messages, and records a record.CleanStop for each
+// store that has, so that the next start resumes it. Nothing may publish any more.
 func (s *Leader) Drain(ctx context.Context, broker StoppedBroker) {
 	_ = s.eachStore(func(name string) error { // it returns only nil
 		if err := s.drain(ctx, name, broker); err != nil {
@@ -153,7 +153,8 @@ func (s *Leader) drain(ctx context.Context, name string, broker StoppedBroker) e
 }
 
 // loadsEarly reports whether a fill may load a row before its change is visible, so that only the
-// delay message repairs the document. The query of a touch does not wait for the commit.
+// delay message repairs the document. The query that finds related rows (touches) does not wait for
+// the commit to become visible.
 func (s *Leader) loadsEarly(f *record.Fill) bool {
 	m := s.pipelines.Find(f.Definition.Pipeline)
 	if m == nil || m.Router.HasTouches() && m.Router.RepublishesRows(f.Definition.Table) {

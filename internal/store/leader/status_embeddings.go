@@ -18,8 +18,8 @@ func embeddingsOf(counts record.EmbedCounts, known *record.Record, live []record
 	return status
 }
 
-// pendingVectors returns the exception of a completed wait for the vectors that the served fill
-// lacks, if any.
+// pendingVectors describes the vectors that the served fill still lacks, if any, for the exceptions
+// that 'store wait' lists.
 func (w *waiter) pendingVectors(known *record.Record) []string {
 	_, live := w.stateOf(w.name, nil)
 	if n := progressOf(known.Served.Name, known, live).PendingVectors; n > 0 {

@@ -19,7 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// waits is the state that the waits for one store share. Leader.mu guards all but turn.
+// waits is the state that all 'store wait' calls for one store share. Leader.mu guards all but
+// turn.
 type waits struct {
 	turn chan struct{} // held during a phase; queued waits share the phase's next run
 	// The start of the last complete run of each phase.

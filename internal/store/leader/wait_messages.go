@@ -16,8 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxTouchDepth is how many generations of touch backfills a wait follows. Touches chain, and under
-// load some touch backfill is always running.
+// maxTouchDepth is how many generations of touch backfills (which republish the rows related to a
+// changed row) a 'store wait' follows. One touch can cause another, and under load some touch
+// backfill is always running.
 const maxTouchDepth = 5
 
 // awaitLoaded waits until any reindex or repair is over, and the served fill is complete and has
@@ -138,8 +139,8 @@ func (w *waiter) published(ctx context.Context, m *supervisor.Pipeline) error {
 	})
 }
 
-// awaitBackfills waits for the backfills of touched rows, and for those that close the table's
-// gaps.
+// awaitBackfills waits for the backfills that republish related rows (touches), and for those that
+// resend the table's missed changes (gaps).
 func (w *waiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool {
 		return b.Why == backfill.Touched && (b.State == backfill.Running || b.State == backfill.Paused)

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// quickPass is the longest pass, in work time, that a non-strict wait includes.
+	// quickPass is the longest reconciliation pass, in work time, that a non-strict 'store wait'
+	// waits for.
 	quickPass = 5 * time.Second
 	// quickRows replaces quickPass for a fill whose work was never measured.
 	quickRows = 10_000
@@ -22,14 +23,15 @@ const (
 	maxNeededPasses = 3
 )
 
-// neededPass is a pass that one or more waits depend on.
+// neededPass is a reconciliation pass that one or more 'store wait' calls depend on.
 type neededPass struct {
 	fill   string
 	pass   int
 	covers time.Time // the pass applies everything that was committed before this time
 }
 
-// hurry returns record.Answer.Hurry. The caller holds Leader.mu.
+// hurry returns the ID of the last pass that must run unthrottled: see record.Answer.Hurry. The
+// caller holds Leader.mu.
 func (w *waits) hurry(served *record.Fill) int {
 	if last := len(w.neededPasses) - 1; last >= 0 && served != nil && w.neededPasses[last].fill == served.Name {
 		return w.neededPasses[last].pass
@@ -123,7 +125,7 @@ func (w *waiter) requestPass(ctx context.Context, always bool) (id int, err erro
 	hurried := -1
 	err = w.edit(ctx, func(f *record.Fill) {
 		w.mu.Lock()
-		if hurried < 0 { // edit calls this function twice, and the first call hurries the pass
+		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
 			hurried = w.state.hurry(f)
 		}
 		covers = w.state.published

@@ -45,7 +45,7 @@ func (c *cause) text() string {
 // has reports whether the error or one of its causes is of this type.
 func (c *cause) has(kind string) bool { return c != nil && (c.Type == kind || c.CausedBy.has(kind)) }
 
-// failure is an error response of the engine.
+// engineError is an error response of the engine.
 type engineError struct {
 	status int
 	cause  cause

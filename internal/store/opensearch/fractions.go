@@ -111,8 +111,8 @@ func collectNumbers(all map[string]numberSamples, path string, value any) {
 	}
 }
 
-// guess returns the mapping of a temporary index whose first document has an integer wherever the
-// sample has one. Only the engine knows the effect of its index templates.
+// probeMapping returns the mapping of a temporary index whose first document has an integer
+// wherever the sample has one. Only the engine knows the effect of its index templates.
 func (x *Index) probeMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
 	document := map[string]any{}
 	for path, n := range fields {

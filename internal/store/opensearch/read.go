@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// listed is how many IDs List returns at once.
+	// scrollPageSize is how many IDs List returns at once.
 	scrollPageSize = 1000
 	// scrollKeepAlive is how long the engine keeps a scroll open between two calls.
 	scrollKeepAlive = "10m"

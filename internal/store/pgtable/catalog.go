@@ -109,7 +109,7 @@ func (t *target) reload(ctx context.Context) (l *layout, err error) {
 	return l, nil
 }
 
-// cached returns the latest layout. Mark refreshes the layout every few seconds.
+// cached returns the latest layout. CheckAndRaiseMark refreshes the layout every few seconds.
 func (t *target) cached(ctx context.Context) (*layout, error) {
 	if l := t.layout.Load(); l != nil {
 		return l, nil

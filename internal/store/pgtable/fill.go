@@ -20,7 +20,7 @@ type fillRow struct {
 	Owner   store.Owner
 	Mark    int64
 	Columns []string // the fields of the documents
-	// Identity is the result of identity at the last call of Create or Watch.
+	// Identity is the result of tableFingerprint at the last call of Create or DetectBulkChange.
 	Identity string
 }
 
@@ -155,7 +155,8 @@ func (t *target) exec(ctx context.Context, sql string, args ...any) error {
 // Claims implements store.Owners.
 func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		// Read the rows first, so that a fill that starts meanwhile explains its rows.
+		// Check for rows before reading the fill, so that the rows of a fill that starts meanwhile
+		// are not mistaken for another program's.
 		var hasRows bool
 		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+t.table+")").Scan(&hasRows); err != nil && sqlState(err) != undefinedTable {
 			return err
@@ -172,7 +173,7 @@ func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 // Claim implements store.Owners.
 func (t *target) Claim(ctx context.Context, fill string, owner store.Owner) error {
 	err := t.exec(ctx, "UPDATE "+t.fillTable()+" SET owner = $2 WHERE name = $1 AND owner = ''", fill, ownerText(owner))
-	if sqlState(err) == undefinedTable { // Mark reports the loss
+	if sqlState(err) == undefinedTable { // CheckAndRaiseMark reports the loss
 		return nil
 	}
 	return t.explain("recording the owner of", err)
@@ -192,7 +193,7 @@ func (t *target) identity(ctx context.Context, conn *pgx.Conn, l *layout) (strin
 func (t *target) Watch(ctx context.Context, fill string, requestPass func(why string) error) error {
 	const doing = "checking for a TRUNCATE of"
 	l, err := t.reload(ctx)
-	if err != nil || l.fill.Name != fill { // Mark reports another fill
+	if err != nil || l.fill.Name != fill { // CheckAndRaiseMark reports another fill
 		return t.explain(doing, err)
 	}
 	var identity string
@@ -210,7 +211,8 @@ func (t *target) Watch(ctx context.Context, fill string, requestPass func(why st
 }
 
 // addFields makes the fill write the fields of body that are new, as when the query has a * and its
-// table has gained a column. The new layout changes the identity, so a pass updates the other rows.
+// table has gained a column. The new layout changes the tableFingerprint, so a reconciliation pass
+// updates the other rows.
 func (t *target) addFields(ctx context.Context, l *layout, fill string, body []byte) (*layout, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // the server rejects a malformed document
@@ -220,7 +222,7 @@ func (t *target) addFields(ctx context.Context, l *layout, fill string, body []b
 		}
 		if !slices.Contains(l.fill.Columns, name) {
 			err := t.exec(ctx, "UPDATE "+t.fillTable()+" SET columns = columns || $2::text WHERE name = $1 AND $2 <> ALL (columns)", fill, name)
-			if err != nil && sqlState(err) != undefinedTable { // reload reports the loss
+			if err != nil && sqlState(err) != undefinedTable { // reloadLayout reports the loss
 				return nil, err
 			}
 		}

@@ -5,7 +5,7 @@
 // the schema kafkasync, whose names begin with the table's name and a hash:
 //
 //	NAME_fill          one row: the newest fill's name, owner, mark and columns, the floor below
-//	                   which all versions were deleted, and the table's identity (see Watch)
+//	                   which all versions were deleted, and the table's tableFingerprint
 //	NAME_versions      for each key: the version, the document's hash, and a digest of the written
 //	                   row, which reveals manual edits. Deleted keys stay for an hour
 //	NAME_write_HASH()  writes a batch: see write.go
@@ -45,7 +45,7 @@ type Config struct {
 
 const (
 	// connections is the pool size per store and process: one for each of the store's writers, and
-	// one for the edits that overtake them.
+	// one for the small transactions that are written ahead of a backlog.
 	connections = 5
 	// timeout bounds one use of a connection. It exceeds the session's statement_timeout.
 	timeout = 30 * time.Second
@@ -62,8 +62,8 @@ type target struct {
 	table        string // with quotes
 	// prefix begins the names of the target's objects, and needs no quotes.
 	prefix string
-	// lockID is an advisory lock. Writes share the lock, and a change of the fill or the floor
-	// takes it exclusively.
+	// lockID is an advisory lock. Writes share the lock, and a change of the fill or of the minimum
+	// version (floor) takes it exclusively.
 	lockID int64
 
 	layout atomic.Pointer[layout] // the latest one; nil before the first
@@ -116,7 +116,7 @@ func (t *target) takeIdle() *pgx.Conn {
 func (t *target) fillTable() string     { return t.prefix + "_fill" }
 func (t *target) versionsTable() string { return t.prefix + "_versions" }
 
-// use calls do with a connection. do must be idempotent, because use calls it again if the server
+// use calls do with a connection. do must be idempotent, because it is called again if the server
 // has closed an idle connection.
 func (t *target) use(ctx context.Context, do func(context.Context, *pgx.Conn) error) error {
 	return t.useFor(ctx, timeout, do)

@@ -68,7 +68,7 @@ func (d database) require(sql, want string) {
 	}
 }
 
-// applyFix requires Try to fail with the text what, and runs the SQL of its fix.
+// applyFix requires TryWrite to fail with the text what, and runs the SQL of its fix.
 func (d database) applyFix(target store.Target, what string) {
 	d.Helper()
 	err := target.Writer.Try(d.Context(), store.Document{})

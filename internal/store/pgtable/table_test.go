@@ -50,7 +50,7 @@ func (p products) write(docs ...store.Document) {
 	}
 }
 
-// requirePass checks whether Watch requests a pass, and that it does so only once.
+// requirePass checks whether DetectBulkChange requests a pass, and that it does so only once.
 func (p products) requirePass(want bool, after string) {
 	p.Helper()
 	for _, want := range []bool{want, false} {

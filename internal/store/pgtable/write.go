@@ -186,8 +186,8 @@ func (t *target) call(ctx context.Context, l *layout, fill string, docs []store.
 	})
 }
 
-// isolate calls do for documents. One bad value fails the whole statement, so isolate then bisects
-// the documents, and calls reject for each that fails alone.
+// isolate calls do for documents. One bad value fails the whole statement, so it then bisects the
+// documents, and calls reject for each that fails alone.
 func (t *target) isolate(ctx context.Context, l *layout, docs []store.Document, do func(*layout, []store.Document) error,
 	reject func(store.Document, error),
 ) error {
@@ -240,8 +240,8 @@ func reasonOf(err error) error {
 	return err
 }
 
-// DeleteOlder implements store.Writer. It raises the floor first, so that no older write can land
-// behind the listing.
+// DeleteOlder implements store.Writer. It raises the minimum version of writes (floor) first, so
+// that no older write can land behind the listing.
 func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
 	l, err := t.reload(ctx)
 	if err == nil {

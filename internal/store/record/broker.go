@@ -10,7 +10,7 @@ import (
 // node had stopped its pipeline.
 type CleanStop struct {
 	// Epoch is that of the pipeline's last lease. Every run of the pipeline raises the epoch, so
-	// the mark expires even under a release that does not clear it.
+	// the CleanStop expires even under a release that does not clear it.
 	Epoch uint64 `json:"epoch"`
 	// Delayed is set if the fill needs a pass in place of the delay messages that were pending.
 	Delayed bool `json:"delayed,omitempty"`
@@ -64,7 +64,7 @@ func (f *Fill) Repair() {
 }
 
 // Resend records the backfill that sends all rows to a fill. After a restart, that backfill and its
-// guard replace the passes that are backfills.
+// guard replace any reconciliation pass that runs as a backfill.
 func (f *Fill) Resend(backfill uint64) {
 	f.Stage, f.Backfill, f.Resuming = Filling, backfill, false
 	if pass := f.Passes.Current; pass != nil && pass.Backfill != 0 {

@@ -14,7 +14,7 @@ func (f *Fill) Started() bool { return f.Stage != Planned && f.Stage != Created 
 
 // Follow records that the running pipeline tracks the dependencies in f.Trace. regular is the new
 // value of Passes.Regular. Documents that were loaded under other dependencies may have missed
-// changes, so Follow requests a pass for them.
+// changes, so it requests a reconciliation pass for them.
 func (f *Fill) Follow(regular string) {
 	fingerprint := cmp.Or(f.Trace.Fingerprint, "none")
 	switch {
@@ -32,15 +32,16 @@ func (f *Fill) Follow(regular string) {
 	f.Identity = cmp.Or(f.Trace.Identity, f.Identity) // an older process reports none
 }
 
-// altered reports whether the trace shows DDL that can change documents since the last Follow. The
-// first identity never counts as a change; otherwise an upgrade would resend every HTTP store.
+// altered reports whether the trace shows DDL that can change documents since the last
+// MarkDependenciesTracked. The first identity never counts as a change; otherwise an upgrade would
+// resend every HTTP store.
 func (f *Fill) altered() bool {
 	now := f.Trace.Identity
 	return f.Identity != "" && now != "" && now != f.Identity && !slices.Contains(f.Trace.Earlier, f.Identity)
 }
 
-// Unfollowed reports whether the stored trace has a change for which Follow has not requested a
-// pass yet. Follow runs only after the pipeline has applied the trace.
+// Unfollowed reports whether the stored trace has a change for which MarkDependenciesTracked has
+// not requested a pass yet. That method runs only after the pipeline has applied the trace.
 func (f *Fill) Unfollowed() bool {
 	return f.Trace != nil && (f.Followed != cmp.Or(f.Trace.Fingerprint, "none") || f.altered())
 }

@@ -33,7 +33,8 @@ func NewHold(store, cause string) HoldError {
 	}}
 }
 
-// DeleteGuard is the guard's baseline for passes and the weekly repair, which delete incrementally.
+// DeleteGuard is the delete guard's baseline for reconciliation passes and the weekly repair, which
+// delete incrementally.
 type DeleteGuard struct {
 	Since   time.Time `json:"since,omitzero"`    // the start of the 24-hour window
 	Peak    int64     `json:"peak,omitempty"`    // the highest number of documents since then

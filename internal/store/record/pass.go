@@ -159,8 +159,9 @@ func (p *Passes) Held() (n int64) {
 	return n
 }
 
-// HoldsSweep reports whether the sweep of a target that cannot be read back has to wait: the table
-// may have been emptied by mistake, and that is known only when the pass's backfill has ended.
+// HoldsSweep reports whether the purge of stale documents (sweep) in a target that cannot be read
+// back has to wait: the table may have been emptied by mistake, and that is known only when the
+// pass's backfill has ended.
 func (p *Passes) HoldsSweep() bool { return p.Current != nil || p.Held() > 0 }
 
 // Apply updates the passes with an event. A duplicate event, or an event of another pass, has no

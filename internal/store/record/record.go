@@ -83,8 +83,9 @@ type Fill struct {
 	// Adopt is set once an operator has allowed this fill to replace the documents that the
 	// applications see.
 	Adopt bool `json:"adopt,omitempty"`
-	// Resending is set on the served fill from UseBroker until Resume or Repair, or else until its
-	// rows are resent and swept. Resuming is set with it if the fill has lost no messages.
+	// Resending is set on the served fill from UseBroker until Resume or RequestRepairPass, or else
+	// until its rows are resent and swept. Resuming is set with it if the fill has lost no
+	// messages.
 	Resending bool `json:"resending,omitempty"`
 	Resuming  bool `json:"resuming,omitempty"`
 	// CleanStop is set on the served fill from a clean stop until the next UseBroker.
@@ -99,8 +100,8 @@ type Fill struct {
 	Mark   int64     `json:"mark,omitempty"`
 	Marked time.Time `json:"marked,omitzero"`
 
-	// Sweep is the highest sweep that the fill's consumers have read, and Swept the highest
-	// completed sweep.
+	// A sweep is the message that ends a backfill, and orders a purge of stale documents. Sweep is
+	// the highest one that the fill's consumers have read, and Swept the highest completed one.
 	Sweep int64 `json:"sweep,omitempty"`
 	Swept int64 `json:"swept,omitempty"`
 
@@ -122,11 +123,11 @@ type Fill struct {
 	// Trace holds the query's dependencies; nil until a process has derived them, and after an
 	// older leader has rewritten the record.
 	Trace *source.Trace `json:"trace,omitempty"`
-	// Followed is the fingerprint of the dependencies that the pipeline was last seen to follow; ""
+	// Followed is the fingerprint of the dependencies that the pipeline was last seen to track; ""
 	// if none.
 	Followed string `json:"followed,omitempty"`
-	// Identity is the last Trace.Identity that was followed; "" until a process has reported one,
-	// and after an older leader has rewritten the record.
+	// Identity is the last Trace.Identity that the pipeline has tracked; "" until a process has
+	// reported one, and after an older leader has rewritten the record.
 	Identity string `json:"identity,omitempty"`
 }
 

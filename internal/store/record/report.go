@@ -134,7 +134,8 @@ type Answer struct {
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
 	// pipeline is not streaming.
 	Unpublished time.Duration `json:"unpublished"`
-	// TouchBackfills are the IDs of the backfills that still have to publish touched rows.
+	// TouchBackfills are the IDs of the backfills that still have to publish the rows related to
+	// changed rows.
 	TouchBackfills []uint64 `json:"lookups,omitempty"`
 	// CatchUp has a new value for each 'store wait'. The process in charge then waits until the
 	// served fill has handled all messages that Kafka has, and makes them searchable.

@@ -116,7 +116,7 @@ func (t *target) Close() error {
 func (t *target) fillKey() string     { return t.prefix + reserved + "fill" }
 func (t *target) versionsKey() string { return t.prefix + reserved + "versions" }
 
-// Try implements store.Writer. Redis accepts any document, so Try checks the key, the privileges,
+// Try implements store.Writer. Redis accepts any document, so it checks the key, the privileges,
 // and that Redis does not evict documents.
 func (t *target) Try(ctx context.Context, doc store.Document) error {
 	if err := checkID(doc.ID); err != nil {

@@ -128,7 +128,7 @@ func tryLeavesNothing(t *testing.T, f fill) {
 		must(t, f.Writer.Try(t.Context(), d))
 	}
 	f.requireDocuments(t, doc("1", 1))
-	f.write(t, doc("1", 2), doc("2", 2)) // Try must not leave a version behind
+	f.write(t, doc("1", 2), doc("2", 2)) // TryWrite must not leave a version behind
 	f.requireDocuments(t, doc("1", 2), doc("2", 2))
 }
 

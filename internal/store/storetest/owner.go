@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// claimed checks the owner of the fill that applications see.
+// requireOwner checks the owner of the fill that applications see.
 func (f fill) requireOwner(t *testing.T, name string, owner store.Owner) {
 	t.Helper()
 	claims, err := f.Owners.Claims(t.Context())

@@ -92,7 +92,8 @@ func (f fill) write(t *testing.T, docs ...store.Document) {
 	}
 }
 
-// holds checks with all methods of the Reader that the fill has these documents, and no others.
+// requireDocuments checks with all methods of the Reader that the fill has these documents, and no
+// others.
 func (f fill) requireDocuments(t *testing.T, docs ...store.Document) {
 	t.Helper()
 	if f.Reader == nil {
@@ -149,7 +150,7 @@ func (f fill) list(t *testing.T, below int64, between func(ids []string)) []stri
 	}
 }
 
-// requireLost checks that Mark returns ErrLost for the minimum mark least.
+// requireLost checks that CheckAndRaiseMark returns ErrLost for the minimum watermark least.
 func (f fill) requireLost(t *testing.T, least int64, why string) {
 	t.Helper()
 	if err := f.Marker.Mark(t.Context(), f.name, least, least+1); !errors.Is(err, store.ErrLost) {
