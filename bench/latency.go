@@ -140,7 +140,8 @@ func (*bench) runInBackground(ctx context.Context, stop context.CancelCauseFunc,
 }
 
 // occupyCores runs a busy loop for each core until ctx ends. The loops are processes, because
-// goroutines would delay the writers and the consumer of this process more than the program.
+// goroutines would delay the writers and the consumer of this process more than the measured
+// program.
 func occupyCores(ctx context.Context, _ process) error {
 	for range runtime.NumCPU() {
 		loop := exec.CommandContext(ctx, "sh", "-c", "while :; do :; done")

@@ -18,7 +18,7 @@ import (
 // -only names it.
 const partEmbeddings = "embeddings"
 
-// The lines of its report.
+// The row labels of partEmbeddings's report.
 const (
 	storeCPU  = "CPU time of the store process, µs per document"
 	engineCPU = "CPU time of OpenSearch, µs per document"
@@ -26,7 +26,7 @@ const (
 
 const (
 	smallVectors, largeVectors = 384, 3072
-	// largeShare is the inverse of the share of the products that get large vectors.
+	// largeShare means that one in this many products gets a large vector.
 	largeShare = 8
 )
 

@@ -18,7 +18,7 @@ const partTable = "table"
 // copyTable creates an empty table for the rows of shopQuery.
 const copyTable = "CREATE TABLE %s (id bigint PRIMARY KEY, name text, price numeric(10,2), category text, skus json)"
 
-// The lines of its report.
+// The row labels of partTable's report.
 const (
 	tableP50      = "store: from COMMIT of a variant to its product's row, p50 ms"
 	tableP99      = "the same, p99 ms"
@@ -36,8 +36,8 @@ const (
 	singleUpdates = 200
 )
 
-// compareTable measures the part in each round, and returns its report. Both sides of a round get
-// a new database.
+// compareTable measures partTable in each round, and returns its report. The view and the store
+// each get a new database.
 func (b *bench) compareTable(ctx context.Context) (string, error) {
 	var rounds []figures
 	for round := range b.o.rounds + 1 { // round 0 only warms up Kafka
@@ -110,7 +110,7 @@ func (b *bench) materializedView(ctx context.Context, s *shop, f figures) error 
 	return err
 }
 
-// tableStore measures a store whose target is the table stored.
+// tableStore measures a store whose target is the table named "stored".
 func (b *bench) tableStore(ctx context.Context, s *shop, f figures) (err error) {
 	if err := s.exec(ctx, fmt.Sprintf(copyTable, "stored")); err != nil {
 		return fmt.Errorf("creating the target: %w", err)

@@ -25,7 +25,8 @@ const (
 	embedQuery      = "SELECT p.id, p.price, concat_ws(' ', p.name, c.name) AS text FROM products p LEFT JOIN categories c ON c.id = p.category_id"
 )
 
-// startProvider returns a stand-in, and the line of a store that uses it with the model "small".
+// startProvider returns a fake embedding provider, and the config line of a store that uses it with
+// the model "small".
 func startProvider(t *testing.T) (*devembed.Provider, string) {
 	provider := &devembed.Provider{Dimensions: embedDimensions, APIKey: embedKey}
 	server := httptest.NewServer(provider)

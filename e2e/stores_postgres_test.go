@@ -24,8 +24,8 @@ const (
 	publishedTargets = "SELECT coalesce(string_agg(schemaname || '.' || tablename, ' '), '') FROM pg_publication_tables WHERE schemaname <> 'public'"
 )
 
-// addTables adds the store table, whose target has its own server. On Postgres it also adds the
-// store twin, whose target is in the captured database. It returns the fault of the target's
+// addTables adds the store named "table", whose target has its own server. On Postgres it also adds
+// the store "twin", whose target is in the captured database. It returns the fault of the target's
 // server.
 func (w *storeCluster) addTables() storeFault {
 	t := w.t
@@ -38,7 +38,7 @@ func (w *storeCluster) addTables() storeFault {
 	}
 	for name, url := range w.tables {
 		execute(t, url, createCopy)
-		// The pass after a crash must not delay the test.
+		// The reconciliation after a crash must not delay the test.
 		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  postgres: {url: %q, table: search.products}\n  reconcile_share: 100%%\n",
 			name, w.db.schema, indent(indent(storeQuery)), url)
 	}

@@ -24,7 +24,8 @@ type replicaSite struct {
 	cache   *goredis.Client
 }
 
-// An unrelated server and a load balancer: TestOnReplica_ReadsOnlyFromCurrentReplicaOfPrimary.
+// For an unrelated server and a load balancer, see
+// TestOnReplica_ReadsOnlyFromCurrentReplicaOfPrimary.
 func TestReadReplica_ServesScansAndCausesNoWrongWrite(t *testing.T) {
 	t.Parallel()
 	onEachDatabase(t, devtest.Version(), func(t *testing.T, flavour string, db *failoverDB) {

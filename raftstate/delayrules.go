@@ -84,9 +84,10 @@ func (n *Node) Unnamed() (pairs []kafkasync.Pair, revision uint64) {
 }
 
 // Release returns once a quorum has recorded that the pair of topic and delay is no longer in use.
-// It fails with ErrChanged if the pairs or delay patterns have changed since Unnamed returned the
-// revision, because a new rule may now match the pair. A release is itself such a change, so call
-// Unnamed before each one. Releasing a pair that is not in use succeeds.
+// It fails with ErrChanged if the pairs or delay patterns have changed since UnmatchedDelayedTopics
+// returned the revision, because a new rule may now match the pair. A release is itself such a
+// change, so call UnmatchedDelayedTopics before each one. Releasing a pair that is not in use
+// succeeds.
 func (n *Node) Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error {
 	if _, err := n.propose(ctx, state.Release{Topic: topic, Delay: delay, Revision: revision}); err != nil {
 		return fmt.Errorf("recording that topic %q no longer uses the delay %s: %w", topic, delay, err)

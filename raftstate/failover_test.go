@@ -63,7 +63,7 @@ func TestFailover_DeposedHolderCannotCommit(t *testing.T) {
 			}
 		}
 		if t.Failed() {
-			return // a holder that keeps running blocks every other Hold
+			return // a holder that keeps running blocks every other HoldLease
 		}
 		// The same holds when the first node leads again.
 		if err := c.nodes[second.node].Transfer(t.Context(), first.node); err != nil {

@@ -225,7 +225,7 @@ type heldLease struct {
 	ended chan error // receives the cause once the holder's context has ended
 }
 
-// compete makes every running node call Hold for the pipeline, again after each lease that it
+// compete makes every running node call HoldLease for the pipeline, again after each lease that it
 // loses. The channel delivers the leases as they are granted.
 func (c *cluster) compete(name string) chan heldLease {
 	c.t.Helper()
@@ -247,7 +247,8 @@ func (c *cluster) enter(id, name string, granted chan<- heldLease) {
 	})
 }
 
-// keepHolding makes a node call Hold again after each lease, until the node stops or the test ends.
+// keepHolding makes a node call HoldLease again after each lease, until the node stops or the test
+// ends.
 func (c *cluster) keepHolding(id, name string, holder func(context.Context, *raftstate.Lease) error) {
 	n := c.nodes[id]
 	ctx, cancel := context.WithCancel(context.Background())

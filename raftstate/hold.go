@@ -50,7 +50,7 @@ func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Co
 	}
 }
 
-// registerHold registers a Hold of a pipeline, or fails if there is one already.
+// registerHold registers a HoldLease call for a pipeline, or fails if there is one already.
 func (n *Node) registerHold(pipeline string) (leave func(), err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -73,8 +73,8 @@ func (l *Lease) Earlier() source.Position {
 // Epoch returns the number of this grant of the pipeline's lease; the first is 1.
 func (l *Lease) Epoch() uint64 { return l.epoch }
 
-// Declared reports whether Declare had succeeded under an earlier lease. Calling Declare does not
-// change it.
+// Declared reports whether MarkSetupStarted had succeeded under an earlier lease. Calling
+// MarkSetupStarted does not change it.
 func (l *Lease) Declared() bool { return l.declared }
 
 // GaveUp reports whether changes were skipped before the position at which this lease starts
@@ -85,7 +85,7 @@ func (l *Lease) GaveUp() bool { return l.gaveUp }
 // lower.
 func (l *Lease) Floor() int64 { return l.floor }
 
-// Ceiling returns the first sequence number that may not be used yet. It starts at Floor.
+// Ceiling returns the first sequence number that may not be used yet. It starts at FirstSequence.
 func (l *Lease) Ceiling() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,7 +186,7 @@ func (l *Lease) Intact() source.Position {
 	return l.intact
 }
 
-// SetIntact sets what Intact returns. It is stored with the next Commit of another position.
+// SetIntact sets what SourceState returns. It is stored with the next Commit of another position.
 func (l *Lease) SetIntact(p source.Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 )
 
 // Node is one member of the cluster. Its methods may be called from any goroutine, and at any time.
-// Before Run has opened the node, Hold waits, and other methods that need Raft return ErrStopped;
-// after Run has ended, all of them do.
+// Before Run has opened the node, HoldLease waits, and other methods that need Raft return
+// ErrStopped; after Run has ended, all of them do.
 type Node struct {
 	cfg         Config
 	machine     *machine
@@ -28,7 +28,7 @@ type Node struct {
 	raft    *raft.Raft          // set once Raft has started
 	term    *term               // set while this node leads
 	changed chan struct{}       // closed, and replaced, when phase or term changes
-	held    map[string]struct{} // pipelines with a Hold in progress
+	held    map[string]struct{} // pipelines with a HoldLease call in progress
 	waiting error               // why the node cannot participate yet, or nil
 
 	admit         sync.Once
@@ -50,7 +50,7 @@ const (
 	idle    phase = iota // Run has not been called
 	opening              // Holds wait
 	open                 // Raft runs
-	closing              // no new Hold is accepted; those that exist may still commit
+	closing              // HoldLease accepts no new calls; running ones may still commit
 	closed               // nothing is accepted
 )
 

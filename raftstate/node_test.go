@@ -290,7 +290,7 @@ func runOnce(t *testing.T, cfg raftstate.Config) error {
 	return n.Run(ctx)
 }
 
-// hold calls Hold on a node that is expected to lead.
+// hold calls HoldLease on a node that is expected to lead.
 func hold(t *testing.T, n *raftstate.Node, name string, fn func(context.Context, *raftstate.Lease) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)

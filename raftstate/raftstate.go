@@ -8,8 +8,8 @@
 // (delay rules).
 //
 // It guarantees:
-//   - A Commit, Raise, Declare or Use that returned nil is on the disks of a quorum, and survives
-//     the crash of any smaller number of nodes.
+//   - A Commit, RaiseSequenceLimit, MarkSetupStarted or Use that returned nil is on the disks of a
+//     quorum, and survives the crash of any smaller number of nodes.
 //   - Every grant of a pipeline's lease increments the epoch, and nothing is ever stored under an
 //     older epoch. A lingering run is fenced even if its successor is on the same node.
 //   - A pair stays in use until it is released by a caller that has seen the latest pairs and the
@@ -81,6 +81,7 @@ var (
 		"probably because cluster.tls differs between nodes or a certificate was rejected")
 	// ErrNotMember is returned for a node that is not a member of the cluster.
 	ErrNotMember = errors.New("not a member of the cluster")
-	// ErrHeld is returned by Hold while another Hold of the pipeline is under way on this node.
+	// ErrHeld is returned by HoldLease while another call for the pipeline is under way on this
+	// node.
 	ErrHeld = errors.New("this node already holds the pipeline's lease")
 )

@@ -26,8 +26,8 @@ type Sink interface {
 	Prepare(ctx context.Context, topics []string) error
 	// Locate ensures that the topic exists, as Publish does, and returns it as a pair with the
 	// delay and the current end offsets. Messages published afterwards get offsets at or above the
-	// pair's Ends. Locate waits while Kafka is unreachable, and must not run concurrently with
-	// Publish. After an error the Sink is unusable.
+	// pair's Ends. PrepareDelayedTopic waits while Kafka is unreachable, and must not run
+	// concurrently with Publish. After an error the Sink is unusable.
 	Locate(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
 	// Partition returns the partition that Publish will choose for a message, or -1 if that is not
 	// known yet. It lets a caller publish to a few partitions at a time, so that other Sinks'
@@ -38,8 +38,8 @@ type Sink interface {
 	// record gets a lower offset than an earlier one. Call it after Prepare and before the first
 	// message. It ignores topics that were not prepared.
 	Recall(topics []Topic)
-	// Acknowledged returns the topics in use, with the end offsets known from Recall and from
-	// acknowledgements. It may run concurrently with Publish.
+	// Acknowledged returns the topics in use, with the end offsets known from SetKnownEndOffsets
+	// and from acknowledgements. It may run concurrently with Publish.
 	Acknowledged() []Topic
 	// Survey fetches the IDs and end offsets of the named topics that exist. It does not wait while
 	// Kafka is unreachable, and may run concurrently with Publish. A changed ID or a lower end

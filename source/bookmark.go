@@ -9,7 +9,7 @@ import (
 type Bookmarker interface {
 	// Bookmark marks the current end of the WAL or binlog on the server that checkpoint belongs to.
 	// passed reports whether a position is past every transaction that was committed before the
-	// call. Bookmark may be called while a stream is open.
+	// call. MarkLogEnd may be called while a stream is open.
 	Bookmark(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
 }
 
@@ -20,8 +20,9 @@ type CoveragePoller interface {
 	CoverageReadAt() time.Time
 }
 
-// EarlyLoader is a Source whose Documents.Await can return just before a commit is visible.
+// EarlyLoader is a Source whose Documents.AwaitVisible can return just before a commit is visible.
 type EarlyLoader interface {
-	// LoadsEarly reports whether that applies to the server that checkpoint belongs to.
+	// LoadsEarly reports whether a load can precede the visibility of a commit, on the server that
+	// checkpoint belongs to.
 	LoadsEarly(checkpoint Position) bool
 }

@@ -18,7 +18,7 @@ type Memory interface {
 	Tenure
 }
 
-// Intent records that a run was about to prepare the server. See Source.Head.
+// Intent records that a run was about to prepare the server. See Source.PrepareFirstStart.
 type Intent interface {
 	// Declared reports whether an earlier run has declared the intent.
 	Declared() bool
@@ -40,8 +40,8 @@ type Register interface {
 	// older one is known. A server that has lost only its newest WAL or binlog still has that
 	// position in its history; a stale standby or a restored copy does not.
 	Earlier() Position
-	// SetIntact sets the value that Intact returns. This run sees it immediately; it is persisted
-	// with the next checkpoint.
+	// SetIntact sets the value that SourceState returns. This run sees it immediately; it is
+	// persisted with the next checkpoint.
 	SetIntact(p Position)
 }
 

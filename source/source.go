@@ -25,8 +25,8 @@ type Table struct {
 	Columns    []string // the columns of the rows in a Change, in their order
 	Types      []Type   // by index in Columns
 	PrimaryKey []string // in the order of the key; empty if the table has none
-	// LacksOld is set if the WAL or binlog lacks old values of the columns that Touching returns.
-	// Such a column may then have changed although Change.Old is nil.
+	// LacksOld is set if the WAL or binlog lacks old values of the columns that ReferenceColumns
+	// returns. Such a column may then have changed although Change.Old is nil.
 	LacksOld bool
 	// Optional is the number of columns at the end of Columns that only Observing asks for.
 	Optional int
@@ -89,17 +89,18 @@ type Alteration struct {
 type Source interface {
 	// Head prepares the server for the first start (Postgres: publication, then slot) and returns
 	// the position at which reading starts. It declares the intent before it creates anything. If
-	// an object that Head would create already exists, the intent decides who owns it. With a
-	// declared intent, an interrupted run left it behind, and Head adopts it. Without one, it
-	// belongs to another program, and Head returns a Fault of class Stop. Head also registers the
-	// covered tables (Postgres: between publication and slot).
+	// an object that PrepareFirstStart would create already exists, the intent decides who owns it.
+	// With a declared intent, an interrupted run left it behind, and PrepareFirstStart adopts it.
+	// Without one, it belongs to another program, and PrepareFirstStart returns a Fault of class
+	// Stop. PrepareFirstStart also registers the covered tables (Postgres: between publication and
+	// slot).
 	Head(ctx context.Context, memory Memory) (Position, error)
-	// Open starts reading at a durable position that Head or a Batch returned. Open also confirms
-	// this position to the server, which may then discard older WAL. This covers a run that was
-	// interrupted between committing a position and confirming it. The caller does not confirm the
-	// position, because only the source knows whether that is safe (it is not on another timeline).
-	// Canceling ctx does not close an open stream. While it is open, the stream registers new and
-	// dropped tables, and the gaps in their changes.
+	// Open starts reading at a durable position that PrepareFirstStart or a Batch returned. Open
+	// also confirms this position to the server, which may then discard older WAL. This covers a
+	// run that was interrupted between committing a position and confirming it. The caller does not
+	// confirm the position, because only the source knows whether that is safe (it is not on
+	// another timeline). Canceling ctx does not close an open stream. While it is open, the stream
+	// registers new and dropped tables, and the gaps in their changes.
 	Open(ctx context.Context, from Position, memory Memory) (Stream, error)
 }
 
@@ -109,9 +110,9 @@ type Repairable interface {
 	// Renew prepares the server for reading after a LostError without After, and returns the
 	// position at which reading resumes: the current end of the WAL or binlog, or a later position.
 	// The caller then records the range since `from` as a gap of every covered table; until it has
-	// done so, Open fails as before. Renew rejects a server whose history lacks `earlier`, a
-	// position that the pipeline had a few minutes before `from`. Otherwise a stale standby or a
-	// restored copy would be mistaken for the original server.
+	// done so, Open fails as before. RecoverFromLogLoss rejects a server whose history lacks
+	// `earlier`, a position that the pipeline had a few minutes before `from`. Otherwise a stale
+	// standby or a restored copy would be mistaken for the original server.
 	Renew(ctx context.Context, from, earlier Position, memory Memory) (Position, error)
 	// Seek returns nil if the server can be read from `to` on, and reports whether
 	// that skips changes which reading from `from` would have published.

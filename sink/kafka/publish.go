@@ -175,7 +175,7 @@ func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
 			return fmt.Errorf("waiting for Kafka's acknowledgements: %w", context.Cause(ctx))
 		}
 		// If Flush returns true, the watcher has polled all reports, and signals wake once it has
-		// counted them. But a lane may still be waiting for Kafka.
+		// counted them. But an additional producer may still be waiting for Kafka.
 		if s.producer.Flush(flushFor) {
 			select {
 			case <-w.wake:

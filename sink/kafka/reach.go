@@ -20,7 +20,7 @@ import (
 
 // CheckBrokersReachable returns nil if every broker in the cluster accepts a new connection and
 // responds before ctx ends. Publishing needs all of them, because any may lead a partition. If none
-// responds, Reach returns the Fault that Publish would pass to Notify.
+// responds, CheckBrokersReachable returns the Fault that Publish would pass to Notify.
 func CheckBrokersReachable(ctx context.Context, cfg Config) error {
 	// The Fault is built from the producer's errors, so the producer must connect eagerly.
 	properties := map[string]string{"enable.sparse.connections": "false"}

@@ -86,7 +86,7 @@ func TestReach_DoesNotListTopics(t *testing.T) {
 		}
 		return nil, nil, false
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // without a deadline, Reach waits for only two seconds
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // without a deadline, the check waits for only two seconds
 	defer cancel()
 	if err := kafka.CheckBrokersReachable(ctx, cfg); err != nil {
 		t.Error(err)

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// The interval at which Await polls doubles from minPollInterval up to maxPollInterval.
+	// The interval at which AwaitVisible polls doubles from minPollInterval up to maxPollInterval.
 	minPollInterval, maxPollInterval = time.Millisecond, 200 * time.Millisecond
-	// lostAfter is how long Await waits for a transaction that is unknown to the server. It is
-	// several times the delay with which a loader learns of a new checkpoint.
+	// lostAfter is how long AwaitVisible waits for a transaction that is unknown to the server. It
+	// is several times the delay with which a loader learns of a new checkpoint.
 	lostAfter = 15 * time.Second
 )
 
@@ -31,8 +31,9 @@ type Visibility struct {
 //
 // A transaction can be unknown to the server for two reasons. Either the server is the old primary,
 // and the checkpoint will soon point to the new one. Or it is the new primary, and the transaction
-// was lost in the failover and will never arrive. Only waiting distinguishes the two cases. Await
-// waits once per failover: after that, any unknown transaction from before the wait counts as lost.
+// was lost in the failover and will never arrive. Only waiting distinguishes the two cases.
+// AwaitVisible waits once per failover: after that, any unknown transaction from before the wait
+// counts as lost.
 func (l *Loader[C]) Await(ctx context.Context, commits []source.Commit) error {
 	ask := l.db.Watch(commits)
 	if ask == nil {

@@ -69,7 +69,7 @@ type Loader[C Conn] struct {
 	mu         sync.Mutex
 	idle       []*pooledConn[C]
 	closed     bool
-	lostBefore time.Time // see Await
+	lostBefore time.Time // see AwaitVisible
 }
 
 // pooledConn is a connection with its cached state.

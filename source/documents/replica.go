@@ -46,7 +46,8 @@ func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {
 	}, func() source.Position { return "" })
 }
 
-// attributeError attributes an error to the replica. The sources word their errors for the key url.
+// attributeError attributes an error to the replica. The sources' error messages name the config
+// key url, so it substitutes read_url.
 func (r *Replica[C]) attributeError(err error) error {
 	switch {
 	case err == nil:
@@ -78,7 +79,7 @@ func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (so
 	admit := func(ctx context.Context, replica C) error { return d.awaitReplayed(ctx, replica, mark) }
 	limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the replica has not responded within %s", timeout))
 	defer cancel()
-	var refusal error // says more than the timeout
+	var refusal error // reported instead of the timeout, because it is more specific
 	for {
 		err := d.replica.WithConn(limited, func(ctx context.Context, replica C) error {
 			err := admit(ctx, replica)
@@ -106,7 +107,7 @@ func isReplicaRejected(err error) bool {
 	return errors.Is(err, errBehind) || errors.Is(err, errDiverged)
 }
 
-// awaitReplayed returns nil once a replica's position lies between the mark and the primary's
+// awaitReplayed returns nil once a replica's position lies between mark and the primary's
 // current position. A replica can also be ahead for a moment, because MySQL sends a transaction
 // before it commits.
 func (l *Loader[C]) awaitReplayed(ctx context.Context, replica C, mark source.Position) error {

@@ -99,7 +99,7 @@ func (db database) follow(t *testing.T, before func()) (head source.Position, ne
 	}
 }
 
-// wantWaiting fails if Await returns within a period that spans several polls.
+// wantWaiting fails if AwaitVisible returns within a period that spans several polls.
 func wantWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
@@ -153,7 +153,8 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 	}
 	wantWaiting(t, d, commits)
 	if p.kind == mysql.MariaDB {
-		// Before that, Await would query the binlog position, and block behind the next commit.
+		// Before that, AwaitVisible would query the binlog position, and block behind the next
+		// commit.
 		p.awaitWaitingCommit(t, "master")
 	}
 	// From now on, MariaDB does not report its binlog position.

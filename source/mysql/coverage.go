@@ -279,8 +279,8 @@ func (c *coverage) commitGaps(ctx context.Context, covered []source.Coverage, ga
 	return nil
 }
 
-// initialCoverage returns the coverage that Head registers. If the registry is not empty, new and
-// dropped tables are left to the stream, which registers them with a gap.
+// initialCoverage returns the coverage that PrepareFirstStart registers. If the registry is not
+// empty, new and dropped tables are left to the stream, which registers them with a gap.
 func initialCoverage(before []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(before), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {

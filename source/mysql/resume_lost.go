@@ -45,7 +45,7 @@ func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory s
 const unreadFile = "unread.000001"
 
 // saveFilePosition stores the file and offset of the end of the last transaction read. It uses
-// Memory.Intact, which is stored with the checkpoint and which earlier releases ignore.
+// Memory.SourceState, which is stored with the checkpoint and which earlier releases ignore.
 func saveFilePosition(memory source.Memory, read filePosition) {
 	memory.SetIntact(position{kind: kindFile, file: read}.encode())
 }

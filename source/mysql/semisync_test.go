@@ -116,8 +116,8 @@ func TestSemiSync_PositionNeverPassesCommit(t *testing.T) {
 	})
 }
 
-// wantUnsettled fails if Settle returns while a replica lacks a transaction. It waits for long
-// enough that Settle asks the server several times.
+// wantUnsettled fails if AwaitOpenTransactions returns while a replica lacks a transaction. It
+// waits for long enough that AwaitOpenTransactions asks the server several times.
 func wantUnsettled(t *testing.T, reader source.Reader) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)

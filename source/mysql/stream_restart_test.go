@@ -209,7 +209,7 @@ func TestStream_WaitsForSilentButResponsiveServer(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		proxy := newProxy(t, server.Addr())
-		// The connections are those of Head, Open and the dump, in that order.
+		// The connections are those of PrepareFirstStart, Open and the dump, in that order.
 		proxy.slow.Store(3)
 		cfg := db.config()
 		// So that each attempt is one connection.

@@ -101,7 +101,7 @@ func requirePoolerRejected(t *testing.T, pooled string) {
 	}
 }
 
-// runThrough calls Open, or Head if there is no position yet, and returns the error.
+// runThrough calls Open, or PrepareFirstStart if there is no position yet, and returns the error.
 func runThrough(t *testing.T, db *database, wanted columns, from source.Position) error {
 	t.Helper()
 	s := db.open(t, wanted)

@@ -27,7 +27,8 @@ type connectCase struct {
 	what, fix string // of the expected Fault; "": the login succeeds
 }
 
-// connectAndRead runs Head, opens a stream and reads a change, which uses all kinds of connections.
+// connectAndRead runs PrepareFirstStart, opens a stream and reads a change, which uses all kinds of
+// connections.
 func (e connectCase) connectAndRead(t *testing.T, p *checkFixture) error {
 	t.Helper()
 	s, err := postgres.New(e.config(p), postgres.Options{

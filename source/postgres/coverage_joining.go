@@ -371,7 +371,7 @@ func (s *Source) Uncovered() map[string]error {
 	return nil
 }
 
-// storeUncovered stores the result of the last refresh for Uncovered.
+// storeUncovered stores the result of the last refresh for CaptureProblems.
 func (ct *coverageTracker) storeUncovered() {
 	why := maps.Clone(ct.problems)
 	for _, e := range ct.last.entries {

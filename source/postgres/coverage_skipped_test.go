@@ -26,7 +26,7 @@ func TestSkipped_UnpublishableTableDoesNotBlockOthers(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		first, later []string // statements before and after the first start
-		why          string   // reason in Uncovered for public.odd
+		why          string   // reason in CaptureProblems for public.odd
 		cure         string
 	}{
 		{"without a key at the first start", []string{"CREATE TABLE odd (id int)", "INSERT INTO odd VALUES (0)"}, nil, "has no primary key", "ALTER TABLE odd ADD PRIMARY KEY (id)"},

@@ -278,9 +278,8 @@ func (s *Source) foreignSlotFault(slot *slotState) error {
 	}
 }
 
-// adoptSlot takes over an existing slot, either left by an interrupted Head or adopted with
-// `recover
-// --adopt-slot`. Only in the second case is the stored coverage empty.
+// adoptSlot takes over an existing slot, either left by an interrupted PrepareFirstStart or adopted
+// with `recover --adopt-slot`. Only in the second case is the stored coverage empty.
 func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.Memory) (source.Position, error) {
 	if err := s.requireUsableSlot(slot); err != nil {
 		return "", err

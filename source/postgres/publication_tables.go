@@ -279,9 +279,9 @@ func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, in
 }
 
 // KeepWritable removes tables from the publication if the application's UPDATE and DELETE fail on
-// them, and reports them in Uncovered. An open stream does this continuously. KeepWritable changes
-// nothing unless the server matches the position, because another server's publication may belong
-// to someone else.
+// them, and reports them in CaptureProblems. An open stream does this continuously. KeepWritable
+// changes nothing unless the server matches the position, because another server's publication may
+// belong to someone else.
 func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
 	if from == "" {
 		return nil

@@ -145,7 +145,7 @@ func TestKeepWritable_WithdrawsKeylessTableWithoutStream(t *testing.T) {
 	}
 }
 
-// If the role lacks the privileges to take a table out, the reason in Uncovered contains the
+// If the role lacks the privileges to take a table out, the reason in CaptureProblems contains the
 // statement that helps.
 func TestWithdraw_FailureReportsFix(t *testing.T) {
 	for _, c := range []struct{ name, publication, want string }{

@@ -163,9 +163,9 @@ func (s *Source) HasSlotOf(removed string, at, own source.Position) bool {
 	return err != nil || now.system == was.system
 }
 
-// DismantleRemoved is Dismantle for another pipeline, which was removed from the config file. It
-// does nothing and returns false if that pipeline did not read this server. Matching slot and
-// publication names are no proof, because another kafkasync instance may have a pipeline of the
+// DismantleRemoved is DropServerObjects for another pipeline, which was removed from the config
+// file. It does nothing and returns false if that pipeline did not read this server. Matching slot
+// and publication names are no proof, because another kafkasync instance may have a pipeline of the
 // same name here. The proof is a table in the publication whose membership ID appears in covered.
 func (s *Source) DismantleRemoved(ctx context.Context, pipeline string, at source.Position, covered []source.Coverage) (here bool, left []string, err error) {
 	was, err := parsePosition(at)
@@ -227,8 +227,8 @@ func inactiveSlots(ctx context.Context, conn *pgx.Conn, own string, others []str
 
 // Outdated returns statements that drop slots the pipeline may have used before its slot setting
 // changed; the server retains WAL for them. They may belong to someone else, so each statement is
-// commented out. Outdated returns nothing if Release or Dismantle has just found the configured
-// slot, because then the name has not changed.
+// commented out. DropOldSlotsSQL returns nothing if Release or DropServerObjects has just found the
+// configured slot, because then the name has not changed.
 func (s *Source) Outdated(ctx context.Context) (statements []string, err error) {
 	if s.released.Load() {
 		return nil, nil

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// prepared runs Head. It returns the source, its memory, and the position at
+// prepared runs PrepareFirstStart. It returns the source, its memory, and the position at
 // which reading starts.
 func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.Source, *sourcetest.FakeState, source.Position) {
 	t.Helper()
@@ -78,7 +78,7 @@ func TestRelease_DropsInactiveSlot(t *testing.T) {
 	if n := query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()"); n != "0" {
 		t.Errorf("got %s slots, want none", n)
 	}
-	// After that Head creates a new slot, and the registered tables stay covered.
+	// After that PrepareFirstStart creates a new slot, and the registered tables stay covered.
 	again := memory.NextRun()
 	head, err := s.Head(t.Context(), again)
 	if err != nil {
@@ -214,7 +214,7 @@ func TestDismantle_KeepsSharedPublication(t *testing.T) {
 	}
 }
 
-// Dismantle returns the statement for a publication that the role does not own.
+// DropServerObjects returns the statement for a publication that the role does not own.
 func TestDismantle_ReportsWhatRoleCannotDrop(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	limited, role := db.withLimitedRole(t, "FOR TABLE t")

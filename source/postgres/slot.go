@@ -210,7 +210,7 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 }
 
 // lastSlotName returns the name of the slot that the pipeline last read, or "" if unknown. The name
-// is stored in Register.Intact, where earlier releases stored a position.
+// is stored in Register.SourceState, where earlier releases stored a position.
 func lastSlotName(memory source.Register) string {
 	if noted := string(memory.Intact()); !strings.Contains(noted, ":") {
 		return noted

@@ -47,7 +47,7 @@ type streamRecorder struct {
 	pos    source.Position
 }
 
-// begin runs Head and opens a stream at its position.
+// begin runs PrepareFirstStart and opens a stream at its position.
 func (db *database) begin(t *testing.T, selector source.Selector) *streamRecorder {
 	t.Helper()
 	s, memory := db.open(t, selector), sourcetest.NewState()

@@ -227,8 +227,8 @@ func parsePosition(p source.Position) (walPosition, error) {
 // differs from the pipeline's, as after a failover or a restore, streaming resumes at the slot's
 // position. If the slot's WAL cannot be decoded, the slot is advanced to the end of the WAL.
 //
-// Renew does not change the stored coverage. If the publication is new, the next run detects that
-// by comparing it with the coverage.
+// RecoverFromLogLoss does not change the stored coverage. If the publication is new, the next run
+// detects that by comparing it with the coverage.
 func (s *Source) Renew(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
 	at, err := s.renew(ctx, from, earlier, memory)
 	return at, s.withPipelineName(err)

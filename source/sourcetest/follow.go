@@ -14,7 +14,7 @@ import (
 // timeout is how long the suite waits for a source before a test fails.
 const timeout = 30 * time.Second
 
-// fixture is a database on which Head has run.
+// fixture is a database on which PrepareFirstStart has run.
 type fixture struct {
 	h    Harness
 	db   Database

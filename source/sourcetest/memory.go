@@ -141,7 +141,7 @@ func (m *Memory) End() source.Position {
 	return memoryPosition(len(m.log))
 }
 
-// Confirmed returns the last confirmed position; "" before the first Head.
+// Confirmed returns the last confirmed position; "" before the first PrepareFirstStart.
 func (m *Memory) Confirmed() source.Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -91,7 +91,7 @@ func (n *FakeState) Earlier() source.Position {
 	return n.state.earlier
 }
 
-// SetEarlier sets what Earlier returns.
+// SetEarlier sets what EarlierPosition returns.
 func (n *FakeState) SetEarlier(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
@@ -106,7 +106,7 @@ func (n *FakeState) SetIntact(p source.Position) {
 	n.state.intact = p
 }
 
-// Gaps returns the gaps that were added by Cover.
+// Gaps returns the gaps that were added by SaveCapturedTables.
 func (n *FakeState) Gaps() []source.Gap {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()

@@ -19,8 +19,8 @@ func testHeadStartsAtLogEnd(t *testing.T, h Harness) {
 	w.openStream(t, w.head).expectChanges(t, after)
 }
 
-// If a run is cut short between Head and the first checkpoint, the next one must adopt
-// the objects that Head has created, and not lose changes that were committed since.
+// If a run is cut short between PrepareFirstStart and the first checkpoint, the next one must adopt
+// the objects that PrepareFirstStart has created, and not lose changes that were committed since.
 func testResumedHeadAdoptsSlot(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
 	w.head = w.runHead(t, NewResumedState()) // the earlier run was cut short before it had created anything

@@ -15,7 +15,7 @@ import (
 // Database is one database that the suite writes to and reads from.
 type Database interface {
 	// Source returns a new source of the database, with Selector as its selector. All sources of
-	// one Database share the objects that Head creates on the server.
+	// one Database share the objects that PrepareFirstStart creates on the server.
 	Source(t *testing.T) source.Source
 	// Exec runs the transaction and commits it. Real databases run Step.SQL.
 	Exec(t *testing.T, tx Tx)
@@ -32,8 +32,8 @@ type Harness struct {
 	Prefix string
 	// MaxChanges is the maximum number of changes in a batch.
 	MaxChanges int
-	// Prepares is set if Head creates something on the server that a later Head
-	// finds again, such as a replication slot; false for a binlog.
+	// Prepares is set if PrepareFirstStart creates something on the server that a later
+	// PrepareFirstStart finds again, such as a replication slot; false for a binlog.
 	Prepares bool
 	// IdleWithin is how long it may take until a commit without captured
 	// changes moves the position. 0: it need not move.

@@ -95,7 +95,7 @@ const (
 	PollTimeout = time.Second
 )
 
-// SenderTo returns a function that sends a request to one node, for use with Ask.
+// SenderTo returns a function that sends a request to one node, for use with SendRequest.
 func SenderTo(p Peers, id string) func(context.Context, []byte) ([]byte, error) {
 	return func(ctx context.Context, payload []byte) ([]byte, error) { return p.AskNode(ctx, id, payload) }
 }

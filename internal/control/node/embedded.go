@@ -65,8 +65,8 @@ func (b stoppedBroker) Delayed(topic string) bool {
 	})
 }
 
-// delayerPairs returns the pairs for a delayer. With the embedded broker it omits the topic IDs, or
-// each start would report every topic as recreated.
+// delayerPairs returns the delayed topics for a delayer. With the embedded broker it omits the
+// topic IDs, or each start would report every topic as recreated.
 func (n *Node) delayerPairs() ([]kafkasync.Pair, <-chan struct{}) {
 	pairs, changed := n.raft.Pairs()
 	if n.cfg.Embedded {

@@ -33,7 +33,7 @@ type Parts struct {
 	StoreGroups leader.Groups
 	Raft        raftstate.Config
 	Timing      Timing
-	// Broker is the embedded broker; nil with Kafka, and if no start can follow this run.
+	// Broker is the embedded broker; nil with Kafka, and if the node will never be restarted.
 	Broker Broker
 	// Drained is called during the shutdown, once the node no longer needs the store process. The
 	// node answers that process until Drained returns. It is set with Broker.

@@ -30,7 +30,7 @@ func checkEmbed(ctx context.Context, cfg *config.Config, one *worker.Store, tria
 		e := &one.Embed[i]
 		found = append(found, okFinding("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Count(v.Dimensions(), "dimension"), e.To)))
 	}
-	if trial.Body == nil { // S02 or S04 says why
+	if trial.Body == nil { // finding S02 or S04 reports the cause
 		return found
 	}
 	keys, next, err := one.Documents.Keys(ctx, "", sampleRows)
@@ -105,7 +105,7 @@ func estimateRows(ctx context.Context, cfg *config.Config, one *worker.Store) in
 	if err != nil {
 		return 0
 	}
-	defer func() { _ = reader.Close() }() // it has only read
+	defer func() { _ = reader.Close() }() // nothing was written, so the error does not matter
 	progress, err := reader.Next(ctx, source.Page{Table: one.Table, Limit: 1}, &source.Batch{})
 	if err != nil || progress.Total < sampleRows {
 		return 0

@@ -18,7 +18,7 @@ import (
 type truncatedServer struct {
 	source.Server
 
-	refuses error // returned by Renew
+	refuses error // returned by RecoverFromLogLoss
 	earlier source.Position
 }
 

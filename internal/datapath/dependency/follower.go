@@ -84,7 +84,8 @@ func dependencyEdges(rules *route.Router, f *Fill) (all []*edge) {
 	return all
 }
 
-// newFollowers builds the followers of fills. before holds the run's previous followers, or is nil.
+// newFollowers builds a follower for each fill (index generation of a store). before holds the
+// run's previous followers, or is nil.
 func (t *Tracker) newFollowers(ctx context.Context, fills []Fill, before *followers) *followers {
 	made := &followers{fills: fills, byGroup: map[string]*follower{}, byTable: map[string][]*edge{}}
 	made.described = t.describeRoots(ctx, fills, before)

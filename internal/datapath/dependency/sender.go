@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// smallResult is the most messages that the worker leaves to the sender. It publishes a larger
-	// result itself.
+	// smallResult is the maximum number of messages that the worker passes to the sender. The
+	// worker publishes a larger result itself.
 	smallResult = 100
 	// maxResults bounds the results that wait for the sender.
 	maxResults = 64

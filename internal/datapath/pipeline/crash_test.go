@@ -111,8 +111,8 @@ func newCrashFixture(t *testing.T, c *crash) *crashFixture {
 	w.db = sourcetest.NewMemory(3, func(p sourcetest.HookPoint) error {
 		switch p {
 		case sourcetest.AfterHead:
-			// The first transactions come between Head and the first checkpoint, whether or not the
-			// run survives.
+			// The first transactions come between PrepareFirstStart and the first checkpoint,
+			// whether or not the run survives.
 			first.Do(func() { go w.write(t.Context(), txs) })
 			synctest.Wait()
 		case sourcetest.AfterConfirm:

@@ -2,14 +2,14 @@ package route
 
 import "slices"
 
-// Repeats implements source.Repeating.
+// Repeats implements source.DelaySelector.
 func (r *Router) Repeats(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Delay > 0
 }
 
-// Ignored implements source.Ignoring. It never includes a column that a message needs: one in the
-// key or the payload, or one that a touch uses.
+// Ignored implements source.IgnoreSelector. It never includes a column that a message needs: one in
+// the key or the payload, or one that a touch uses.
 func (r *Router) Ignored(table string, primaryKey []string) []string {
 	rule := r.findRule(table)
 	if rule == nil || len(rule.Ignore) == 0 {

@@ -93,7 +93,7 @@ func (r *Router) HasRules() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return !rule.Skip })
 }
 
-// Observed implements source.Observing.
+// Observed implements source.StoreSelector.
 func (r *Router) Observed(table string, columns []string) []string {
 	n := r.needs.Load()
 	if n == nil {
@@ -103,7 +103,7 @@ func (r *Router) Observed(table string, columns []string) []string {
 	return slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !reads.All && !slices.Contains(reads.Columns, name) })
 }
 
-// OnlyObserved implements source.Observing.
+// OnlyObserved implements source.StoreSelector.
 func (r *Router) OnlyObserved(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.observedOnly

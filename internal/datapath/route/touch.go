@@ -126,7 +126,7 @@ func (r *Router) Touched(table string) []string {
 	return all
 }
 
-// Touching implements source.Touching.
+// Touching implements source.ReferenceSelector.
 func (r *Router) Touching(table string) []string {
 	return r.columnsOfTouches(table, (*Touch).sourceColumns)
 }

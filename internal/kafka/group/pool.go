@@ -18,10 +18,11 @@ const (
 	poolLinger = 30 * time.Second
 	// minClientAge keeps callers that retry quickly from opening a client for each attempt.
 	minClientAge = time.Second
-	// A gate admits maxRequests at a time. A request stops counting after slowRequest, so that an
-	// unresponsive broker does not block the requests to other brokers.
+	// A requestLimiter admits maxRequests at a time. A request stops counting after slowRequest, so
+	// that an unresponsive broker does not block the requests to other brokers.
 	maxRequests, slowRequest = 4, 250 * time.Millisecond
-	// maxQueueTime is how long a member waits at a gate before it sends its request anyway.
+	// maxQueueTime is how long a member waits at a requestLimiter before it sends its request
+	// anyway.
 	maxQueueTime = 2 * time.Second
 )
 
@@ -162,8 +163,8 @@ func (a *PoolAdmin) Delete(ctx context.Context) error {
 // Close implements Admin. The clients belong to the Pool, and stay open.
 func (a *PoolAdmin) Close() {}
 
-// queuedCommits makes a member's own requests for its committed offsets wait at a gate. The
-// members that have shared a call of Ends all send this request at the same time.
+// queuedCommits makes a member's own requests for its committed offsets wait at a requestLimiter.
+// The members that have shared a call of EndOffsets all send this request at the same time.
 type queuedCommits struct {
 	gate   gate
 	member rdkafka.CommitReader

@@ -52,8 +52,8 @@ type CommitReader interface {
 // responseTimeout. It is safe for concurrent use.
 type Offsets struct {
 	Admin    TopicAdmin
-	Consumer CommitReader // only Survey and Refresh need it
-	// KeepLeaderless makes Survey return leaderless partitions instead of failing.
+	Consumer CommitReader // only FetchOffsets and Refresh need it
+	// KeepLeaderless makes FetchOffsets return leaderless partitions instead of failing.
 	KeepLeaderless bool
 }
 
@@ -134,7 +134,7 @@ func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []PartitionOff
 	return partitions, o.Refresh(ctx, partitions)
 }
 
-// FetchEnds is Survey without the committed offsets.
+// FetchEnds is FetchOffsets without the committed offsets.
 func (o *Offsets) FetchEnds(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
@@ -165,8 +165,8 @@ func (o *Offsets) FetchStartAndEnd(ctx context.Context, partitions []PartitionOf
 	return nil
 }
 
-// ErrNoCommits is the error of Refresh and Survey if the member's own client fails to fetch the
-// committed offsets.
+// ErrNoCommits is the error of Refresh and FetchOffsets if the member's own client fails to fetch
+// the committed offsets.
 var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
 
 // Refresh updates the committed offsets and metadata of partitions.

@@ -108,8 +108,8 @@ func (t *Topic) SetEndOffsets(ends []int64) {
 }
 
 // Ends returns the offset after each partition's last acknowledged record, or 0 if there is none.
-// Once a later record gets a lower offset, the entry is the complement of that offset. Ends may run
-// concurrently with all methods but Close.
+// Once a later record gets a lower offset, the entry is the complement of that offset.
+// AckedEndOffsets may run concurrently with all methods but Close.
 func (t *Topic) Ends() (ends []int64) {
 	for {
 		end := int64(C.ks_end(t.handle, C.int32_t(len(ends))))
@@ -121,7 +121,8 @@ func (t *Topic) Ends() (ends []int64) {
 }
 
 // MergeEnd raises a partition's end offset to that of another producer's handle of the topic, or
-// adopts its mark of a truncated log. It must not run concurrently with Produce.
+// copies that handle's record that the log was truncated. It must not run concurrently with
+// Produce.
 func (t *Topic) MergeEnd(from *Topic, partition int32) {
 	C.ks_merge_end(t.handle, from.handle, C.int32_t(partition))
 }

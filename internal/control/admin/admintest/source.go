@@ -14,15 +14,15 @@ import (
 type Source struct {
 	*sourcetest.Memory
 
-	// statements that Dismantle leaves to the operator
+	// statements that DropServerObjects leaves to the operator
 	Left              []string
-	OldSlots          []string                        // the result of Outdated
-	GuardFault        atomic.Pointer[kafkasync.Fault] // the error of Guard
+	OldSlots          []string                        // the result of DropOldSlotsSQL
+	GuardFault        atomic.Pointer[kafkasync.Fault] // the error of CheckLogRetained
 	SeekSkipsNothing  bool
 	HasRemovedSlots   bool  // it reads the slot of every removed pipeline
 	ForeignSlot       error // the result of RequireOwnSlot
 	KeepWritableCalls atomic.Int32
-	ReachError        func() error // the result of Reach; may be nil
+	ReachError        func() error // the result of CheckReachable; may be nil
 }
 
 // Reach implements source.Server.

@@ -1,4 +1,4 @@
-// Package devembed is a stand-in for an embedding provider. It follows the reference of OpenAI's
+// Package devembed is a fake embedding provider. It follows the API reference of OpenAI's
 // POST /v1/embeddings, counts the texts, and fails on demand.
 package devembed
 
@@ -33,7 +33,8 @@ const (
 const (
 	// RetryAfter is the delay, in seconds, of RateLimited.
 	RetryAfter = 7
-	// Poison in any text fails the request with status 500, as a long text does in llama.cpp.
+	// Poison is a marker: a request with a text that contains it fails with status 500, as one with
+	// a long text does in llama.cpp.
 	Poison = "POISON"
 	// probe is embedding.Probe, which is not counted.
 	probe = "kafkasync probe"
