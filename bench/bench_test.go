@@ -45,23 +45,23 @@ func TestParsePosition_AcceptsLSNsAndGTIDs(t *testing.T) {
 	}
 }
 
-func TestStatTime_HandlesParenthesesInName(t *testing.T) {
+func TestParseProcessCPUTime_HandlesParenthesesInName(t *testing.T) {
 	text := "4711 (post) gres: x) S 1 4711 4711 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 1 0 100 1000 10\n"
-	got, err := statTime([]byte(text))
+	got, err := parseProcessCPUTime([]byte(text))
 	if want := 3 * time.Second; got != want || err != nil {
 		t.Errorf("got %v, %v, want %v", got, err, want)
 	}
-	if _, err := statTime([]byte("4711 (x) S 1\n")); err == nil {
+	if _, err := parseProcessCPUTime([]byte("4711 (x) S 1\n")); err == nil {
 		t.Error("got no error for a line that is cut short")
 	}
 }
 
-func TestBusyTime_ExcludesIdleTime(t *testing.T) {
-	got, err := busyTime("cpu  100 10 30 9000 500 5 5 7 0 0\ncpu0 50 5 15 4500 250 2 3 4 0 0\n")
+func TestParseBusyCPUTime_ExcludesIdleTime(t *testing.T) {
+	got, err := parseBusyCPUTime("cpu  100 10 30 9000 500 5 5 7 0 0\ncpu0 50 5 15 4500 250 2 3 4 0 0\n")
 	if want := 1500 * time.Millisecond; got != want || err != nil {
 		t.Errorf("got %v, %v, want %v", got, err, want)
 	}
-	if _, err := busyTime("intr 1 2 3 4 5 6 7 8\n"); err == nil {
+	if _, err := parseBusyCPUTime("intr 1 2 3 4 5 6 7 8\n"); err == nil {
 		t.Error("got no error for another line")
 	}
 }

@@ -69,7 +69,7 @@ type kind struct {
 	start     func(ctx context.Context) (database, error)
 }
 
-func kinds() map[string]kind {
+func databaseKinds() map[string]kind {
 	return map[string]kind{
 		"postgres": {devstack.ComponentPostgres, startPostgres},
 		"mysql":    {devstack.ComponentMySQL, startMySQL},

@@ -218,7 +218,7 @@ func (b *bench) writeSteadily(ctx context.Context, t *timestamps, change func(id
 		all.Go(func() {
 			for id := next.Add(1); id < int64(len(t.committed)); id = next.Add(1) {
 				at := began.Add(time.Duration(id) * time.Second / time.Duration(b.o.rate))
-				if err := writeAt(ctx, conn, at, change(id)); err != nil {
+				if err := execAtTime(ctx, conn, at, change(id)); err != nil {
 					cancel(err)
 					return
 				}
@@ -230,7 +230,7 @@ func (b *bench) writeSteadily(ctx context.Context, t *timestamps, change func(id
 	return time.Since(began), context.Cause(ctx)
 }
 
-func writeAt(ctx context.Context, conn session, at time.Time, statement string) error {
+func execAtTime(ctx context.Context, conn session, at time.Time, statement string) error {
 	timer := time.NewTimer(time.Until(at))
 	defer timer.Stop()
 	select {

@@ -117,11 +117,12 @@ func readStat(path string) (time.Duration, error) {
 	if err != nil {
 		return 0, fmt.Errorf("reading processor times: %w", err)
 	}
-	return statTime(text)
+	return parseProcessCPUTime(text)
 }
 
-// statTime returns the sum of utime and stime, the 14th and 15th field of a /proc/PID/stat.
-func statTime(text []byte) (time.Duration, error) {
+// parseProcessCPUTime returns the sum of utime and stime, the 14th and 15th field of a
+// /proc/PID/stat.
+func parseProcessCPUTime(text []byte) (time.Duration, error) {
 	// The second field, the program's name, is in parentheses and may contain parentheses and
 	// spaces.
 	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:])
@@ -139,19 +140,19 @@ func statTime(text []byte) (time.Duration, error) {
 	return time.Duration(user+system) * tick, nil
 }
 
-// machineTime returns the CPU time of all processes of this machine.
-func machineTime() (time.Duration, error) {
+// machineCPUTime returns the CPU time of all processes of this machine.
+func machineCPUTime() (time.Duration, error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return 0, fmt.Errorf("reading processor times: %w", err)
 	}
-	return busyTime(string(text))
+	return parseBusyCPUTime(string(text))
 }
 
-// busyTime returns the busy time of all CPUs from the first line of /proc/stat. Its fields are
-// user, nice, system, idle, iowait, irq and softirq; the later ones are included in these or belong
-// to other virtual machines.
-func busyTime(text string) (time.Duration, error) {
+// parseBusyCPUTime returns the busy time of all CPUs from the first line of /proc/stat. Its fields
+// are user, nice, system, idle, iowait, irq and softirq; the later ones are included in these or
+// belong to other virtual machines.
+func parseBusyCPUTime(text string) (time.Duration, error) {
 	line, _, _ := strings.Cut(text, "\n")
 	fields := strings.Fields(line)
 	if len(fields) < 8 || fields[0] != "cpu" {
@@ -208,8 +209,9 @@ func peakMemory(pid int) (int64, error) {
 	return 0, fmt.Errorf("reading the memory of process %d: there is no VmHWM", pid)
 }
 
-// senderTime returns the CPU time of the WAL sender or binlog dump thread, or 0 if it has exited.
-func senderTime(tid int) time.Duration {
+// walSenderCPUTime returns the CPU time of the WAL sender or binlog dump thread, or 0 if it has
+// exited.
+func walSenderCPUTime(tid int) time.Duration {
 	used, err := readStat(fmt.Sprintf("/proc/%d/task/%[1]d/stat", tid))
 	if err != nil {
 		return 0
@@ -236,9 +238,9 @@ func readCPUUsage(pid, server int) (u usage, err error) {
 		return u, err
 	}
 	if server != 0 {
-		u.sender = senderTime(server)
+		u.sender = walSenderCPUTime(server)
 	}
-	u.machine, err = machineTime()
+	u.machine, err = machineCPUTime()
 	return u, err
 }
 
@@ -259,7 +261,7 @@ func (b *bench) awaitIdle(ctx context.Context) error {
 	began := time.Now()
 	last, at := time.Duration(-1), began
 	err := pollEvery(ctx, idleSpan, func() (bool, error) {
-		busy, err := machineTime()
+		busy, err := machineCPUTime()
 		now := time.Now()
 		still := last >= 0 && (busy-last).Seconds() < idleShare*now.Sub(at).Seconds()
 		last, at = busy, now

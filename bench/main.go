@@ -86,14 +86,14 @@ func parse(args []string, out io.Writer) (options, error) {
 		}
 		o.command += " " + a
 	}
-	return o, errors.Join(o.check(), o.checkFleets())
+	return o, errors.Join(o.check(), o.checkManyStoresFlags())
 }
 
 func (o options) check() error {
 	if o.rows < 1 || o.rounds < 1 || o.rate < 1 || o.txs < 0 || o.latency < 0 || o.rest < 0 {
 		return errors.New("sizes must be positive")
 	}
-	if _, ok := kinds()[o.source]; !ok {
+	if _, ok := databaseKinds()[o.source]; !ok {
 		return fmt.Errorf("-source is %q: want %s", o.source, sources)
 	}
 	switch {

@@ -83,7 +83,7 @@ func (b *bench) compare(ctx context.Context) (string, error) {
 	}
 	var table string
 	if b.o.measuresPart(partTable) {
-		if table, err = b.compareTable(ctx); err != nil {
+		if table, err = b.compareTableWithView(ctx); err != nil {
 			return "", err
 		}
 	}

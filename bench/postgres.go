@@ -263,8 +263,8 @@ func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sampl
 		return s, errors.Join(err, cmd.Process.Kill())
 	}
 	began := time.Now()
-	before := senderTime(server)
-	busy, err := machineTime()
+	before := walSenderCPUTime(server)
+	busy, err := machineCPUTime()
 	if err != nil {
 		return s, errors.Join(err, cmd.Process.Kill())
 	}
@@ -278,13 +278,13 @@ func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sampl
 				return s, fmt.Errorf("reading: %w: %s", err, output.String())
 			}
 			s.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-			now, err := machineTime()
+			now, err := machineCPUTime()
 			s.others = now - busy - s.cpu - s.sender
 			return s, err
 		case <-tick.C:
 			// Sample both values while the processes run. The peak that the kernel reports after
 			// the exit would include this process's memory from before the exec.
-			s.sender = max(s.sender, senderTime(server)-before)
+			s.sender = max(s.sender, walSenderCPUTime(server)-before)
 			if peak, err := peakMemory(cmd.Process.Pid); err == nil {
 				s.peak = peak
 			}

@@ -75,7 +75,7 @@ func (b *bench) produce(ctx context.Context, into string) (s sample, err error) 
 // produceAll writes a record for each row of the table, with the same key, value and headers as
 // kafkasync's, and waits until all are acknowledged.
 func (b *bench) produceAll(ctx context.Context, p *C.producer) error {
-	headers, free := b.bareHeaders()
+	headers, free := b.kafkasyncHeadersInC()
 	defer free()
 	const step = 10_000 // ctx is checked between steps
 	seq := time.Now().UnixMicro()
@@ -92,8 +92,8 @@ func (b *bench) produceAll(ctx context.Context, p *C.producer) error {
 	return nil
 }
 
-// bareHeaders returns the headers that kafkasync writes, in C memory.
-func (b *bench) bareHeaders() (headers *[C.MAX_HEADERS]C.header, free func()) {
+// kafkasyncHeadersInC returns the headers that kafkasync writes, in C memory.
+func (b *bench) kafkasyncHeadersInC() (headers *[C.MAX_HEADERS]C.header, free func()) {
 	labels := b.db.names()
 	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: labels.table, Committed: time.Now(), Pos: labels.pos, Delay: noDelay}
 	all, _ := m.AppendHeaders(nil, nil)

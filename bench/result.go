@@ -207,7 +207,7 @@ type measure struct {
 	higher        bool                                      // a higher value is better
 }
 
-func measures() []measure {
+func reportMeasures() []measure {
 	commit := func(f func(sample) float64) func(*result, string) []float64 {
 		return func(r *result, program string) []float64 {
 			if l := r.line(commitToLast, program); l != nil {
@@ -247,13 +247,13 @@ func (r *result) writePeersTable(text *strings.Builder) {
 		return
 	}
 	text.WriteString("\nBeside other programs. In brackets, how many times better kafkasync did: the median of the rounds' ratios.\n\n| program |")
-	for _, m := range measures() {
+	for _, m := range reportMeasures() {
 		text.WriteString(" " + m.title + " |")
 	}
-	text.WriteString("\n|---" + strings.Repeat("|---", len(measures())) + "|\n")
+	text.WriteString("\n|---" + strings.Repeat("|---", len(reportMeasures())) + "|\n")
 	for _, program := range r.programs {
 		text.WriteString("| " + program + " |")
-		for _, m := range measures() {
+		for _, m := range reportMeasures() {
 			text.WriteString(m.cell(r, program) + " |")
 		}
 		text.WriteString("\n")

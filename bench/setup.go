@@ -42,7 +42,7 @@ func setUp(ctx context.Context, o options, progress io.Writer) (*bench, error) {
 }
 
 func (b *bench) open(ctx context.Context) (err error) {
-	kind := kinds()[b.o.source]
+	kind := databaseKinds()[b.o.source]
 	wanted := []devstack.Component{devstack.ComponentKafka, kind.component}
 	if b.o.peer == peerDebezium {
 		wanted = append(wanted, devstack.ComponentDebezium)

@@ -92,12 +92,12 @@ func (b *bench) storeReportColumns() []side {
 	plain := b.kafkasyncStarter(storeSetup{delay: noDelay})
 	// Each bulk change starts from a freshly loaded index. Otherwise only the second would pay for
 	// merging away the documents that the first replaced.
-	edits := side{"edits", b.measureIndexer(plain, (*shop).bulkWithoutEdits, (*shop).measureEditsDuringRebuild, (*shop).measureEditsDuringBulk)}
+	edits := side{"edits", b.measureIndexer(plain, (*shop).measureBulkWithoutEdits, (*shop).measureEditsDuringRebuild, (*shop).measureEditsDuringBulk)}
 	if b.o.measuresPart(partBackground) {
-		return b.backgroundSides()
+		return b.backgroundScenarios()
 	}
 	if b.o.measuresPart(partEmbeddings) {
-		return b.embeddingSides()
+		return b.embeddingScenarios()
 	}
 	if !b.o.measuresPart(partStores) {
 		return []side{edits}
@@ -311,7 +311,7 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 		text.WriteString(" " + s.name + " |")
 	}
 	text.WriteString("\n|---" + strings.Repeat("|---", len(sides)) + "|\n")
-	for _, line := range storeLines() {
+	for _, line := range storeReportRows() {
 		if !slices.ContainsFunc(rounds, func(all []figures) bool { _, measured := all[0][line.name]; return measured }) {
 			continue
 		}
@@ -337,7 +337,7 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 // storeLine is a line of the report, with the format of its figures.
 type storeLine struct{ name, format string }
 
-func storeLines() []storeLine {
+func storeReportRows() []storeLine {
 	return []storeLine{
 		{fillRate, " %.0f"},
 		{variantP50, " %.0f"},

@@ -24,18 +24,18 @@ const (
 	serverShare = "statement time in Postgres and search time in OpenSearch, % of the time"
 )
 
-// backgroundSides returns a column for each value of -shares.
-func (b *bench) backgroundSides() (sides []side) {
+// backgroundScenarios returns a column for each value of -shares.
+func (b *bench) backgroundScenarios() (sides []side) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
 		setup := storeSetup{delay: noDelay, backgroundShare: share}
-		sides = append(sides, side{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncStarter(setup), (*shop).backgroundPass)})
+		sides = append(sides, side{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncStarter(setup), (*shop).measureBackgroundReconcile)})
 	}
 	return sides
 }
 
-// backgroundPass waits for the store's first background pass.
-func (s *shop) backgroundPass(ctx context.Context, p *indexer, f figures) error {
-	before, err := s.serverTime(ctx)
+// measureBackgroundReconcile waits for the store's first background pass.
+func (s *shop) measureBackgroundReconcile(ctx context.Context, p *indexer, f figures) error {
+	before, err := s.serverBusyTime(ctx)
 	if err != nil {
 		return err
 	}
@@ -54,15 +54,15 @@ func (s *shop) backgroundPass(ctx context.Context, p *indexer, f figures) error 
 	if pass.Checked != int64(s.products) || pass.Written+pass.Deleted > 0 {
 		return fmt.Errorf("got the pass %+v, want %d equal documents", pass, s.products)
 	}
-	after, err := s.serverTime(ctx)
+	after, err := s.serverBusyTime(ctx)
 	f[passTime], f[passWork], f[passShare] = pass.DurationSeconds, pass.WorkSeconds, 100*pass.WorkSeconds/pass.DurationSeconds
 	f[serverShare] = 100 * (after - before).Seconds() / pass.DurationSeconds
 	return err
 }
 
-// serverTime returns how long Postgres and OpenSearch have been busy with the shop, according to
-// their statistics.
-func (s *shop) serverTime(ctx context.Context) (time.Duration, error) {
+// serverBusyTime returns how long Postgres and OpenSearch have been busy with the shop, according
+// to their statistics.
+func (s *shop) serverBusyTime(ctx context.Context) (time.Duration, error) {
 	const active = "SELECT active_time FROM pg_stat_database WHERE datname = current_database()"
 	var millis float64
 	if err := s.conn.QueryRow(ctx, active).Scan(&millis); err != nil {

@@ -32,23 +32,24 @@ const (
 
 const embedConfig = "embed: [{from: name, to: embedding, url: %q, model: bench}], "
 
-func (b *bench) embeddingSides() []side {
+func (b *bench) embeddingScenarios() []side {
 	return []side{
-		{fmt.Sprint(smallVectors, " dimensions"), b.loadWithVectors(smallVectors)},
-		{"the same documents by `_bulk` alone", b.vectorsAlone},
+		{fmt.Sprint(smallVectors, " dimensions"), b.measureLoadWithVectors(smallVectors)},
+		{"the same documents by `_bulk` alone", b.measureVectorBulkBaseline},
 		{fmt.Sprintf("%d dimensions, 1/%d of the products", largeVectors, largeShare), func(ctx context.Context, s *shop) (figures, error) {
 			s.products /= largeShare
 			if err := s.exec(ctx, fmt.Sprintf("TRUNCATE variants; DELETE FROM products WHERE id > %d", s.products)); err != nil {
 				return nil, fmt.Errorf("deleting products: %w", err)
 			}
-			return b.loadWithVectors(largeVectors)(ctx, s)
+			return b.measureLoadWithVectors(largeVectors)(ctx, s)
 		}},
-		{"without `embed`", b.loadWithVectors(0)},
+		{"without `embed`", b.measureLoadWithVectors(0)},
 	}
 }
 
-// loadWithVectors returns the measurement of an initial load; without vectors if dimensions is 0.
-func (b *bench) loadWithVectors(dimensions int) func(context.Context, *shop) (figures, error) {
+// measureLoadWithVectors returns the measurement of an initial load; without vectors if dimensions
+// is 0.
+func (b *bench) measureLoadWithVectors(dimensions int) func(context.Context, *shop) (figures, error) {
 	return func(ctx context.Context, s *shop) (figures, error) {
 		provider, setup := &devembed.Provider{Dimensions: dimensions}, storeSetup{delay: noDelay}
 		server := httptest.NewServer(provider)
@@ -63,7 +64,7 @@ func (b *bench) loadWithVectors(dimensions int) func(context.Context, *shop) (fi
 		cpu := func(s *shop, _ context.Context, p *indexer, f figures) error {
 			own, ownErr := cpuTime(p.main)
 			engine, err := cpuTime(s.enginePID)
-			f[storeCPU], f[engineCPU] = s.perProduct(own), s.perProduct(engine-before)
+			f[storeCPU], f[engineCPU] = s.microsecondsPerProduct(own), s.microsecondsPerProduct(engine-before)
 			return errors.Join(ownErr, err)
 		}
 		f, err := b.measureIndexer(b.kafkasyncStarter(setup), cpu, (*shop).measurePeakMemory)(ctx, s)
@@ -74,13 +75,13 @@ func (b *bench) loadWithVectors(dimensions int) func(context.Context, *shop) (fi
 	}
 }
 
-func (s *shop) perProduct(d time.Duration) float64 {
+func (s *shop) microsecondsPerProduct(d time.Duration) float64 {
 	return float64(d.Microseconds()) / float64(s.products)
 }
 
-// vectorsAlone sends prebuilt documents with vectors, 1,000 per request on four connections. To
-// save memory, all requests have the same vectors.
-func (b *bench) vectorsAlone(ctx context.Context, s *shop) (figures, error) {
+// measureVectorBulkBaseline sends prebuilt documents with vectors, 1,000 per request on four
+// connections. To save memory, all requests have the same vectors.
+func (b *bench) measureVectorBulkBaseline(ctx context.Context, s *shop) (figures, error) {
 	const perRequest, senders = 1000, 4
 	var vectors [perRequest][]byte
 	for i := range vectors {

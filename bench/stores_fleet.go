@@ -49,10 +49,10 @@ const fleetStore = `  - name: s%[1]d
     opensearch: {url: %[2]q, index: %[3]s, settings: %[4]q}
 `
 
-// fleet is a database and a node with many stores, for one round.
-type fleet struct {
+// manyStores is a database and a node with many stores, for one round.
+type manyStores struct {
 	shop
-	fleetSize
+	manyStoresSize
 	*indexer
 	bench        *bench
 	embedded     bool
@@ -64,7 +64,7 @@ type fleet struct {
 
 // withLoadedStores creates the database, loads the stores, measures, and removes the database and
 // the indexes.
-func (f *fleet) withLoadedStores(ctx context.Context, measure func(*fleet, context.Context, figures) error) (_ figures, err error) {
+func (f *manyStores) withLoadedStores(ctx context.Context, measure func(*manyStores, context.Context, figures) error) (_ figures, err error) {
 	f.server = f.bench.db.(*postgres).server
 	if err := f.server.CreateDatabase(ctx, f.name); err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func (f *fleet) withLoadedStores(ctx context.Context, measure func(*fleet, conte
 		return nil, fmt.Errorf("loading the stores: %w", err)
 	}
 	got := figures{loadTime: time.Since(f.began).Seconds()}
-	used, err := f.usage()
+	used, err := f.readResourceUsage()
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func (f *fleet) withLoadedStores(ctx context.Context, measure func(*fleet, conte
 	return got, measure(f, ctx, got)
 }
 
-func (f *fleet) createTables(ctx context.Context) error {
+func (f *manyStores) createTables(ctx context.Context) error {
 	statements := []string{fleetUsers}
 	for i := range f.stores {
 		statements = append(statements, fmt.Sprintf(fleetTable, i, f.rows))
@@ -106,9 +106,11 @@ func (f *fleet) createTables(ctx context.Context) error {
 }
 
 // storeIndex returns the alias of a store. No alias is a prefix of another store's indexes.
-func (f *fleet) storeIndex(i int) index { return index{f.engine, fmt.Sprintf("%s-s%dx", f.name, i)} }
+func (f *manyStores) storeIndex(i int) index {
+	return index{f.engine, fmt.Sprintf("%s-s%dx", f.name, i)}
+}
 
-func (f *fleet) configure(ctx context.Context) error {
+func (f *manyStores) configure(ctx context.Context) error {
 	address, err := devstack.FreeAddress(ctx)
 	if err != nil {
 		return err
@@ -133,7 +135,7 @@ func (f *fleet) configure(ctx context.Context) error {
 }
 
 // start starts the node, which also runs the stores.
-func (f *fleet) start(ctx context.Context) error {
+func (f *manyStores) start(ctx context.Context) error {
 	f.began = time.Now()
 	started, err := devstack.StartProcess("kafkasync", exec.CommandContext(ctx, f.bench.binary, "run", "-c", f.file), f.file+".log")
 	if err == nil {
@@ -143,7 +145,7 @@ func (f *fleet) start(ctx context.Context) error {
 }
 
 // awaitLoaded waits until every store has its alias, and checks the number of documents.
-func (f *fleet) awaitLoaded(ctx context.Context) error {
+func (f *manyStores) awaitLoaded(ctx context.Context) error {
 	all := index{f.engine, f.name + "-*x"}
 	err := poll(ctx, f.indexer, 100*time.Millisecond, func() (bool, error) {
 		aliases, err := index{f.engine, "_cat"}.call(ctx, http.MethodGet, "/aliases/"+all.name+"?h=alias", nil)
@@ -155,8 +157,8 @@ func (f *fleet) awaitLoaded(ctx context.Context) error {
 	return all.awaitMatchCount(ctx, f.indexer, "*", f.stores*f.rows)
 }
 
-// awaitAll polls one document of every store until each contains text.
-func (f *fleet) awaitAll(ctx context.Context, id int, text string) error {
+// awaitTextInAllStores polls one document of every store until each contains text.
+func (f *manyStores) awaitTextInAllStores(ctx context.Context, id int, text string) error {
 	var pending []string
 	for i := range f.stores {
 		pending = append(pending, fmt.Sprintf(`{"_index": %q, "_id": "%d"}`, f.storeIndex(i).name, id))
@@ -178,8 +180,8 @@ func (f *fleet) awaitAll(ctx context.Context, id int, text string) error {
 	})
 }
 
-// waitFor repeats `store wait` for one store until the wait succeeds.
-func (f *fleet) waitFor(ctx context.Context, store int) error {
+// runStoreWait repeats `store wait` for one store until the wait succeeds.
+func (f *manyStores) runStoreWait(ctx context.Context, store int) error {
 	return poll(ctx, f.indexer, 20*time.Millisecond, func() (bool, error) {
 		code, err := f.node.call(ctx, http.MethodPost, fmt.Sprintf("/api/stores/s%d/wait", store), struct{}{}, &api.Result{})
 		if err == nil && code != http.StatusOK && code < http.StatusInternalServerError {
@@ -189,14 +191,14 @@ func (f *fleet) waitFor(ctx context.Context, store int) error {
 	})
 }
 
-func (f *fleet) waitForAll(ctx context.Context) error {
+func (f *manyStores) runStoreWaitForAll(ctx context.Context) error {
 	const concurrent = 8
 	errs := make(chan error)
 	for first := range concurrent {
 		go func() {
 			var err error
 			for i := first; i < f.stores && err == nil; i += concurrent {
-				err = f.waitFor(ctx, i)
+				err = f.runStoreWait(ctx, i)
 			}
 			errs <- err
 		}()
@@ -208,14 +210,14 @@ func (f *fleet) waitForAll(ctx context.Context) error {
 	return err
 }
 
-// fleetUsage is what the node and its child processes use together.
-type fleetUsage struct {
+// resourceUsage is what the node and its child processes use together.
+type resourceUsage struct {
 	cpu     time.Duration
 	threads int
 	peak    int64 // bytes
 }
 
-func (f *fleet) usage() (u fleetUsage, err error) {
+func (f *manyStores) readResourceUsage() (u resourceUsage, err error) {
 	for pids := []int{f.process.PID()}; len(pids) > 0; pids = pids[1:] {
 		cpu, cpuErr := cpuTime(pids[0])
 		peak, peakErr := peakMemory(pids[0])

@@ -45,11 +45,11 @@ const (
 // settleTime is how long the work that follows a start may go on before the stores count as idle.
 const settleTime = 15 * time.Second
 
-// fleetSize is a number of stores, and the number of rows of each.
-type fleetSize struct{ stores, rows int }
+// manyStoresSize is a number of stores, and the number of rows of each.
+type manyStoresSize struct{ stores, rows int }
 
 // parseSizes parses a list such as "40x2000,200x20".
-func parseSizes(list string) (sizes []fleetSize, err error) {
+func parseSizes(list string) (sizes []manyStoresSize, err error) {
 	for text := range strings.SplitSeq(list, ",") {
 		left, right, _ := strings.Cut(text, "x")
 		stores, storesErr := strconv.Atoi(left)
@@ -57,13 +57,13 @@ func parseSizes(list string) (sizes []fleetSize, err error) {
 		if storesErr != nil || rowsErr != nil || stores < 1 || rows < 1 {
 			return nil, fmt.Errorf("the size %q: want STORESxROWS, such as 40x2000", text)
 		}
-		sizes = append(sizes, fleetSize{stores, rows})
+		sizes = append(sizes, manyStoresSize{stores, rows})
 	}
 	return sizes, nil
 }
 
-// checkFleets validates the flags of partMany and partRestarts.
-func (o options) checkFleets() error {
+// checkManyStoresFlags validates the flags of partMany and partRestarts.
+func (o options) checkManyStoresFlags() error {
 	for broker := range strings.SplitSeq(o.brokers, ",") {
 		if broker != "kafka" && broker != "embedded" {
 			return fmt.Errorf("-brokers is %q: want kafka, embedded or both", o.brokers)
@@ -74,15 +74,15 @@ func (o options) checkFleets() error {
 	return errors.Join(manyErr, restartErr)
 }
 
-// fleetPart is partMany or partRestarts.
-type fleetPart struct {
+// manyStoresPart is partMany or partRestarts.
+type manyStoresPart struct {
 	name, title, sizes string
 	backfillRate       string // "" for the default
 	lines              []storeLine
-	measure            func(*fleet, context.Context, figures) error
+	measure            func(*manyStores, context.Context, figures) error
 }
 
-func (o options) manyStoresParts() []fleetPart {
+func (o options) manyStoresParts() []manyStoresPart {
 	restarts := []storeLine{{loadTime, " %.1f"}}
 	for _, signal := range []string{"SIGTERM", "SIGKILL"} {
 		restarts = append(restarts, storeLine{signal + restartStop, " %.1f"}, storeLine{signal + restartArrived, " %.1f"},
@@ -100,14 +100,14 @@ func (o options) manyStoresParts() []fleetPart {
 		{manyFirstShared, " %.0f"},
 		{manyWait, " %.0f"},
 	}
-	return slices.DeleteFunc([]fleetPart{
-		{partMany, "Many stores on one node", o.manySizes, "", many, (*fleet).measureSteadyState},
-		{partRestarts, "Restarts, with `backfill_rate: max`", o.restartSizes, "max", restarts, (*fleet).measureRestarts},
-	}, func(p fleetPart) bool { return !o.measuresPart(p.name) })
+	return slices.DeleteFunc([]manyStoresPart{
+		{partMany, "Many stores on one node", o.manySizes, "", many, (*manyStores).measureSteadyState},
+		{partRestarts, "Restarts, with `backfill_rate: max`", o.restartSizes, "max", restarts, (*manyStores).measureRestarts},
+	}, func(p manyStoresPart) bool { return !o.measuresPart(p.name) })
 }
 
 // compareManyStores measures a part for each size and broker, and returns the report.
-func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSearch, p fleetPart) (string, error) {
+func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSearch, p manyStoresPart) (string, error) {
 	sizes, err := parseSizes(p.sizes)
 	if err != nil {
 		return "", err
@@ -119,7 +119,7 @@ func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSear
 			column := fmt.Sprintf("%d stores of %d rows, %s", size.stores, size.rows, broker)
 			var rounds []figures
 			for round := 1; round <= b.o.rounds; round++ {
-				f := &fleet{bench: b, fleetSize: size, embedded: broker == "embedded", backfillRate: p.backfillRate}
+				f := &manyStores{bench: b, manyStoresSize: size, embedded: broker == "embedded", backfillRate: p.backfillRate}
 				f.engine, f.name = engine.URL(), fmt.Sprintf("%s%dr%d", p.name, len(columns), round)
 				got, err := f.withLoadedStores(ctx, p.measure)
 				if err != nil {
@@ -133,11 +133,11 @@ func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSear
 			columns, results = append(columns, column), append(results, rounds)
 		}
 	}
-	return fleetReport(p, columns, results), nil
+	return manyStoresReport(p, columns, results), nil
 }
 
-// fleetReport returns a table with the medians of the rounds.
-func fleetReport(p fleetPart, columns []string, results [][]figures) string {
+// manyStoresReport returns a table with the medians of the rounds.
+func manyStoresReport(p manyStoresPart, columns []string, results [][]figures) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\n%s:\n\n| | %s |\n|---%s|\n", p.title, strings.Join(columns, " | "), strings.Repeat("|---", len(columns)))
 	for _, line := range p.lines {
@@ -151,16 +151,16 @@ func fleetReport(p fleetPart, columns []string, results [][]figures) string {
 }
 
 // measureSteadyState measures the idle stores, and then single changes.
-func (f *fleet) measureSteadyState(ctx context.Context, got figures) error {
+func (f *manyStores) measureSteadyState(ctx context.Context, got figures) error {
 	const span = 30 * time.Second
 	if err := sleep(ctx, settleTime); err != nil {
 		return err
 	}
-	before, err := f.usage()
+	before, err := f.readResourceUsage()
 	if err = errors.Join(err, sleep(ctx, span)); err != nil {
 		return err
 	}
-	after, err := f.usage()
+	after, err := f.readResourceUsage()
 	var sessions float64
 	const count = "SELECT count(*) - 1 FROM pg_stat_activity WHERE datname = current_database()"
 	if err = errors.Join(err, f.conn.QueryRow(ctx, count).Scan(&sessions)); err != nil {
@@ -171,12 +171,12 @@ func (f *fleet) measureSteadyState(ctx context.Context, got figures) error {
 	if err := f.measureEdits(ctx, got); err != nil {
 		return err
 	}
-	after, err = f.usage()
+	after, err = f.readResourceUsage()
 	got[storeMemory] = megabytes(after.peak)
 	return err
 }
 
-func (f *fleet) measureEdits(ctx context.Context, got figures) (err error) {
+func (f *manyStores) measureEdits(ctx context.Context, got figures) (err error) {
 	// Each edit goes to another store, because a store that has just loaded a row is faster.
 	var took []time.Duration
 	for n := range 21 {
@@ -198,24 +198,24 @@ func (f *fleet) measureEdits(ctx context.Context, got figures) (err error) {
 		return fmt.Errorf("editing a row that all stores read: %w", err)
 	}
 	committed := time.Now()
-	if err := f.awaitAll(ctx, 1, "user first"); err != nil {
+	if err := f.awaitTextInAllStores(ctx, 1, "user first"); err != nil {
 		return fmt.Errorf("waiting for a row that all stores read: %w", err)
 	}
 	got[manyFirstShared] = milliseconds(time.Since(committed))
 	got[manySharedEdit], err = f.medianLatency(ctx, shared, func(text string) error {
-		return f.awaitAll(ctx, 1, "user "+text)
+		return f.awaitTextInAllStores(ctx, 1, "user "+text)
 	})
 	if err != nil {
 		return fmt.Errorf("editing a row that all stores read: %w", err)
 	}
-	got[manyWait], err = f.medianLatency(ctx, "UPDATE t0 SET title = '%s' WHERE id = 1", func(string) error { return f.waitFor(ctx, 0) })
+	got[manyWait], err = f.medianLatency(ctx, "UPDATE t0 SET title = '%s' WHERE id = 1", func(string) error { return f.runStoreWait(ctx, 0) })
 	return err
 }
 
 // measureRestarts ends the node with each signal, changes one row of each store, and starts the
 // node again.
-func (f *fleet) measureRestarts(ctx context.Context, got figures) error {
-	if err := errors.Join(f.waitForAll(ctx), sleep(ctx, settleTime)); err != nil {
+func (f *manyStores) measureRestarts(ctx context.Context, got figures) error {
+	if err := errors.Join(f.runStoreWaitForAll(ctx), sleep(ctx, settleTime)); err != nil {
 		return err
 	}
 	if err := f.restart(ctx, "SIGTERM", syscall.SIGTERM, got); err != nil {
@@ -227,7 +227,7 @@ func (f *fleet) measureRestarts(ctx context.Context, got figures) error {
 	return nil
 }
 
-func (f *fleet) restart(ctx context.Context, name string, signal syscall.Signal, got figures) error {
+func (f *manyStores) restart(ctx context.Context, name string, signal syscall.Signal, got figures) error {
 	all := index{f.engine, f.name + "-*"}
 	before, err := all.countWrites(ctx)
 	if err != nil {
@@ -246,11 +246,11 @@ func (f *fleet) restart(ctx context.Context, name string, signal syscall.Signal,
 	if err := f.start(ctx); err != nil {
 		return err
 	}
-	if err := f.awaitAll(ctx, f.rows, "after "+name); err != nil {
+	if err := f.awaitTextInAllStores(ctx, f.rows, "after "+name); err != nil {
 		return err
 	}
 	got[name+restartArrived] = time.Since(f.began).Seconds()
-	if err := f.waitForAll(ctx); err != nil {
+	if err := f.runStoreWaitForAll(ctx); err != nil {
 		return err
 	}
 	got[name+restartCurrent] = time.Since(f.began).Seconds()

@@ -153,9 +153,9 @@ func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err er
 	return c, nil
 }
 
-// bulkWithoutEdits measures the baseline of measureEditsDuringBulk, and removes the dead rows that
-// it leaves.
-func (s *shop) bulkWithoutEdits(ctx context.Context, p *indexer, f figures) error {
+// measureBulkWithoutEdits measures the baseline of measureEditsDuringBulk, and removes the dead
+// rows that it leaves.
+func (s *shop) measureBulkWithoutEdits(ctx context.Context, p *indexer, f figures) error {
 	change, err := s.raisePrices(ctx, 5000)
 	if err != nil {
 		return err
@@ -214,9 +214,9 @@ type engineWork struct {
 	cpu    time.Duration
 }
 
-// engineWorkAfter pauses, waits for the store to catch up, and returns the search engine's
+// measureEngineWorkAfter pauses, waits for the store to catch up, and returns the search engine's
 // cumulative work.
-func (s *shop) engineWorkAfter(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
+func (s *shop) measureEngineWorkAfter(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
 	if err := errors.Join(sleep(ctx, pause), p.storeCommand(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
@@ -229,7 +229,7 @@ func (s *shop) engineWorkAfter(ctx context.Context, p *indexer, pause time.Durat
 // the first messages and for the delay messages.
 func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f figures) error {
 	// lets the engine merge the segments of the initial load
-	before, err := s.engineWorkAfter(ctx, p, shortDelay/2)
+	before, err := s.measureEngineWorkAfter(ctx, p, shortDelay/2)
 	if err != nil {
 		return err
 	}
@@ -239,22 +239,22 @@ func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f figure
 	}
 	committed := time.Now()
 	// Merges and garbage collection follow the writes, and belong to the first messages.
-	first, err := s.engineWorkAfter(ctx, p, shortDelay-time.Second)
+	first, err := s.measureEngineWorkAfter(ctx, p, shortDelay-time.Second)
 	if err != nil {
 		return err
 	}
-	both, err := s.engineWorkAfter(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
+	both, err := s.measureEngineWorkAfter(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
 	f[writesPerChange] = float64(both.writes-before.writes) / float64(changed)
 	f[delayCost] = float64(both.cpu-first.cpu) / float64(first.cpu-before.cpu)
 	return err
 }
 
 func (s *shop) measureUnreadColumnUpdate(ctx context.Context, p *indexer, f figures) error {
-	before, err := s.engineWorkAfter(ctx, p, 0)
+	before, err := s.measureEngineWorkAfter(ctx, p, 0)
 	if err = errors.Join(err, s.exec(ctx, "UPDATE categories SET visits = visits + 1")); err != nil {
 		return fmt.Errorf("changing an unread column: %w", err)
 	}
-	after, err := s.engineWorkAfter(ctx, p, 0)
+	after, err := s.measureEngineWorkAfter(ctx, p, 0)
 	f[unreadWrites] = float64(after.writes - before.writes)
 	return err
 }

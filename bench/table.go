@@ -36,9 +36,9 @@ const (
 	singleUpdates = 200
 )
 
-// compareTable measures partTable in each round, and returns its report. The view and the store
-// each get a new database.
-func (b *bench) compareTable(ctx context.Context) (string, error) {
+// compareTableWithView measures partTable in each round, and returns its report. The view and the
+// store each get a new database.
+func (b *bench) compareTableWithView(ctx context.Context) (string, error) {
 	var rounds []figures
 	for round := range b.o.rounds + 1 { // round 0 only warms up Kafka
 		f := figures{}
@@ -48,7 +48,7 @@ func (b *bench) compareTable(ctx context.Context) (string, error) {
 			if round == 0 {
 				s.products = max(s.products/4, minProducts)
 			}
-			measure := []func(context.Context, *shop, figures) error{b.tableStore, b.materializedView}[side]
+			measure := []func(context.Context, *shop, figures) error{b.measureTableStore, b.measureMaterializedView}[side]
 			if _, err := s.withDatabase(ctx, func(ctx context.Context, s *shop) (figures, error) { return f, measure(ctx, s, f) }); err != nil {
 				return "", fmt.Errorf("round %d of the part %s: %w", round, partTable, err)
 			}
@@ -70,8 +70,8 @@ func (b *bench) compareTable(ctx context.Context) (string, error) {
 	return text.String(), nil
 }
 
-// timed runs a statement on an idle machine, and returns its duration.
-func (b *bench) timed(ctx context.Context, s *shop, sql string) (time.Duration, error) {
+// timeStatement runs a statement on an idle machine, and returns its duration.
+func (b *bench) timeStatement(ctx context.Context, s *shop, sql string) (time.Duration, error) {
 	if err := b.awaitIdle(ctx); err != nil {
 		return 0, err
 	}
@@ -82,8 +82,8 @@ func (b *bench) timed(ctx context.Context, s *shop, sql string) (time.Duration, 
 	return time.Since(began), nil
 }
 
-// materializedView measures the database without kafkasync.
-func (b *bench) materializedView(ctx context.Context, s *shop, f figures) error {
+// measureMaterializedView measures the database without kafkasync.
+func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f figures) error {
 	// A concurrent refresh compares rows, and json has no equality operator. JIT would slow the
 	// query down.
 	view := strings.Replace(shopQuery, "json_agg", "jsonb_agg", 1)
@@ -91,17 +91,17 @@ func (b *bench) materializedView(ctx context.Context, s *shop, f figures) error 
 		"; CREATE MATERIALIZED VIEW refreshed AS "+view+"; CREATE UNIQUE INDEX ON refreshed (id); ANALYZE refreshed"); err != nil {
 		return fmt.Errorf("creating the view: %w", err)
 	}
-	inserted, err := b.timed(ctx, s, "INSERT INTO inserted "+shopQuery)
+	inserted, err := b.timeStatement(ctx, s, "INSERT INTO inserted "+shopQuery)
 	if err != nil {
 		return err
 	}
-	if f[plainSingle], _, err = s.changeVariants(ctx, func(int, string) error { return nil }); err != nil {
+	if f[plainSingle], _, err = s.timeVariantUpdates(ctx, func(int, string) error { return nil }); err != nil {
 		return err
 	}
 	if err := s.exec(ctx, "REFRESH MATERIALIZED VIEW refreshed; UPDATE variants SET sku = 'changed' WHERE id = 1"); err != nil {
 		return fmt.Errorf("changing a variant: %w", err)
 	}
-	refreshed, err := b.timed(ctx, s, "REFRESH MATERIALIZED VIEW CONCURRENTLY refreshed")
+	refreshed, err := b.timeStatement(ctx, s, "REFRESH MATERIALIZED VIEW CONCURRENTLY refreshed")
 	if err := errors.Join(err, b.awaitIdle(ctx)); err != nil {
 		return err
 	}
@@ -110,8 +110,8 @@ func (b *bench) materializedView(ctx context.Context, s *shop, f figures) error 
 	return err
 }
 
-// tableStore measures a store whose target is the table named "stored".
-func (b *bench) tableStore(ctx context.Context, s *shop, f figures) (err error) {
+// measureTableStore measures a store whose target is the table named "stored".
+func (b *bench) measureTableStore(ctx context.Context, s *shop, f figures) (err error) {
 	if err := s.exec(ctx, fmt.Sprintf(copyTable, "stored")); err != nil {
 		return fmt.Errorf("creating the target: %w", err)
 	}
@@ -128,7 +128,7 @@ func (b *bench) tableStore(ctx context.Context, s *shop, f figures) (err error) 
 		return fmt.Errorf("waiting for the end of the initial load: %w", err)
 	}
 	var took []time.Duration
-	f[storeSingle], took, err = s.changeVariants(ctx, func(product int, sku string) error {
+	f[storeSingle], took, err = s.timeVariantUpdates(ctx, func(product int, sku string) error {
 		return s.awaitSQL(ctx, p, 500*time.Microsecond, "SELECT strpos(skus::text, $2) > 0 FROM stored WHERE id = $1", product, sku)
 	})
 	if err := errors.Join(err, b.awaitIdle(ctx)); err != nil {
@@ -144,9 +144,9 @@ func (b *bench) tableStore(ctx context.Context, s *shop, f figures) (err error) 
 	return err
 }
 
-// changeVariants updates variants one at a time, and calls await after each. It returns the median
-// milliseconds of the statements, and the sorted durations of await.
-func (s *shop) changeVariants(ctx context.Context, await func(product int, sku string) error) (float64, []time.Duration, error) {
+// timeVariantUpdates updates variants one at a time, and calls await after each. It returns the
+// median milliseconds of the statements, and the sorted durations of await.
+func (s *shop) timeVariantUpdates(ctx context.Context, await func(product int, sku string) error) (float64, []time.Duration, error) {
 	var updates, waits []time.Duration
 	for n := range min(singleUpdates, s.products/20) {
 		if err := sleep(ctx, rand.N(50*time.Millisecond)); err != nil {

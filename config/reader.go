@@ -39,9 +39,9 @@ type field struct {
 	node ast.Node
 }
 
-// at returns the token at which a problem with the value is reported: the key, if there is no
-// value.
-func (f field) at() *token.Token {
+// errorToken returns the token at which a problem with the value is reported: the key, if there is
+// no value.
+func (f field) errorToken() *token.Token {
 	if _, empty := f.node.(*ast.NullNode); (empty || f.node == nil) && f.key != nil {
 		return f.key
 	}
@@ -60,7 +60,7 @@ type object struct {
 // readObject reads a mapping and reports keys that are not in known. An empty value is an
 // empty mapping.
 func (r *reader) readObject(f field, known ...string) *object {
-	o := &object{r: r, path: f.path, at: f.at(), fields: map[string]field{}}
+	o := &object{r: r, path: f.path, at: f.errorToken(), fields: map[string]field{}}
 	if f.key != nil {
 		o.at = f.key
 	}
@@ -100,7 +100,7 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 		} else if ok && strings.Contains(f.path, ".tables[") {
 			fix = "put the key match: before the table name, such as - match: public.*"
 		}
-		r.reportProblem(f.at(), fmt.Sprintf("%s must be a mapping, but is %s", describeKeyPath(f.path), describeNodeType(node)), fix)
+		r.reportProblem(f.errorToken(), fmt.Sprintf("%s must be a mapping, but is %s", describeKeyPath(f.path), describeNodeType(node)), fix)
 		return nil, false
 	}
 	var pairs []field
@@ -196,11 +196,11 @@ func (r *reader) readList(f field, fix string) ([]field, bool) {
 	}
 	list, ok := node.(*ast.SequenceNode)
 	if !ok {
-		r.reportProblem(f.at(), fmt.Sprintf("%s must be a list, but is %s", f.path, describeNodeType(node)), fix)
+		r.reportProblem(f.errorToken(), fmt.Sprintf("%s must be a list, but is %s", f.path, describeNodeType(node)), fix)
 		return nil, false
 	}
 	if len(list.Values) == 0 {
-		r.reportProblem(f.at(), fmt.Sprintf("%s must not be an empty list", f.path), fix)
+		r.reportProblem(f.errorToken(), fmt.Sprintf("%s must not be an empty list", f.path), fix)
 		return nil, false
 	}
 	entries := make([]field, len(list.Values))

@@ -97,7 +97,7 @@ func (r *reader) readRule(f field, pipeline text, routes *routes) parsedRule {
 func (r *reader) readMatchPattern(o *object, one *parsedRule) bool {
 	o.requireKey("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
-		r.reportProblem(f.at(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
+		r.reportProblem(f.errorToken(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
 		return false
 	}
 	t, ok := o.readString("match")
@@ -128,7 +128,7 @@ func (r *reader) readDelayAndTombstones(o *object, one *parsedRule, routes *rout
 			if len(routes.delays) == maxDelays+1 {
 				at := o.at
 				if f, ok := o.get("delay"); ok {
-					at = f.at()
+					at = f.errorToken()
 				}
 				r.reportProblem(at, fmt.Sprintf("the config file has too many distinct delays (this is the %dth): each delay needs its own consumer group",
 					maxDelays+1),
@@ -163,7 +163,7 @@ func (r *reader) readPayload(f field) []route.Column {
 	seen := map[string]bool{}
 	add := func(at field, name, column text) {
 		if seen[name.value] {
-			r.reportProblem(at.at(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
+			r.reportProblem(at.errorToken(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
 				"column another name in the payload, as {new_name: column}")
 		}
 		seen[name.value] = true
@@ -179,7 +179,7 @@ func (r *reader) readPayload(f field) []route.Column {
 		}
 		pairs, _ := r.readMappingEntries(entry)
 		if len(pairs) == 0 {
-			r.reportProblem(entry.at(), entry.path+" names no column", fix)
+			r.reportProblem(entry.errorToken(), entry.path+" names no column", fix)
 		}
 		for _, pair := range pairs {
 			if t, ok := r.readScalar(pair, false); ok {
@@ -222,12 +222,12 @@ func (r *reader) readTouchesSetting(o *object, one *parsedRule) {
 	}
 	entries, _ := r.readList(f, touchFix)
 	if len(entries) > route.MaxTouches {
-		r.reportProblem(f.at(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouches))
+		r.reportProblem(f.errorToken(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouches))
 	}
 	for _, entry := range entries {
 		if node, _ := r.resolveAliases(entry.node); node != nil {
 			if _, ok := node.(ast.MapNode); !ok {
-				r.reportProblem(entry.at(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
+				r.reportProblem(entry.errorToken(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
 				continue
 			}
 		}
@@ -249,7 +249,7 @@ func (r *reader) readRelatedTable(f field) route.Touch {
 		columns = slices.Delete(columns, at, at+1)
 	}
 	if ok && len(columns) == 0 {
-		r.reportProblem(f.at(), f.path+" does not say which related rows to publish", touchFix)
+		r.reportProblem(f.errorToken(), f.path+" does not say which related rows to publish", touchFix)
 	}
 	for _, column := range columns {
 		text, ok := r.readScalar(column, false)
@@ -293,7 +293,7 @@ func (r *reader) readPublishFalse(o *object, one *parsedRule) bool {
 func (r *reader) checkRelatedTables(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {
-			if what, fix := route.TouchProblem(rules, t); what != "" {
+			if what, fix := route.ValidateTouchesEntry(rules, t); what != "" {
 				r.reportConflict(one.touches[i].key, fmt.Sprintf("%s cannot list this table under touches: %s", one.path, what), fix)
 			}
 		}

@@ -67,14 +67,14 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
 		raw = node.GetToken().Value
 	case *ast.NullNode:
-		r.reportProblem(f.at(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
+		r.reportProblem(f.errorToken(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
 		return text{}, false
 	case ast.MapNode:
-		r.reportProblem(f.at(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
+		r.reportProblem(f.errorToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that contains a colon or starts with { in quotes")
 		return text{}, false
 	default:
-		r.reportProblem(f.at(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
+		r.reportProblem(f.errorToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that starts with [ in quotes")
 		return text{}, false
 	}
@@ -82,7 +82,7 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 	// publication may have such a name.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
-		r.reportProblem(f.at(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
+		r.reportProblem(f.errorToken(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
 		return text{}, false
 	}
 	value, ok := r.expandReferences(f, raw, secret)
@@ -94,10 +94,10 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 		if raw != "" {
 			fix = "put a value in the referenced variable or file, or remove the key"
 		}
-		r.reportProblem(f.at(), f.path+" is empty", fix)
+		r.reportProblem(f.errorToken(), f.path+" is empty", fix)
 		return text{}, false
 	}
-	t := text{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.at()}
+	t := text{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.errorToken()}
 	if aliased { // the anchor may be at a key whose value is a secret
 		t.quoted = `"*..."`
 		if alias, ok := f.node.(*ast.AliasNode); ok && anchorName.MatchString(alias.Value.GetToken().Value) {
@@ -242,7 +242,7 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 				what = "a ${ } reference in the value cannot be expanded"
 				fix = "check the names inside ${ }, or write $${ for a literal ${"
 			}
-			r.reportProblem(f.at(), f.path+": "+what, fix)
+			r.reportProblem(f.errorToken(), f.path+": "+what, fix)
 			return "", false
 		}
 		out.WriteString(value)

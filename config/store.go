@@ -29,20 +29,20 @@ type Store struct {
 	PassShare float64
 }
 
-// TargetIn returns the table that the store writes in a pipeline's database; "" if the store's
+// TargetTableIn returns the table that the store writes in a pipeline's database; "" if the store's
 // target is elsewhere.
-func (s *Store) TargetIn(p *Pipeline) string {
+func (s *Store) TargetTableIn(p *Pipeline) string {
 	if s.Target.Kind != "postgres" || p.Postgres.URL == "" || !postgres.SameDatabase(s.Target.Text("url"), p.Postgres.URL) {
 		return ""
 	}
 	return route.TableName(s.Target.Text("table"))
 }
 
-// TargetsIn returns the tables that stores write in the database of the named pipeline.
-func (c *Config) TargetsIn(pipeline string) (tables []string) {
+// TargetTablesIn returns the tables that stores write in the database of the named pipeline.
+func (c *Config) TargetTablesIn(pipeline string) (tables []string) {
 	at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == pipeline })
 	for i := 0; at >= 0 && i < len(c.Stores); i++ {
-		if table := c.Stores[i].TargetIn(&c.Pipelines[at]); table != "" {
+		if table := c.Stores[i].TargetTableIn(&c.Pipelines[at]); table != "" {
 			tables = append(tables, table)
 		}
 	}

@@ -73,7 +73,7 @@ func (r *reader) checkTopics(routes *routes) {
 		if before.pipeline.value == one.pipeline.value && before.rule.Match == one.rule.Match {
 			continue // checkRuleReachable has already reported that this rule is never reached
 		}
-		if why, _, fix := route.SharingProblem(before.rule, one.rule); why != "" {
+		if why, _, fix := route.TopicSharingProblem(before.rule, one.rule); why != "" {
 			r.reportConflict(at, fmt.Sprintf("the topic %s is also used by %s, and %s", one.quotedTopic(), before.path, why), fix)
 		}
 	}

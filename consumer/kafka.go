@@ -39,7 +39,7 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 	}
 	partitions := (&rdkafka.Offsets{Admin: admin}).Partitions
 	if reader, ok := admin.(rdkafka.EndsReader); ok {
-		partitions = reader.Ends // shared with the other consumers that are starting
+		partitions = reader.EndOffsets // shared with the other consumers that are starting
 	}
 	found, err := partitions(ctx, k.cfg.Topics)
 	if err != nil {

@@ -167,7 +167,7 @@ func (o *observer) offsetsForReset(ctx context.Context, found []rdkafka.Partitio
 			at, n.from = p.End, now.UnixMilli()
 		case !to.at.IsZero():
 			var err error
-			if at, err = o.At(ctx, p.Topic, p.Number, to.at); err != nil {
+			if at, err = o.OffsetAtTime(ctx, p.Topic, p.Number, to.at); err != nil {
 				return nil, err
 			}
 			n.from = max(1, to.at.UnixMilli())
@@ -305,7 +305,7 @@ func awaitAuthError(ctx context.Context, client *group.Kafka, err error) error {
 // ctx ends, because Kafka briefly cannot answer for a new group or while a broker restarts.
 func (o *observer) fetchOffsets(ctx context.Context, topics []string) ([]rdkafka.PartitionOffsets, error) {
 	for {
-		found, err := o.Survey(ctx, topics)
+		found, err := o.FetchOffsets(ctx, topics)
 		if err == nil || !rdkafka.IsTransient(err) {
 			return found, err
 		}

@@ -33,7 +33,7 @@ func (m *member) runPolls(ctx context.Context) {
 	for wait.For(ctx, wait.Aligned(m.pollInterval)) {
 		s := offsetPoll{began: time.Now()}
 		var err error
-		s.partitions, err = m.group.Survey(ctx, m.cfg.Topics)
+		s.partitions, err = m.group.FetchOffsets(ctx, m.cfg.Topics)
 		if s.lost = contact.Check(ctx, m.group, err); err != nil && s.lost == nil {
 			continue // the member's own requests will report an outage
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 // The groups read the same topic at different offsets, and have different coordinators.
-func TestPool_KeepsGroupsApart(t *testing.T) {
+func TestAdminPool_KeepsOffsetsOfGroupsSeparate(t *testing.T) {
 	t.Parallel()
 	const groups = 6
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(3))

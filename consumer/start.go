@@ -229,7 +229,7 @@ func (m *member) resolveStartTime(ctx context.Context, f *group.Partition, b *st
 	if b.since.IsZero() {
 		return nil
 	}
-	at, err := m.group.At(ctx, f.Topic, f.Number, b.since)
+	at, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, b.since)
 	if err != nil {
 		return fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 	}
@@ -284,7 +284,7 @@ func (m *member) isCoveredByLastOnGap(ctx context.Context, f *group.Partition, g
 	if asked.IsZero() || g.From == g.To { // From == To means that retention was not the cause.
 		return false, nil
 	}
-	newer, err := m.group.At(ctx, f.Topic, f.Number, asked.Add(-skew))
+	newer, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, asked.Add(-skew))
 	// Messages published after the call may be among the deleted ones.
 	if err != nil || newer <= f.Begin {
 		return false, err

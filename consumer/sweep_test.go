@@ -86,7 +86,7 @@ func sweep(id, since int64) kafkasync.Message {
 	return m
 }
 
-func TestSweep_RemovesRowsDeletedWithoutMessage(t *testing.T) {
+func TestStaleRowCleanup_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 	v := newVersioned()
 	for id := range int64(10) {
 		v.hold(id, 20, "old")
@@ -151,7 +151,7 @@ func TestStaleRowCleanup_WarnsOnceIfStaleFuncIsUnset(t *testing.T) {
 	}
 }
 
-func TestFold_KeepsSweepOfOlderMessage(t *testing.T) {
+func TestDeduplicateByRow_KeepsStaleRowCleanupOfOlderMessage(t *testing.T) {
 	v := newVersioned()
 	v.hold(1, 20, "deleted")
 	v.primary[3] = "three"
@@ -163,7 +163,7 @@ func TestFold_KeepsSweepOfOlderMessage(t *testing.T) {
 
 func TestDeduplicate_InjectedBugIsCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestFold_KeepsSweepOfOlderMessage")
+	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestDeduplicateByRow_KeepsStaleRowCleanupOfOlderMessage")
 }
 
 // Other consumers skip a message addressed to one consumer, so fold must never let it replace a

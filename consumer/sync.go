@@ -113,10 +113,10 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 		}
 		// Apply the messages before the truncate first.
 		err := s.apply(ctx, rows)
-		if onlyFailed(err) {
+		if hasOnlyMessageFailures(err) {
 			err = errors.Join(err, s.Truncate(ctx, Version(m)))
 		}
-		if failed = append(failed, err); !onlyFailed(err) {
+		if failed = append(failed, err); !hasOnlyMessageFailures(err) {
 			return errors.Join(failed...)
 		}
 		rows = newRows[K]()
@@ -124,12 +124,12 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 	return errors.Join(append(failed, s.apply(ctx, rows))...)
 }
 
-// onlyFailed reports whether err is nil or consists only of Failed errors, so that the other
-// messages can proceed.
-func onlyFailed(err error) bool { return err == nil || failedMessages(err) != nil }
+// hasOnlyMessageFailures reports whether err is nil or consists only of Failed errors, so that the
+// other messages can proceed.
+func hasOnlyMessageFailures(err error) bool { return err == nil || failedMessages(err) != nil }
 
-// sync loads rows from the primary, and upserts or deletes them in the store.
-func (s Sync[K, Row]) sync(ctx context.Context, rows *rows[K]) error {
+// syncRows loads rows from the primary, and upserts or deletes them in the store.
+func (s Sync[K, Row]) syncRows(ctx context.Context, rows *rows[K]) error {
 	if len(rows.ids) == 0 {
 		return nil
 	}
@@ -164,7 +164,7 @@ func (s Sync[K, Row]) sync(ctx context.Context, rows *rows[K]) error {
 	if len(found) > 0 {
 		err = errors.Join(err, s.Upsert(ctx, found))
 	}
-	if len(missing) > 0 && onlyFailed(err) {
+	if len(missing) > 0 && hasOnlyMessageFailures(err) {
 		err = errors.Join(err, s.Delete(ctx, missing))
 	}
 	return err
@@ -265,8 +265,8 @@ const staleRows = 1000
 
 // apply syncs the rows of the messages and, at the end of a backfill, the stale rows.
 func (s Sync[K, Row]) apply(ctx context.Context, rows *rows[K]) error {
-	err := s.sync(ctx, rows)
-	if rows.sweep == nil || !onlyFailed(err) {
+	err := s.syncRows(ctx, rows)
+	if rows.sweep == nil || !hasOnlyMessageFailures(err) {
 		return err
 	}
 	if s.Stale == nil {
@@ -331,9 +331,9 @@ func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) er
 			for _, id := range some {
 				rows.add(id, &m)
 			}
-			err := s.sync(ctx, rows)
+			err := s.syncRows(ctx, rows)
 			failed = errors.Join(failed, err)
-			if !onlyFailed(err) {
+			if !hasOnlyMessageFailures(err) {
 				return failed
 			}
 		}

@@ -292,7 +292,7 @@ func (x *testMember) unassign(places []rdkafka.Position) {
 
 func (x *testMember) offsetPoll(partition int32) group.Partition {
 	x.t.Helper()
-	found, err := x.Survey(x.t.Context(), []string{x.topic})
+	found, err := x.FetchOffsets(x.t.Context(), []string{x.topic})
 	if err != nil {
 		x.t.Fatal(err)
 	}
@@ -545,7 +545,7 @@ func polled(t *testing.T, h harness) {
 	h.write(t, topic, 1, 3)
 	x := enroll(t, h, topic)
 	x.all() // kfake does not know the group before that
-	found, err := x.Survey(t.Context(), []string{topic, "nobody-has-this"})
+	found, err := x.FetchOffsets(t.Context(), []string{topic, "nobody-has-this"})
 	if err != nil || len(found) != 2 {
 		t.Fatalf("got %v, error %v, want two partitions", found, err)
 	}
@@ -555,12 +555,12 @@ func polled(t *testing.T, h harness) {
 			t.Errorf("got %+v, want %+v with an id", p, want)
 		}
 	}
-	if found, err := x.Survey(t.Context(), nil); len(found) != 0 || err != nil {
+	if found, err := x.FetchOffsets(t.Context(), nil); len(found) != 0 || err != nil {
 		t.Errorf("got %v, error %v for no topics, want nothing", found, err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := x.Survey(ctx, []string{topic}); err == nil {
+	if _, err := x.FetchOffsets(ctx, []string{topic}); err == nil {
 		t.Error("a survey whose context has ended succeeded")
 	}
 }
@@ -580,7 +580,7 @@ func atTime(t *testing.T, h harness) {
 		{"behind all", 1, time.Now().Add(time.Hour), 3},
 		{"of an empty partition", 0, before, 0},
 	} {
-		if got, err := x.At(t.Context(), topic, tt.partition, tt.at); got != tt.want || err != nil {
+		if got, err := x.OffsetAtTime(t.Context(), topic, tt.partition, tt.at); got != tt.want || err != nil {
 			t.Errorf("a time %s: got %d, error %v, want %d", tt.what, got, err, tt.want)
 		}
 	}
@@ -592,9 +592,9 @@ func fetchedTo(t *testing.T, h harness) {
 	x.all()
 	for end := int64(3); end <= 6; end += 3 {
 		h.write(t, topic, 1, 3)
-		x.until("the new end", func() bool { return x.Fetched(topic, 1) == end && x.Fetched(topic, 0) == 0 })
+		x.until("the new end", func() bool { return x.FetchedEndOffset(topic, 1) == end && x.FetchedEndOffset(topic, 0) == 0 })
 	}
-	if got := x.Fetched("nobody-has-this", 0); got != -1 {
+	if got := x.FetchedEndOffset("nobody-has-this", 0); got != -1 {
 		t.Errorf("got %d for a topic that is not there, want -1", got)
 	}
 }

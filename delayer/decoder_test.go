@@ -154,7 +154,7 @@ func TestDecoder_MarksMessageAfterTruncate(t *testing.T) {
 	}
 }
 
-func TestDue_UsesTimestampOrReadTime(t *testing.T) {
+func TestDueTime_UsesTimestampOrReadTime(t *testing.T) {
 	const delay, seen = 300, 10_000
 	tests := []struct {
 		name     string

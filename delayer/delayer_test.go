@@ -119,7 +119,7 @@ func TestStatus_NextDueUsesBrokerClock(t *testing.T) {
 
 // The broker sets the timestamps of only one topic. Messages of the other one do not show the
 // brokers' clock.
-func TestClockSkew_CreateTimeMessageIsNotAProbe(t *testing.T) {
+func TestClockSkew_CreateTimeMessageIsNotUsedToMeasureBrokerClock(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.Create("created", 1, true)

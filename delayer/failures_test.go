@@ -553,7 +553,7 @@ func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 				n := w.node(nil)
 				r := n.run(delay)
 				w.sleep(time.Second)
-				n.seats[0].Change(func() { n.seats[0].Feeds[rdkafka.KeyOf("orders", 0)].Refusal = ck.NewError(code, "", false) })
+				n.seats[0].WithLock(func() { n.seats[0].Feeds[rdkafka.KeyOf("orders", 0)].Refusal = ck.NewError(code, "", false) })
 				w.send("orders", 1, 10, delay)
 				w.send("products", 1, 50, delay)
 				w.sleep(time.Minute)
@@ -563,7 +563,7 @@ func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 				if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "reading partition 0 of topic orders") {
 					t.Errorf("got the problem %q, want the partition named", problem)
 				}
-				n.seats[0].Change(func() { n.seats[0].Feeds[rdkafka.KeyOf("orders", 0)].Refusal = nil })
+				n.seats[0].WithLock(func() { n.seats[0].Feeds[rdkafka.KeyOf("orders", 0)].Refusal = nil })
 				w.sleep(3 * pollInterval)
 				if _, problem := r.Status().Snapshot(); problem != nil {
 					t.Errorf("got the problem %q, want none any more", problem)

@@ -168,7 +168,7 @@ func (m *member) sendDueMessages(now clockReading) time.Duration {
 	b := m.batch
 	b.reset(!m.probed && !now.known)
 	for i, p := range m.order {
-		if !p.writable() {
+		if !p.isWritable() {
 			continue
 		}
 		if at, left := p.nextDueTime(m.delay, now); left > 0 {

@@ -112,10 +112,10 @@ func (p *partition) advance() {
 	}
 }
 
-// writable reports whether messages can be written to the partition. If the topic was deleted, the
-// held messages are lost with it. Messages for a leaderless partition wait, because they would
+// isWritable reports whether messages can be written to the partition. If the topic was deleted,
+// the held messages are lost with it. Messages for a leaderless partition wait, because they would
 // block the whole batch.
-func (p *partition) writable() bool { return !p.topicMissing && !p.leaderless && !p.stopped }
+func (p *partition) isWritable() bool { return !p.topicMissing && !p.leaderless && !p.stopped }
 
 // stop keeps further messages out of batches, and reports whether some are in flight.
 func (p *partition) stop() (busy bool) {

@@ -52,7 +52,7 @@ func (s *poller) pollOffsets(ctx context.Context) {
 		topics = append(topics, topic)
 	}
 	slices.Sort(topics)
-	partitions, err := s.offsets.Survey(ctx, topics)
+	partitions, err := s.offsets.FetchOffsets(ctx, topics)
 	if err != nil {
 		if ctx.Err() == nil {
 			s.status.setPollError(s.cfg.explainKafkaError(err))

@@ -114,7 +114,7 @@ func (m *member) isConfirmed() bool { return time.Since(m.Confirmed) < confirmat
 // hasDueMessage reports whether any message is due.
 func (m *member) hasDueMessage(now clockReading) bool {
 	for _, p := range m.order {
-		if at, left := p.nextDueTime(m.delay, now); at != 0 && left == 0 && p.writable() {
+		if at, left := p.nextDueTime(m.delay, now); at != 0 && left == 0 && p.isWritable() {
 			return true
 		}
 	}

@@ -89,7 +89,7 @@ func (m *member) recordFetchError(ctx context.Context, p *partition, err error) 
 func (m *member) showFetchErrors() {
 	var last error
 	for _, p := range m.order {
-		if p.fetchErr != nil && time.Since(p.fetchErrAt) > pollInterval && m.group.Fetched(p.position.Topic, p.position.Partition) >= 0 {
+		if p.fetchErr != nil && time.Since(p.fetchErrAt) > pollInterval && m.group.FetchedEndOffset(p.position.Topic, p.position.Partition) >= 0 {
 			p.fetchErr = nil
 		}
 		if p.fetchErr != nil {

@@ -49,7 +49,7 @@ func TestStall_RejoinsGroup(t *testing.T) {
 				n.point = func(name string) error {
 					if name == "Poll, before" && first {
 						first = false
-						n.seats[0].Change(func() {
+						n.seats[0].WithLock(func() {
 							if test.begin != nil {
 								test.begin(n.seats[0])
 							}
@@ -59,7 +59,7 @@ func TestStall_RejoinsGroup(t *testing.T) {
 				}
 				r := n.run(delay)
 				w.sleep(5 * time.Second)
-				n.seats[0].Change(func() {
+				n.seats[0].WithLock(func() {
 					if test.later != nil {
 						test.later(n.seats[0])
 					}

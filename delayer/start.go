@@ -175,7 +175,7 @@ func (m *member) initPartition(ctx context.Context, f *group.Partition, report *
 		s.since = time.Now().Add(-m.cfg.Delay - expiredAge)
 	}
 	if !s.since.IsZero() {
-		at, err := m.group.At(ctx, f.Topic, f.Number, s.since)
+		at, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, s.since)
 		if err != nil {
 			return nil, fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 		}

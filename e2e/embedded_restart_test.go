@@ -33,8 +33,8 @@ func (w *embeddedFixture) resume() {
 	w.site.awaitStores(w.t, "a status", func([]api.Store) bool { return true })
 }
 
-// waitsEqual compares the targets once, right after 'store wait'.
-func (w *embeddedFixture) waitsEqual(after string) {
+// checkEqualAfterStoreWait compares the targets once, right after 'store wait'.
+func (w *embeddedFixture) checkEqualAfterStoreWait(after string) {
 	w.t.Helper()
 	for _, name := range []string{"search", "cache", "app"} {
 		w.site.mustRun(w.t, "store", "wait", name)
@@ -110,7 +110,7 @@ func TestEmbeddedBroker_StoresSurviveMixedRestarts(t *testing.T) {
 		t.Logf("restart %d: %s", round+1, stop.name)
 		// Otherwise the next stop interrupts the recovery from this one.
 		if round < len(stops) || round == restarts-1 || w.r.IntN(3) > 0 {
-			w.waitsEqual(stop.name)
+			w.checkEqualAfterStoreWait(stop.name)
 		}
 	}
 }
@@ -122,10 +122,10 @@ func TestEmbeddedBroker_RestartWritesOnlyChanges(t *testing.T) {
 	restart := func(after string) func() {
 		return func() {
 			w.resume()
-			w.waitsEqual(after)
+			w.checkEqualAfterStoreWait(after)
 		}
 	}
-	w.waitsEqual("the initial load")
+	w.checkEqualAfterStoreWait("the initial load")
 	w.stop()
 	w.db.exec("UPDATE products SET name = 'during the downtime' WHERE id BETWEEN 1000 AND 1039")
 	if index, app := w.writesDuring(restart("a clean stop")); index != 40 || app != 40 {
@@ -146,7 +146,7 @@ func TestEmbeddedBroker_ReconciliationReplacesPendingDelayMessages(t *testing.T)
 	w.site.write(t, withoutBackgroundPasses(strings.ReplaceAll(w.site.text(t), "delay: 0", "delay: 10m")))
 	w.load()
 	w.db.exec("UPDATE products SET name = 'delayed' WHERE id = 1000")
-	w.waitsEqual("a change")
+	w.checkEqualAfterStoreWait("a change")
 	w.stop()
 	index, app := w.writesDuring(func() {
 		w.resume()
@@ -156,7 +156,7 @@ func TestEmbeddedBroker_ReconciliationReplacesPendingDelayMessages(t *testing.T)
 				return s.State != api.StoreFollowing || passed != (s.Name != "app")
 			})
 		})
-		w.waitsEqual("the pass")
+		w.checkEqualAfterStoreWait("the pass")
 	})
 	if index != 0 || app != 0 {
 		t.Errorf("got %d writes to the index and %d to the receiver, want none", index, app)
@@ -183,7 +183,7 @@ func TestUpgrade_WithEmbeddedBrokerRebuildsNoIndex(t *testing.T) {
 		w.site.binary = current
 		writes, _ := w.writesDuring(func() {
 			w.resume()
-			w.waitsEqual("the upgrade")
+			w.checkEqualAfterStoreWait("the upgrade")
 		})
 		if got := w.indexName(); got != name || writes != 1 {
 			t.Fatalf("got %d writes and the index %s, want one write to %s", writes, got, name)
@@ -192,6 +192,6 @@ func TestUpgrade_WithEmbeddedBrokerRebuildsNoIndex(t *testing.T) {
 		w.site.binary = old
 		w.resume()
 		devtest.Until(t, time.Minute, "the resend", func() bool { return strings.Contains(w.node.Log(), "a backfill is complete") })
-		w.waitsEqual("the downgrade")
+		w.checkEqualAfterStoreWait("the downgrade")
 	}
 }

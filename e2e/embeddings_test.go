@@ -105,7 +105,7 @@ func (e *embedFixture) run(command string, status int, parts ...string) {
 	}
 }
 
-func (e *embedFixture) forAll(command string, parts ...string) {
+func (e *embedFixture) runForAllStores(command string, parts ...string) {
 	e.t.Helper()
 	for name := range e.targets {
 		e.run(command+" "+name, 0, parts...)
@@ -126,10 +126,11 @@ func (e *embedFixture) compare(name, model string) string {
 	return vectors
 }
 
-// wantPaid checks that all vectors are current, and how many texts each store has embedded.
-func (e *embedFixture) wantPaid(after string, want int) {
+// wantTextsEmbedded checks that all vectors are current, and how many texts each store has
+// embedded.
+func (e *embedFixture) wantTextsEmbedded(after string, want int) {
 	e.t.Helper()
-	e.forAll("store wait --strict")
+	e.runForAllStores("store wait --strict")
 	for name := range e.targets {
 		if problem := e.compare(name, "small"); problem != "" {
 			e.t.Fatalf("after %s, store %s: %s", after, name, problem)
@@ -152,7 +153,7 @@ func (e *embedFixture) restart() {
 	e.node = e.start(e.t)
 }
 
-func TestEmbeddings_PayForEachTextOnce(t *testing.T) {
+func TestEmbeddings_EachTextIsSentToProviderOnce(t *testing.T) {
 	t.Parallel()
 	e := newEmbedFixture(t)
 	execute(t, e.database, "ANALYZE")
@@ -163,43 +164,43 @@ func TestEmbeddings_PayForEachTextOnce(t *testing.T) {
 	e.provider.TakeCounts()
 
 	e.node = e.start(t)
-	e.wantPaid("the initial load", 600)
+	e.wantTextsEmbedded("the initial load", 600)
 	execute(t, e.database, "UPDATE products SET price = price + 1")
-	e.wantPaid("new prices", 0)
+	e.wantTextsEmbedded("new prices", 0)
 	eventually(t, time.Minute, func() string {
 		if status, err := e.fullStatus(t.Context()); err != nil || len(status.Delays) == 0 || status.Delays[0].Waiting != 0 {
 			return fmt.Sprintf("got the delays %+v and %v, want that all delay messages were sent", status.Delays, err)
 		}
 		return ""
 	})
-	e.wantPaid("the delay messages", 0)
+	e.wantTextsEmbedded("the delay messages", 0)
 
 	e.node.terminate(t)
 	e.restart()
 	execute(t, e.database, "UPDATE products SET price = price + 1 WHERE id <= 300")
-	e.wantPaid("a clean restart", 0)
+	e.wantTextsEmbedded("a clean restart", 0)
 	e.node.kill(t)
 	e.restart()
-	e.wantPaid("kill -9", 0)
-	e.forAll("store verify", "matches its query")
-	e.forAll("store rebuild")
-	e.wantPaid("a verification and a rebuild", 0)
+	e.wantTextsEmbedded("kill -9", 0)
+	e.runForAllStores("store verify", "matches its query")
+	e.runForAllStores("store rebuild")
+	e.wantTextsEmbedded("a verification and a rebuild", 0)
 	execute(t, e.database, "UPDATE products SET name = name || '!' WHERE id % 100 = 0")
-	e.wantPaid("a change of 1%", 6)
+	e.wantTextsEmbedded("a change of 1%", 6)
 	execute(t, e.database, "UPDATE categories SET name = 'cups' WHERE id = 3")
-	e.wantPaid("a renamed category", 24)
+	e.wantTextsEmbedded("a renamed category", 24)
 
-	e.survivesOutage()
-	e.changesModel()
+	e.checkProviderOutage()
+	e.checkModelChange()
 	if strings.Contains(e.output.String()+e.node.Log(), embedKey) {
 		t.Error("the API key appears in the output")
 	}
 }
 
-func (e *embedFixture) survivesOutage() {
+func (e *embedFixture) checkProviderOutage() {
 	e.provider.Fail(devembed.Broken)
 	execute(e.t, e.database, "UPDATE products SET name = 'new ' || name, price = 5 WHERE id <= 50", "DELETE FROM products WHERE id > 590")
-	e.forAll("store wait", "Not included: the pending vectors of 50 documents")
+	e.runForAllStores("store wait", "Not included: the pending vectors of 50 documents")
 	for name := range e.targets {
 		if e.compare(name, "small") == "" {
 			e.t.Errorf("store %s has current vectors during the outage", name)
@@ -212,16 +213,16 @@ func (e *embedFixture) survivesOutage() {
 	e.node.kill(e.t)
 	e.provider.Fail(devembed.None)
 	e.restart()
-	e.wantPaid("an outage", 50)
+	e.wantTextsEmbedded("an outage", 50)
 
 	execute(e.t, e.database, "UPDATE products SET name = CASE id WHEN 7 THEN '"+devembed.Poison+"' ELSE name || '?' END WHERE id <= 20")
 	e.awaitAll("a refused text", func(s *api.Store) bool { return len(s.Refused) == 1 && s.Refused[0].ID == "7" })
 	execute(e.t, e.database, "UPDATE products SET name = 'harmless' WHERE id = 7")
-	e.wantPaid("a refused text", 20)
+	e.wantTextsEmbedded("a refused text", 20)
 }
 
-// changesModel changes the model during an outage, which keeps the new index incomplete.
-func (e *embedFixture) changesModel() {
+// checkModelChange changes the model during an outage, which keeps the new index incomplete.
+func (e *embedFixture) checkModelChange() {
 	e.provider.Fail(devembed.Broken)
 	e.edit("model: small", "model: large")
 	e.run("reload", 0)

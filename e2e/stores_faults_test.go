@@ -128,7 +128,7 @@ type storeCluster struct {
 	redis  *devstack.Redis
 	cache  *goredis.Client
 	app    *httpReceiver
-	tables map[string]string // by store, the URL of the database with its target; see addTables
+	tables map[string]string // by store, the URL of the database with its target; see addTableStores
 	// refusing is the HTTP status that OpenSearch and the application answer every request with, or
 	// 0 while they are healthy.
 	refusing atomic.Int64
@@ -258,7 +258,7 @@ func (w *storeCluster) difference() string {
 			return fmt.Sprintf("store %s: %s", name, problem)
 		}
 	}
-	return w.tablesDiffer(rows)
+	return w.tableDifference(rows)
 }
 
 func (w *storeCluster) cached(ctx context.Context) (map[string]map[string]any, error) {
@@ -396,7 +396,7 @@ func TestStores_MatchQueryUnderFaults(t *testing.T) {
 					s.binary = binary(t, hurried.with("testdata/frequent_passes.patch"))
 				}
 			}
-			crash := w.addTables()
+			crash := w.addTableStores()
 			w.keys = "\n  background_share: off"
 			w.startAll()
 			w.findsPlantedDifferences()

@@ -87,7 +87,7 @@ func (s *site) startEphemeral(t *testing.T) *node {
 	return &node{launch(t, "kafkasync", s.prepare(context.WithoutCancel(t.Context()), "run", "--ephemeral")), s}
 }
 
-func TestTargetOwner_IsReplacedOnlyByConsent(t *testing.T) {
+func TestTargetOwner_IsReplacedOnlyAfterConfirmation(t *testing.T) {
 	t.Parallel()
 	x := newSharedTargets(t)
 	production, db := x.install("real")

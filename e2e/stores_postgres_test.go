@@ -24,10 +24,10 @@ const (
 	publishedTargets = "SELECT coalesce(string_agg(schemaname || '.' || tablename, ' '), '') FROM pg_publication_tables WHERE schemaname <> 'public'"
 )
 
-// addTables adds the store named "table", whose target has its own server. On Postgres it also adds
-// the store "twin", whose target is in the captured database. It returns the fault of the target's
-// server.
-func (w *storeCluster) addTables() storeFault {
+// addTableStores adds the store named "table", whose target has its own server. On Postgres it also
+// adds the store "twin", whose target is in the captured database. It returns the fault of the
+// target's server.
+func (w *storeCluster) addTableStores() storeFault {
 	t := w.t
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{})
 	must(t, err)
@@ -48,8 +48,8 @@ func (w *storeCluster) addTables() storeFault {
 	}}
 }
 
-// tablesDiffer returns a difference between the tables and the query's rows, or "".
-func (w *storeCluster) tablesDiffer(want map[int64]string) string {
+// tableDifference returns a difference between the tables and the query's rows, or "".
+func (w *storeCluster) tableDifference(want map[int64]string) string {
 	for name, url := range w.tables {
 		got, err := (&pgClient{url: url}).rows(w.t.Context(), "SELECT id, text FROM search.products")
 		if err != nil {
@@ -70,7 +70,7 @@ type tableFixture struct {
 	query    string // that the table should equal
 }
 
-func (s *tableFixture) says(wantCode int, args []string, want ...string) string {
+func (s *tableFixture) expectOutput(wantCode int, args []string, want ...string) string {
 	s.t.Helper()
 	out, errs, code := s.command(s.t, args...)
 	if problem := contains("the output of "+args[0], out+errs, want...); problem != "" || code != wantCode {
@@ -79,8 +79,8 @@ func (s *tableFixture) says(wantCode int, args []string, want ...string) string 
 	return out + errs
 }
 
-// runSQL runs the statements that a command has printed.
-func (s *tableFixture) runSQL(said string) {
+// runPrintedSQL runs the statements that a command has printed.
+func (s *tableFixture) runPrintedSQL(said string) {
 	s.t.Helper()
 	for _, statement := range regexp.MustCompile(`(?m)^ +((?:CREATE|ALTER|GRANT) .*;)$`).FindAllStringSubmatch(said, -1) {
 		execute(s.t, s.database, statement[1])
@@ -97,7 +97,7 @@ func (s *tableFixture) edit(old, instead string) {
 	s.write(s.t, strings.Replace(string(text), old, instead, 1))
 }
 
-func (s *tableFixture) differing(table, columns string) int64 {
+func (s *tableFixture) countDifferingRows(table, columns string) int64 {
 	rows := "SELECT ROW(" + columns + ")::text FROM "
 	return query[int64](s.t, s.database, fmt.Sprintf("SELECT count(*) FROM ((%[1]s(%[2]s\n) q EXCEPT %[1]s%[3]s) UNION ALL (%[1]s%[3]s EXCEPT %[1]s(%[2]s\n) q)) d",
 		rows, s.query, table))
@@ -107,7 +107,7 @@ func (s *tableFixture) awaitEqual(after string) {
 	s.t.Helper()
 	eventually(s.t, 3*time.Minute, func() string {
 		sleep(s.t, 200*time.Millisecond)
-		if n := s.differing("search.products", "id, name, price, tags, category, skus"); n > 0 {
+		if n := s.countDifferingRows("search.products", "id, name, price, tags, category, skus"); n > 0 {
 			return fmt.Sprintf("after %s: got %d differing rows, want none", after, n)
 		}
 		return ""
@@ -130,11 +130,11 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	execute(t, s.database, shopSchema)
 	must(t, os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(shopQuery), 0o600))
 	target := []string{"init", "--store", "postgres=" + s.database, "--table"}
-	s.runSQL(s.says(0, slices.Concat(target, []string{
+	s.runPrintedSQL(s.expectOutput(0, slices.Concat(target, []string{
 		"products", "--query", "products.sql", "--database", s.database, "--brokers", "embedded", "--listen", s.http, "--tables", "*.*",
 	}), `CREATE TABLE "search"."products"`))
-	s.says(0, []string{"check"}, "the postgres target responds, and accepts the sample document")
-	s.says(0, append(target, "variants"), "Add to the stores section", `CREATE TABLE "search"."variants"`)
+	s.expectOutput(0, []string{"check"}, "the postgres target responds, and accepts the sample document")
+	s.expectOutput(0, append(target, "variants"), "Add to the stores section", `CREATE TABLE "search"."variants"`)
 	// With the default topic, a store could not read search.products beside public.products.
 	s.edit(`- match: "*.*"`, "- topic: '{schema}.{table}'\n        match: '*.*'")
 	s.edit("    postgres:\n      url: ", "    reconcile_share: 100%\n    postgres:\n      url: ")
@@ -147,7 +147,7 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	s.awaitFollowing(t)
 	execute(t, s.database, "UPDATE categories SET name = 'cups' WHERE id = 8", "DELETE FROM products WHERE id = 9")
 	s.mustRun(t, "store", "wait", "products", "--strict")
-	if n := s.differing("search.products", "id, name, price, tags, category, skus"); n > 0 {
+	if n := s.countDifferingRows("search.products", "id, name, price, tags, category, skus"); n > 0 {
 		t.Fatalf("after 'store wait': got %d differing rows, want none", n)
 	}
 	if got := query[string](t, s.database, publishedTargets); got != "" {
@@ -159,12 +159,12 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	execute(t, s.database, "UPDATE products SET price = 1 WHERE id = 7")
 	s.awaitFollowing(t)
 
-	s.isRepaired(server)
-	s.changesItsQuery()
-	s.feedsAnotherStore()
+	s.checkTargetIsRepaired(server)
+	s.checkQueryChange()
+	s.checkFeedsAnotherStore()
 }
 
-func (s *tableFixture) isRepaired(server *devstack.Postgres) {
+func (s *tableFixture) checkTargetIsRepaired(server *devstack.Postgres) {
 	t := s.t
 	execute(t, s.database, "UPDATE search.products SET name = 'edited' WHERE id = 1", "DELETE FROM search.products WHERE id = 2",
 		"INSERT INTO search.products (id) VALUES (9001)")
@@ -186,19 +186,19 @@ func (s *tableFixture) isRepaired(server *devstack.Postgres) {
 	s.awaitFollowing(t)
 }
 
-func (s *tableFixture) changesItsQuery() {
+func (s *tableFixture) checkQueryChange() {
 	t := s.t
 	s.edit("SELECT p.id,", "SELECT p.id, p.category_id,")
 	const alter = `ALTER TABLE "search"."products" ADD COLUMN "category_id" bigint;`
-	said := s.says(1, []string{"check"}, alter)
+	said := s.expectOutput(1, []string{"check"}, alter)
 	s.mustRun(t, "reload")
 	s.awaitError(alter)
 	execute(t, s.database, "UPDATE products SET name = 'teapot' WHERE id = 1")
 	s.awaitEqual("a query that does not fit the table")
 
-	s.runSQL(said)
+	s.runPrintedSQL(said)
 	s.query = strings.Replace(shopQuery, "p.id,", "p.id, p.category_id,", 1)
-	devtest.Until(t, 3*time.Minute, "the new column is filled", func() bool { return s.differing("search.products", "id, category_id") == 0 })
+	devtest.Until(t, 3*time.Minute, "the new column is filled", func() bool { return s.countDifferingRows("search.products", "id, category_id") == 0 })
 	s.awaitFollowing(t)
 	if !query[bool](t, s.database, "SELECT bool_and(note = 'mine') FROM search.products") {
 		t.Error("the store has changed a column that its query does not return")
@@ -210,8 +210,9 @@ func (s *tableFixture) changesItsQuery() {
 	s.edit("WHERE p.id < 10 -- one row", "-- one row")
 }
 
-// feedsAnotherStore adds a store that reads the first store's target, and then closes the cycle.
-func (s *tableFixture) feedsAnotherStore() {
+// checkFeedsAnotherStore adds a store that reads the first store's target, and then closes the
+// cycle.
+func (s *tableFixture) checkFeedsAnotherStore() {
 	t := s.t
 	execute(t, s.database, "CREATE TABLE search.names (id bigint PRIMARY KEY, name text)")
 	awaitPublished := func(want string) {
@@ -230,11 +231,11 @@ func (s *tableFixture) feedsAnotherStore() {
 	s.awaitStores(t, "two stores", func(all []api.Store) bool { return len(all) == 2 })
 	s.awaitFollowing(t)
 	execute(t, s.database, "UPDATE products SET name = 'kettle' WHERE id = 1")
-	devtest.Until(t, 3*time.Minute, "the second table equals the query", func() bool { return s.differing("search.names", "id, name") == 0 })
+	devtest.Until(t, 3*time.Minute, "the second table equals the query", func() bool { return s.countDifferingRows("search.names", "id, name") == 0 })
 	awaitPublished("search.products")
 
 	s.edit("p.name,", "(SELECT n.name FROM search.names n WHERE n.id = p.id),")
-	s.says(1, []string{"check"}, "the store depends on its own target", "search.names, the target of store names")
+	s.expectOutput(1, []string{"check"}, "the store depends on its own target", "search.names, the target of store names")
 	s.mustRun(t, "reload")
 	s.awaitError("the store depends on its own target")
 }

@@ -15,8 +15,8 @@ import (
 
 const replicaQuery = "SELECT id, name AS text FROM products"
 
-// replicaSite is a Redis store whose pipeline has a read replica.
-type replicaSite struct {
+// replicaFixture is a Redis store whose pipeline has a read replica.
+type replicaFixture struct {
 	*storeSite
 	db      *failoverDB
 	flavour string
@@ -31,34 +31,34 @@ func TestReadReplica_ServesScansAndCausesNoWrongWrite(t *testing.T) {
 	onEachDatabase(t, devtest.Version(), func(t *testing.T, flavour string, db *failoverDB) {
 		db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +
 			thousandRows(func(int) string { return "repeat('x', 2000)" }))
-		s := &replicaSite{storeSite: newStoreSiteOn(t, "embedded", db.sourceDB, productsRule), db: db, flavour: flavour, replica: db.standby()}
+		s := &replicaFixture{storeSite: newStoreSiteOn(t, "embedded", db.sourceDB, productsRule), db: db, flavour: flavour, replica: db.standby()}
 		s.plain = regexp.MustCompile(`\b(postgres|mysql|mariadb): \{`).ReplaceAllString(s.plain, fmt.Sprintf("${0}read_url: %q, ", s.replica.url))
 		var target string
 		s.cache, target = ownCache(t)
 		s.run(replicaQuery, map[string]string{"cache": target})
 		s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
 		s.wantCheck("the replica at read_url follows the primary")
-		s.verifiesOnReplica()
+		s.checkVerifyUsesReplica()
 
 		s.replica.exec(s.either("SELECT pg_wal_replay_pause()", "STOP REPLICA SQL_THREAD"))
-		s.repairsWhatReplicaLacks(1, "too far behind")
+		s.checkRepairDespiteStaleReplica(1, "too far behind")
 
 		s.replica.exec(s.either("SELECT pg_wal_replay_resume()", "START REPLICA SQL_THREAD"))
 		s.replica.promote()
 		s.replica.exec("DELETE FROM products WHERE id > 100; UPDATE products SET name = 'promoted' WHERE id > 10")
-		s.repairsWhatReplicaLacks(2, "not in the primary's history")
+		s.checkRepairDespiteStaleReplica(2, "not in the primary's history")
 		s.wantCheck("not in the primary's history")
 	})
 }
 
-func (s *replicaSite) either(postgres, others string) string {
+func (s *replicaFixture) either(postgres, others string) string {
 	if s.flavour == "postgres" {
 		return postgres
 	}
 	return others
 }
 
-func (s *replicaSite) wantCheck(text string) {
+func (s *replicaFixture) wantCheck(text string) {
 	s.t.Helper()
 	if out, _, _ := s.command(s.t, "check"); contains("check", oneLine(out), "S40", text) != "" {
 		s.t.Errorf("got this result of check, want %q:\n%s", text, out)
@@ -66,7 +66,7 @@ func (s *replicaSite) wantCheck(text string) {
 }
 
 // rowsRead estimates how many products the primary has read.
-func (s *replicaSite) rowsRead() int {
+func (s *replicaFixture) rowsRead() int {
 	status := map[string]string{"mysql": "performance_schema", "mariadb": "information_schema"}[s.flavour] + ".global_status"
 	if s.flavour == "postgres" { // a session reports its statistics when it ends
 		s.db.exec("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name LIKE '% stores'")
@@ -79,7 +79,7 @@ func (s *replicaSite) rowsRead() int {
 	return n
 }
 
-func (s *replicaSite) verifiesOnReplica() {
+func (s *replicaFixture) checkVerifyUsesReplica() {
 	before := s.rowsRead()
 	s.replica.catchUp()
 	s.mustRun(s.t, "store", "verify", "cache")
@@ -88,8 +88,8 @@ func (s *replicaSite) verifiesOnReplica() {
 	}
 }
 
-// repairsWhatReplicaLacks makes a document stale, and equal to the replica's row.
-func (s *replicaSite) repairsWhatReplicaLacks(id int, why string) {
+// checkRepairDespiteStaleReplica makes a document stale, and equal to the replica's row.
+func (s *replicaFixture) checkRepairDespiteStaleReplica(id int, why string) {
 	t, key := s.t, "p:"+strconv.Itoa(id)
 	old, err := s.cache.Get(t.Context(), key).Result()
 	must(t, err)

@@ -57,10 +57,10 @@ func (w *storeCluster) verifiesUnderLoad() {
 	w.any().awaitStores(w.t, "the end of the verification", func(all []api.Store) bool {
 		w.change(20)
 		v := all[2].Verification
-		if ended := v != nil && v.ID == order.Verification && !v.Runs(); !ended {
+		if ended := v != nil && v.ID == order.Verification && !v.IsRunning(); !ended {
 			return false
 		}
-		if v.Wrong() > 0 || v.Checked == 0 {
+		if v.Differences() > 0 || v.Checked == 0 {
 			w.t.Errorf("got %+v while the tables change, want documents and no difference", v.Counts)
 		}
 		return true
@@ -76,7 +76,7 @@ func (w *storeCluster) verify(name string, want record.Counts, flags ...string) 
 		w.t.Fatalf("store verify %s: got %d %s %s", name, code, out, said)
 	}
 	want.Checked, want.Examples = got.Checked, got.Examples
-	if fmt.Sprint(got) != fmt.Sprint(want) || got.Checked == 0 || (code == 0) != (want.Wrong() == want.Repaired) {
+	if fmt.Sprint(got) != fmt.Sprint(want) || got.Checked == 0 || (code == 0) != (want.Differences() == want.Repaired) {
 		w.t.Errorf("store verify %s %s: got %+v and the exit status %d, want %+v", name, flags, got, code, want)
 	}
 }

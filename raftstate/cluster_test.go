@@ -10,14 +10,14 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestHold_PartitionedLeaderLosesLease(t *testing.T) {
+func TestHoldLease_PartitionedLeaderLosesLease(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
 		first := receive(t, granted)
-		ceiling := first.lease.Floor() + time.Hour.Microseconds()
+		ceiling := first.lease.FirstSequence() + time.Hour.Microseconds()
 		p1, p3 := underEpoch(first.lease.Epoch(), 1), underEpoch(first.lease.Epoch()+1, 1)
-		if err := errors.Join(first.lease.Commit(t.Context(), p1), first.lease.Raise(t.Context(), ceiling)); err != nil {
+		if err := errors.Join(first.lease.Commit(t.Context(), p1), first.lease.RaiseSequenceLimit(t.Context(), ceiling)); err != nil {
 			t.Fatal(err)
 		}
 
@@ -33,9 +33,9 @@ func TestHold_PartitionedLeaderLosesLease(t *testing.T) {
 		if second.node == first.node {
 			t.Fatalf("got the next lease on the node that was cut off")
 		}
-		if second.lease.Position() != p1 || second.lease.Epoch() != first.lease.Epoch()+1 || second.lease.Floor() < ceiling {
+		if second.lease.Position() != p1 || second.lease.Epoch() != first.lease.Epoch()+1 || second.lease.FirstSequence() < ceiling {
 			t.Errorf("got %q, epoch %d, floor %d after p1, epoch %d, ceiling %d",
-				second.lease.Position(), second.lease.Epoch(), second.lease.Floor(), first.lease.Epoch(), ceiling)
+				second.lease.Position(), second.lease.Epoch(), second.lease.FirstSequence(), first.lease.Epoch(), ceiling)
 		}
 		if err := second.lease.Commit(t.Context(), p3); err != nil {
 			t.Fatal(err)

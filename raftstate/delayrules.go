@@ -21,11 +21,11 @@ func matchesDelayedTopic(n DelayRule, p kafkasync.Pair) bool {
 	return n.Delay == p.Delay && glob.Match(n.Topics, p.Topic)
 }
 
-// Pairs returns the delayed topics (pairs of topic and delay) in use, sorted, as far as this node
-// has applied the log, and a channel that is closed when they may have changed. It does not block:
-// before Run has opened the node there are none, and while a node starts the list may hold pairs
-// that were released. The caller may change the list, but not the Ends of its pairs.
-func (n *Node) Pairs() (pairs []kafkasync.Pair, changed <-chan struct{}) {
+// DelayedTopics returns the delayed topics (pairs of topic and delay) in use, sorted, as far as
+// this node has applied the log, and a channel that is closed when they may have changed. It does
+// not block: before Run has opened the node there are none, and while a node starts the list may
+// hold pairs that were released. The caller may change the list, but not the Ends of its pairs.
+func (n *Node) DelayedTopics() (pairs []kafkasync.Pair, changed <-chan struct{}) {
 	return n.machine.delayedTopics()
 }
 
@@ -37,15 +37,16 @@ func (n *Node) Name(ctx context.Context, delayRules []DelayRule) error {
 		return cmp.Or(strings.Compare(a.Topics, b.Topics), cmp.Compare(a.Delay, b.Delay))
 	})
 	c := state.Name{Member: n.cfg.ID, DelayRules: slices.Compact(delayRules)}
-	_, err := n.toLeader(ctx, askName, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.storeDelayRules(ctx, c) })
+	_, err := n.runOnLeader(ctx, askName, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.storeDelayRules(ctx, c) })
 	if err != nil {
 		return fmt.Errorf("registering the delay settings of node %q with the cluster: %w", n.cfg.ID, err)
 	}
 	return nil
 }
 
-// nameFor proposes a command forwarded by another node. Only state.Name is accepted.
-func (n *Node) nameFor(ctx context.Context, data []byte) error {
+// proposeForwardedDelayRules proposes a command forwarded by another node. Only state.Name is
+// accepted.
+func (n *Node) proposeForwardedDelayRules(ctx context.Context, data []byte) error {
 	c, err := state.Decode(data)
 	if err != nil {
 		return err
@@ -70,10 +71,10 @@ func (n *Node) storeDelayRules(ctx context.Context, c state.Name) error {
 	return err
 }
 
-// Unnamed returns the delayed topics (pairs of topic and delay) that no member's delay patterns
-// match, sorted by topic and delay, and the revision to pass to Release. The caller may modify the
-// slice, but not the Ends of its pairs.
-func (n *Node) Unnamed() (pairs []kafkasync.Pair, revision uint64) {
+// UnmatchedDelayedTopics returns the delayed topics (pairs of topic and delay) that no member's
+// delay patterns match, sorted by topic and delay, and the revision to pass to Release. The caller
+// may modify the slice, but not the Ends of its pairs.
+func (n *Node) UnmatchedDelayedTopics() (pairs []kafkasync.Pair, revision uint64) {
 	all, named, revision := n.machine.delayState()
 	for _, p := range all {
 		if !slices.ContainsFunc(named, func(of DelayRule) bool { return matchesDelayedTopic(of, p) }) {

@@ -24,7 +24,7 @@ func TestDelayedTopics_SurviveRestart(t *testing.T) {
 		return errors.Join(l.WithConn(ctx, products), l.WithConn(ctx, prices), l.WithConn(ctx, soon))
 	})
 	want := []kafkasync.Pair{prices, soon, products}
-	if got, _ := n.Pairs(); !reflect.DeepEqual(got, want) {
+	if got, _ := n.DelayedTopics(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	if got := n.Status().Pairs; !reflect.DeepEqual(got, want) {
@@ -41,7 +41,7 @@ func TestDelayedTopics_CanBeWatchedBeforeRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, changed := n.Pairs(); len(got) > 0 || changed == nil {
+	if got, changed := n.DelayedTopics(); len(got) > 0 || changed == nil {
 		t.Errorf("got %v, want no pairs, and something to wait for", got)
 	}
 	if err := n.Name(t.Context(), nil); !errors.Is(err, raftstate.ErrStopped) {
@@ -61,7 +61,7 @@ func TestDelayedTopics_CanBeWatchedBeforeRun(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	if got, _ := n.Pairs(); len(got) != 1 {
+	if got, _ := n.DelayedTopics(); len(got) != 1 {
 		t.Errorf("got %v, want a node that has stopped to know what it knew", got)
 	}
 }
@@ -74,7 +74,7 @@ func TestDelayedTopics_RejectedTopicIsNotStored(t *testing.T) {
 		}
 		return nil
 	})
-	if got, _ := n.Pairs(); len(got) != 0 {
+	if got, _ := n.DelayedTopics(); len(got) != 0 {
 		t.Errorf("got %v, want none", got)
 	}
 }
@@ -87,7 +87,7 @@ func TestDelayedTopics_ReleasedWhenNoRuleMatches(t *testing.T) {
 			l.WithConn(ctx, products), l.WithConn(ctx, prices), l.WithConn(ctx, soon),
 		)
 	})
-	unnamed, revision := n.Unnamed()
+	unnamed, revision := n.UnmatchedDelayedTopics()
 	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{soon}) {
 		t.Fatalf("got %v, want the pair with a delay that no rule has", unnamed)
 	}
@@ -97,11 +97,11 @@ func TestDelayedTopics_ReleasedWhenNoRuleMatches(t *testing.T) {
 	if err := n.Release(t.Context(), soon.Topic, soon.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
 		t.Errorf("got %v, want ErrChanged: a rule names the pair by now", err)
 	}
-	unnamed, revision = n.Unnamed()
+	unnamed, revision = n.UnmatchedDelayedTopics()
 	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{prices, products}) {
 		t.Fatalf("got %v, want what the new rules do not name", unnamed)
 	}
-	_, changed := n.Pairs()
+	_, changed := n.DelayedTopics()
 	if err := n.Release(t.Context(), prices.Topic, prices.Delay, revision); err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestDelayedTopics_ReleasedWhenNoRuleMatches(t *testing.T) {
 	if err := n.Release(t.Context(), products.Topic, products.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
 		t.Errorf("got %v, want ErrChanged: a release is a change itself", err)
 	}
-	if got, _ := n.Pairs(); !reflect.DeepEqual(got, []kafkasync.Pair{soon, products}) {
+	if got, _ := n.DelayedTopics(); !reflect.DeepEqual(got, []kafkasync.Pair{soon, products}) {
 		t.Errorf("got %v, want the others to stay", got)
 	}
 }
@@ -123,7 +123,7 @@ func TestRegisterDelayRules_IgnoresOrder(t *testing.T) {
 		if err := n.Name(t.Context(), delayRules); err != nil {
 			t.Fatal(err)
 		}
-		if _, revision := n.Unnamed(); revision != 1 {
+		if _, revision := n.UnmatchedDelayedTopics(); revision != 1 {
 			t.Errorf("got revision %d after %v, want 1", revision, delayRules)
 		}
 	}
@@ -134,7 +134,7 @@ func TestRegisterDelayRules_IgnoresOrder(t *testing.T) {
 		if err := n.Name(t.Context(), none); err != nil {
 			t.Fatal(err)
 		}
-		if _, revision := n.Unnamed(); revision != 2 {
+		if _, revision := n.UnmatchedDelayedTopics(); revision != 2 {
 			t.Errorf("got revision %d after naming nothing, want 2", revision)
 		}
 	}
@@ -148,7 +148,7 @@ func TestRegisterDelayRules_ComparesWithStoredRules(t *testing.T) {
 	for i, delayRules := range [][]raftstate.DelayRule{nil, before, between, nil, before} {
 		n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 		eventually(t, "the node to name its pairs", func() bool { return n.Name(t.Context(), delayRules) == nil })
-		if _, revision := n.Unnamed(); revision != uint64(i) {
+		if _, revision := n.UnmatchedDelayedTopics(); revision != uint64(i) {
 			t.Errorf("got revision %d at start %d, want %d", revision, i, i)
 		}
 		stop()
@@ -164,7 +164,7 @@ func TestRegisterDelayRules_WorksOnEveryNode(t *testing.T) {
 		}
 		for id, n := range c.nodes {
 			awaitPairs(t, n, []kafkasync.Pair{products})
-			unnamed, revision := n.Unnamed()
+			unnamed, revision := n.UnmatchedDelayedTopics()
 			if id != leader.node {
 				if len(unnamed) != 1 {
 					t.Errorf("got %v, want the pair that nobody names", unnamed)
@@ -181,7 +181,7 @@ func TestRegisterDelayRules_WorksOnEveryNode(t *testing.T) {
 		}
 		for id, n := range c.nodes {
 			eventually(t, "node "+id+" to know what all name", func() bool {
-				_, revision := n.Unnamed()
+				_, revision := n.UnmatchedDelayedTopics()
 				return revision == 4
 			})
 		}
@@ -190,7 +190,7 @@ func TestRegisterDelayRules_WorksOnEveryNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "the pair to be named", func() bool {
-			unnamed, _ := c.nodes[leader.node].Unnamed()
+			unnamed, _ := c.nodes[leader.node].UnmatchedDelayedTopics()
 			return len(unnamed) == 0
 		})
 	})
@@ -202,7 +202,7 @@ func awaitPairs(t *testing.T, n *raftstate.Node, want []kafkasync.Pair) {
 	t.Helper()
 	deadline := time.After(patience)
 	for {
-		got, changed := n.Pairs()
+		got, changed := n.DelayedTopics()
 		if reflect.DeepEqual(got, want) {
 			return
 		}

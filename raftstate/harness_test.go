@@ -257,7 +257,7 @@ func (c *cluster) keepHolding(id, name string, holder func(context.Context, *raf
 		defer close(done)
 		var err error
 		for ctx.Err() == nil && !errors.Is(err, raftstate.ErrStopped) {
-			err = n.Hold(ctx, name, holder)
+			err = n.HoldLease(ctx, name, holder)
 		}
 	}()
 	c.t.Cleanup(func() {

@@ -12,13 +12,13 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// Hold waits until this node is the leader, acquires the pipeline's lease, and returns the result
-// of fn. The context of fn is canceled when ctx is, when this node loses leadership (context.Cause
-// is ErrLeadershipLost), or when Run is stopping (ErrStopped). fn must then return, but may first
-// commit what is already durable.
+// HoldLease waits until this node is the leader, acquires the pipeline's lease, and returns the
+// result of fn. The context of fn is canceled when ctx is, when this node loses leadership
+// (context.Cause is ErrLeadershipLost), or when Run is stopping (ErrStopped). fn must then return,
+// but may first commit what is already durable.
 //
 // Every call gets its own epoch. A concurrent call for the same pipeline fails with ErrHeld.
-func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Context, l *Lease) error) error {
+func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx context.Context, l *Lease) error) error {
 	if pipeline == "" {
 		return errors.New("acquiring a pipeline's lease: the pipeline has no name")
 	}
@@ -32,7 +32,7 @@ func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Co
 		if err != nil {
 			return fmt.Errorf("waiting for the lease of pipeline %q: %w", pipeline, err)
 		}
-		l, err := n.acquire(ctx, t, pipeline)
+		l, err := n.acquireLease(ctx, t, pipeline)
 		switch {
 		case err == nil && n.addLeaseHolder(t):
 			return callWithLease(ctx, t, l, fn)
@@ -101,9 +101,10 @@ func (n *Node) addLeaseHolder(t *term) bool {
 	return true
 }
 
-// acquire grants the pipeline's lease to this node. The barrier comes first: until all committed
-// entries are applied, the cluster may seem to have no ID, and would be given a second one.
-func (n *Node) acquire(ctx context.Context, t *term, pipeline string) (*Lease, error) {
+// acquireLease grants the pipeline's lease to this node. The barrier comes first: until all
+// committed entries are applied, the cluster may seem to have no ID, and would be given a second
+// one.
+func (n *Node) acquireLease(ctx context.Context, t *term, pipeline string) (*Lease, error) {
 	if err := n.barrier(ctx); err != nil {
 		return nil, err
 	}

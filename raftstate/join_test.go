@@ -95,14 +95,14 @@ func (c *cluster) formAlone() *raftstate.Node {
 	return a
 }
 
-func TestHold_WaitsUntilMajorityAreVoters(t *testing.T) {
+func TestHoldLease_WaitsUntilMajorityAreVoters(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		a := c.formAlone()
 		eventually(t, "the first node to lead", func() bool { return a.Status().Role == "leader" })
 		held := make(chan error, 1)
 		go func() {
-			held <- a.Hold(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return errors.New("granted") })
+			held <- a.HoldLease(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return errors.New("granted") })
 		}()
 		eventually(t, "the lease to be asked for, and the members to be counted", func() bool { return a.Barrier(t.Context()) == nil })
 		c.stop("a")

@@ -48,7 +48,7 @@ func TestTrackLeadership_StopsAtUndecodableEntry(t *testing.T) {
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
-	err = n.Hold(ctx, "shop", func(ctx context.Context, _ *Lease) error {
+	err = n.HoldLease(ctx, "shop", func(ctx context.Context, _ *Lease) error {
 		if err := n.raft.Apply([]byte{99, 1}, 0).Error(); err != nil {
 			return err
 		}

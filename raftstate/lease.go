@@ -44,7 +44,7 @@ func newLease(n *Node, pipeline string, r state.Record) *Lease {
 		epoch:    r.Epoch,
 		floor:    r.Ceiling,
 		declared: r.Declared,
-		gaveUp:   r.GaveUp(),
+		gaveUp:   r.HasSkippedChanges(),
 		covered:  r.Covered,
 		position: r.Position,
 		intact:   intact,
@@ -63,8 +63,9 @@ func (l *Lease) Position() source.Position {
 	return l.position
 }
 
-// Earlier returns the pipeline's position from several minutes ago, or Position if none is known.
-func (l *Lease) Earlier() source.Position {
+// EarlierPosition returns the pipeline's position from several minutes ago, or Position if none is
+// known.
+func (l *Lease) EarlierPosition() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return cmp.Or(l.trail.earlier, l.position)
@@ -73,20 +74,21 @@ func (l *Lease) Earlier() source.Position {
 // Epoch returns the number of this grant of the pipeline's lease; the first is 1.
 func (l *Lease) Epoch() uint64 { return l.epoch }
 
-// Declared reports whether MarkSetupStarted had succeeded under an earlier lease. Calling
+// SetupStarted reports whether MarkSetupStarted had succeeded under an earlier lease. Calling
 // MarkSetupStarted does not change it.
-func (l *Lease) Declared() bool { return l.declared }
+func (l *Lease) SetupStarted() bool { return l.declared }
 
-// GaveUp reports whether changes were skipped before the position at which this lease starts
-// reading. They become gaps.
-func (l *Lease) GaveUp() bool { return l.gaveUp }
+// HasSkippedChanges reports whether changes were skipped before the position at which this lease
+// starts reading. They become gaps.
+func (l *Lease) HasSkippedChanges() bool { return l.gaveUp }
 
-// Floor returns the first sequence number of this lease; all numbers that earlier leases used are
-// lower.
-func (l *Lease) Floor() int64 { return l.floor }
+// FirstSequence returns the first sequence number of this lease; all numbers that earlier leases
+// used are lower.
+func (l *Lease) FirstSequence() int64 { return l.floor }
 
-// Ceiling returns the first sequence number that may not be used yet. It starts at FirstSequence.
-func (l *Lease) Ceiling() int64 {
+// SequenceLimit returns the first sequence number that may not be used yet. It starts at
+// FirstSequence.
+func (l *Lease) SequenceLimit() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ceiling
@@ -119,18 +121,18 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 	return nil
 }
 
-// Declare returns once a quorum has recorded that the database setup is about to start.
-func (l *Lease) Declare(ctx context.Context) error {
+// MarkSetupStarted returns once a quorum has recorded that the database setup is about to start.
+func (l *Lease) MarkSetupStarted(ctx context.Context) error {
 	if _, err := l.node.propose(ctx, state.Declare{Pipeline: l.pipeline, Epoch: l.epoch}); err != nil {
 		return fmt.Errorf("recording that the database setup of pipeline %q has started: %w", l.pipeline, err)
 	}
 	return nil
 }
 
-// Raise returns once a quorum has stored the new upper limit of the reserved sequence numbers. It
-// does nothing if the limit is not higher than the current one.
-func (l *Lease) Raise(ctx context.Context, ceiling int64) error {
-	if ceiling <= l.Ceiling() {
+// RaiseSequenceLimit returns once a quorum has stored the new upper limit of the reserved sequence
+// numbers. It does nothing if the limit is not higher than the current one.
+func (l *Lease) RaiseSequenceLimit(ctx context.Context, ceiling int64) error {
+	if ceiling <= l.SequenceLimit() {
 		return nil
 	}
 	r, err := l.node.propose(ctx, state.Raise{Pipeline: l.pipeline, Epoch: l.epoch, Ceiling: ceiling})
@@ -146,16 +148,16 @@ func (l *Lease) Raise(ctx context.Context, ceiling int64) error {
 // Cluster returns the cluster's ID.
 func (l *Lease) Cluster() string { return l.node.machine.clusterID() }
 
-// Covered returns the pipeline's captured tables. The caller may change the list.
-func (l *Lease) Covered() []source.Coverage {
+// CapturedTables returns the pipeline's captured tables. The caller may change the list.
+func (l *Lease) CapturedTables() []source.Coverage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.covered)
 }
 
-// Cover returns once a quorum has atomically stored the new list of captured tables and the
-// additional gaps.
-func (l *Lease) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+// SaveCapturedTables returns once a quorum has atomically stored the new list of captured tables
+// and the additional gaps.
+func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	covered = slices.Clone(covered) // it becomes part of the state
 	r, err := l.node.propose(ctx, state.Cover{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
 	if err != nil {
@@ -178,16 +180,17 @@ func (l *Lease) WithConn(ctx context.Context, p kafkasync.Pair) error {
 	return nil
 }
 
-// Intact returns the position at which the source last verified that its tables were still
+// SourceState returns the position at which the source last verified that its tables were still
 // captured, or "" if unknown.
-func (l *Lease) Intact() source.Position {
+func (l *Lease) SourceState() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.intact
 }
 
-// SetIntact sets what SourceState returns. It is stored with the next Commit of another position.
-func (l *Lease) SetIntact(p source.Position) {
+// SetSourceState sets what SourceState returns. It is stored with the next Commit of another
+// position.
+func (l *Lease) SetSourceState(p source.Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.intact = p
@@ -213,7 +216,7 @@ func (l *Lease) Verify(ctx context.Context) error {
 // prepared again, and the gaps end where it then starts. Afterwards the lease may only be used to
 // start a run.
 func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error {
-	l.SetIntact("") // the state machine clears it too, and a later commit must not restore it
+	l.SetSourceState("") // the state machine clears it too, and a later commit must not restore it
 	if _, err := l.node.propose(ctx, state.Skip{Pipeline: l.pipeline, Epoch: l.epoch, Position: p, Cause: cause}); err != nil {
 		return fmt.Errorf("skipping changes of pipeline %q: %w", l.pipeline, err)
 	}
@@ -230,26 +233,26 @@ func (l *Lease) Pause(ctx context.Context, since time.Time) error {
 	return nil
 }
 
-// Overflows returns the times last stored by KeepOverflows, under any lease.
-func (l *Lease) Overflows() []time.Time {
-	return bucketValue(l.node.machine, state.Overflows(), l.pipeline)
+// SlotOverflowTimes returns the times last stored by SaveSlotOverflowTimes, under any lease.
+func (l *Lease) SlotOverflowTimes() []time.Time {
+	return bucketValue(l.node.machine, state.SlotOverflowTimes(), l.pipeline)
 }
 
-// KeepOverflows returns once a quorum has stored the times at which the pipeline resumed after its
-// slot exceeded the WAL retention limit.
-func (l *Lease) KeepOverflows(ctx context.Context, times []time.Time) error {
-	if _, err := l.node.propose(ctx, state.Overflows().Put(l.pipeline, times)); err != nil {
+// SaveSlotOverflowTimes returns once a quorum has stored the times at which the pipeline resumed
+// after its slot exceeded the WAL retention limit.
+func (l *Lease) SaveSlotOverflowTimes(ctx context.Context, times []time.Time) error {
+	if _, err := l.node.propose(ctx, state.SlotOverflowTimes().Put(l.pipeline, times)); err != nil {
 		return fmt.Errorf("recording that pipeline %q resumes after its slot exceeded the WAL retention limit: %w", l.pipeline, err)
 	}
 	return nil
 }
 
-// Topics returns the value last stored by KeepTopics, under any lease.
+// Topics returns the value last stored by SaveTopicOffsets, under any lease.
 func (l *Lease) Topics() []string { return bucketValue(l.node.machine, state.Topics(), l.pipeline) }
 
-// KeepTopics returns once a quorum has stored the offsets that Kafka has acknowledged for the
+// SaveTopicOffsets returns once a quorum has stored the offsets that Kafka has acknowledged for the
 // pipeline's topics. See pipeline.Topics.
-func (l *Lease) KeepTopics(ctx context.Context, topics []string) error {
+func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
 	if _, err := l.node.propose(ctx, state.Topics().Put(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
 	}
@@ -259,7 +262,7 @@ func (l *Lease) KeepTopics(ctx context.Context, topics []string) error {
 // Drop deletes the pipeline's state except for its epoch and sequence number limit, so that epochs
 // and sequence numbers keep increasing if it starts again. The lease must not be used afterwards.
 func (l *Lease) Drop(ctx context.Context) error {
-	l.SetIntact("")
+	l.SetSourceState("")
 	commands := []state.Command{state.Drop{Pipeline: l.pipeline, Epoch: l.epoch}}
 	// A later pipeline with the same name must not start paused.
 	for _, note := range state.DeletePipelineCommands(l.pipeline) {

@@ -16,18 +16,18 @@ func TestLease_CapturedTablesAndGapsSurviveRestart(t *testing.T) {
 	late := source.Gap{Table: "public.b", To: "p1", Cause: "covered late"}
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if got := l.Covered(); len(got) != 0 {
+		if got := l.CapturedTables(); len(got) != 0 {
 			t.Errorf("got %v, want a fresh pipeline to cover nothing", got)
 		}
-		if err := errors.Join(l.Commit(ctx, "p1"), l.Cover(ctx, covered, []source.Gap{late})); err != nil {
+		if err := errors.Join(l.Commit(ctx, "p1"), l.SaveCapturedTables(ctx, covered, []source.Gap{late})); err != nil {
 			return err
 		}
-		got := l.Covered()
+		got := l.CapturedTables()
 		if !reflect.DeepEqual(got, covered) {
 			t.Errorf("got %v, want %v", got, covered)
 		}
 		got[0].Table = "changed" // the caller owns the slice
-		if l.Covered()[0].Table != "public.a" {
+		if l.CapturedTables()[0].Table != "public.a" {
 			t.Error("a list that was handed out is shared with the lease")
 		}
 		if l.Cluster() != n.Status().ClusterID || l.Cluster() == "" {
@@ -40,8 +40,8 @@ func TestLease_CapturedTablesAndGapsSurviveRestart(t *testing.T) {
 
 	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if l.Position() != "" || !l.Declared() || !reflect.DeepEqual(l.Covered(), covered) {
-			t.Errorf("got %q, declared %t, %v, want no position, declared and %v", l.Position(), l.Declared(), l.Covered(), covered)
+		if l.Position() != "" || !l.SetupStarted() || !reflect.DeepEqual(l.CapturedTables(), covered) {
+			t.Errorf("got %q, declared %t, %v, want no position, declared and %v", l.Position(), l.SetupStarted(), l.CapturedTables(), covered)
 		}
 		return l.Commit(ctx, "p9")
 	})
@@ -53,13 +53,13 @@ func TestLease_CapturedTablesAndGapsSurviveRestart(t *testing.T) {
 	}
 }
 
-// SetIntact adds no entry to the log: the next commit carries the position.
-func TestLease_VerifiedPositionIsStoredWithNextCommit(t *testing.T) {
+// SetSourceState adds no entry to the log: the next commit carries the position.
+func TestLease_SourceStateIsStoredWithNextCommit(t *testing.T) {
 	dir := t.TempDir()
 	intact := func(t *testing.T, want source.Position) func(context.Context, *raftstate.Lease) error {
 		return func(_ context.Context, l *raftstate.Lease) error {
 			t.Helper()
-			if got := l.Intact(); got != want {
+			if got := l.SourceState(); got != want {
 				t.Errorf("got %q, want %q", got, want)
 			}
 			return nil
@@ -67,15 +67,15 @@ func TestLease_VerifiedPositionIsStoredWithNextCommit(t *testing.T) {
 	}
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if got := l.Intact(); got != "" {
+		if got := l.SourceState(); got != "" {
 			t.Errorf("got %q of a fresh pipeline, want nothing", got)
 		}
-		l.SetIntact("i1")
-		if got := l.Intact(); got != "i1" {
+		l.SetSourceState("i1")
+		if got := l.SourceState(); got != "i1" {
 			t.Errorf("got %q, want i1 at once", got)
 		}
 		err := l.Commit(ctx, "p1")
-		l.SetIntact("i2")
+		l.SetSourceState("i2")
 		// The position has not changed, so nothing is stored.
 		return errors.Join(err, l.Commit(ctx, "p1"))
 	})
@@ -90,7 +90,7 @@ func TestLease_VerifiedPositionIsStoredWithNextCommit(t *testing.T) {
 	})
 	hold(t, n, "shop", intact(t, ""))
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		l.SetIntact("i3")
+		l.SetSourceState("i3")
 		return errors.Join(l.Commit(ctx, "p11"), l.Drop(ctx))
 	})
 	hold(t, n, "shop", intact(t, ""))
@@ -100,17 +100,17 @@ func TestLease_DroppedPipelineRestartsUnderNextEpoch(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var floor int64
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		floor = l.Floor() + 1_000_000_000
-		return errors.Join(l.Declare(ctx), l.Raise(ctx, floor), l.Commit(ctx, "p1"),
-			l.Cover(ctx, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t", To: "p1"}}), l.Drop(ctx))
+		floor = l.FirstSequence() + 1_000_000_000
+		return errors.Join(l.MarkSetupStarted(ctx), l.RaiseSequenceLimit(ctx, floor), l.Commit(ctx, "p1"),
+			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t", To: "p1"}}), l.Drop(ctx))
 	})
 	if got := n.Status().Pipelines[0]; got.Position != "" || got.Declared || len(got.Covered)+len(got.Gaps) != 0 {
 		t.Errorf("got %+v, want nothing known of it", got)
 	}
 	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
-		if l.Epoch() != 2 || l.Floor() < floor || l.Position() != "" || l.Declared() {
+		if l.Epoch() != 2 || l.FirstSequence() < floor || l.Position() != "" || l.SetupStarted() {
 			t.Errorf("got epoch %d, floor %d, %q, declared %t, want a fresh pipeline with epoch 2 and a floor of at least %d",
-				l.Epoch(), l.Floor(), l.Position(), l.Declared(), floor)
+				l.Epoch(), l.FirstSequence(), l.Position(), l.SetupStarted(), floor)
 		}
 		return nil
 	})
@@ -128,7 +128,7 @@ func TestLease_SupersededLeaseCannotWrite(t *testing.T) {
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		for name, err := range map[string]error{
 			"Verify": old.Verify(ctx),
-			"Cover":  old.Cover(ctx, []source.Coverage{{Table: "t"}}, nil),
+			"Cover":  old.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, nil),
 			"Skip":   old.Skip(ctx, "", "x"),
 			"Drop":   old.Drop(ctx),
 		} {

@@ -141,7 +141,7 @@ func (m *machine) failure() error {
 func (m *machine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return slices.Clone(m.state.Pairs()), m.pairsChanged
+	return slices.Clone(m.state.DelayedTopics()), m.pairsChanged
 }
 
 // delayRules returns the delay patterns that a member has registered. The state never modifies the
@@ -157,7 +157,7 @@ func (m *machine) delayRules(member string) []DelayRule {
 func (m *machine) delayState() ([]kafkasync.Pair, []DelayRule, uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.state.Pairs(), slices.Concat(slices.Collect(maps.Values(m.state.DelayRules()))...), m.state.Revision()
+	return m.state.DelayedTopics(), slices.Concat(slices.Collect(maps.Values(m.state.DelayRules()))...), m.state.Revision()
 }
 
 // status returns the part of Status that the replicated state holds.
@@ -165,7 +165,7 @@ func (m *machine) status() Status {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return Status{
-		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasSeenBackfill(), Pairs: slices.Clone(m.state.Pairs()), Pipelines: m.state.Pipelines(),
+		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasSeenBackfill(), Pairs: slices.Clone(m.state.DelayedTopics()), Pipelines: m.state.Pipelines(),
 	}
 }
 

@@ -275,7 +275,7 @@ func (m *membership) caughtUpNonvoters(ctx context.Context, r *raft.Raft) map[ra
 // AddMember allows a node to join. The node joins when it starts with an empty data directory, and
 // becomes a voter once it has caught up. Adding an existing member does nothing.
 func (n *Node) AddMember(ctx context.Context, p Peer) error {
-	_, err := n.toLeader(ctx, askAdd, codec.PutString(codec.PutString(nil, p.ID), p.Address), func(r *raft.Raft) ([]byte, error) {
+	_, err := n.runOnLeader(ctx, askAdd, codec.PutString(codec.PutString(nil, p.ID), p.Address), func(r *raft.Raft) ([]byte, error) {
 		return nil, n.membership.add(ctx, r, p)
 	})
 	if err != nil {
@@ -287,7 +287,7 @@ func (n *Node) AddMember(ctx context.Context, p Peer) error {
 // RemoveMember removes a node and its registered delay patterns. A running node detects its removal
 // and stops. A leader transfers leadership first.
 func (n *Node) RemoveMember(ctx context.Context, id string) error {
-	_, err := n.toLeader(ctx, askRemove, codec.PutString(nil, id), func(r *raft.Raft) ([]byte, error) {
+	_, err := n.runOnLeader(ctx, askRemove, codec.PutString(nil, id), func(r *raft.Raft) ([]byte, error) {
 		return nil, n.removeMember(ctx, r, id)
 	})
 	if err != nil {
@@ -311,7 +311,7 @@ func (n *Node) removeMember(ctx context.Context, r *raft.Raft, id string) error 
 // removeViaNextLeader asks the next leader to remove this node.
 func (n *Node) removeViaNextLeader(ctx context.Context, id string) error {
 	for {
-		_, err := n.toLeader(ctx, askRemove, codec.PutString(nil, id), func(*raft.Raft) ([]byte, error) {
+		_, err := n.runOnLeader(ctx, askRemove, codec.PutString(nil, id), func(*raft.Raft) ([]byte, error) {
 			return nil, errors.New("this node became the leader again before it could be removed: retry the removal")
 		})
 		if err == nil || !errors.Is(err, ErrNoLeader) && !errors.Is(err, ErrLeadershipLost) {

@@ -49,11 +49,11 @@ func TestMembership_AddAndRemove(t *testing.T) {
 		if err := c.nodes[gone].Name(t.Context(), []raftstate.DelayRule{{Topics: "x", Delay: time.Second}}); err != nil {
 			t.Fatal(err)
 		}
-		_, revision := c.nodes[first.node].Unnamed()
+		_, revision := c.nodes[first.node].UnmatchedDelayedTopics()
 		if err := d.RemoveMember(t.Context(), gone); err != nil {
 			t.Fatal(err)
 		}
-		if _, after := c.nodes[first.node].Unnamed(); gone != first.node && after == revision {
+		if _, after := c.nodes[first.node].UnmatchedDelayedTopics(); gone != first.node && after == revision {
 			t.Error("what the removed node named is still there")
 		}
 		if err := d.RemoveMember(t.Context(), gone); !errors.Is(err, raftstate.ErrNotMember) {

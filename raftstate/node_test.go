@@ -35,25 +35,25 @@ func TestCommit_SurvivesRestart(t *testing.T) {
 	var clusterID string
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if l.Position() != "" || l.Epoch() != 1 || l.Declared() {
-			t.Errorf("got %q, epoch %d, declared %t, want a fresh pipeline", l.Position(), l.Epoch(), l.Declared())
+		if l.Position() != "" || l.Epoch() != 1 || l.SetupStarted() {
+			t.Errorf("got %q, epoch %d, declared %t, want a fresh pipeline", l.Position(), l.Epoch(), l.SetupStarted())
 		}
-		if now := time.Now().UnixMicro(); l.Floor() > now || l.Floor() < now-patience.Microseconds() || l.Ceiling() != l.Floor() {
-			t.Errorf("got floor %d, ceiling %d, want both at about %d", l.Floor(), l.Ceiling(), now)
+		if now := time.Now().UnixMicro(); l.FirstSequence() > now || l.FirstSequence() < now-patience.Microseconds() || l.SequenceLimit() != l.FirstSequence() {
+			t.Errorf("got floor %d, ceiling %d, want both at about %d", l.FirstSequence(), l.SequenceLimit(), now)
 		}
-		ceiling = l.Floor() + time.Hour.Microseconds() // ahead of the clock of the next lease
-		return errors.Join(l.Declare(ctx), l.Raise(ctx, ceiling), l.Commit(ctx, "p1"), l.Commit(ctx, "p2"))
+		ceiling = l.FirstSequence() + time.Hour.Microseconds() // ahead of the clock of the next lease
+		return errors.Join(l.MarkSetupStarted(ctx), l.RaiseSequenceLimit(ctx, ceiling), l.Commit(ctx, "p1"), l.Commit(ctx, "p2"))
 	})
 	clusterID = n.Status().ClusterID
 	stop()
 
 	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
-		if l.Position() != "p2" || l.Epoch() != 2 || !l.Declared() {
-			t.Errorf("got %q, epoch %d, declared %t, want p2, epoch 2, declared", l.Position(), l.Epoch(), l.Declared())
+		if l.Position() != "p2" || l.Epoch() != 2 || !l.SetupStarted() {
+			t.Errorf("got %q, epoch %d, declared %t, want p2, epoch 2, declared", l.Position(), l.Epoch(), l.SetupStarted())
 		}
-		if l.Floor() != ceiling || l.Ceiling() != ceiling {
-			t.Errorf("got floor %d, ceiling %d, want both at the old ceiling %d", l.Floor(), l.Ceiling(), ceiling)
+		if l.FirstSequence() != ceiling || l.SequenceLimit() != ceiling {
+			t.Errorf("got floor %d, ceiling %d, want both at the old ceiling %d", l.FirstSequence(), l.SequenceLimit(), ceiling)
 		}
 		return nil
 	})
@@ -76,8 +76,8 @@ func TestLease_FencedByNewerGrant(t *testing.T) {
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		for name, err := range map[string]error{
 			"Commit":  old.Commit(ctx, "p3"),
-			"Raise":   old.Raise(ctx, old.Ceiling()+1),
-			"Declare": old.Declare(ctx),
+			"Raise":   old.RaiseSequenceLimit(ctx, old.SequenceLimit()+1),
+			"Declare": old.MarkSetupStarted(ctx),
 			"Use":     old.WithConn(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
 		} {
 			if !errors.Is(err, raftstate.ErrFenced) {
@@ -133,10 +133,10 @@ func TestCommit_HonorsContext(t *testing.T) {
 	}
 }
 
-func TestHold_RejectsConcurrentHold(t *testing.T) {
+func TestHoldLease_RejectsConcurrentCall(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, _ *raftstate.Lease) error {
-		err := n.Hold(ctx, "shop", func(context.Context, *raftstate.Lease) error { return nil })
+		err := n.HoldLease(ctx, "shop", func(context.Context, *raftstate.Lease) error { return nil })
 		if !errors.Is(err, raftstate.ErrHeld) {
 			t.Errorf("got %v, want ErrHeld", err)
 		}
@@ -145,15 +145,15 @@ func TestHold_RejectsConcurrentHold(t *testing.T) {
 	})
 }
 
-func TestHold_ReturnsCallbackError(t *testing.T) {
+func TestHoldLease_ReturnsCallbackError(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	want := errors.New("the source is down")
-	if got := n.Hold(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return want }); !errors.Is(got, want) {
+	if got := n.HoldLease(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return want }); !errors.Is(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
-func TestHold_AllowsCommitDuringShutdown(t *testing.T) {
+func TestHoldLease_AllowsCommitDuringShutdown(t *testing.T) {
 	dir := t.TempDir()
 	n, err := raftstate.New(raftstate.Config{ID: "a", Dir: dir})
 	if err != nil {
@@ -176,7 +176,7 @@ func TestHold_AllowsCommitDuringShutdown(t *testing.T) {
 	if got := n.Status(); got.Pipelines[0].Position != "drained" || got.Role != "stopped" {
 		t.Errorf("got %+v, want a stopped node that drained", got)
 	}
-	if err := n.Hold(t.Context(), "shop", nil); !errors.Is(err, raftstate.ErrStopped) {
+	if err := n.HoldLease(t.Context(), "shop", nil); !errors.Is(err, raftstate.ErrStopped) {
 		t.Errorf("got %v from Hold, want ErrStopped", err)
 	}
 	if err := n.Ready(); !errors.Is(err, raftstate.ErrStopped) {
@@ -187,7 +187,7 @@ func TestHold_AllowsCommitDuringShutdown(t *testing.T) {
 	}
 }
 
-func TestHold_WaitsUntilContextIsCanceled(t *testing.T) {
+func TestHoldLease_WaitsUntilContextIsCanceled(t *testing.T) {
 	n, err := raftstate.New(raftstate.Config{ID: "a", Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -197,7 +197,7 @@ func TestHold_WaitsUntilContextIsCanceled(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- n.Hold(ctx, "shop", nil) }()
+	go func() { ended <- n.HoldLease(ctx, "shop", nil) }()
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want the context's error", err)
@@ -295,7 +295,7 @@ func hold(t *testing.T, n *raftstate.Node, name string, fn func(context.Context,
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	if err := n.Hold(ctx, name, fn); err != nil {
+	if err := n.HoldLease(ctx, name, fn); err != nil {
 		t.Fatalf("holding %s: %v", name, err)
 	}
 }

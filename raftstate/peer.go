@@ -181,7 +181,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 		}
 		return codec.PutString(nil, n.localClusterID()), n.membership.admitNode(ctx, r, id, incarnation, address)
 	case askName:
-		return nil, n.nameFor(ctx, q.body)
+		return nil, n.proposeForwardedDelayRules(ctx, q.body)
 	case askAdd:
 		p := Peer{ID: body.Text(), Address: body.Text()}
 		if err := body.End(); err != nil {

@@ -147,7 +147,7 @@ type reply struct {
 // answer. It fails with ErrNoLeader if no leader is known, and with ErrLeadershipLost if the node
 // that was asked no longer leads.
 func (n *Node) Ask(ctx context.Context, payload []byte) ([]byte, error) {
-	answer, err := n.toLeader(ctx, askLeader, payload, func(*raft.Raft) ([]byte, error) { return n.callAnswerHandler(ctx, payload) })
+	answer, err := n.runOnLeader(ctx, askLeader, payload, func(*raft.Raft) ([]byte, error) { return n.callAnswerHandler(ctx, payload) })
 	if err != nil {
 		return nil, fmt.Errorf("querying the leader: %w", err)
 	}
@@ -176,9 +176,9 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 	return answer, nil
 }
 
-// toLeader calls local if this node is the leader, and otherwise forwards the request to the
+// runOnLeader calls local if this node is the leader, and otherwise forwards the request to the
 // leader.
-func (n *Node) toLeader(ctx context.Context, kind requestKind, body []byte, local func(*raft.Raft) ([]byte, error)) ([]byte, error) {
+func (n *Node) runOnLeader(ctx context.Context, kind requestKind, body []byte, local func(*raft.Raft) ([]byte, error)) ([]byte, error) {
 	r, err := n.runningRaft()
 	if err != nil {
 		return nil, err

@@ -43,7 +43,7 @@ func TestStorage_SnapshotCompactsLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, changed := n.Pairs()
+	_, changed := n.DelayedTopics()
 	lead(t, n, func(_ context.Context, l *Lease, n *Node) error {
 		if !isClosed(changed) {
 			t.Error("pairs were restored and nobody was told")
@@ -51,10 +51,10 @@ func TestStorage_SnapshotCompactsLog(t *testing.T) {
 		if l.Position() != "p99" || l.Epoch() != 2 {
 			t.Errorf("got %q, epoch %d, want p99, epoch 2", l.Position(), l.Epoch())
 		}
-		if pairs, _ := n.Pairs(); !reflect.DeepEqual(pairs, []kafkasync.Pair{testPair("t", time.Second)}) {
+		if pairs, _ := n.DelayedTopics(); !reflect.DeepEqual(pairs, []kafkasync.Pair{testPair("t", time.Second)}) {
 			t.Errorf("got pairs %v, want the one from before the snapshot", pairs)
 		}
-		if unnamed, revision := n.Unnamed(); len(unnamed) > 0 || revision != 2 {
+		if unnamed, revision := n.UnmatchedDelayedTopics(); len(unnamed) > 0 || revision != 2 {
 			t.Errorf("got %v unnamed at revision %d, want none at 2", unnamed, revision)
 		}
 		return nil
@@ -189,7 +189,7 @@ func lead(t *testing.T, n *Node, fn func(context.Context, *Lease, *Node) error) 
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
-	if err := n.Hold(ctx, "shop", func(ctx context.Context, l *Lease) error { return fn(ctx, l, n) }); err != nil {
+	if err := n.HoldLease(ctx, "shop", func(ctx context.Context, l *Lease) error { return fn(ctx, l, n) }); err != nil {
 		t.Errorf("holding: %v", err)
 	}
 	cancel()

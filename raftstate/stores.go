@@ -51,8 +51,8 @@ func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(valu
 	return nil
 }
 
-// Topics returns the value last stored by Lease.KeepTopics for a pipeline, as far as this node has
-// applied the log.
+// Topics returns the value last stored by Lease.SaveTopicOffsets for a pipeline, as far as this
+// node has applied the log.
 func (n *Node) Topics(pipeline string) []string {
 	return bucketValue(n.machine, state.Topics(), pipeline)
 }

@@ -26,7 +26,7 @@ type handover struct {
 // "". The old leader's lease holders are canceled first and may commit what is durable, so they do
 // not fail and nothing is published twice.
 func (n *Node) Transfer(ctx context.Context, to string) error {
-	_, err := n.toLeader(ctx, askTransfer, codec.PutString(nil, to), func(*raft.Raft) ([]byte, error) {
+	_, err := n.runOnLeader(ctx, askTransfer, codec.PutString(nil, to), func(*raft.Raft) ([]byte, error) {
 		return nil, n.requestTransfer(ctx, to)
 	})
 	if err != nil {

@@ -149,7 +149,7 @@ func TestMajorityLost_FormsNoNewCluster(t *testing.T) {
 }
 
 // The wiped nodes exit when they detect the loss, so only the survivor can report it.
-func TestMajorityLost_SurvivorKeepsReportingIt(t *testing.T) {
+func TestMajorityLost_SurvivingNodeKeepsReportingTheLoss(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		lost := func() bool {

@@ -24,27 +24,27 @@ type Sink interface {
 	// config allows it, and waits while Kafka is unreachable. Publish does the same for topics that
 	// were not prepared.
 	Prepare(ctx context.Context, topics []string) error
-	// Locate ensures that the topic exists, as Publish does, and returns it as a pair with the
-	// delay and the current end offsets. Messages published afterwards get offsets at or above the
-	// pair's Ends. PrepareDelayedTopic waits while Kafka is unreachable, and must not run
+	// PrepareDelayedTopic ensures that the topic exists, as Publish does, and returns it as a pair
+	// with the delay and the current end offsets. Messages published afterwards get offsets at or
+	// above the pair's Ends. PrepareDelayedTopic waits while Kafka is unreachable, and must not run
 	// concurrently with Publish. After an error the Sink is unusable.
-	Locate(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
+	PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
 	// Partition returns the partition that Publish will choose for a message, or -1 if that is not
 	// known yet. It lets a caller publish to a few partitions at a time, so that other Sinks'
 	// messages do not wait behind a request to every partition. It must not run concurrently with
 	// Publish.
 	Partition(m *kafkasync.Message) int32
-	// Recall supplies the end offsets that earlier Sinks have seen, so that Publish fails if a
-	// record gets a lower offset than an earlier one. Call it after Prepare and before the first
-	// message. It ignores topics that were not prepared.
-	Recall(topics []Topic)
-	// Acknowledged returns the topics in use, with the end offsets known from SetKnownEndOffsets
+	// SetKnownEndOffsets supplies the end offsets that earlier Sinks have seen, so that Publish
+	// fails if a record gets a lower offset than an earlier one. Call it after Prepare and before
+	// the first message. It ignores topics that were not prepared.
+	SetKnownEndOffsets(topics []Topic)
+	// AckedEndOffsets returns the topics in use, with the end offsets known from SetKnownEndOffsets
 	// and from acknowledgements. It may run concurrently with Publish.
-	Acknowledged() []Topic
-	// Survey fetches the IDs and end offsets of the named topics that exist. It does not wait while
-	// Kafka is unreachable, and may run concurrently with Publish. A changed ID or a lower end
-	// offset means that Kafka has lost acknowledged messages.
-	Survey(ctx context.Context, names []string) ([]Topic, error)
+	AckedEndOffsets() []Topic
+	// FetchTopics fetches the IDs and end offsets of the named topics that exist. It does not wait
+	// while Kafka is unreachable, and may run concurrently with Publish. A changed ID or a lower
+	// end offset means that Kafka has lost acknowledged messages.
+	FetchTopics(ctx context.Context, names []string) ([]Topic, error)
 	// Close discards the messages that are not yet durable and frees the connection.
 	Close() error
 }

@@ -7,10 +7,10 @@ import (
 
 // Bookmarker is a Source that can tell when a pipeline has read everything that is committed now.
 type Bookmarker interface {
-	// Bookmark marks the current end of the WAL or binlog on the server that checkpoint belongs to.
-	// passed reports whether a position is past every transaction that was committed before the
+	// MarkLogEnd marks the current end of the WAL or binlog on the server that checkpoint belongs
+	// to. passed reports whether a position is past every transaction that was committed before the
 	// call. MarkLogEnd may be called while a stream is open.
-	Bookmark(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
+	MarkLogEnd(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
 }
 
 // CoveragePoller is a Source that learns of a replaced table from the catalog, not from the WAL.
@@ -22,7 +22,7 @@ type CoveragePoller interface {
 
 // EarlyLoader is a Source whose Documents.AwaitVisible can return just before a commit is visible.
 type EarlyLoader interface {
-	// LoadsEarly reports whether a load can precede the visibility of a commit, on the server that
-	// checkpoint belongs to.
-	LoadsEarly(checkpoint Position) bool
+	// MayLoadBeforeVisible reports whether a load can precede the visibility of a commit, on the
+	// server that checkpoint belongs to.
+	MayLoadBeforeVisible(checkpoint Position) bool
 }

@@ -101,9 +101,9 @@ type Loader interface {
 // Documents loads the results of a query for rows of one table. Keys have the format of that
 // table's message keys. The methods may be called concurrently.
 type Documents interface {
-	// Await returns once these transactions are visible to other sessions: a message can arrive
-	// before its row is visible. It holds no connection while it waits.
-	Await(ctx context.Context, commits []Commit) error
+	// AwaitVisible returns once these transactions are visible to other sessions: a message can
+	// arrive before its row is visible. It holds no connection while it waits.
+	AwaitVisible(ctx context.Context, commits []Commit) error
 	// Load calls each with the index of every key that has a document; fields are valid only during
 	// the call. refused says why a key has no usable document. each may be called more than once
 	// for a key, and the last call wins. If each fails, Load returns that error unchanged. each

@@ -20,29 +20,29 @@ type Memory interface {
 
 // Intent records that a run was about to prepare the server. See Source.PrepareFirstStart.
 type Intent interface {
-	// Declared reports whether an earlier run has declared the intent.
-	Declared() bool
-	// Declare returns once a quorum has stored the intent.
-	Declare(ctx context.Context) error
+	// SetupStarted reports whether an earlier run has declared the intent.
+	SetupStarted() bool
+	// MarkSetupStarted returns once a quorum has stored the intent.
+	MarkSetupStarted(ctx context.Context) error
 }
 
 // Register stores which tables are covered, and the gaps in their changes.
 type Register interface {
-	// Covered returns the coverage of all tables, including interrupted coverage. The slice belongs
-	// to the caller.
-	Covered() []Coverage
-	// Cover replaces the coverage and adds gaps, in one atomic step.
-	Cover(ctx context.Context, covered []Coverage, gaps []Gap) error
-	// Intact returns the last value passed to SetIntact, or "": on MySQL the last binlog file
-	// position, on Postgres the name of the slot. Earlier releases stored a position here.
-	Intact() Position
-	// Earlier returns the pipeline's position of a few minutes ago, or its current position if no
-	// older one is known. A server that has lost only its newest WAL or binlog still has that
+	// CapturedTables returns the coverage of all tables, including interrupted coverage. The slice
+	// belongs to the caller.
+	CapturedTables() []Coverage
+	// SaveCapturedTables replaces the coverage and adds gaps, in one atomic step.
+	SaveCapturedTables(ctx context.Context, covered []Coverage, gaps []Gap) error
+	// SourceState returns the last value passed to SetSourceState, or "": on MySQL the last binlog
+	// file position, on Postgres the name of the slot. Earlier releases stored a position here.
+	SourceState() Position
+	// EarlierPosition returns the pipeline's position of a few minutes ago, or its current position
+	// if no older one is known. A server that has lost only its newest WAL or binlog still has that
 	// position in its history; a stale standby or a restored copy does not.
-	Earlier() Position
-	// SetIntact sets the value that SourceState returns. This run sees it immediately; it is
+	EarlierPosition() Position
+	// SetSourceState sets the value that SourceState returns. This run sees it immediately; it is
 	// persisted with the next checkpoint.
-	SetIntact(p Position)
+	SetSourceState(p Position)
 }
 
 // Tenure is the lease of the run.

@@ -24,27 +24,28 @@ type Readable interface {
 // Reader reads the rows of captured tables in key order, one page at a time. Each page is a
 // separate short read, so that the server need not retain old row versions.
 type Reader interface {
-	// Settle returns once every transaction that was open at the time of the call has ended. Their
-	// rows are then visible, including rows whose changes are missing from the WAL or binlog.
-	Settle(ctx context.Context) error
+	// AwaitOpenTransactions returns once every transaction that was open at the time of the call
+	// has ended. Their rows are then visible, including rows whose changes are missing from the WAL
+	// or binlog.
+	AwaitOpenTransactions(ctx context.Context) error
 	// Next resets b and fills it with the rows after page.After, as changes with Op Refreshed and
 	// the same values that the stream would decode. It returns a Fault if the table cannot be read
 	// in key order. If the read times out, the error's chain contains context.DeadlineExceeded.
 	Next(ctx context.Context, page Page, b *Batch) (Progress, error)
-	// Blank resets b and fills it with one placeholder row, for a message about an empty table. Its
-	// key columns have zero values of the right types (0, "", the nil UUID); the others may be
-	// NULL.
-	Blank(ctx context.Context, table string, b *Batch) error
+	// PlaceholderRow resets b and fills it with one placeholder row, for a message about an empty
+	// table. Its key columns have zero values of the right types (0, "", the nil UUID); the others
+	// may be NULL.
+	PlaceholderRow(ctx context.Context, table string, b *Batch) error
 	// Close closes the connection.
 	Close() error
 }
 
 // EndReader is a Reader that can tell where a table ends now.
 type EndReader interface {
-	// End returns a condition for Page.Where that matches the table's current last row and every
-	// row before it in page order, but no row after it. It is "" if the table is empty. The
-	// condition is valid only for pages whose Progress.Shape equals shape.
-	End(ctx context.Context, table string) (where, shape string, err error)
+	// UpToLastRowCondition returns a condition for Page.Where that matches the table's current last
+	// row and every row before it in page order, but no row after it. It is "" if the table is
+	// empty. The condition is valid only for pages whose Progress.Shape equals shape.
+	UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error)
 }
 
 // Page specifies the rows to read.

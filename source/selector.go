@@ -26,64 +26,66 @@ func HasRules(s Selector) bool {
 	return !ok || r.HasRules()
 }
 
-// Repeating is implemented by a Selector whose rules can republish messages after a delay.
-type Repeating interface {
-	// Repeats reports whether each message of a captured table is republished after a delay. The
-	// delay message repairs a stale read by a consumer.
-	Repeats(table string) bool
+// DelaySelector is implemented by a Selector whose rules can republish messages after a delay.
+type DelaySelector interface {
+	// HasDelayMessages reports whether each message of a captured table is republished after a
+	// delay. The delay message repairs a stale read by a consumer.
+	HasDelayMessages(table string) bool
 }
 
 // HasDelayMessages reports whether each message of a table is republished after a delay.
 func HasDelayMessages(s Selector, table string) bool {
-	r, ok := s.(Repeating)
-	return ok && r.Repeats(table)
+	r, ok := s.(DelaySelector)
+	return ok && r.HasDelayMessages(table)
 }
 
-// Touching is implemented by a Selector whose rules have touches: changes of one table that count
-// as changes of rows of another one.
-type Touching interface {
-	// Touching returns the columns of a captured table that reference rows of other tables. If the
-	// WAL or binlog may lack their old values, the source sets Table.LacksOld.
-	Touching(table string) []string
+// ReferenceSelector is implemented by a Selector whose rules have touches: changes of one table
+// that count as changes of rows of another one.
+type ReferenceSelector interface {
+	// ReferenceColumns returns the columns of a captured table that reference rows of other tables.
+	// If the WAL or binlog may lack their old values, the source sets Table.LacksOld.
+	ReferenceColumns(table string) []string
 }
 
-// TouchColumns returns the columns of a table that reference rows of other tables.
-func TouchColumns(s Selector, table string) []string {
-	if t, ok := s.(Touching); ok {
-		return t.Touching(table)
+// ReferenceColumns returns the columns of a table that reference rows of other tables.
+func ReferenceColumns(s Selector, table string) []string {
+	if t, ok := s.(ReferenceSelector); ok {
+		return t.ReferenceColumns(table)
 	}
 	return nil
 }
 
-// Observing is implemented by a Selector that needs columns beyond those in the messages, to track
-// the dependencies of stores. These columns are optional: it is never an error if one is missing
-// from the WAL or binlog, or cannot be decoded.
-type Observing interface {
-	// Observed returns those of a captured table's columns that the queries of stores read.
-	Observed(table string, columns []string) []string
-	// OnlyObserved reports whether a table is captured only for the dependencies of stores. A gap
-	// in such a table needs no backfill, so it never stops a pipeline.
-	OnlyObserved(table string) bool
+// StoreSelector is implemented by a Selector that needs columns beyond those in the messages, to
+// track the dependencies of stores. These columns are optional: it is never an error if one is
+// missing from the WAL or binlog, or cannot be decoded.
+type StoreSelector interface {
+	// ColumnsReadByStores returns those of a captured table's columns that the queries of stores
+	// read.
+	ColumnsReadByStores(table string, columns []string) []string
+	// IsCapturedOnlyForStores reports whether a table is captured only for the dependencies of
+	// stores. A gap in such a table needs no backfill, so it never stops a pipeline.
+	IsCapturedOnlyForStores(table string) bool
 }
 
-// OnlyObserved reports whether a table is captured only because the queries of stores read it.
-func OnlyObserved(s Selector, table string) bool {
-	o, ok := s.(Observing)
-	return ok && o.OnlyObserved(table)
+// IsCapturedOnlyForStores reports whether a table is captured only because the queries of stores
+// read it.
+func IsCapturedOnlyForStores(s Selector, table string) bool {
+	o, ok := s.(StoreSelector)
+	return ok && o.IsCapturedOnlyForStores(table)
 }
 
-// ObservedColumns returns those of a table's columns that the queries of stores read.
-func ObservedColumns(s Selector, table string, columns []string) []string {
-	if o, ok := s.(Observing); ok {
-		return o.Observed(table, columns)
+// ColumnsReadByStores returns those of a table's columns that the queries of stores read.
+func ColumnsReadByStores(s Selector, table string, columns []string) []string {
+	if o, ok := s.(StoreSelector); ok {
+		return o.ColumnsReadByStores(table, columns)
 	}
 	return nil
 }
 
-// AppendObservedColumns returns the wanted columns followed by the other observed ones among the
-// logged columns, and how many it has added.
-func AppendObservedColumns(s Selector, table string, wanted, logged []string) (all []string, optional int) {
-	added := withoutNames(ObservedColumns(s, table, logged), wanted)
+// AppendColumnsReadByStores returns the wanted columns followed by the other observed ones among
+// the logged columns, and how many it has added.
+func AppendColumnsReadByStores(s Selector, table string, wanted, logged []string) (all []string, optional int) {
+	added := withoutNames(ColumnsReadByStores(s, table, logged), wanted)
 	return append(slices.Clip(wanted), added...), len(added)
 }
 
@@ -125,18 +127,18 @@ func (f Form) FormatsSameAs(other Form) bool {
 	return f != FormUnknown && f == other || integer(f) && integer(other)
 }
 
-// Ignoring is implemented by a Selector whose rules ignore the changes of some columns.
-type Ignoring interface {
-	// Ignored returns the columns of a captured table that affect no message, given its primary
-	// key. A source skips an update that changes only these columns, if the WAL or binlog holds the
-	// whole old row. Most tables have none.
-	Ignored(table string, primaryKey []string) []string
+// IgnoreSelector is implemented by a Selector whose rules ignore the changes of some columns.
+type IgnoreSelector interface {
+	// IgnoredColumns returns the columns of a captured table that affect no message, given its
+	// primary key. A source skips an update that changes only these columns, if the WAL or binlog
+	// holds the whole old row. Most tables have none.
+	IgnoredColumns(table string, primaryKey []string) []string
 }
 
 // IgnoredColumns returns the columns of a table whose changes are ignored.
 func IgnoredColumns(s Selector, table string, primaryKey []string) []string {
-	if i, ok := s.(Ignoring); ok {
-		return i.Ignored(table, primaryKey)
+	if i, ok := s.(IgnoreSelector); ok {
+		return i.IgnoredColumns(table, primaryKey)
 	}
 	return nil
 }

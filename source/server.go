@@ -9,19 +9,20 @@ import (
 // the pipeline.
 type Server interface {
 	Repairable
-	// Reach returns nil if the database accepts the kind of connection that a run needs before ctx
-	// ends.
-	Reach(ctx context.Context) error
-	// Guard checks that the server still has the WAL or binlog from position at, for a pipeline
-	// that has been paused or stopped since the given time. If not, it returns an error of class
-	// Stop.
-	Guard(ctx context.Context, at Position, since time.Time) (RetainedLog, error)
-	// Uncovered returns, by table, why changes of it may be missing although a rule captures it.
-	Uncovered() map[string]error
-	// KeepWritable stops publishing tables for which publishing blocks the application's writes,
-	// such as a Postgres table that has lost its primary key. from is the pipeline's position.
-	// While a stream is open, the source does this itself.
-	KeepWritable(ctx context.Context, from Position) error
+	// CheckReachable returns nil if the database accepts the kind of connection that a run needs
+	// before ctx ends.
+	CheckReachable(ctx context.Context) error
+	// CheckLogRetained checks that the server still has the WAL or binlog from position at, for a
+	// pipeline that has been paused or stopped since the given time. If not, it returns an error of
+	// class Stop.
+	CheckLogRetained(ctx context.Context, at Position, since time.Time) (RetainedLog, error)
+	// CaptureProblems returns, by table, why changes of it may be missing although a rule captures
+	// it.
+	CaptureProblems() map[string]error
+	// UnpublishUnwritableTables stops publishing tables for which publishing blocks the
+	// application's writes, such as a Postgres table that has lost its primary key. from is the
+	// pipeline's position. While a stream is open, the source does this itself.
+	UnpublishUnwritableTables(ctx context.Context, from Position) error
 	slots
 }
 
@@ -31,19 +32,20 @@ type slots interface {
 	// RetainedBytes returns the size of the WAL that the server retained for the pipeline at the
 	// last check.
 	RetainedBytes() int64
-	// Withdraw returns the statement that stops publishing a table; "" if the database needs none.
-	Withdraw(table string) string
+	// UnpublishTableSQL returns the statement that stops publishing a table; "" if the database
+	// needs none.
+	UnpublishTableSQL(table string) string
 	// RequireOwnSlot returns an error if the slot was not created by the pipeline, whose position
 	// is at. The config file may have pointed to another server before, and this server may have a
 	// slot of the same name that belongs to another client.
 	RequireOwnSlot(ctx context.Context, at Position) error
-	// Outdated returns the statements that drop slots which the pipeline may have used under an
-	// earlier config.
-	Outdated(ctx context.Context) (statements []string, err error)
-	// HasSlotOf reports whether the source reads the slot of a removed pipeline. at is the position
-	// of the removed pipeline, and own that of the source's pipeline.
-	HasSlotOf(pipeline string, at, own Position) bool
-	// DismantleRemoved removes the slot and the publication of a removed pipeline, if they are on
-	// this server.
-	DismantleRemoved(ctx context.Context, pipeline string, at Position, covered []Coverage) (here bool, left []string, err error)
+	// DropOldSlotsSQL returns the statements that drop slots which the pipeline may have used under
+	// an earlier config.
+	DropOldSlotsSQL(ctx context.Context) (statements []string, err error)
+	// UsesSlotOfPipeline reports whether the source reads the slot of a removed pipeline. at is the
+	// position of the removed pipeline, and own that of the source's pipeline.
+	UsesSlotOfPipeline(pipeline string, at, own Position) bool
+	// DropObjectsOfPipeline removes the slot and the publication of a removed pipeline, if they are
+	// on this server.
+	DropObjectsOfPipeline(ctx context.Context, pipeline string, at Position, covered []Coverage) (here bool, left []string, err error)
 }

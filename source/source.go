@@ -87,14 +87,14 @@ type Alteration struct {
 
 // Source is a database whose WAL or binlog can be read.
 type Source interface {
-	// Head prepares the server for the first start (Postgres: publication, then slot) and returns
-	// the position at which reading starts. It declares the intent before it creates anything. If
-	// an object that PrepareFirstStart would create already exists, the intent decides who owns it.
-	// With a declared intent, an interrupted run left it behind, and PrepareFirstStart adopts it.
-	// Without one, it belongs to another program, and PrepareFirstStart returns a Fault of class
-	// Stop. PrepareFirstStart also registers the covered tables (Postgres: between publication and
-	// slot).
-	Head(ctx context.Context, memory Memory) (Position, error)
+	// PrepareFirstStart prepares the server for the first start (Postgres: publication, then slot)
+	// and returns the position at which reading starts. It declares the intent before it creates
+	// anything. If an object that PrepareFirstStart would create already exists, the intent decides
+	// who owns it. With a declared intent, an interrupted run left it behind, and PrepareFirstStart
+	// adopts it. Without one, it belongs to another program, and PrepareFirstStart returns a Fault
+	// of class Stop. PrepareFirstStart also registers the covered tables (Postgres: between
+	// publication and slot).
+	PrepareFirstStart(ctx context.Context, memory Memory) (Position, error)
 	// Open starts reading at a durable position that PrepareFirstStart or a Batch returned. Open
 	// also confirms this position to the server, which may then discard older WAL. This covers a
 	// run that was interrupted between committing a position and confirming it. The caller does not
@@ -107,24 +107,24 @@ type Source interface {
 // Repairable is a source that can resume after a loss of WAL or binlog, and supports admin commands
 // such as recover. Its methods are called under the pipeline's lease, while no run is active.
 type Repairable interface {
-	// Renew prepares the server for reading after a LostError without After, and returns the
-	// position at which reading resumes: the current end of the WAL or binlog, or a later position.
-	// The caller then records the range since `from` as a gap of every covered table; until it has
-	// done so, Open fails as before. RecoverFromLogLoss rejects a server whose history lacks
-	// `earlier`, a position that the pipeline had a few minutes before `from`. Otherwise a stale
-	// standby or a restored copy would be mistaken for the original server.
-	Renew(ctx context.Context, from, earlier Position, memory Memory) (Position, error)
-	// Seek returns nil if the server can be read from `to` on, and reports whether
+	// RecoverFromLogLoss prepares the server for reading after a LostError without After, and
+	// returns the position at which reading resumes: the current end of the WAL or binlog, or a
+	// later position. The caller then records the range since `from` as a gap of every covered
+	// table; until it has done so, Open fails as before. RecoverFromLogLoss rejects a server whose
+	// history lacks `earlier`, a position that the pipeline had a few minutes before `from`.
+	// Otherwise a stale standby or a restored copy would be mistaken for the original server.
+	RecoverFromLogLoss(ctx context.Context, from, earlier Position, memory Memory) (Position, error)
+	// ValidateSeek returns nil if the server can be read from `to` on, and reports whether
 	// that skips changes which reading from `from` would have published.
-	Seek(ctx context.Context, from, to Position) (skips bool, err error)
+	ValidateSeek(ctx context.Context, from, to Position) (skips bool, err error)
 	// Release makes the server discard the WAL that it retains for the pipeline (Postgres: drops
 	// the slot). A missing slot is not an error. Release refuses to drop a slot that another
 	// program has created or is reading.
 	Release(ctx context.Context) error
-	// Dismantle does the same as Release, and removes everything else that was created on the
-	// server. It returns the statements that it has not run, because the role lacks the privileges
-	// or another program may need what they remove.
-	Dismantle(ctx context.Context) (left []string, err error)
+	// DropServerObjects does the same as Release, and removes everything else that was created on
+	// the server. It returns the statements that it has not run, because the role lacks the
+	// privileges or another program may need what they remove.
+	DropServerObjects(ctx context.Context) (left []string, err error)
 }
 
 // Stream reads the WAL or binlog. Next and Close must be called by one goroutine; Confirm may be

@@ -147,9 +147,9 @@ var ErrLookupFailed = errors.New("the query that finds the affected documents fa
 // Finder runs lookups over read-only connections with a statement timeout. Its methods may be
 // called concurrently.
 type Finder interface {
-	// Await returns once these transactions are visible to other sessions. A lookup that runs
-	// earlier may miss documents.
-	Await(ctx context.Context, commits []Commit) error
+	// AwaitVisible returns once these transactions are visible to other sessions. A lookup that
+	// runs earlier may miss documents.
+	AwaitVisible(ctx context.Context, commits []Commit) error
 	// Find runs a lookup of the query for a root table. Each row holds the values of l.Inputs as
 	// the stream decoded them, and none is Absent. found receives the keys in batches of bounded
 	// size, with the values and kinds that the stream would give them; a key may be repeated in

@@ -38,7 +38,7 @@ func unhealthy() api.Status {
 			{
 				Name: "shop", State: "streaming", Holder: "a", Epoch: 7, Position: "7301/1/0/16B3748",
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
-				Uncovered: []api.Uncovered{api.UncoveredOf("public.notes", &kafkasync.Fault{What: "public.notes cannot be published: it has no primary key", Fix: "ALTER TABLE public.notes ADD PRIMARY KEY (id);"})},
+				Uncovered: []api.Uncovered{api.NewUncoveredTable("public.notes", &kafkasync.Fault{What: "public.notes cannot be published: it has no primary key", Fix: "ALTER TABLE public.notes ADD PRIMARY KEY (id);"})},
 			},
 			{Name: "billing", State: "stopped", Epoch: 2, LagBytes: 3 << 30, LagSeconds: 5400, LastError: lastError("the slot is gone: ERROR 42704", "changes since 0/16B3748", "kafkasync recover billing")},
 			{Name: "audit", State: "waiting", LagBytes: -1, LagSeconds: -1, LastError: lastError("dial tcp: refused", "", "")},

@@ -185,7 +185,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 			return nil, fmt.Errorf("the verification was canceled, because store %s was removed", name)
 		case status.Stores[at].Verification == nil, status.Stores[at].Verification.ID > id:
 			return nil, errors.New("the verification was canceled, because another verification or a reindex of the store was started")
-		case !status.Stores[at].Verification.Runs() && status.Stores[at].Verification.ID == id:
+		case !status.Stores[at].Verification.IsRunning() && status.Stores[at].Verification.ID == id:
 			return &status.Stores[at], nil
 		case status.Stores[at].Error != "":
 			escapeNewlines(&status)
@@ -211,14 +211,14 @@ func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
 	switch text := "Store " + name + ": " + health.FormatVerification(&v.Counts) + ".\n"; {
 	case asJSON:
 		err = writeJSON(w, v)
-	case v.Wrong() > v.Repaired && !repairable:
+	case v.Differences() > v.Repaired && !repairable:
 		_, err = io.WriteString(w, text+"The store rejected these documents, so a repair cannot fix them. To see why: kafkasync store list\n")
-	case v.Wrong() > 0 && !v.Repair:
+	case v.Differences() > 0 && !v.Repair:
 		_, err = io.WriteString(w, text+"To fix: kafkasync store verify "+name+" --repair\n")
 	default:
 		_, err = io.WriteString(w, text)
 	}
-	if err == nil && v.Wrong() > v.Repaired {
+	if err == nil && v.Differences() > v.Repaired {
 		return errReported
 	}
 	return err

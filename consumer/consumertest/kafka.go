@@ -98,20 +98,20 @@ func (k *Kafka) PublishRecord(topic string, partition int32, key, value []byte, 
 // Revoke revokes a partition gracefully: the consumer waits for the partition's handler and commits
 // its offsets. Revoke returns before that; call Pass to let it happen.
 func (k *Kafka) Revoke(topic string, partition int32) {
-	k.log.group().TakeAway(rdkafka.KeyOf(topic, partition), false)
+	k.log.group().AssignToExternalMember(rdkafka.KeyOf(topic, partition), false)
 	synctest.Wait()
 }
 
 // Lose takes a partition away as a session timeout does: another member already owns the partition,
 // and the consumer cannot commit.
 func (k *Kafka) Lose(topic string, partition int32) {
-	k.log.group().TakeAway(rdkafka.KeyOf(topic, partition), true)
+	k.log.group().AssignToExternalMember(rdkafka.KeyOf(topic, partition), true)
 	synctest.Wait()
 }
 
 // Assign gives a partition back to the consumer, which resumes at the committed offset.
 func (k *Kafka) Assign(topic string, partition int32) {
-	k.log.group().GiveBack(rdkafka.KeyOf(topic, partition))
+	k.log.group().ReturnFromExternalMember(rdkafka.KeyOf(topic, partition))
 	synctest.Wait()
 }
 

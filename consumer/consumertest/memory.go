@@ -39,7 +39,7 @@ func (m *memory) group() *grouptest.Group { return m.Group(m.name) }
 func (m *memory) Join(context.Context) (joined group.Client, missing []string, err error) {
 	for _, topic := range m.topics {
 		for p := range int32(Partitions) {
-			m.group().GiveBack(rdkafka.KeyOf(topic, p))
+			m.group().ReturnFromExternalMember(rdkafka.KeyOf(topic, p))
 		}
 	}
 	return m.group().Join(Partitions*len(m.topics), m.injectCommitError), nil, nil

@@ -108,7 +108,7 @@ type shared struct{ *memory }
 
 func (s *shared) Join(ctx context.Context) (group.Client, []string, error) {
 	joined, missing, err := s.memory.Join(ctx)
-	s.group().TakeAway(rdkafka.KeyOf("products", 1), false)
+	s.group().AssignToExternalMember(rdkafka.KeyOf("products", 1), false)
 	return joined, missing, err
 }
 
@@ -176,7 +176,7 @@ type stuckMember struct{ *grouptest.Member }
 
 func (m *stuckMember) Assign(places []rdkafka.Position) ([]group.Feed, error) {
 	feeds, err := m.Member.Assign(places)
-	m.Change(func() {
+	m.WithLock(func() {
 		if f := m.Feeds[rdkafka.KeyOf("products", 1)]; f != nil {
 			f.Stuck = true
 		}

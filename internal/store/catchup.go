@@ -10,25 +10,25 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// catchUpForWait does the process's part of 'store wait': see record.Answer.CatchUp.
-func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// catchUpForStoreWait does the process's part of 'store wait': see record.Answer.CatchUp.
+func (f *fill) catchUpForStoreWait(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == f.store.caughtUp.Load() {
 		return nil
 	}
-	if err := f.awaitHandled(ctx); err != nil {
+	if err := f.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
-	if err := f.refresh(ctx); err != nil {
+	if err := f.refreshTarget(ctx); err != nil {
 		return err
 	}
 	// While the embedding provider is unavailable, 'store wait' returns, and lists the pending
 	// vectors as an exception.
-	waiting, err := f.awaitsVectors(ctx)
+	waiting, err := f.hasPendingVectors(ctx)
 	if err != nil || waiting && f.canEmbed() {
 		return err
 	}
 	if waiting { // the last count may have run between two batches
-		if _, err := f.listPending(ctx, 0); err != nil {
+		if _, err := f.listPendingVectors(ctx, 0); err != nil {
 			return err
 		}
 	}
@@ -38,12 +38,12 @@ func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known 
 	return nil
 }
 
-// awaitHandled is like consumer.Barrier, but does not wait for the next offset commit of this
-// process's own partitions.
-func (f *fill) awaitHandled(ctx context.Context) error {
+// awaitMessagesHandled is like consumer.Barrier, but does not wait for the next offset commit of
+// this process's own partitions.
+func (f *fill) awaitMessagesHandled(ctx context.Context) error {
 	endOffsets, err := f.store.cfg.Client.Ends(ctx, f.group)
 	if err != nil || len(endOffsets) == 0 {
-		return f.barrier(ctx) // the barrier retries, or returns a better error
+		return f.awaitConsumerBarrier(ctx) // the barrier retries, or returns a better error
 	}
 	foreign := false
 	err = wait.Until(ctx, func() (bool, error) {
@@ -56,7 +56,7 @@ func (f *fill) awaitHandled(ctx context.Context) error {
 		return !behind || foreign, nil
 	})
 	if err == nil && foreign {
-		return f.barrier(ctx)
+		return f.awaitConsumerBarrier(ctx)
 	}
 	return err
 }

@@ -19,17 +19,17 @@ import (
 // Every process consumes the table's topic; the process in charge (chosen by the leader) also runs
 // the remaining tasks.
 type fill struct {
-	store     *Store
-	name      string
-	def       record.Definition
-	target    Target
-	documents source.Documents
-	group     consumer.Config
-	end       context.CancelFunc
+	store      *Store
+	name       string
+	def        record.Definition
+	target     Target
+	documents  source.Documents
+	group      consumer.Config
+	cancelFill context.CancelFunc
 
 	consumer      atomic.Pointer[consumer.Consumer] // nil while not consuming
 	documentCount atomic.Int64                      // documents in the target; -1 if unknown
-	nextCount     atomic.Pointer[time.Time]         // see checkTarget
+	nextCount     atomic.Pointer[time.Time]         // see checkForDataLoss
 	checked       atomic.Int64                      // documents checked by the running verification
 	docsPerLoad   atomic.Int64                      // estimate of how many fit into maxBytes
 	loadWork      atomic.Int64                      // see record.Fill.LoadWork
@@ -45,22 +45,22 @@ type fill struct {
 	truncating sync.Mutex
 	edits      edits
 	// verifier is the latest verification. Only the step verify uses it.
-	verifier *verifier
-	derived  time.Time // only refreshDependencies uses it
+	verifier   *verifier
+	analyzedAt time.Time // only refreshDependencies uses it
 	// pass is the reconciliation pass that this process runs, or nil. Only its task uses it.
 	pass *pass
 
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
 
-	foreign   error // the ownership conflict that blocks createAsOwner; only that step uses it
-	monitored bool  // only the step restIfIdle uses it
-	claimed   bool  // only the step setMissingOwner uses it
+	ownerConflict error // the ownership conflict that blocks createAsOwner; only that step uses it
+	monitored     bool  // only the step delayChecksIfIdle uses it
+	claimed       bool  // only the step setMissingOwner uses it
 }
 
 func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
 	d := known.Definition
 	f := &fill{
-		store: s, name: known.Name, def: d, target: s.cfg.Target, group: s.consumerConfig(known), end: end,
+		store: s, name: known.Name, def: d, target: s.cfg.Target, group: s.consumerConfig(known), cancelFill: end,
 		documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}),
 	}
 	f.documentCount.Store(-1)
@@ -82,17 +82,17 @@ type task struct {
 // tasks lists what runs concurrently. A step that can block for long has a task of its own.
 func (f *fill) tasks() []task {
 	tasks := []task{
-		{"load", afterReport, false, []step{f.create, f.retryRejected, f.finish}},
+		{"load", afterReport, false, []step{f.createInTarget, f.retryRejected, f.finishLoad}},
 		{"consume", afterReport, true, []step{f.consume}},
-		{"read ahead", afterReport, true, []step{f.readAhead}},
-		{"monitor", checkInterval, true, []step{f.restIfIdle, f.checkTarget, f.watchTarget, f.claim, f.checkAlias, f.checkMapping}},
-		{"analyze", afterReport, false, []step{f.derive, f.takeOverQuery}},
+		{"read ahead", afterReport, true, []step{f.readTopicEnd}},
+		{"monitor", checkInterval, true, []step{f.delayChecksIfIdle, f.checkForDataLoss, f.reconcileIfTargetChanged, f.setMissingOwner, f.checkAlias, f.checkMapping}},
+		{"analyze", afterReport, false, []step{f.refreshDependencies, f.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{f.reconcile}},
 		{"verify", afterReport, false, []step{f.verify}},
-		{"catch up", afterReport, false, []step{f.catchUpForWait}},
+		{"catch up", afterReport, false, []step{f.catchUpForStoreWait}},
 	}
 	if f.target.Queue != nil {
-		tasks = append(tasks, task{"trim", time.Second, true, []step{f.trim}})
+		tasks = append(tasks, task{"trim", time.Second, true, []step{f.trimQueue}})
 	}
 	return append(tasks, f.vectorTasks()...)
 }
@@ -102,7 +102,7 @@ func (f *fill) run(ctx context.Context) {
 	defer running.Wait()
 	for _, t := range f.tasks() {
 		running.Go(func() {
-			f.store.repeat(ctx, t.name+" "+f.name, t.every, func(ctx context.Context) (err error) {
+			f.store.repeatTask(ctx, t.name+" "+f.name, t.every, func(ctx context.Context) (err error) {
 				for _, do := range t.steps { // a failing step does not block the next step
 					answer := f.store.answer.Load()
 					if known := answer.Record.Fill(f.name); known != nil && (t.allProcesses || answer.InCharge) {
@@ -115,9 +115,9 @@ func (f *fill) run(ctx context.Context) {
 	}
 }
 
-// known returns the fill's state in the leader's latest answer, or a zero Fill if the fill was
-// replaced.
-func (f *fill) known() *record.Fill {
+// leaderState returns the fill's state in the leader's latest answer, or a zero Fill if the fill
+// was replaced.
+func (f *fill) leaderState() *record.Fill {
 	return cmp.Or(f.store.answer.Load().Record.Fill(f.name), &record.Fill{})
 }
 
@@ -131,7 +131,7 @@ func (f *fill) reindexIfLost(ctx context.Context, err error) error {
 
 // requestReindex asks the leader to replace this fill with a new one.
 func (f *fill) requestReindex(ctx context.Context, why string) error {
-	if known := f.known(); known.Name == "" || known.Outdated != "" {
+	if known := f.leaderState(); known.Name == "" || known.Outdated != "" {
 		return nil
 	}
 	f.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", f.name, "why", why)
@@ -142,7 +142,7 @@ func (f *fill) requestReindex(ctx context.Context, why string) error {
 func (f *fill) consume(ctx context.Context, _ *record.Answer, known *record.Fill) error {
 	// In these stages, the group's initial offsets are not set yet. And a process that cannot run
 	// the query must not take partitions from the other processes.
-	if known.Stage == record.Planned || known.Stage == record.Created || f.store.queryBlocked(f.def.Query) != nil {
+	if known.Stage == record.Planned || known.Stage == record.Created || f.store.whyQueryBlocked(f.def.Query) != nil {
 		return nil
 	}
 	lags, err := f.store.cfg.Client.Lag(ctx, f.group)
@@ -196,13 +196,13 @@ func (f *fill) progress() (record.Progress, error) {
 	return p, err
 }
 
-// rewrite loads and writes documents for which there is no message.
-func (f *fill) rewrite(ctx context.Context, ids []string) error {
+// reloadAndWrite loads and writes documents for which there is no message.
+func (f *fill) reloadAndWrite(ctx context.Context, ids []string) error {
 	version, err := f.reserveVersion(ctx)
 	if err != nil {
 		return err
 	}
-	return f.write(ctx, withVersion(ids, version))
+	return f.write(ctx, documentsAtVersion(ids, version))
 }
 
 // reserveVersion returns a version for documents that are loaded after the call. It is higher than

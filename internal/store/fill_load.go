@@ -13,8 +13,9 @@ import (
 // retryInterval is how often rejected documents are retried, in case the mapping was fixed.
 const retryInterval = 10 * time.Minute
 
-// create creates a planned fill in the target. The leader starts the backfill only afterwards.
-func (f *fill) create(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// createInTarget creates a planned fill in the target. The leader starts the backfill only
+// afterwards.
+func (f *fill) createInTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	// Only a process whose config file defines the fill knows the settings of its index.
 	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash {
 		return nil
@@ -27,24 +28,24 @@ func (f *fill) create(ctx context.Context, answer *record.Answer, known *record.
 	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Created: true})
 }
 
-// finish runs the pending purge of stale documents (sweep), and switches applications to a new
+// finishLoad runs the pending purge of stale documents (sweep), and switches applications to a new
 // fill. Both wait until every partition has consumed the backfill. An earlier purge would reload
 // the documents that other partitions are about to write.
-func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *fill) finishLoad(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
 	// Do not wait for a reconciliation pass while all rows are being resent: no pass advances
 	// during the resend, and only the purge ends the resend.
-	if f.target.Reader == nil && !known.Resending && known.Passes.HoldsSweep() {
+	if f.target.Reader == nil && !known.Resending && known.Passes.BlocksSweep() {
 		return nil
 	}
-	if err := f.barrier(ctx); err != nil {
+	if err := f.awaitConsumerBarrier(ctx); err != nil {
 		return err
 	}
 	if known.Sweep > known.Swept {
-		if err := f.sweep(ctx, 2*known.Sweep); err != nil {
+		if err := f.purgeStaleDocuments(ctx, 2*known.Sweep); err != nil {
 			return fmt.Errorf("searching for documents whose rows were deleted: %w", err)
 		}
 		if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Swept: known.Sweep}); err != nil {
@@ -58,24 +59,24 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 		return err
 	}
 	if next := answer.Record.Next; next != nil && next.Name == f.name && next.Stage == record.Sent && next.Sweep == next.Swept && next.Outdated == "" && answer.InCharge {
-		return f.serve(ctx, answer)
+		return f.switchToNewFill(ctx, answer)
 	}
 	return nil
 }
 
-// sweep removes the documents whose rows were deleted without a message. Only documents older than
-// the backfill are candidates.
-func (f *fill) sweep(ctx context.Context, version int64) error {
+// purgeStaleDocuments removes the documents whose rows were deleted without a message. Only
+// documents older than the backfill are candidates.
+func (f *fill) purgeStaleDocuments(ctx context.Context, version int64) error {
 	if f.target.Reader == nil {
-		return f.sweepWriteOnly(ctx, version)
+		return f.purgeWriteOnlyTarget(ctx, version)
 	}
-	return f.list(ctx, version, func(ids []string) error { return f.write(ctx, withVersion(ids, version)) })
+	return f.listIDsBelowVersion(ctx, version, func(ids []string) error { return f.write(ctx, documentsAtVersion(ids, version)) })
 }
 
-// sweepWriteOnly purges the stale documents of a target without a Reader. It also deletes the
+// purgeWriteOnlyTarget purges the stale documents of a target without a Reader. It also deletes the
 // rejected documents, because they still have their old versions. It therefore waits while many
 // documents are rejected; otherwise a mistake in the query would empty the target.
-func (f *fill) sweepWriteOnly(ctx context.Context, version int64) error {
+func (f *fill) purgeWriteOnlyTarget(ctx context.Context, version int64) error {
 	answer, err := f.store.report(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
 		return err
@@ -97,19 +98,19 @@ func (f *fill) sweepWriteOnly(ctx context.Context, version int64) error {
 	return f.target.Writer.DeleteOlder(ctx, f.name, version)
 }
 
-// serve switches applications from the previous fill, if any, to this complete fill.
-func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
+// switchToNewFill switches applications from the previous fill, if any, to this complete fill.
+func (f *fill) switchToNewFill(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
-	if err := f.checkTarget(ctx, answer, next); err != nil {
+	if err := f.checkForDataLoss(ctx, answer, next); err != nil {
 		return err
 	}
 	if f.target.Switch != nil {
-		if err := f.checkSwitch(ctx, next, former); err != nil {
+		if err := f.checkSafeToSwitch(ctx, next, former); err != nil {
 			return err
 		}
 		// Wait for pending vectors, or vector searches would miss documents. The task
 		// maintainEmbedder reports an outage.
-		if waiting, err := f.awaitsVectors(ctx); err != nil || waiting && !next.Adopt {
+		if waiting, err := f.hasPendingVectors(ctx); err != nil || waiting && !next.Adopt {
 			return err
 		}
 		if err := f.serveAsOwner(ctx, answer); err != nil {
@@ -123,10 +124,10 @@ func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
 	return nil
 }
 
-// checkSwitch prevents a mistake in a changed query or mapping from replacing a working index with
-// a mostly empty one.
-func (f *fill) checkSwitch(ctx context.Context, next, former *record.Fill) error {
-	if former == nil || next.Adopt || f.store.ephemeral() {
+// checkSafeToSwitch prevents a mistake in a changed query or mapping from replacing a working index
+// with a mostly empty one.
+func (f *fill) checkSafeToSwitch(ctx context.Context, next, former *record.Fill) error {
+	if former == nil || next.Adopt || f.store.isEphemeral() {
 		return nil
 	}
 	had, err := f.target.Reader.Count(ctx, former.Name)
@@ -134,8 +135,8 @@ func (f *fill) checkSwitch(ctx context.Context, next, former *record.Fill) error
 	switch {
 	case err != nil && !errors.Is(err, ErrLost):
 		return err
-	case record.Withholds(had, has, 0):
-		return record.NewHold(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
+	case record.WouldDeleteMost(had, has, 0):
+		return record.NewDeleteGuardError(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
 	case next.MoreRefused && !former.MoreRefused && had > 0:
 		return record.HoldError{Fault: &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -155,7 +156,7 @@ func (f *fill) retryRejected(ctx context.Context, answer *record.Answer, known *
 	for _, r := range known.Refused {
 		ids = append(ids, r.ID)
 	}
-	if err := f.rewrite(ctx, ids); err != nil {
+	if err := f.reloadAndWrite(ctx, ids); err != nil {
 		return err
 	}
 	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Retried: true})

@@ -23,9 +23,9 @@ const (
 	countPause = 50
 )
 
-// restIfIdle postpones the checks of an idle store in a process with many stores. The delay ends
-// once the store has work or an error.
-func (f *fill) restIfIdle(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
+// delayChecksIfIdle postpones the checks of an idle store in a process with many stores. The delay
+// ends once the store has work or an error.
+func (f *fill) delayChecksIfIdle(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
 	s := f.store
 	rest := min(time.Duration(len(s.loaded.Load().siblings))*checkCost, maxCheckInterval) - checkInterval
 	if !f.monitored || rest <= 0 {
@@ -35,7 +35,7 @@ func (f *fill) restIfIdle(ctx context.Context, _ *record.Answer, _ *record.Fill)
 	timer := time.NewTimer(wait.Aligned(rest))
 	defer timer.Stop()
 	written := s.written.Load()
-	for step := s.step.Next(); s.written.Load() == written && s.idle(s.answer.Load()); step = s.step.Next() {
+	for step := s.wakeTasks.Next(); s.written.Load() == written && s.isIdle(s.answer.Load()); step = s.wakeTasks.Next() {
 		select {
 		case <-step:
 		case <-timer.C:
@@ -47,9 +47,9 @@ func (f *fill) restIfIdle(ctx context.Context, _ *record.Answer, _ *record.Fill)
 	return nil
 }
 
-// checkTarget detects data loss in the target. The process in charge also raises the watermark, and
-// counts the documents.
-func (f *fill) checkTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// checkForDataLoss detects data loss in the target. The process in charge also raises the
+// watermark, and counts the documents.
+func (f *fill) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (f *fill) checkTarget(ctx context.Context, answer *record.Answer, known *re
 		if answer.InCharge && answer.Now.Sub(known.Marked) >= markInterval {
 			next++
 		}
-		if err := f.target.Marker.Mark(ctx, f.name, known.Mark, next); err != nil {
+		if err := f.target.Marker.CheckAndRaiseMark(ctx, f.name, known.Mark, next); err != nil {
 			return err
 		}
 		if next > known.Mark {
@@ -83,9 +83,9 @@ func (f *fill) checkTarget(ctx context.Context, answer *record.Answer, known *re
 	return err
 }
 
-// watchTarget requests a reconciliation pass after a change to the target that the watermark does
-// not reveal, such as a TRUNCATE.
-func (f *fill) watchTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// reconcileIfTargetChanged requests a reconciliation pass after a change to the target that the
+// watermark does not reveal, such as a TRUNCATE.
+func (f *fill) reconcileIfTargetChanged(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if f.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
 		return nil
 	}
@@ -118,7 +118,7 @@ type mappingCheck struct {
 func (f *fill) checkMapping(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	last := f.mapping.Load()
 	if f.target.Mapper == nil || known != answer.Record.Served || f.def.Hash != f.store.cfg.Definition.Hash ||
-		f.store.queryBlocked(f.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {
+		f.store.whyQueryBlocked(f.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {
 		return nil //nolint:nilerr // checkQuery reports why the query is blocked
 	}
 	found, err := f.target.Mapper.CheckMapping(ctx)

@@ -44,7 +44,7 @@ func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, e
 	return e.found, nil
 }
 
-func TestCheckAlias_WatchesOnlyServedFill(t *testing.T) {
+func TestCheckAlias_ChecksOnlyLiveIndex(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
 	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Fill{Name: "next"}}}
 	if err := e.fill.checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
@@ -72,13 +72,13 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 
 func TestList_ReleasesAbandonedListing(t *testing.T) {
 	e, failed := newFakeSearchEngine(t, maxKeys+1), errors.New("the database is away")
-	err := e.fill.list(t.Context(), 10, func([]string) error { return failed })
+	err := e.fill.listIDsBelowVersion(t.Context(), 10, func([]string) error { return failed })
 	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(maxKeys - 1)}) {
 		t.Errorf("got %v and ended %q, want the error and one listing ended", err, e.ended)
 	}
 }
 
-func TestRestIfIdle_GrowsWithStoresAndEndsOnWork(t *testing.T) {
+func TestIdleCheckDelay_GrowsWithStoreCountAndEndsOnWork(t *testing.T) {
 	for name, test := range map[string]struct {
 		stores       int
 		writes, want time.Duration
@@ -98,11 +98,11 @@ func TestRestIfIdle_GrowsWithStoresAndEndsOnWork(t *testing.T) {
 				s.addStatus(&status)
 				s.reported.Store(&status)
 				if test.writes > 0 {
-					time.AfterFunc(test.writes, func() { s.written.Add(1); s.step.Broadcast() })
+					time.AfterFunc(test.writes, func() { s.written.Add(1); s.wakeTasks.Broadcast() })
 				}
 				f, began := &fill{store: s}, time.Now()
 				for _, want := range []time.Duration{0, test.want} { // the first check is never postponed
-					if err := f.restIfIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
+					if err := f.delayChecksIfIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
 						t.Errorf("got %v after %s, want a rest of %s", err, time.Since(began), want)
 					}
 				}

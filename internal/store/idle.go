@@ -24,9 +24,11 @@ type loadedConfig struct {
 	siblings []string  // see Config.Siblings
 }
 
-// Reloaded tells the store that the process has loaded a config file in which the store is
+// NoteConfigReload tells the store that the process has loaded a config file in which the store is
 // unchanged. siblings replaces Config.Siblings.
-func (s *Store) Reloaded(siblings []string) { s.loaded.Store(&loadedConfig{time.Now(), siblings}) }
+func (s *Store) NoteConfigReload(siblings []string) {
+	s.loaded.Store(&loadedConfig{time.Now(), siblings})
+}
 
 // awaitNextReport blocks until the next report is due, or the leader's state changes. It returns
 // when the leader last counted the process as alive.
@@ -40,17 +42,17 @@ func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (alive
 	if analysis := time.Unix(0, s.analysisDue.Load()); analysis.After(alive) && analysis.Before(due.Add(pause)) {
 		due = analysis
 	}
-	for s.listen(ctx, last.News, pause) {
-		if alive = time.Now(); !alive.Before(due) || !s.idle(last) {
+	for s.pollLeader(ctx, last.News, pause) {
+		if alive = time.Now(); !alive.Before(due) || !s.isIdle(last) {
 			break
 		}
 	}
 	return alive
 }
 
-// listen waits until the leader's state changes or the pause ends. It reports whether the leader
-// has kept the process's last report alive, so that no new report is needed.
-func (s *Store) listen(ctx context.Context, news int64, pause time.Duration) bool {
+// pollLeader waits until the leader's state changes or the pause ends. It reports whether the
+// leader has kept the process's last report alive, so that no new report is needed.
+func (s *Store) pollLeader(ctx context.Context, news int64, pause time.Duration) bool {
 	began := time.Now()
 	if news != 0 {
 		// If an error persists, the next report returns it.
@@ -62,8 +64,9 @@ func (s *Store) listen(ctx context.Context, news int64, pause time.Duration) boo
 	return false
 }
 
-// idle reports whether another report would neither tell the leader anything nor advance any work.
-func (s *Store) idle(last *record.Answer) bool {
+// isIdle reports whether another report would neither tell the leader anything nor advance any
+// work.
+func (s *Store) isIdle(last *record.Answer) bool {
 	if !last.Idle() || last.Record.Served.Definition.Hash != s.cfg.Definition.Hash {
 		return false
 	}

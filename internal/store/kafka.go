@@ -33,17 +33,19 @@ func KafkaClient() Client {
 		Barrier: func(ctx context.Context, cfg consumer.Config) error { return consumer.Barrier(ctx, cfg.WithPool(pool)) },
 		Tail:    tail.Run,
 		Ends: func(ctx context.Context, cfg consumer.Config) ([]rdkafka.PartitionOffsets, error) {
-			return pool.Admin(cfg.Brokers, cfg.Name, group.Settings{User: cfg.Kafka, Token: cfg.Token}).Ends(ctx, cfg.Topics)
+			return pool.Admin(cfg.Brokers, cfg.Name, group.Settings{User: cfg.Kafka, Token: cfg.Token}).EndOffsets(ctx, cfg.Topics)
 		},
 	}
 }
 
-// barrier returns once the fill has handled every message that its topic contains now.
-func (f *fill) barrier(ctx context.Context) error { return f.store.cfg.Client.Barrier(ctx, f.group) }
+// awaitConsumerBarrier returns once the fill has handled every message that its topic contains now.
+func (f *fill) awaitConsumerBarrier(ctx context.Context) error {
+	return f.store.cfg.Client.Barrier(ctx, f.group)
+}
 
-// tail reads a topic from shortly before its end, because a small transaction may have arrived
+// tailTopic reads a topic from shortly before its end, because a small transaction may have arrived
 // before the store noticed its backlog.
-func (s *Store) tail(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
+func (s *Store) tailTopic(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
 	options := tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic, Rewind: maxEdits}
 	return s.cfg.Client.Tail(ctx, options, each)
 }

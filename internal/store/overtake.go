@@ -43,8 +43,8 @@ type editQueue struct {
 	seen      int // messages of that transaction
 }
 
-// editQueue returns the queue of a partition. The caller holds e.mu.
-func (e *edits) editQueue(partition int32) *editQueue {
+// queueFor returns the queue of a partition. The caller holds e.mu.
+func (e *edits) queueFor(partition int32) *editQueue {
 	if e.queues == nil {
 		e.queues = map[int32]*editQueue{}
 	}
@@ -57,7 +57,7 @@ func (e *edits) editQueue(partition int32) *editQueue {
 func (e *edits) add(m *kafkasync.Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	l := e.editQueue(m.Partition)
+	l := e.queueFor(m.Partition)
 	if m.Pos != l.pos || !m.Committed.Equal(l.committed) {
 		l.pos, l.committed, l.seen = m.Pos, m.Committed, 0
 	}
@@ -78,7 +78,7 @@ func (e *edits) add(m *kafkasync.Message) {
 func (e *edits) take(partition int32, from int64, busy []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	l := e.editQueue(partition)
+	l := e.queueFor(partition)
 	all := l.waiting
 	l.waiting = nil
 	for i := range all {
@@ -93,23 +93,23 @@ func (e *edits) take(partition int32, from int64, busy []Document) (taken []kafk
 	return taken, l.arrived
 }
 
-// want records that a partition is behind, and reports whether reading ahead must start.
-func (e *edits) want() (first bool) {
+// noteBacklog records that a partition is behind, and reports whether reading ahead must start.
+func (e *edits) noteBacklog() (first bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	first, e.behindAt = time.Since(e.behindAt) >= readAheadFor, time.Now()
 	return first
 }
 
-func (e *edits) wanted() bool {
+func (e *edits) hasRecentBacklog() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return time.Since(e.behindAt) < readAheadFor
 }
 
-// readAhead reads the end of the topic while the fill is behind.
-func (f *fill) readAhead(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
-	if !f.edits.wanted() {
+// readTopicEnd reads the end of the topic while the fill is behind.
+func (f *fill) readTopicEnd(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
+	if !f.edits.hasRecentBacklog() {
 		return nil
 	}
 	var watcher sync.WaitGroup
@@ -117,11 +117,11 @@ func (f *fill) readAhead(ctx context.Context, _ *record.Answer, _ *record.Fill) 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watcher.Go(func() {
-		for wait.For(ctx, time.Second) && f.edits.wanted() {
+		for wait.For(ctx, time.Second) && f.edits.hasRecentBacklog() {
 		}
 		cancel()
 	})
-	err := f.store.tail(ctx, f.def.Topic, func(m kafkasync.Message) error {
+	err := f.store.tailTopic(ctx, f.def.Topic, func(m kafkasync.Message) error {
 		isChange := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
 		if isChange && m.Delayed == 0 && m.Table == f.def.Table && (m.For == "" || m.For == f.group.Name) {
 			f.edits.add(&m)
@@ -143,14 +143,14 @@ func (f *fill) isLive() bool {
 	return f.def.InPlace || served != nil && served.Name == f.name
 }
 
-// overtake writes the edits of a batch's partition, except those of busy documents, until stop is
-// called. The partition's worker calls this, and stop waits for the last write, so each ID still
-// has one writer at a time. A second writer could load a row, stall, and write the row back after
-// the worker has applied a truncate.
-func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
+// writeEditsAheadOfBacklog writes the edits of a batch's partition, except those of busy documents,
+// until stop is called. The partition's worker calls this, and stop waits for the last write, so
+// each ID still has one writer at a time. A second writer could load a row, stall, and write the
+// row back after the worker has applied a truncate.
+func (f *fill) writeEditsAheadOfBacklog(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
 	// The last batch of a backlog may be smaller than backlogBatch, and still queues behind the
 	// batches of all other partitions.
-	behind := isBacklog(batch) || len(batch) > editMessages && f.edits.wanted()
+	behind := isBacklog(batch) || len(batch) > editMessages && f.edits.hasRecentBacklog()
 	if !behind || !f.isLive() {
 		return func() {}
 	}
@@ -159,10 +159,10 @@ func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, busy []D
 	running, cancel := context.WithCancel(ctx)
 	writer.Go(func() {
 		for running.Err() == nil {
-			if isBacklog(batch) && f.edits.want() {
-				f.store.step.Broadcast() // starts readAhead
+			if isBacklog(batch) && f.edits.noteBacklog() {
+				f.store.wakeTasks.Broadcast() // starts readTopicEnd
 			}
-			release, err := acquire(running, f.store.editWriter, nil)
+			release, err := acquireToken(running, f.store.editWriter, nil)
 			if err != nil {
 				return
 			}
@@ -194,7 +194,7 @@ func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error 
 	}
 	visible, cancel := context.WithTimeout(ctx, editVisibleTimeout)
 	defer cancel()
-	if err := f.documents.Await(visible, w.commits); err != nil {
+	if err := f.documents.AwaitVisible(visible, w.commits); err != nil {
 		return err
 	}
 	return f.writeWithToken(ctx, w.docs)

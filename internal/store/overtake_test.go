@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-func TestOvertake_WritesEditAheadOfBacklog(t *testing.T) {
+func TestBacklog_SmallTransactionIsWrittenFirst(t *testing.T) {
 	withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
 		s, topicEnd, reading := r.fill.store, make(chan kafkasync.Message), true
 		s.cfg.Client.Tail = func(ctx context.Context, _ tail.Options, each func(kafkasync.Message) error) error {
@@ -27,11 +27,11 @@ func TestOvertake_WritesEditAheadOfBacklog(t *testing.T) {
 				}
 			}
 		}
-		r.ready()
+		r.nextReport()
 		for range maxWriters { // other partitions are writing
 			s.writers <- struct{}{}
 		}
-		r.set(0, 1000, "new")
+		r.setRows(0, 1000, "new")
 		at := func(i int, op kafkasync.Op, pos string) kafkasync.Message {
 			m := message(key(i), op, int64(10+i))
 			m.Offset, m.Pos = int64(i), pos
@@ -44,14 +44,14 @@ func TestOvertake_WritesEditAheadOfBacklog(t *testing.T) {
 		var tasks sync.WaitGroup
 		tasks.Go(func() { r.handle(backlog...) })
 		synctest.Wait()
-		tasks.Go(func() { _ = r.run(t.Context(), r.fill.readAhead) }) // never fails
+		tasks.Go(func() { _ = r.run(t.Context(), r.fill.readTopicEnd) }) // never fails
 
 		foreign := at(903, 'u', "d")
 		foreign.For = "another group"
 		for i := backlogBatch; i < 900; i++ {
 			topicEnd <- at(i, 'u', "bulk")
 		}
-		for _, m := range []kafkasync.Message{at(900, 't', "a"), at(901, 'r', "b"), delayed(at(902, 'u', "c")), foreign, at(904, 'u', "edit")} {
+		for _, m := range []kafkasync.Message{at(900, 't', "a"), at(901, 'r', "b"), asDelayMessage(at(902, 'u', "c")), foreign, at(904, 'u', "edit")} {
 			topicEnd <- m
 		}
 		synctest.Wait()
@@ -66,41 +66,41 @@ func TestOvertake_WritesEditAheadOfBacklog(t *testing.T) {
 	})
 }
 
-// editOf returns the message of a single-row transaction that changed row i.
-func editOf(i int, offset int64) kafkasync.Message {
+// singleRowMessage returns the message of a single-row transaction that changed row i.
+func singleRowMessage(i int, offset int64) kafkasync.Message {
 	m := message(key(i), 'u', 10+offset)
 	m.Offset, m.Pos = offset, fmt.Sprint("edit ", offset)
 	return m
 }
 
-// bulkOf returns the messages of one transaction that changed the first n rows.
-func bulkOf(n int) (batch []kafkasync.Message) {
+// bulkMessages returns the messages of one transaction that changed the first n rows.
+func bulkMessages(n int) (batch []kafkasync.Message) {
 	for i := range n {
-		m := editOf(i, int64(i))
+		m := singleRowMessage(i, int64(i))
 		m.Pos = "bulk"
 		batch = append(batch, m)
 	}
 	return batch
 }
 
-func TestOvertake_WritesAllEditsWhileBatchIsQueued(t *testing.T) {
+func TestBacklog_SmallTransactionsAreWrittenWhileBatchIsQueued(t *testing.T) {
 	for name, tt := range map[string]struct {
 		batch []kafkasync.Message
 		edit  kafkasync.Message
 	}{
-		"the batch has the same document": {bulkOf(backlogBatch), editOf(7, 5000)},
-		"the edit is part of the batch":   {append(bulkOf(backlogBatch), editOf(900, backlogBatch)), editOf(900, backlogBatch)},
-		"the batch is the backlog's last": {bulkOf(editMessages + 1), editOf(900, 5000)},
+		"the batch has the same document": {bulkMessages(backlogBatch), singleRowMessage(7, 5000)},
+		"the edit is part of the batch":   {append(bulkMessages(backlogBatch), singleRowMessage(900, backlogBatch)), singleRowMessage(900, backlogBatch)},
+		"the batch is the backlog's last": {bulkMessages(editMessages + 1), singleRowMessage(900, 5000)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
-				r.ready()
+				r.nextReport()
 				writers := r.fill.store.writers
 				for range maxWriters { // other partitions are writing their backlogs
 					writers <- struct{}{}
 				}
-				r.fill.edits.want()
-				r.set(0, 1000, "new")
+				r.fill.edits.noteBacklog()
+				r.setRows(0, 1000, "new")
 				var worker sync.WaitGroup
 				worker.Go(func() { r.handle(tt.batch...) })
 				r.fill.edits.add(&tt.edit)
@@ -117,11 +117,11 @@ func TestOvertake_WritesAllEditsWhileBatchIsQueued(t *testing.T) {
 
 // A target without versions keeps the write that arrives last, so two loads of one document must
 // not overlap.
-func TestOvertake_NeverLoadsOneDocumentConcurrently(t *testing.T) {
+func TestBacklog_PriorityWritesNeverLoadOneDocumentConcurrently(t *testing.T) {
 	for name, editAfter := range map[string]time.Duration{"the edit is first": 0, "the batch is first": 2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
-				r.ready()
+				r.nextReport()
 				writers := r.fill.store.writers
 				for range maxWriters {
 					writers <- struct{}{}
@@ -129,9 +129,9 @@ func TestOvertake_NeverLoadsOneDocumentConcurrently(t *testing.T) {
 				var loaded []time.Time
 				r.loading, r.afterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
 				time.AfterFunc(time.Second, func() { <-writers })
-				time.AfterFunc(editAfter, func() { r.fill.edits.add(new(editOf(7, 5000))) })
-				r.handle(bulkOf(backlogBatch)...)
-				r.handle(editOf(7, 5000))
+				time.AfterFunc(editAfter, func() { r.fill.edits.add(new(singleRowMessage(7, 5000))) })
+				r.handle(bulkMessages(backlogBatch)...)
+				r.handle(singleRowMessage(7, 5000))
 				for i := range len(loaded) - 1 {
 					if apart := loaded[i+1].Sub(loaded[i]); apart < r.loading {
 						t.Errorf("two loads of %s each ended %s apart, want one after the other", r.loading, apart)
@@ -142,7 +142,7 @@ func TestOvertake_NeverLoadsOneDocumentConcurrently(t *testing.T) {
 	}
 }
 
-func TestEdits_DefersEditOfBusyDocument(t *testing.T) {
+func TestEditQueue_DefersEditOfDocumentBeingWritten(t *testing.T) {
 	var e edits
 	e.add(&kafkasync.Message{Offset: 10, Key: []byte("busy")})
 	e.add(&kafkasync.Message{Offset: 11, Key: []byte("other")})
@@ -155,18 +155,18 @@ func TestEdits_DefersEditOfBusyDocument(t *testing.T) {
 
 func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
 	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
-		r.ready()
+		r.nextReport()
 		for range maxWriters {
 			r.fill.store.writers <- struct{}{}
 		}
-		r.set(0, 1, "new")
-		if r.handle(message(key(0), 'u', 10)); r.differences() > 0 {
+		r.setRows(0, 1, "new")
+		if r.handle(message(key(0), 'u', 10)); r.countDifferences() > 0 {
 			t.Errorf("got %+v, want the edit", r.docs)
 		}
 	})
 }
 
-func TestEdits_QueueIsBounded(t *testing.T) {
+func TestEditQueue_IsBounded(t *testing.T) {
 	var e edits
 	for i := range 10 * maxEdits {
 		e.add(&kafkasync.Message{Offset: int64(i), Committed: time.Unix(int64(i), 0)})

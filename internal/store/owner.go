@@ -17,11 +17,11 @@ type foreignError struct{ *kafkasync.Fault }
 
 func (e foreignError) Unwrap() error { return e.Fault }
 
-// ephemeral reports whether the store runs under 'run --ephemeral', which has no delete guard.
-func (s *Store) ephemeral() bool { return s.answer.Load().Ephemeral }
+// isEphemeral reports whether the store runs under 'run --ephemeral', which has no delete guard.
+func (s *Store) isEphemeral() bool { return s.answer.Load().Ephemeral }
 
-// owner returns this store's identity. It is zero under a leader of an earlier release.
-func (s *Store) owner(answer *record.Answer) Owner {
+// ownerIdentity returns this store's identity. It is zero under a leader of an earlier release.
+func (s *Store) ownerIdentity(answer *record.Answer) Owner {
 	if answer.Installation == "" {
 		return Owner{}
 	}
@@ -31,7 +31,7 @@ func (s *Store) owner(answer *record.Answer) Owner {
 // foreignClaims returns the fills (indexes or key spaces) in the target that are not this store's.
 // A fill without an owner belongs to the store whose record lists the fill.
 func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Claim, error) {
-	own, known := s.owner(answer), &answer.Record
+	own, known := s.ownerIdentity(answer), &answer.Record
 	if s.cfg.Target.Owners == nil || own == (Owner{}) {
 		return nil, nil
 	}
@@ -56,7 +56,7 @@ func (s *Store) checkTakeOver(answer *record.Answer, foreign []Claim) error {
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
 		if !c.Owner.Ephemeral && !renamed && !answer.TakeOver {
-			return foreignError{c.Fault(s.cfg.Definition.Place, s.owner(answer))}
+			return foreignError{c.Fault(s.cfg.Definition.Place, s.ownerIdentity(answer))}
 		}
 	}
 	return nil
@@ -95,22 +95,22 @@ func (c Claim) Fault(place string, to Owner) *kafkasync.Fault {
 func (f *fill) createAsOwner(ctx context.Context, answer *record.Answer) error {
 	// The error persists after the other owner's fill is gone. Otherwise a waiting store would
 	// seize the target when the target is flushed, and then block the first owner's repair.
-	if f.foreign != nil && !answer.TakeOver {
-		return f.foreign
+	if f.ownerConflict != nil && !answer.TakeOver {
+		return f.ownerConflict
 	}
 	foreign, err := f.store.foreignClaims(ctx, answer)
 	if err != nil {
 		return err
 	}
-	if f.foreign = f.store.checkTakeOver(answer, foreign); f.foreign != nil {
-		return f.foreign
+	if f.ownerConflict = f.store.checkTakeOver(answer, foreign); f.ownerConflict != nil {
+		return f.ownerConflict
 	}
 	if f.def.InPlace && len(foreign) > 0 && foreign[0].Fill > f.name {
 		// The target accepts only a fill with a later name. ErrLost makes the leader plan one.
 		return ErrLost
 	}
-	f.removeEphemeral(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
-	return f.target.Marker.Create(ctx, f.name, f.store.owner(answer))
+	f.removeEphemeralIndexes(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
+	return f.target.Marker.Create(ctx, f.name, f.store.ownerIdentity(answer))
 }
 
 // serveAsOwner moves the alias, unless another owner has taken the alias since the fill began.
@@ -126,12 +126,12 @@ func (f *fill) serveAsOwner(ctx context.Context, answer *record.Answer) error {
 	if err := f.target.Switch.Serve(ctx, f.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
 		return err
 	}
-	f.removeEphemeral(ctx, foreign)
+	f.removeEphemeralIndexes(ctx, foreign)
 	return nil
 }
 
-// removeEphemeral deletes the indexes of ephemeral runs, which no record lists.
-func (f *fill) removeEphemeral(ctx context.Context, foreign []Claim) {
+// removeEphemeralIndexes deletes the indexes of ephemeral runs, which no record lists.
+func (f *fill) removeEphemeralIndexes(ctx context.Context, foreign []Claim) {
 	for _, c := range foreign {
 		if !c.Owner.Ephemeral || f.target.Switch == nil {
 			continue
@@ -142,10 +142,10 @@ func (f *fill) removeEphemeral(ctx context.Context, foreign []Claim) {
 	}
 }
 
-// claim sets the owner of a fill that an earlier release created. It does so whenever this process
-// takes charge, because a process of an earlier release may have erased the owner.
-func (f *fill) claim(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	owner := f.store.owner(answer)
+// setMissingOwner sets the owner of a fill that an earlier release created. It does so whenever
+// this process takes charge, because a process of an earlier release may have erased the owner.
+func (f *fill) setMissingOwner(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	owner := f.store.ownerIdentity(answer)
 	if !answer.InCharge || f.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
 		f.claimed = false
 		return nil
@@ -158,11 +158,12 @@ func (f *fill) claim(ctx context.Context, answer *record.Answer, known *record.F
 	return err
 }
 
-// removeOwn deletes the index of a retired fill, unless another owner has an index of that name.
-func (s *Store) removeOwn(ctx context.Context, answer *record.Answer, fill string) error {
+// removeOwnIndex deletes the index of a retired fill, unless another owner has an index of that
+// name.
+func (s *Store) removeOwnIndex(ctx context.Context, answer *record.Answer, fill string) error {
 	if owners := s.cfg.Target.Owners; owners != nil {
 		claims, err := owners.Claims(ctx)
-		if err != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Fill == fill && c.Owner.Conflicts(s.owner(answer)) }) {
+		if err != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Fill == fill && c.Owner.Conflicts(s.ownerIdentity(answer)) }) {
 			return err
 		}
 	}

@@ -81,7 +81,7 @@ func TestCreateAsOwner_DoesNotSeizeAFlushedTarget(t *testing.T) {
 	}
 }
 
-func TestCreateAsOwner_ReplacesALaterFillInPlaceUnderANewName(t *testing.T) {
+func TestCreateAsOwner_TakeoverNeedsLaterNameThanOtherOwnersReindex(t *testing.T) {
 	f, _, answer := plannedFill(Claim{"6", Owner{Installation: "theirs"}, true})
 	f.def.InPlace, answer.TakeOver = true, true
 	if err := f.createAsOwner(t.Context(), answer); !errors.Is(err, ErrLost) {
@@ -89,12 +89,12 @@ func TestCreateAsOwner_ReplacesALaterFillInPlaceUnderANewName(t *testing.T) {
 	}
 }
 
-func TestOwner_LeavesAnIndexThatAppearedDuringTheFill(t *testing.T) {
+func TestOwner_KeepsForeignIndexCreatedDuringReindex(t *testing.T) {
 	f, target, answer := plannedFill(Claim{"4", Owner{Installation: "theirs"}, true})
 	if _, waits := errors.AsType[foreignError](f.serveAsOwner(t.Context(), answer)); !waits {
 		t.Error("got the alias moved, want the store to wait")
 	}
-	err := errors.Join(f.store.removeOwn(t.Context(), answer, "4"), f.store.removeOwn(t.Context(), answer, "3"))
+	err := errors.Join(f.store.removeOwnIndex(t.Context(), answer, "4"), f.store.removeOwnIndex(t.Context(), answer, "3"))
 	if err != nil || !slices.Equal(target.did, []string{"remove 3"}) {
 		t.Errorf("got %v and %q, want only the store's own index removed", err, target.did)
 	}

@@ -32,13 +32,13 @@ const (
 type pass struct {
 	scan
 
-	stored   record.Pass // the record when this process started or resumed the pass
-	progress record.PassProgress
-	guard    record.DeleteGuard // includes deletes that are not reported yet
-	left     int64              // documents in the target; counted by each flush before it writes
-	drift    *record.Drift      // includes this pass's findings; nil if there are none
+	stored      record.Pass // the record when this process started or resumed the pass
+	progress    record.PassProgress
+	guard       record.DeleteGuard // includes deletes that are not reported yet
+	targetCount int64              // documents in the target; counted by each flush before it writes
+	drift       *record.Drift      // includes this pass's findings; nil if there are none
 
-	suspects map[string]pair // the documents that seemed to differ
+	suspects map[string]comparison // the documents that seemed to differ
 	// held has the IDs of up to maxSuspects deletes that the delete guard has withheld, because the
 	// table scan and the listing of the target may both find a document.
 	held           map[string]bool
@@ -49,7 +49,7 @@ type pass struct {
 // reconcile starts the reconciliation pass that is due, or resumes the current one. The leader does
 // that for a target that cannot be read back.
 func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	mayRun := f.store.queryBlocked(f.def.Query) == nil // checkQuery reports why not
+	mayRun := f.store.whyQueryBlocked(f.def.Query) == nil // checkQuery reports why not
 	if known != answer.Record.Served || f.target.Reader == nil || known.Lost() || known.Resending || !mayRun {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *reco
 	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.PassGap && !passes.Repair && answer.Hurry < passes.NextID() {
 		return nil
 	}
-	if passes.Current == nil && !hurried && !passes.Due(answer.Now) && !f.awaitBackground(ctx, answer) {
+	if passes.Current == nil && !hurried && !passes.Due(answer.Now) && !f.awaitBackgroundPassTurn(ctx, answer) {
 		return nil
 	}
 	err := f.runPass(ctx, passes)
@@ -72,14 +72,14 @@ func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *reco
 	return nil
 }
 
-// awaitBackground reports whether a background pass is due and within the budget, and waits for the
-// store's turn.
-func (f *fill) awaitBackground(ctx context.Context, answer *record.Answer) bool {
+// awaitBackgroundPassTurn reports whether a background pass is due and within the budget, and waits
+// for the store's turn.
+func (f *fill) awaitBackgroundPassTurn(ctx context.Context, answer *record.Answer) bool {
 	pace := f.store.backgroundPacer
-	if pace == nil || !answer.Background || !answer.Record.BackgroundDue(answer.Now) {
+	if pace == nil || !answer.Background || !answer.Record.BackgroundPassDue(answer.Now) {
 		return false
 	}
-	return answer.Record.Served.Distrusted(answer.Now) || pace.budget.pauseFor(pace, 0) == 0 && pace.budget.awaitStart(ctx)
+	return answer.Record.Served.RepairedDriftRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.awaitStart(ctx)
 }
 
 func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
@@ -93,16 +93,16 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 		if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Pass: &record.PassEvent{ID: passes.NextID(), Documents: count}}); err != nil {
 			return err
 		}
-		if passes = &f.known().Passes; passes.Current == nil { // the leader runs an earlier release
+		if passes = &f.leaderState().Passes; passes.Current == nil { // the leader runs an earlier release
 			return errReplaced
 		}
 		f.pass = nil
 	}
 	current := passes.Current
-	if f.pass == nil || f.pass.replaced() {
+	if f.pass == nil || f.pass.isSuperseded() {
 		// Abort instead of resuming: the listing of the target has no stored cursor. If the listing
 		// restarted after each deployment, a large store would never get another table scan.
-		if current.Walked || current.Background() && f.store.backgroundPacer == nil {
+		if current.Walked || current.IsBackground() && f.store.backgroundPacer == nil {
 			end := &record.PassEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
 			return f.store.sendEvent(ctx, record.Event{Fill: f.name, Pass: end, RequestPass: current.Why})
 		}
@@ -120,7 +120,7 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 // means no limit. It must be called before the stores run.
 func (b *Budgets) LimitRepairs(rows int) {
 	if rows > 0 {
-		b.repairs = atRate(rows)
+		b.repairs = newRatePacer(rows)
 	}
 }
 
@@ -128,30 +128,31 @@ func newPass(f *fill, passes *record.Passes, count int64) *pass {
 	current, now := passes.Current, time.Now()
 	p := &pass{
 		scan: scan{fill: f, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
-		suspects: map[string]pair{}, held: map[string]bool{}, flushed: now, saved: now, unthrottled: newPacer(1),
+		suspects: map[string]comparison{}, held: map[string]bool{}, flushed: now, saved: now, unthrottled: newPacer(1),
 	}
-	p.pacer, p.guard.Peak = p.pace, max(p.guard.Peak, count)
+	p.pacer, p.guard.Peak = p.currentPacer, max(p.guard.Peak, count)
 	p.work.Store(int64(current.Work))
 	p.replica.mayWait = p.mayWaitForReplica
 	return p
 }
 
-func (p *pass) pace() *pacer {
+func (p *pass) currentPacer() *pacer {
 	s := p.fill.store
-	switch answer, known := s.answer.Load(), p.fill.known(); {
+	switch answer, known := s.answer.Load(), p.fill.leaderState(); {
 	case known.Passes.Repair:
 		return cmp.Or(s.cfg.Budgets.repairs, p.unthrottled)
 	case answer.Hurry >= p.stored.ID:
 		return s.cfg.Budgets.waits
-	case p.stored.Background() && known.Passes.Regular == "" && !known.Distrusted(answer.Now):
+	case p.stored.IsBackground() && known.Passes.Regular == "" && !known.RepairedDriftRecently(answer.Now):
 		return s.backgroundPacer
 	}
 	return s.pacer
 }
 
-// replaced reports whether the leader has aborted the pass, or has put another process in charge.
-func (p *pass) replaced() bool {
-	current := p.fill.known().Passes.Current
+// isSuperseded reports whether the leader has aborted the pass, or has put another process in
+// charge.
+func (p *pass) isSuperseded() bool {
+	current := p.fill.leaderState().Passes.Current
 	return !p.fill.store.answer.Load().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
 }
 
@@ -163,7 +164,7 @@ func (p *pass) runUntilReplaced(ctx context.Context) error {
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watcher.Go(func() {
-		for next := p.fill.store.step.Next(); !p.replaced(); next = p.fill.store.step.Next() {
+		for next := p.fill.store.wakeTasks.Next(); !p.isSuperseded(); next = p.fill.store.wakeTasks.Next() {
 			select {
 			case <-next:
 			case <-running.Done():
@@ -182,68 +183,68 @@ func (p *pass) runUntilReplaced(ctx context.Context) error {
 func (p *pass) run(ctx context.Context) error {
 	// A retried background pass can pause for hours, and status must not show the last attempt's
 	// error meanwhile.
-	if p.stored.Background() {
+	if p.stored.IsBackground() {
 		p.fill.store.setLastError("reconcile "+p.fill.name, nil)
 	}
-	if err := p.fill.documents.Await(ctx, p.stored.Commits()); err != nil {
+	if err := p.fill.documents.AwaitVisible(ctx, p.stored.Commits()); err != nil {
 		return err
 	}
 	// A consumer may have loaded a document before the change that requested this pass, and not
 	// written it yet. The walk would see no difference, and the stale write would land after the
 	// pass. Regular and background passes are followed by another pass anyway.
-	if !p.stored.Background() && p.stored.Why != p.fill.known().Passes.Regular {
-		if err := p.fill.awaitHandled(ctx); err != nil {
+	if !p.stored.IsBackground() && p.stored.Why != p.fill.leaderState().Passes.Regular {
+		if err := p.fill.awaitMessagesHandled(ctx); err != nil {
 			return err
 		}
 	}
-	if err := p.walk(ctx, func(pairs map[string]pair) error { return p.collectSuspects(ctx, pairs) }); err != nil {
+	if err := p.walkTable(ctx, func(pairs map[string]comparison) error { return p.collectSuspects(ctx, pairs) }); err != nil {
 		return err
 	}
-	if err := p.flush(ctx); err != nil {
+	if err := p.flushSuspects(ctx); err != nil {
 		return err
 	}
 	// Not worth saving before a short listing.
 	if p.progress.Checked > maxSuspects || p.drift != nil {
-		if err := p.save(ctx, false); err != nil {
+		if err := p.saveProgress(ctx, false); err != nil {
 			return err
 		}
 	}
-	if err := p.listUnseen(ctx, func(pairs map[string]pair) error { return p.collectSuspects(ctx, pairs) }); err != nil {
+	if err := p.listUnseenDocuments(ctx, func(pairs map[string]comparison) error { return p.collectSuspects(ctx, pairs) }); err != nil {
 		return err
 	}
-	if err := p.flush(ctx); err != nil {
+	if err := p.flushSuspects(ctx); err != nil {
 		return err
 	}
 	if r := &p.progress; r.Written+r.Deleted > 0 {
 		p.fill.store.cfg.Logger.DebugContext(ctx, "a reconciliation pass has ended", "checked", r.Checked, "written", r.Written, "deleted", r.Deleted)
 	}
-	return p.save(ctx, true)
+	return p.saveProgress(ctx, true)
 }
 
 // collectSuspects collects the suspects of a page. The steps that can fail come first, so that a
 // retried page is not counted twice.
-func (p *pass) collectSuspects(ctx context.Context, pairs map[string]pair) error {
-	if p.replaced() {
+func (p *pass) collectSuspects(ctx context.Context, pairs map[string]comparison) error {
+	if p.isSuperseded() {
 		return errReplaced
 	}
 	if len(p.suspects) >= maxSuspects || time.Since(p.flushed) >= flushInterval {
-		if err := p.flush(ctx); err != nil {
+		if err := p.flushSuspects(ctx); err != nil {
 			return err
 		}
 		if time.Since(p.saved) >= saveInterval { // after a flush, no suspect precedes the cursor
-			if err := p.save(ctx, false); err != nil {
+			if err := p.saveProgress(ctx, false); err != nil {
 				return err
 			}
 		}
 	}
-	listed := rejectionReasons(p.fill.known()) // retryRejected handles these
+	listed := rejectionReasons(p.fill.leaderState()) // retryRejected handles these
 	for id, one := range pairs {
 		if one.want.exists && !p.walked {
 			p.progress.Checked++
 		}
 		// If other programs may write to the target, their documents are left to the weekly
 		// verification.
-		leave := one.foreign() && p.stored.Background() && p.fill.target.Watcher == nil
+		leave := one.changedByOtherProgram() && p.stored.IsBackground() && p.fill.target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && !leave {
 			p.suspects[id] = one
 		}
@@ -251,7 +252,7 @@ func (p *pass) collectSuspects(ctx context.Context, pairs map[string]pair) error
 	return nil
 }
 
-func (p *pass) save(ctx context.Context, ended bool) error {
+func (p *pass) saveProgress(ctx context.Context, ended bool) error {
 	progress := p.progress
 	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.walked, time.Duration(p.work.Load())
 	event := &record.PassEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}

@@ -18,7 +18,7 @@ const getBatchSize = 100
 
 // drift holds the documents of one flush that are stale although no change is in flight.
 type drift struct {
-	documents map[string]pair
+	documents map[string]comparison
 	fields    []string
 }
 
@@ -31,7 +31,7 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 		return found, err
 	}
 	for id, one := range found.documents {
-		if p.suspects[id] = one; one.want == one.got || one.foreign() {
+		if p.suspects[id] = one; one.want == one.got || one.changedByOtherProgram() {
 			delete(found.documents, id)
 			if one.want == one.got || p.fill.target.Watcher == nil {
 				delete(p.suspects, id)
@@ -39,7 +39,7 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 		}
 	}
 	var versions map[string]int64
-	err = p.recheck(ctx, found.documents, func(ctx context.Context) (err error) {
+	err = p.recheckSuspects(ctx, found.documents, func(ctx context.Context) (err error) {
 		if versions != nil { // gives every process time to detect data loss in the target
 			wait.For(ctx, checkInterval+time.Second)
 		}
@@ -47,10 +47,10 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 			// Leave the deletes to a later pass. While the pipeline lags, they could trip the
 			// delete guard; while the table has a gap (missed changes), they would bypass the guard
 			// on the purge that follows the backfill.
-			maps.DeleteFunc(p.suspects, func(_ string, one pair) bool { return !one.want.exists })
+			maps.DeleteFunc(p.suspects, func(_ string, one comparison) bool { return !one.want.exists })
 			clear(found.documents)
 		} else if versions == nil {
-			versions, err = p.versions(ctx, found.documents)
+			versions, err = p.readVersions(ctx, found.documents)
 		}
 		return err
 	})
@@ -59,27 +59,27 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 	}
 	// A row that flips between two values can differ in the same way at each recheck, but its
 	// messages raise the document's version.
-	now, err := p.versions(ctx, found.documents)
-	maps.DeleteFunc(found.documents, func(id string, _ pair) bool { return now[id] != versions[id] })
+	now, err := p.readVersions(ctx, found.documents)
+	maps.DeleteFunc(found.documents, func(id string, _ comparison) bool { return now[id] != versions[id] })
 	if err == nil {
-		found.fields, err = p.differingFields(ctx, examplesOf(found.documents))
+		found.fields, err = p.differingFields(ctx, exampleIDs(found.documents))
 	}
 	return found, err
 }
 
 // differencesExpected reports whether something other than drift can explain a stale document.
 func (p *pass) differencesExpected() bool {
-	known := p.fill.known()
+	known := p.fill.leaderState()
 	passes := &known.Passes
 	return p.fill.store.answer.Load().Record.Next != nil || known.Lost() || known.Resending || known.MoreRefused ||
-		known.Unfollowed() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
+		known.HasUntrackedChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
 }
 
-// versions returns the versions of documents. It also drops the documents that another program has
-// deleted, as far as the target can tell.
-func (p *pass) versions(ctx context.Context, documents map[string]pair) (map[string]int64, error) {
+// readVersions returns the versions of documents. It also drops the documents that another program
+// has deleted, as far as the target can tell.
+func (p *pass) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
 	versions := map[string]int64{}
-	return versions, p.get(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
+	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
 		if versions[d.ID] = d.Version; d.Body == nil {
 			if delete(documents, d.ID); p.fill.target.Watcher == nil {
 				delete(p.suspects, d.ID)
@@ -88,7 +88,7 @@ func (p *pass) versions(ctx context.Context, documents map[string]pair) (map[str
 	})
 }
 
-func (p *pass) get(ctx context.Context, ids []string, each func(Document)) error {
+func (p *pass) readDocuments(ctx context.Context, ids []string, each func(Document)) error {
 	getter, ok := p.fill.target.Reader.(Getter)
 	if !ok {
 		return nil
@@ -109,10 +109,10 @@ func (p *pass) get(ctx context.Context, ids []string, each func(Document)) error
 // differingFields returns the fields in which some documents differ from the query.
 func (p *pass) differingFields(ctx context.Context, ids []string) (fields []string, err error) {
 	stored := map[string][]byte{}
-	if err := p.get(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
+	if err := p.readDocuments(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
 		return nil, err
 	}
-	err = p.fill.load(ctx, withVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
+	err = p.fill.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
 		for _, d := range loaded {
 			fields = append(fields, differingFields(stored[d.ID], d.Body)...)
 		}
@@ -135,15 +135,15 @@ func differingFields(a, b []byte) (names []string) {
 	return names
 }
 
-func examplesOf(documents map[string]pair) []string {
+func exampleIDs(documents map[string]comparison) []string {
 	return slices.Sorted(maps.Keys(documents))[:min(len(documents), maxExamples)]
 }
 
 // recordDrift checks the repair of drifted documents, and prepares the report to the leader.
 func (p *pass) recordDrift(ctx context.Context, found drift) error {
-	known := p.fill.known()
+	known := p.fill.leaderState()
 	rejected := rejectionReasons(known)
-	maps.DeleteFunc(found.documents, func(id string, _ pair) bool { return rejected[id] != "" })
+	maps.DeleteFunc(found.documents, func(id string, _ comparison) bool { return rejected[id] != "" })
 	if len(found.documents) == 0 || p.differencesExpected() {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (p *pass) recordDrift(ctx context.Context, found drift) error {
 	if unrepaired < n {
 		total.Repaired = total.Found
 	}
-	examples := examplesOf(found.documents)
+	examples := exampleIDs(found.documents)
 	total.Examples, total.Fields, p.drift = firstDistinct(total.Examples, examples), firstDistinct(total.Fields, found.fields), total
 	p.fill.store.cfg.Logger.WarnContext(ctx, "a background pass has found stale documents that no change explains (drift)",
 		"documents", n, "unrepaired", unrepaired, "ids", firstDistinct(examples), "fields", firstDistinct(found.fields))

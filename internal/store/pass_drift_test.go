@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func withBackground(t *testing.T, rows int, test func(*testing.T, *passFixture)) {
+func withBackgroundPasses(t *testing.T, rows int, test func(*testing.T, *passFixture)) {
 	t.Helper()
 	withPassFixture(t, rows, func(t *testing.T, r *passFixture) {
 		r.backgroundShare, r.catchUp = 0.01, func() error { return nil }
@@ -23,8 +23,8 @@ func withBackground(t *testing.T, rows int, test func(*testing.T, *passFixture))
 	})
 }
 
-// nextPass runs the reconcile task once a second until a pass has ended.
-func (r *passFixture) nextPass() record.Pass {
+// awaitNextPass runs the reconcile task once a second until a pass has ended.
+func (r *passFixture) awaitNextPass() record.Pass {
 	r.t.Helper()
 	passes := &r.record.Served.Passes
 	for id, began := passes.NextID(), time.Now(); passes.NextID() == id; wait.For(r.t.Context(), time.Second) {
@@ -35,8 +35,8 @@ func (r *passFixture) nextPass() record.Pass {
 	return *passes.Last
 }
 
-// deliver handles the message of a row.
-func (r *passFixture) deliver(i int) {
+// deliverMessage handles the message of a row.
+func (r *passFixture) deliverMessage(i int) {
 	r.seq++
 	if err := r.fill.Handle(r.t.Context(), []kafkasync.Message{message(key(i), 'u', r.seq)}); err != nil {
 		r.t.Error(err)
@@ -44,15 +44,15 @@ func (r *passFixture) deliver(i int) {
 }
 
 func TestBackgroundPass_RepairsAndReportsDrift(t *testing.T) {
-	withBackground(t, 1000, func(t *testing.T, r *passFixture) {
+	withBackgroundPasses(t, 1000, func(t *testing.T, r *passFixture) {
 		began := time.Now()
-		r.set(1, 3, "new")
-		r.set(3, 4, "")
-		r.set(1000, 1001, "inserted")
-		r.nextPass()
+		r.setRows(1, 3, "new")
+		r.setRows(3, 4, "")
+		r.setRows(1000, 1001, "inserted")
+		r.awaitNextPass()
 		got, want := r.record.Served.Drift, []string{key(1), key(2), key(3), key(1000)}
-		if got.Documents != 4 || got.Unrepaired != 0 || r.differences() != 0 || time.Since(began) > 90*time.Second {
-			t.Errorf("got %+v and %d differences after %s, want 4 documents repaired", got, r.differences(), time.Since(began))
+		if got.Documents != 4 || got.Unrepaired != 0 || r.countDifferences() != 0 || time.Since(began) > 90*time.Second {
+			t.Errorf("got %+v and %d differences after %s, want 4 documents repaired", got, r.countDifferences(), time.Since(began))
 		}
 		if slices.Sort(got.Examples); !slices.Equal(got.Examples, want) || !slices.Equal(got.Fields, []string{"name"}) {
 			t.Errorf("got %+v, want the IDs %q and the field name", got, want)
@@ -60,11 +60,11 @@ func TestBackgroundPass_RepairsAndReportsDrift(t *testing.T) {
 	})
 }
 
-func TestBackgroundPass_BacksOffWhileCleanAndHurriesAfterDrift(t *testing.T) {
-	withBackground(t, 10, func(t *testing.T, r *passFixture) {
+func TestBackgroundPass_RunsLessOftenUntilItFindsDrift(t *testing.T) {
+	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		gapsFor := func(d time.Duration) (first, last time.Duration) {
-			for before, end := r.nextPass(), time.Now().Add(d); time.Now().Before(end); {
-				next := r.nextPass()
+			for before, end := r.awaitNextPass(), time.Now().Add(d); time.Now().Before(end); {
+				next := r.awaitNextPass()
 				if last, before = next.Began.Sub(before.Ended).Truncate(time.Second), next; first == 0 {
 					first = last
 				}
@@ -74,23 +74,23 @@ func TestBackgroundPass_BacksOffWhileCleanAndHurriesAfterDrift(t *testing.T) {
 		if first, last := gapsFor(2 * time.Hour); first != time.Minute || last != 10*time.Minute {
 			t.Errorf("got pauses from %s to %s, want from 1 to 10 minutes", first, last)
 		}
-		r.set(0, 1, "new")
+		r.setRows(0, 1, "new")
 		if first, last := gapsFor(59 * time.Minute); first != record.PassGap || last != record.PassGap {
 			t.Errorf("got pauses from %s to %s after drift, want %s", first, last, record.PassGap)
 		}
-		if _, last := gapsFor(5 * time.Minute); last != 10*time.Minute || r.record.Served.Drifting(time.Now()) {
+		if _, last := gapsFor(5 * time.Minute); last != 10*time.Minute || r.record.Served.DriftedRecently(time.Now()) {
 			t.Errorf("got a pause of %s after a clean hour, want ten minutes and no alarm", last)
 		}
 	})
 }
 
 func TestBackgroundPass_StaysWithinItsBudget(t *testing.T) {
-	withBackground(t, 20*maxKeys, func(t *testing.T, r *passFixture) {
+	withBackgroundPasses(t, 20*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = 100 * time.Millisecond
 		var work time.Duration
-		began := r.nextPass().Ended
+		began := r.awaitNextPass().Ended
 		for range 5 {
-			work += r.nextPass().Work
+			work += r.awaitNextPass().Work
 		}
 		if total := time.Since(began); work != 10*time.Second || work > total/100 {
 			t.Errorf("got %s of work in %s, want 10 s and at most 1%%", work, total)
@@ -98,9 +98,9 @@ func TestBackgroundPass_StaysWithinItsBudget(t *testing.T) {
 	})
 }
 
-func TestBackgroundPass_ExplainedDifferencesAreNoDrift(t *testing.T) {
+func TestBackgroundPass_DoesNotCountExpectedDifferencesAsDrift(t *testing.T) {
 	for name, prepare := range map[string]func(*passFixture){
-		"a change in flight":   func(r *passFixture) { r.catchUp = func() error { r.deliver(0); return nil } },
+		"a change in flight":   func(r *passFixture) { r.catchUp = func() error { r.deliverMessage(0); return nil } },
 		"a pipeline that lags": func(r *passFixture) { r.catchUp = func() error { return errors.New("timeout") } },
 		"DDL that the wait notices": func(r *passFixture) {
 			r.catchUp = func() error { r.record.Served.RequestPass("DDL", source.Commit{}); return nil }
@@ -108,46 +108,46 @@ func TestBackgroundPass_ExplainedDifferencesAreNoDrift(t *testing.T) {
 		"a reconciled table": func(r *passFixture) { r.record.Served.Passes.Regular = "now()" },
 		"a row that flips back and forth": func(r *passFixture) {
 			r.catchUp = func() error {
-				r.deliver(0)
-				r.set(0, 1, "old")
-				r.deliver(0)
-				r.set(0, 1, "new")
+				r.deliverMessage(0)
+				r.setRows(0, 1, "old")
+				r.deliverMessage(0)
+				r.setRows(0, 1, "new")
 				return nil
 			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withBackground(t, 10, func(t *testing.T, r *passFixture) {
-				r.set(0, 1, "new")
+			withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
+				r.setRows(0, 1, "new")
 				prepare(r)
-				if r.nextPass(); r.record.Served.Drift.Documents != 0 || r.differences() != 0 {
-					t.Errorf("got %+v and %d differences, want a repair without drift", r.record.Served.Drift, r.differences())
+				if r.awaitNextPass(); r.record.Served.Drift.Documents != 0 || r.countDifferences() != 0 {
+					t.Errorf("got %+v and %d differences, want a repair without drift", r.record.Served.Drift, r.countDifferences())
 				}
 			})
 		})
 	}
 }
 
-func TestBackgroundPass_LeavesOtherProgramsAndUnstableDocumentsAlone(t *testing.T) {
-	withBackground(t, 10, func(t *testing.T, r *passFixture) {
-		r.set(5, 6, "random")
+func TestBackgroundPass_SkipsForeignAndNondeterministicDocuments(t *testing.T) {
+	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
+		r.setRows(5, 6, "random")
 		for _, id := range []string{key(0), "added"} {
 			r.docs[id] = Document{ID: id, Version: 3, Body: []byte(foreignBody)}
 		}
-		r.nextPass()
+		r.awaitNextPass()
 		if got := fmt.Sprintf("%s%s", r.docs[key(0)].Body, r.docs["added"].Body); got != foreignBody+foreignBody || r.record.Served.Drift.Documents != 0 {
 			t.Errorf("got %s and %+v, want both documents kept, and no drift", got, r.record.Served.Drift)
 		}
 	})
 }
 
-func TestBackgroundPass_RepairsEditsOfWatchedTargetWithoutDrift(t *testing.T) {
-	withBackground(t, 10, func(t *testing.T, r *passFixture) {
+func TestBackgroundPass_RepairsManualTableEditsWithoutReportingDrift(t *testing.T) {
+	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.fill.target.Watcher = struct{ Watcher }{} // a pass does not call it
 		for _, id := range []string{key(0), "added"} {
 			r.docs[id] = Document{ID: id, Version: 3, Body: []byte(foreignBody)}
 		}
-		r.nextPass()
+		r.awaitNextPass()
 		if got := fmt.Sprintf("%s%s", r.docs[key(0)].Body, r.docs["added"].Body); got != string(body("old")) || r.record.Served.Drift.Documents != 0 {
 			t.Errorf("got %s and %+v, want both documents repaired, and no drift", got, r.record.Served.Drift)
 		}
@@ -155,17 +155,17 @@ func TestBackgroundPass_RepairsEditsOfWatchedTargetWithoutDrift(t *testing.T) {
 }
 
 func TestBackgroundPass_OnlyReportsDriftThatSurvivesItsRepair(t *testing.T) {
-	withBackground(t, 10, func(t *testing.T, r *passFixture) {
+	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.docs[key(0)] = Document{ID: key(0), Version: 1 << 50, Body: body("from the future")}
-		r.nextPass()
-		if f := r.record.Served; f.Drift.Unrepaired != 1 || !f.Drifting(time.Now()) || f.Distrusted(time.Now()) {
+		r.awaitNextPass()
+		if f := r.record.Served; f.Drift.Unrepaired != 1 || !f.DriftedRecently(time.Now()) || f.RepairedDriftRecently(time.Now()) {
 			t.Errorf("got %+v, want an alarm, and no extra passes", f.Drift)
 		}
 	})
 }
 
-func TestBackgroundPass_YieldsToARequest(t *testing.T) {
-	withBackground(t, 10*maxKeys, func(t *testing.T, r *passFixture) {
+func TestBackgroundPass_IsAbortedByRequestedPass(t *testing.T) {
+	withBackgroundPasses(t, 10*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = 2 * time.Second // a pause of minutes follows each page
 		wait.For(t.Context(), 2*time.Minute)
 		ctx, cancel := context.WithTimeout(t.Context(), 31*time.Second)
@@ -173,33 +173,33 @@ func TestBackgroundPass_YieldsToARequest(t *testing.T) {
 		time.AfterFunc(30*time.Second, func() {
 			// Never fails.
 			_ = r.fill.store.sendEvent(ctx, record.Event{Fill: r.fill.name, RequestPass: "DDL"})
-			r.fill.store.step.Broadcast()
+			r.fill.store.wakeTasks.Broadcast()
 		})
 		if err := r.run(ctx, r.fill.reconcile); err != nil || r.loads != maxKeys {
 			t.Fatalf("got %v after %d loads, want the pass ended in its first pause", err, r.loads)
 		}
-		if got := r.nextPass(); got.Why != "DDL" || got.Checked != 10*maxKeys || got.Ended.Sub(got.Began) > 7*time.Minute {
+		if got := r.awaitNextPass(); got.Why != "DDL" || got.Checked != 10*maxKeys || got.Ended.Sub(got.Began) > 7*time.Minute {
 			t.Errorf("got %+v, want a whole pass at reconcile_share", got)
 		}
 	})
 }
 
-func TestBackgroundPass_DeletesNothingAheadOfALaggingPipeline(t *testing.T) {
-	withBackground(t, 1000, func(t *testing.T, r *passFixture) {
+func TestBackgroundPass_DeletesNothingWhilePipelineLags(t *testing.T) {
+	withBackgroundPasses(t, 1000, func(t *testing.T, r *passFixture) {
 		r.catchUp = func() error { return errors.New("timeout") }
-		r.set(0, 900, "")
-		if got := r.nextPass(); got.Deleted != 0 || got.Held != 0 {
+		r.setRows(0, 900, "")
+		if got := r.awaitNextPass(); got.Deleted != 0 || got.Held != 0 {
 			t.Errorf("got %+v, want neither deletes nor a hold", got)
 		}
 		r.catchUp = func() error { return nil }
-		if got := r.nextPass(); got.Held != 900 {
+		if got := r.awaitNextPass(); got.Held != 900 {
 			t.Errorf("got %+v once no message can explain the missing rows, want a hold", got)
 		}
 	})
 }
 
 func TestBackgroundPass_ShowsNoErrorOfAnEarlierAttempt(t *testing.T) {
-	withBackground(t, 10, func(t *testing.T, r *passFixture) {
+	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		s := r.fill.store
 		r.record.Served.Passes.Current, s.queryErr = &record.Pass{ID: 1}, errNotAnalyzed
 		if err := r.run(t.Context(), r.fill.reconcile); err != nil {
@@ -212,6 +212,6 @@ func TestBackgroundPass_ShowsNoErrorOfAnEarlierAttempt(t *testing.T) {
 				t.Errorf("got %v during the retry, want no error", s.lastErrors)
 			}
 		}
-		r.nextPass()
+		r.awaitNextPass()
 	})
 }

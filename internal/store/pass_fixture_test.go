@@ -95,8 +95,8 @@ func (r *passFixture) run(ctx context.Context, do step) error {
 	return do(ctx, answer, answer.Record.Served)
 }
 
-// set changes the rows in [from, to) without messages. "" deletes them.
-func (r *passFixture) set(from, to int, row string) {
+// setRows changes the rows in [from, to) without messages. "" deletes them.
+func (r *passFixture) setRows(from, to int, row string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := from; i < to; i++ {
@@ -106,8 +106,8 @@ func (r *passFixture) set(from, to int, row string) {
 	}
 }
 
-// differences returns the number of documents that are wrong, missing or extra.
-func (r *passFixture) differences() (n int) {
+// countDifferences returns the number of documents that are wrong, missing or extra.
+func (r *passFixture) countDifferences() (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, row := range r.rows {
@@ -123,7 +123,7 @@ func (r *passFixture) differences() (n int) {
 	return n
 }
 
-func (r *passFixture) Await(_ context.Context, commits []source.Commit) error {
+func (r *passFixture) AwaitVisible(_ context.Context, commits []source.Commit) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.awaited = append(r.awaited, commits...)
@@ -183,7 +183,7 @@ func (r *passFixture) Write(_ context.Context, _ string, docs []Document) (map[s
 }
 
 func (r *passFixture) DeleteOlder(context.Context, string, int64) error { return nil }
-func (r *passFixture) Try(context.Context, Document) error              { return nil }
+func (r *passFixture) TryWrite(context.Context, Document) error         { return nil }
 
 func (r *passFixture) Versions(_ context.Context, _ string, ids []string) (map[string]Stored, error) {
 	r.mu.Lock()
@@ -220,7 +220,7 @@ func (r *passFixture) Get(_ context.Context, _ string, ids []string) (docs []Doc
 	return docs, nil
 }
 
-func (r *passFixture) existing() (ids []string) {
+func (r *passFixture) existingIDs() (ids []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, d := range r.docs {
@@ -232,10 +232,10 @@ func (r *passFixture) existing() (ids []string) {
 }
 
 func (r *passFixture) List(_ context.Context, _ string, _ int64, after string) ([]string, string, error) {
-	ids, next := pageOf(r.existing(), after, maxKeys)
+	ids, next := pageOf(r.existingIDs(), after, maxKeys)
 	return ids, next, nil
 }
 
 func (r *passFixture) Count(context.Context, string) (int64, error) {
-	return int64(len(r.existing())), nil
+	return int64(len(r.existingIDs())), nil
 }

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// flush loads the suspects again, and writes those that still differ.
-func (p *pass) flush(ctx context.Context) (err error) {
+// flushSuspects loads the suspects again, and writes those that still differ.
+func (p *pass) flushSuspects(ctx context.Context) (err error) {
 	var found drift
-	if p.stored.Background() && len(p.suspects) > 0 {
+	if p.stored.IsBackground() && len(p.suspects) > 0 {
 		if found, err = p.findDrift(ctx); err != nil {
 			return err
 		}
@@ -40,17 +40,17 @@ func (p *pass) repairSuspects(ctx context.Context) error {
 	// A commit can be published before it is visible, as while a synchronous standby is down. Its
 	// message has a lower version than this repair, so an old row written now would never be
 	// replaced. The consumers wait for that commit, and the pass waits for the consumers.
-	if err := p.fill.awaitHandled(ctx); err != nil {
+	if err := p.fill.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
-	if err := p.recount(ctx); err != nil {
+	if err := p.recountTarget(ctx); err != nil {
 		return err
 	}
-	if err := p.confirmShrinking(ctx); err != nil {
+	if err := p.recountOnPrimary(ctx); err != nil {
 		return err
 	}
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), maxKeys) {
-		if err := p.querySuspects(ctx, func() (int, error) { return len(ids), p.repair(ctx, withVersion(ids, version)) }); err != nil {
+		if err := p.querySuspects(ctx, func() (int, error) { return len(ids), p.repair(ctx, documentsAtVersion(ids, version)) }); err != nil {
 			return err
 		}
 		for _, id := range ids {
@@ -60,16 +60,16 @@ func (p *pass) repairSuspects(ctx context.Context) error {
 	return nil
 }
 
-// recount updates the size of the target. Otherwise the guard would treat documents that messages
-// deleted during the pass, as after a truncate, as pending deletes of the pass.
-func (p *pass) recount(ctx context.Context) error {
+// recountTarget updates the size of the target. Otherwise the guard would treat documents that
+// messages deleted during the pass, as after a truncate, as pending deletes of the pass.
+func (p *pass) recountTarget(ctx context.Context) error {
 	defer p.chargeTargetTime(time.Now())
-	if err := p.fill.refresh(ctx); err != nil {
+	if err := p.fill.refreshTarget(ctx); err != nil {
 		return err
 	}
 	count, err := p.fill.target.Reader.Count(ctx, p.fill.name)
 	if err == nil {
-		p.left = count
+		p.targetCount = count
 	}
 	return err
 }
@@ -80,25 +80,25 @@ func (p *pass) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
 	err := p.fill.load(ctx, docs, func(loaded []Document, rejected map[string]error) error {
-		stored, err := p.fill.stored(ctx, idsOf(loaded))
+		stored, err := p.fill.readTargetStates(ctx, idsOf(loaded))
 		if err != nil {
 			return err
 		}
 		var differing []Document
 		for _, d := range loaded {
-			switch want := stateOf(&d, rejected); {
+			switch want := loadedStateOf(&d, rejected); {
 			case want == stored[d.ID]: // a message has updated it meanwhile
 			case want == p.suspects[d.ID].want || !want.exists || !stored[d.ID].exists || rejected[d.ID] != nil:
 				differing = append(differing, d)
 			default:
-				p.suspects[d.ID] = pair{want: want}
+				p.suspects[d.ID] = comparison{want: want}
 				if size += len(d.Body); size > maxBytes && len(changed) > 0 {
 					d.Body = nil
 				}
 				changed = append(changed, d)
 			}
 		}
-		return p.write(ctx, differing, rejected, stored)
+		return p.writeWithDeleteGuard(ctx, differing, rejected, stored)
 	})
 	if err != nil {
 		return err
@@ -109,14 +109,14 @@ func (p *pass) repair(ctx context.Context, docs []Document) error {
 // repairChanged rewrites existing documents. It skips unstable documents, which differ on every
 // load, unless Pass.Rewrite is set.
 func (p *pass) repairChanged(ctx context.Context, changed []Document) error {
-	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]state, len(changed))
+	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]documentState, len(changed))
 	for i := range changed {
 		d := &changed[i]
-		bodies[d.ID], stored[d.ID], d.Body = d.Body, state{exists: true}, nil
+		bodies[d.ID], stored[d.ID], d.Body = d.Body, documentState{exists: true}, nil
 	}
 	return p.fill.load(ctx, changed, func(loaded []Document, rejected map[string]error) error {
 		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool {
-			if want := stateOf(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
+			if want := loadedStateOf(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
 				return false
 			}
 			if p.progress.Unstable++; p.progress.UnstableField == "" {
@@ -124,12 +124,13 @@ func (p *pass) repairChanged(ctx context.Context, changed []Document) error {
 			}
 			return !p.stored.Rewrite
 		})
-		return p.write(ctx, loaded, rejected, stored)
+		return p.writeWithDeleteGuard(ctx, loaded, rejected, stored)
 	})
 }
 
-// write stores documents that differ. It withholds the deletes if the delete guard forbids them.
-func (p *pass) write(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]state) error {
+// writeWithDeleteGuard stores documents that differ. It withholds the deletes if the delete guard
+// forbids them.
+func (p *pass) writeWithDeleteGuard(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
 	isDelete := func(d Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 	var deletes, inserts int64
 	for _, d := range docs {
@@ -155,18 +156,18 @@ func (p *pass) write(ctx context.Context, docs []Document, rejected map[string]e
 			p.progress.Written++
 		}
 	}
-	p.progress.Deleted, p.guard.Deleted, p.left = p.progress.Deleted+deletes, p.guard.Deleted+deletes, p.left+inserts-deletes
+	p.progress.Deleted, p.guard.Deleted, p.targetCount = p.progress.Deleted+deletes, p.guard.Deleted+deletes, p.targetCount+inserts-deletes
 	return nil
 }
 
 // mayDelete consults the delete guard. After the walk, the final number of documents is known, so
 // an emptied table causes no deletes at all.
 func (p *pass) mayDelete(deletes, inserts int64) bool {
-	if p.fill.store.ephemeral() {
+	if p.fill.store.isEphemeral() {
 		return true
 	}
 	if p.walked {
-		return p.guard.Allows(max(deletes, p.left-p.progress.Checked), p.progress.Checked)
+		return p.guard.Allows(max(deletes, p.targetCount-p.progress.Checked), p.progress.Checked)
 	}
-	return p.guard.Allows(deletes, p.left+inserts-deletes)
+	return p.guard.Allows(deletes, p.targetCount+inserts-deletes)
 }

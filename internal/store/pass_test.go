@@ -36,7 +36,7 @@ func (r *passFixture) reconcile() record.Pass {
 
 func (r *passFixture) verify(repair bool) record.Counts {
 	r.t.Helper()
-	r.record.Verify(repair, time.Now())
+	r.record.StartVerification(repair, time.Now())
 	if err := r.run(r.t.Context(), r.fill.verify); err != nil {
 		r.t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func newLister(r *passFixture, n int) *lister {
 	return l
 }
 
-func (l *lister) HashList(ctx context.Context, fill string, ids []string) ([]Stored, error) {
+func (l *lister) ListHashes(ctx context.Context, fill string, ids []string) ([]Stored, error) {
 	searchable := l.passFixture
 	if l.refreshed != nil {
 		searchable = &passFixture{docs: l.refreshed}
@@ -80,48 +80,48 @@ func (l *lister) Versions(ctx context.Context, fill string, ids []string) (map[s
 	return l.passFixture.Versions(ctx, fill, ids)
 }
 
-func TestPass_ReadsOnlyDifferingDocumentsByID(t *testing.T) {
+func TestReconcile_ReadsOnlyDifferingDocumentsByID(t *testing.T) {
 	withPassFixture(t, 0, func(t *testing.T, r *passFixture) {
 		target := newLister(r, 5*maxKeys)
-		r.set(10, 11, "changed")
-		r.set(2*maxKeys, 2*maxKeys+1, "hidden")
+		r.setRows(10, 11, "changed")
+		r.setRows(2*maxKeys, 2*maxKeys+1, "hidden")
 		delete(r.docs, key(4*maxKeys))
 		r.record.Served.RequestPass("a test", source.Commit{})
 		want := record.PassProgress{Walked: true, Checked: 5*maxKeys - 1, Written: 2, Deleted: 1}
-		if got := r.reconcile(); got.PassProgress != want || r.differences() != 0 || target.detailed > 10 {
-			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few", got, r.differences(), target.detailed, want)
+		if got := r.reconcile(); got.PassProgress != want || r.countDifferences() != 0 || target.detailed > 10 {
+			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few", got, r.countDifferences(), target.detailed, want)
 		}
 	})
 }
 
-func TestPass_FindsMissingDocumentWithDuplicateBody(t *testing.T) {
+func TestReconcile_FindsMissingDocumentWithDuplicateBody(t *testing.T) {
 	withPassFixture(t, 0, func(t *testing.T, r *passFixture) {
 		newLister(r, 2*maxKeys)
 		for i := 0; i < 2*maxKeys; i += 100 {
-			r.set(i+1, i+2, key(i))
+			r.setRows(i+1, i+2, key(i))
 			delete(r.docs, key(i+1))
 		}
 		r.record.Served.RequestPass("a test", source.Commit{})
-		if got := r.reconcile(); got.Written != 20 || r.differences() != 0 {
-			t.Errorf("got %d writes and %d differences, want 20 and none", got.Written, r.differences())
+		if got := r.reconcile(); got.Written != 20 || r.countDifferences() != 0 {
+			t.Errorf("got %d writes and %d differences, want 20 and none", got.Written, r.countDifferences())
 		}
 	})
 }
 
-func TestPass_WritesOnlyDifferences(t *testing.T) {
+func TestReconcile_WritesOnlyDifferences(t *testing.T) {
 	withPassFixture(t, 2500, func(t *testing.T, r *passFixture) {
-		r.set(0, 3, "new")
-		r.set(1500, 1502, "hidden")
-		r.set(2000, 2004, "") // like a cascade that the binlog omits
-		r.set(2500, 2505, "inserted")
+		r.setRows(0, 3, "new")
+		r.setRows(1500, 1502, "hidden")
+		r.setRows(2000, 2004, "") // like a cascade that the binlog omits
+		r.setRows(2500, 2505, "inserted")
 		if got := r.reconcile(); got.ID != 0 {
 			t.Fatalf("got %+v, want no pass without a request", got)
 		}
 		commit := source.Commit{Pos: "0/1", Xid: 7}
 		r.record.Served.RequestPass("public.tags has changed", commit)
 		want := record.PassProgress{Walked: true, Checked: 2499, Written: 8, Deleted: 6}
-		if got := r.reconcile(); got.PassProgress != want || r.differences() != 0 || r.writes != 14 {
-			t.Errorf("got %+v, %d differences and %d writes, want %+v, none and 14", got, r.differences(), r.writes, want)
+		if got := r.reconcile(); got.PassProgress != want || r.countDifferences() != 0 || r.writes != 14 {
+			t.Errorf("got %+v, %d differences and %d writes, want %+v, none and 14", got, r.countDifferences(), r.writes, want)
 		}
 		if r.loads > 2550 || !slices.Equal(r.awaited, []source.Commit{commit}) {
 			t.Errorf("got %d loads after waiting for %v, want about one for each row, after %v", r.loads, r.awaited, commit)
@@ -132,47 +132,47 @@ func TestPass_WritesOnlyDifferences(t *testing.T) {
 	})
 }
 
-func TestPass_RequestDuringPassStartsAnotherPass(t *testing.T) {
+func TestReconcile_RequestDuringPassStartsAnotherPass(t *testing.T) {
 	withPassFixture(t, 10, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestPass("first", source.Commit{})
 		r.afterLoad = func() {
 			r.afterLoad = func() {}
-			r.set(0, 1, "new")
+			r.setRows(0, 1, "new")
 			r.record.Served.RequestPass("second", source.Commit{})
 		}
 		r.reconcile()
-		if got := r.reconcile(); got.Why != "second" || r.differences() != 0 {
-			t.Errorf("got %+v and %d differences, want that the second pass brings the change", got, r.differences())
+		if got := r.reconcile(); got.Why != "second" || r.countDifferences() != 0 {
+			t.Errorf("got %+v and %d differences, want that the second pass brings the change", got, r.countDifferences())
 		}
 	})
 }
 
-func TestPass_DoesNotOverwriteLaterOrInvisibleChange(t *testing.T) {
+func TestReconcile_DoesNotOverwriteLaterOrInvisibleChange(t *testing.T) {
 	withPassFixture(t, 2, func(t *testing.T, r *passFixture) {
-		r.set(0, 2, "untraced")
+		r.setRows(0, 2, "untraced")
 		r.record.Served.Passes.Regular = "now()"
 		r.barrier = func() {
-			r.set(0, 1, "published before the version was drawn, and visible only now")
+			r.setRows(0, 1, "published before the version was drawn, and visible only now")
 			r.afterLoad = func() {
 				r.afterLoad = func() {}
-				r.set(1, 2, "changed after the load")
+				r.setRows(1, 2, "changed after the load")
 				r.seq++
 				if err := r.fill.Handle(t.Context(), []kafkasync.Message{message(key(1), 'u', r.seq)}); err != nil {
 					t.Error(err)
 				}
 			}
 		}
-		if r.reconcile(); r.differences() != 0 {
+		if r.reconcile(); r.countDifferences() != 0 {
 			t.Errorf("got %s and %s, want both changes", r.docs[key(0)].Body, r.docs[key(1)].Body)
 		}
 	})
 }
 
-func TestPass_IsThrottledAndResumesAfterRestart(t *testing.T) {
+func TestReconcile_IsThrottledAndResumesAfterRestart(t *testing.T) {
 	withPassFixture(t, 10*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = time.Second // so a page and its pause take 20 s
-		r.set(0, 1, "new")
-		r.set(9999, 10000, "new")
+		r.setRows(0, 1, "new")
+		r.setRows(9999, 10000, "new")
 		r.record.Served.Passes.Regular = "now()"
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()
@@ -181,22 +181,22 @@ func TestPass_IsThrottledAndResumesAfterRestart(t *testing.T) {
 		}
 		r.restart()
 		r.loads = 0
-		if got := r.reconcile(); got.ID != 1 || got.Checked != 10*maxKeys || got.Written != 2 || r.differences() != 0 {
-			t.Errorf("got %+v and %d differences, want the first pass complete", got, r.differences())
+		if got := r.reconcile(); got.ID != 1 || got.Checked != 10*maxKeys || got.Written != 2 || r.countDifferences() != 0 {
+			t.Errorf("got %+v and %d differences, want the first pass complete", got, r.countDifferences())
 		}
 	})
 }
 
-func TestPass_ResumesAtCursor(t *testing.T) {
+func TestReconcile_ResumesAtCursor(t *testing.T) {
 	withPassFixture(t, 10, func(t *testing.T, r *passFixture) {
 		r.record.Served.Passes.Current = &record.Pass{ID: 1, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Cursor: key(6), Checked: 7}}
 		if got := r.reconcile(); got.Checked != 10 {
 			t.Errorf("got %+v, want the three rows after the cursor added", got)
 		}
 		r.record.Served.Passes.Current = &record.Pass{ID: 2, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Walked: true}}
-		r.set(0, 1, "")
+		r.setRows(0, 1, "")
 		r.reconcile()
-		if got := r.reconcile(); got.ID != 2 || got.Deleted != 1 || r.differences() != 0 {
+		if got := r.reconcile(); got.ID != 2 || got.Deleted != 1 || r.countDifferences() != 0 {
 			t.Errorf("got %+v, want that another pass makes up for the interrupted listing", got)
 		}
 	})
@@ -207,23 +207,23 @@ func TestDeleteGuard_StopsPassesFromEmptyingTarget(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
 				r.loading, r.record.Served.Passes.Regular = time.Second, "a materialized view"
-				r.set(0, 1600, row)
+				r.setRows(0, 1600, row)
 				if got := r.reconcile(); got.Deleted != 1600 || got.Held != 0 {
 					t.Fatalf("got %+v, want 40%% deleted", got)
 				}
 				r.restart()
-				r.set(1600, 2600, row) // less than half of the rest
-				r.set(3999, 4000, "new")
+				r.setRows(1600, 2600, row) // less than half of the rest
+				r.setRows(3999, 4000, "new")
 				for range 2 {
-					if got := r.reconcile(); len(r.existing()) < 2000 || got.Held != int64(r.differences()) || got.Held == 0 {
-						t.Fatalf("got %+v and %d documents, want half of them kept, and all else current", got, len(r.existing()))
+					if got := r.reconcile(); len(r.existingIDs()) < 2000 || got.Held != int64(r.countDifferences()) || got.Held == 0 {
+						t.Fatalf("got %+v and %d documents, want half of them kept, and all else current", got, len(r.existingIDs()))
 					}
 					wait.For(t.Context(), 25*time.Hour)
 				}
-				if r.verify(true); r.differences() != 0 || r.record.Served.Passes.Held() != 0 {
-					t.Fatalf("got %d differences after an operator's repair, want none", r.differences())
+				if r.verify(true); r.countDifferences() != 0 || r.record.Served.Passes.WithheldDeletes() != 0 {
+					t.Fatalf("got %d differences after an operator's repair, want none", r.countDifferences())
 				}
-				r.set(2600, 2610, row)
+				r.setRows(2600, 2610, row)
 				if got := r.reconcile(); got.Deleted != 10 {
 					t.Errorf("got %+v, want that passes delete again", got)
 				}
@@ -235,7 +235,7 @@ func TestDeleteGuard_StopsPassesFromEmptyingTarget(t *testing.T) {
 func TestDeleteGuard_IgnoresDeletesByMessages(t *testing.T) {
 	withPassFixture(t, 400, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestPass("a joined table was truncated", source.Commit{})
-		r.set(10, 400, "")
+		r.setRows(10, 400, "")
 		r.barrier = sync.OnceFunc(func() { // after the pass has counted the documents
 			var deletes []kafkasync.Message
 			for i := 11; i < 400; i++ {
@@ -246,8 +246,8 @@ func TestDeleteGuard_IgnoresDeletesByMessages(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if got := r.reconcile(); got.Deleted != 1 || got.Held != 0 || r.differences() != 0 {
-			t.Errorf("got %+v and %d differences, want the one remaining document deleted", got, r.differences())
+		if got := r.reconcile(); got.Deleted != 1 || got.Held != 0 || r.countDifferences() != 0 {
+			t.Errorf("got %+v and %d differences, want the one remaining document deleted", got, r.countDifferences())
 		}
 	})
 }
@@ -256,21 +256,21 @@ func TestDeleteGuard_AllowsHighTurnover(t *testing.T) {
 	withPassFixture(t, 200, func(t *testing.T, r *passFixture) {
 		r.record.Served.Passes.Regular = "now()"
 		for i := 0; i < 600; i += 60 {
-			r.set(i, i+60, "hidden")
-			r.set(200+i, 260+i, "new")
-			if got := r.reconcile(); r.differences() != 0 {
+			r.setRows(i, i+60, "hidden")
+			r.setRows(200+i, 260+i, "new")
+			if got := r.reconcile(); r.countDifferences() != 0 {
 				t.Fatalf("got %+v after %d deletes, want none held", got, i)
 			}
 		}
 	})
 }
 
-func TestPass_ReportsUnstableFieldAndRarelyRewritesIt(t *testing.T) {
+func TestReconcile_ReportsNondeterministicFieldAndRarelyRewritesIt(t *testing.T) {
 	withPassFixture(t, 20, func(t *testing.T, r *passFixture) {
 		r.record.Served.Passes.Regular = "random()"
-		r.set(0, 10, "random")
+		r.setRows(0, 10, "random")
 		r.reconcile()
-		r.set(10, 11, "new")
+		r.setRows(10, 11, "new")
 		if got := r.reconcile(); got.Unstable != 10 || got.UnstableField != "name" || got.Written != 1 || r.writes != 11 {
 			t.Errorf("got %+v and %d writes, want that the second pass writes only the stable change", got, r.writes)
 		}
@@ -283,26 +283,26 @@ func TestPass_ReportsUnstableFieldAndRarelyRewritesIt(t *testing.T) {
 
 func TestVerify_LoadsEachRowOnce(t *testing.T) {
 	withPassFixture(t, 3000, func(t *testing.T, r *passFixture) {
-		if got := r.verify(false); got.Checked != 3000 || got.Wrong() != 0 || r.loads != 3000 {
+		if got := r.verify(false); got.Checked != 3000 || got.Differences() != 0 || r.loads != 3000 {
 			t.Errorf("got %+v and %d loads, want 3000 equal documents, each loaded once", got, r.loads)
 		}
-		r.set(0, 1, "new")
-		r.set(1, 3, "hidden")
-		r.set(3, 4, "")
-		r.set(3000, 3002, "inserted")
+		r.setRows(0, 1, "new")
+		r.setRows(1, 3, "hidden")
+		r.setRows(3, 4, "")
+		r.setRows(3000, 3002, "inserted")
 		if got := r.verify(false); got.Different != 1 || got.Extra != 3 || got.Missing != 2 || r.writes != 0 {
 			t.Errorf("got %+v and %d writes, want 1 different, 3 extra, 2 missing and no write", got, r.writes)
 		}
 	})
 }
 
-func TestPass_RequestedPassWaitsForWritesInFlight(t *testing.T) {
+func TestReconcile_RequestedPassWaitsForWritesInFlight(t *testing.T) {
 	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestPass("an untraced table has changed back", source.Commit{})
 		land := sync.OnceFunc(func() { r.docs[key(0)] = Document{ID: key(0), Version: 4, Body: body("loaded in between")} })
 		r.barrier = land
 		r.reconcile()
-		if land(); r.differences() != 0 {
+		if land(); r.countDifferences() != 0 {
 			t.Errorf("got %s, want the document of the query", r.docs[key(0)].Body)
 		}
 	})

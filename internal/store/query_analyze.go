@@ -22,7 +22,7 @@ var errNotAnalyzed = errors.New("the query has not been analyzed yet")
 // checkQuery decides whether the query may run, and updates the warnings about it.
 func (s *Store) checkQuery(ctx context.Context) error {
 	found, err := s.cfg.CheckQuery(ctx)
-	defer s.step.Broadcast() // the fills wait for the result
+	defer s.wakeTasks.Broadcast() // the fills wait for the result
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -53,9 +53,9 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	return s.queryErr
 }
 
-// queryBlocked returns why a query must not run, or nil if it may. The query of an older fill was
-// already checked by the processes that started that fill.
-func (s *Store) queryBlocked(query string) error {
+// whyQueryBlocked returns why a query must not run, or nil if it may. The query of an older fill
+// was already checked by the processes that started that fill.
+func (s *Store) whyQueryBlocked(query string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if query != s.cfg.Definition.Query {
@@ -80,16 +80,16 @@ const (
 	deriveRetryInterval = 5 * time.Second
 )
 
-// derive keeps the dependencies of the fill's query in its record, periodically and for each
-// 'store wait'. The leader does the rest: see leader/dependencies.go.
-func (f *fill) derive(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	s, age := f.store, time.Since(f.derived)
+// refreshDependencies keeps the dependencies of the fill's query in its record, periodically and
+// for each 'store wait'. The leader does the rest: see leader/dependencies.go.
+func (f *fill) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	s, age := f.store, time.Since(f.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
 	if s.cfg.Trace == nil || !awaited && (age < deriveRetryInterval || age < deriveInterval && known.Trace != nil) {
 		return nil
 	}
-	f.derived = time.Now()
-	s.analysisDue.Store(f.derived.Add(deriveInterval).UnixNano())
+	f.analyzedAt = time.Now()
+	s.analysisDue.Store(f.analyzedAt.Add(deriveInterval).UnixNano())
 	trace, err := &source.Trace{}, error(nil)
 	if !f.def.Queue { // its consumers load the rows
 		trace, err = s.cfg.Trace(ctx, source.Query{Table: f.def.Table, SQL: f.def.Query})
@@ -106,7 +106,7 @@ func (f *fill) derive(ctx context.Context, answer *record.Answer, known *record.
 	}
 	if !record.SameTrace(known.Trace, trace) {
 		if err := s.sendEvent(ctx, record.Event{Fill: f.name, Trace: trace}); err != nil {
-			f.derived = time.Time{}
+			f.analyzedAt = time.Time{}
 			return err
 		}
 	}

@@ -22,7 +22,7 @@ type queryTrial struct {
 // operator's consent, or nil.
 func (s *Store) fillToOverwrite(known *record.Record) *record.Fill {
 	own, newest := &s.cfg.Definition, known.Newest()
-	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.ephemeral() {
+	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
 		return nil
 	}
 	if d := &newest.Definition; d.Place != own.Place || d.Query == own.Query && d.Table == own.Table {
@@ -31,14 +31,14 @@ func (s *Store) fillToOverwrite(known *record.Record) *record.Fill {
 	return newest
 }
 
-// mayReplace reports whether the leader may start a fill with the configured query, and whether the
-// delete guard is holding that fill. The caller holds s.mu.
-func (s *Store) mayReplace() (may, held bool) {
+// mayStartNewQuery reports whether the leader may start a fill with the configured query, and
+// whether the delete guard is holding that fill. The caller holds s.mu.
+func (s *Store) mayStartNewQuery() (may, held bool) {
 	answer := s.answer.Load()
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
 		return false, false
 	}
-	if s.mixedModels(&answer.Record) != nil {
+	if s.checkModelChange(&answer.Record) != nil {
 		return false, false
 	}
 	former := s.fillToOverwrite(&answer.Record)
@@ -54,19 +54,19 @@ func (s *Store) mayReplace() (may, held bool) {
 // the fill starts. Meanwhile the previous query keeps the target up to date.
 func (s *Store) guardQueryChange(ctx context.Context) error {
 	known := &s.answer.Load().Record
-	if err := s.mixedModels(known); err != nil {
+	if err := s.checkModelChange(known); err != nil {
 		return err
 	}
 	former := s.fillToOverwrite(known)
 	// If the query is blocked, checkQuery reports why.
-	if mayRun := s.queryBlocked(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
+	if mayRun := s.whyQueryBlocked(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
 		return nil
 	}
 	s.mu.Lock()
 	last := s.queryTrial
 	s.mu.Unlock()
 	if last.against != former.Definition.Hash || last.hold != nil && time.Since(last.at) >= checkQueryInterval {
-		hold, err := s.compareCounts(ctx, former, known.Rows)
+		hold, err := s.checkNewQueryCount(ctx, former, known.Rows)
 		if err != nil {
 			return fmt.Errorf("counting the documents of the new query: %w", err)
 		}
@@ -78,8 +78,9 @@ func (s *Store) guardQueryChange(ctx context.Context) error {
 	return last.hold
 }
 
-// compareCounts applies the delete guard to the new query. rows is the table's last known size.
-func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int64) (hold, err error) {
+// checkNewQueryCount applies the delete guard to the new query. rows is the table's last known
+// size.
+func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Fill, rows int64) (hold, err error) {
 	had, reader := rows, s.cfg.Target.Reader
 	if reader != nil {
 		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, ErrLost) {
@@ -87,7 +88,7 @@ func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int
 		}
 	}
 	has, err := s.countDocuments(ctx, s.cfg.Definition, (had+1)/2)
-	if err == nil && reader == nil && (has == 0 || record.Withholds(had, has, 0)) {
+	if err == nil && reader == nil && (has == 0 || record.WouldDeleteMost(had, has, 0)) {
 		// The target holds what the previous query returns. If a migration has broken that query,
 		// the size of the table is the best estimate.
 		had, err = s.countDocuments(ctx, former.Definition, 2*has+1)
@@ -95,16 +96,16 @@ func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int
 			had, err = rows, nil
 		}
 	}
-	if err != nil || !record.Withholds(had, has, 0) {
+	if err != nil || !record.WouldDeleteMost(had, has, 0) {
 		return nil, err
 	}
-	return record.NewHold(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
+	return record.NewDeleteGuardError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
 }
 
 // countDocuments counts the documents of a definition. It stops after the page on which the count
 // reaches enough, and at least 1.
 func (s *Store) countDocuments(ctx context.Context, d record.Definition, enough int64) (n int64, err error) {
-	pace := atRate(requestedRate)
+	pace := newRatePacer(requestedRate)
 	counter := scan{fill: newFill(s, &record.Fill{Definition: d}, nil), pacer: func() *pacer { return pace }}
 	for cursor := ""; ; {
 		page := counter.loadPage(ctx, cursor)
@@ -130,10 +131,10 @@ func (s *Store) fieldNames(ctx context.Context, d *record.Definition) ([]string,
 	return names, err
 }
 
-// takeOverQuery keeps the served index up to date after a migration has broken its query, such as
-// by renaming a column. If the next fill's query has the same fields, the served fill switches to
-// that query. The fields are recorded while the previous query still works.
-func (f *fill) takeOverQuery(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// replaceBrokenQuery keeps the served index up to date after a migration has broken its query, such
+// as by renaming a column. If the next fill's query has the same fields, the served fill switches
+// to that query. The fields are recorded while the previous query still works.
+func (f *fill) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	s, next := f.store, answer.Record.Next
 	own := &s.cfg.Definition
 	replaced := next != nil && next != known && next.Definition.Hash == own.Hash && f.def.Query != own.Query && f.def.Table == own.Table
@@ -147,7 +148,7 @@ func (f *fill) takeOverQuery(ctx context.Context, answer *record.Answer, known *
 		return s.sendEvent(ctx, record.Event{Fill: f.name, Fields: fields})
 	case !errors.As(err, &queryError):
 		return err
-	case !replaced || s.queryBlocked(own.Query) != nil:
+	case !replaced || s.whyQueryBlocked(own.Query) != nil:
 		return nil //nolint:nilerr // the consumer reports the query's error
 	}
 	if fields, err = s.fieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {

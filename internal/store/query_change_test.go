@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ready sends a report, and returns the report that would follow.
-func (r *passFixture) ready() (report record.Report) {
+// nextReport sends a report, and returns the report that would follow.
+func (r *passFixture) nextReport() (report record.Report) {
 	r.t.Helper()
 	if _, err := r.fill.store.report(r.t.Context(), record.Report{}); err != nil {
 		r.t.Fatal(err)
@@ -22,7 +22,7 @@ func (r *passFixture) ready() (report record.Report) {
 	return report
 }
 
-func TestGuardQueryChange_HoldsQueryThatWouldEmptyTarget(t *testing.T) {
+func TestGuardQueryChange_BlocksQueryThatWouldEmptyTarget(t *testing.T) {
 	for name, test := range map[string]struct {
 		http          bool
 		before, after int // documents, of 3000 rows
@@ -38,9 +38,9 @@ func TestGuardQueryChange_HoldsQueryThatWouldEmptyTarget(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 3000, func(t *testing.T, r *passFixture) {
 				changed, s := newPassFixture(t, 3000), r.fill.store
-				r.set(0, 3000-test.before, "hidden")
+				r.setRows(0, 3000-test.before, "hidden")
 				// The documents are at the end of the table, where sampling would miss them.
-				changed.set(0, 3000-test.after, "hidden")
+				changed.setRows(0, 3000-test.after, "hidden")
 				r.record.Rows, s.targetOK = 3000, true
 				s.cfg.Definition.Query, s.cfg.Definition.Hash, s.cfg.Definition.InPlace = "new", "new", true
 				r.record.Served.Definition.Hash = "former"
@@ -49,15 +49,15 @@ func TestGuardQueryChange_HoldsQueryThatWouldEmptyTarget(t *testing.T) {
 					s.cfg.Target.Reader = nil
 				}
 				var first record.Report
-				if s.addStatus(&first); first.Ready || r.ready().Ready {
+				if s.addStatus(&first); first.Ready || r.nextReport().Ready {
 					t.Fatal("got a process that is ready before the trial")
 				}
 				err := s.guardQueryChange(t.Context())
-				if got := r.ready(); got.Ready == test.held || got.Shrinks != test.held || strings.Contains(fmt.Sprint(err), "store adopt") != test.held {
+				if got := r.nextReport(); got.Ready == test.held || got.Shrinks != test.held || strings.Contains(fmt.Sprint(err), "store adopt") != test.held {
 					t.Fatalf("got %v and %+v, want held: %t", err, got, test.held)
 				}
 				r.record.Adopted = "new"
-				if got := r.ready(); !got.Ready || s.guardQueryChange(t.Context()) != nil {
+				if got := r.nextReport(); !got.Ready || s.guardQueryChange(t.Context()) != nil {
 					t.Errorf("got %+v after the order, want a process that is ready", got)
 				}
 				if r.record.EnsureFill(s.cfg.Definition, time.Now()); r.record.Adopted != "" || !r.record.Next.Adopt {
@@ -68,7 +68,7 @@ func TestGuardQueryChange_HoldsQueryThatWouldEmptyTarget(t *testing.T) {
 	}
 }
 
-func TestTakeOverQuery_UsesNewQueryWhenOldQueryFails(t *testing.T) {
+func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 	for fields, want := range map[string]string{"name id": "new", "id title": ""} {
 		r, migrated := newPassFixture(t, 0), false
 		s := r.fill.store
@@ -84,7 +84,7 @@ func TestTakeOverQuery_UsesNewQueryWhenOldQueryFails(t *testing.T) {
 		}
 		step := func(want string) {
 			t.Helper()
-			if err := r.run(t.Context(), r.fill.takeOverQuery); err != nil || r.record.Served.Definition.Query != want {
+			if err := r.run(t.Context(), r.fill.replaceBrokenQuery); err != nil || r.record.Served.Definition.Query != want {
 				t.Errorf("%s: got %v and %+v, want the query %q", fields, err, r.record.Served, want)
 			}
 		}

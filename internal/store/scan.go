@@ -29,7 +29,7 @@ type scan struct {
 
 // pacedQuery runs a database step at the scan's pace.
 func (s *scan) pacedQuery(ctx context.Context, step func() (rows int, err error)) error {
-	took, err := s.pacer().do(ctx, step)
+	took, err := s.pacer().runPaced(ctx, step)
 	s.work.Add(int64(took))
 	return err
 }
@@ -40,7 +40,7 @@ func (s *scan) querySuspects(ctx context.Context, step func() (rows int, err err
 	if !s.pacer().background {
 		return s.pacedQuery(ctx, step)
 	}
-	took, err := s.pacer().doNow(step)
+	took, err := s.pacer().runWithoutPause(step)
 	s.work.Add(int64(took))
 	return err
 }
@@ -70,7 +70,7 @@ func (s *idSums) add(id string) {
 
 // tablePage is one page of the table, without the target's side.
 type tablePage struct {
-	pairs map[string]pair
+	pairs map[string]comparison
 	next  string
 	err   error
 }
@@ -79,14 +79,14 @@ type tablePage struct {
 // not leave the database connection idle.
 const pagesAhead = 32
 
-// walk calls each for every page of the table. It prefetches pages while it reads the current
+// walkTable calls each for every page of the table. It prefetches pages while it reads the current
 // page's hashes from the target.
-func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error {
+func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) error) error {
 	if s.walked {
 		return nil
 	}
 	began := time.Now()
-	err := s.fill.refresh(ctx) // Reader.Hashes may see only refreshed writes
+	err := s.fill.refreshTarget(ctx) // Reader.Hashes may see only refreshed writes
 	if s.chargeTargetTime(began); err != nil {
 		return err
 	}
@@ -100,8 +100,8 @@ func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error
 	// and the table scan costs a second load of its idSums bucket, so a slow scan lists the target
 	// at its end.
 	if s.pacer().atFullSpeed() && s.listed == nil {
-		// After an error, listUnseen lists again.
-		helpers.Go(func() { s.listed, _ = s.listSums(ctx) })
+		// After an error, listUnseenDocuments lists again.
+		helpers.Go(func() { s.listed, _ = s.checksumTargetIDs(ctx) })
 	}
 	for !s.walked {
 		var page tablePage
@@ -114,7 +114,7 @@ func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error
 			return page.err
 		}
 		began := time.Now()
-		err := s.fill.readHashes(ctx, page.pairs)
+		err := s.fill.readTargetHashes(ctx, page.pairs)
 		if s.chargeTargetTime(began); err != nil {
 			return err
 		}
@@ -147,7 +147,7 @@ func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tableP
 }
 
 func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
-	page.err = s.compareOn(ctx, func(from *fill) (int, error) { return page.load(ctx, from, cursor) })
+	page.err = s.queryPreferringReplica(ctx, func(from *fill) (int, error) { return page.load(ctx, from, cursor) })
 	return page
 }
 
@@ -155,29 +155,29 @@ func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
 func (page *tablePage) load(ctx context.Context, from *fill, cursor string) (rows int, err error) {
 	var keys []string
 	if keys, page.next, err = from.documents.Keys(ctx, cursor, maxKeys); err == nil {
-		page.pairs, err = from.loadHashes(ctx, keys)
+		page.pairs, err = from.loadQueryHashes(ctx, keys)
 	}
 	return len(keys), err
 }
 
-// listAll calls each for all IDs in the target.
-func (s *scan) listAll(ctx context.Context, each func(ids []string) error) error {
+// listTargetIDs calls each for all IDs in the target.
+func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
-	return s.fill.list(ctx, math.MaxInt64, func(ids []string) error {
+	return s.fill.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
 		s.chargeTargetTime(began)
 		err := each(ids)
 		if err == nil && s.pacer().background {
-			err = s.pacer().await(ctx)
+			err = s.pacer().awaitTurn(ctx)
 		}
 		began = time.Now()
 		return err
 	})
 }
 
-// listSums returns the checksum of the IDs in the target, or nil and an error.
-func (s *scan) listSums(ctx context.Context) (*idSums, error) {
+// checksumTargetIDs returns the checksum of the IDs in the target, or nil and an error.
+func (s *scan) checksumTargetIDs(ctx context.Context) (*idSums, error) {
 	var sums idSums
-	err := s.listAll(ctx, func(ids []string) error {
+	err := s.listTargetIDs(ctx, func(ids []string) error {
 		for _, id := range ids {
 			sums.add(id)
 		}
@@ -189,15 +189,15 @@ func (s *scan) listSums(ctx context.Context) (*idSums, error) {
 	return &sums, nil
 }
 
-// listUnseen calls each for the documents of the target that the walk may not have seen.
-func (s *scan) listUnseen(ctx context.Context, each func(map[string]pair) error) (err error) {
+// listUnseenDocuments calls each for the documents of the target that the walk may not have seen.
+func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]comparison) error) (err error) {
 	if s.listed == nil {
-		s.listed, err = s.listSums(ctx)
+		s.listed, err = s.checksumTargetIDs(ctx)
 	}
 	if err != nil || *s.listed == s.seen {
 		return err
 	}
-	return s.listAll(ctx, func(ids []string) error {
+	return s.listTargetIDs(ctx, func(ids []string) error {
 		ids = slices.DeleteFunc(ids, func(id string) bool {
 			bucket, _ := bucketOf(id)
 			return s.listed[bucket] == s.seen[bucket]
@@ -205,28 +205,29 @@ func (s *scan) listUnseen(ctx context.Context, each func(map[string]pair) error)
 		if len(ids) == 0 {
 			return nil
 		}
-		var pairs map[string]pair
-		err := s.compareOn(ctx, func(from *fill) (_ int, err error) {
-			pairs, err = from.loadHashes(ctx, ids)
+		var pairs map[string]comparison
+		err := s.queryPreferringReplica(ctx, func(from *fill) (_ int, err error) {
+			pairs, err = from.loadQueryHashes(ctx, ids)
 			return len(ids), err
 		})
 		if err != nil {
 			return err
 		}
 		began := time.Now()
-		stored, err := s.fill.stored(ctx, ids)
+		stored, err := s.fill.readTargetStates(ctx, ids)
 		if s.chargeTargetTime(began); err != nil {
 			return err
 		}
 		for id, got := range stored {
-			pairs[id] = pair{want: pairs[id].want, got: got}
+			pairs[id] = comparison{want: pairs[id].want, got: got}
 		}
 		return each(pairs)
 	})
 }
 
-// list calls each with pages of the IDs of all documents whose version is lower than below.
-func (f *fill) list(ctx context.Context, below int64, each func(ids []string) error) error {
+// listIDsBelowVersion calls each with pages of the IDs of all documents whose version is lower than
+// below.
+func (f *fill) listIDsBelowVersion(ctx context.Context, below int64, each func(ids []string) error) error {
 	for after := ""; ; {
 		ids, next, err := f.target.Reader.List(ctx, f.name, below, after)
 		if err != nil {
@@ -246,10 +247,10 @@ func (f *fill) list(ctx context.Context, below int64, each func(ids []string) er
 // except for a row that is changed and changed back in between.
 const rechecks = 2
 
-// recheck keeps only the suspects that are really wrong: those whose row and document stay
+// recheckSuspects keeps only the suspects that are really wrong: those whose row and document stay
 // unchanged while the fill catches up. A changed row has a message, which rewrites the whole
 // document.
-func (s *scan) recheck(ctx context.Context, suspects map[string]pair, catchUp func(context.Context) error) error {
+func (s *scan) recheckSuspects(ctx context.Context, suspects map[string]comparison, catchUp func(context.Context) error) error {
 	for i := 0; i < rechecks && len(suspects) > 0; i++ {
 		if err := catchUp(ctx); err != nil {
 			return err
@@ -258,17 +259,17 @@ func (s *scan) recheck(ctx context.Context, suspects map[string]pair, catchUp fu
 		if err != nil {
 			return err
 		}
-		maps.DeleteFunc(suspects, func(id string, before pair) bool { return now[id] != before })
+		maps.DeleteFunc(suspects, func(id string, before comparison) bool { return now[id] != before })
 	}
 	return nil
 }
 
 // compareAgain returns the current state of suspects.
-func (s *scan) compareAgain(ctx context.Context, suspects map[string]pair) (map[string]pair, error) {
-	now := make(map[string]pair, len(suspects))
+func (s *scan) compareAgain(ctx context.Context, suspects map[string]comparison) (map[string]comparison, error) {
+	now := make(map[string]comparison, len(suspects))
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(suspects)), maxKeys) {
 		err := s.querySuspects(ctx, func() (int, error) {
-			pairs, err := s.fill.compare(ctx, ids)
+			pairs, err := s.fill.loadBothHashes(ctx, ids)
 			maps.Copy(now, pairs)
 			return len(ids), err
 		})

@@ -82,8 +82,8 @@ func (b *budget) charge(p *pacer, cost time.Duration) {
 	}
 }
 
-// pauseFor returns how long it takes until a pacer owes no more than allowed.
-func (b *budget) pauseFor(p *pacer, allowed time.Duration) time.Duration {
+// requiredPause returns how long it takes until a pacer owes no more than allowed.
+func (b *budget) requiredPause(p *pacer, allowed time.Duration) time.Duration {
 	b.charge(p, 0)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -115,35 +115,35 @@ type pacer struct {
 // newPacer returns a pacer with a budget of its own.
 func newPacer(share float64) *pacer { return &pacer{budget: newBudget(share)} }
 
-// atRate returns a pacer that limits only the rows per second.
-func atRate(rows int) *pacer { return &pacer{budget: newBudget(1), rate: rows} }
+// newRatePacer returns a pacer that limits only the rows per second.
+func newRatePacer(rows int) *pacer { return &pacer{budget: newBudget(1), rate: rows} }
 
 // atFullSpeed reports whether the steps follow each other without a noticeable pause.
 func (p *pacer) atFullSpeed() bool {
 	return p.burst >= waitBurst || p.budget.share == 1 && (p.rate == 0 || p.rate >= requestedRate)
 }
 
-// await returns once the next step may run.
-func (p *pacer) await(ctx context.Context) error {
+// awaitTurn returns once the next step may run.
+func (p *pacer) awaitTurn(ctx context.Context) error {
 	for deadline := time.Now().Add(maxPause); ; { // new debts of other pacers prolong the pause
-		pause := min(p.budget.pauseFor(p, p.burst), time.Until(deadline))
+		pause := min(p.budget.requiredPause(p, p.burst), time.Until(deadline))
 		if pause < time.Millisecond || !wait.For(ctx, pause) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// do runs a step in the database after the pause that the earlier steps require, and returns its
-// duration.
-func (p *pacer) do(ctx context.Context, step func() (rows int, err error)) (time.Duration, error) {
-	if err := p.await(ctx); err != nil {
+// runPaced runs a step in the database after the pause that the earlier steps require, and returns
+// its duration.
+func (p *pacer) runPaced(ctx context.Context, step func() (rows int, err error)) (time.Duration, error) {
+	if err := p.awaitTurn(ctx); err != nil {
 		return 0, err
 	}
-	return p.doNow(step)
+	return p.runWithoutPause(step)
 }
 
-// doNow runs a step at once, charges its cost, and returns its duration.
-func (p *pacer) doNow(step func() (rows int, err error)) (time.Duration, error) {
+// runWithoutPause runs a step at once, charges its cost, and returns its duration.
+func (p *pacer) runWithoutPause(step func() (rows int, err error)) (time.Duration, error) {
 	p.budget.charge(p, 0) // drops the credit for idle time, which must not offset the step
 	began := time.Now()
 	rows, err := step()

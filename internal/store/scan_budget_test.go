@@ -20,7 +20,7 @@ func keepBusy(t *testing.T, b *budget, total time.Duration, steps ...time.Durati
 		scans.Go(func() {
 			for p := (&pacer{budget: b}); ctx.Err() == nil; {
 				// Fails only at the end.
-				took, _ := p.do(ctx, func() (int, error) { wait.For(ctx, step); return 0, nil })
+				took, _ := p.runPaced(ctx, func() (int, error) { wait.For(ctx, step); return 0, nil })
 				work[i] += took
 			}
 		})
@@ -52,21 +52,21 @@ func TestBudget_FullShareHasNoPauses(t *testing.T) {
 	})
 }
 
-func TestBudget_OutageIsNoWork(t *testing.T) {
+func TestBudget_DoesNotChargeForOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(0.01)
-		_, err := p.do(t.Context(), func() (int, error) { wait.For(t.Context(), time.Hour); return 0, context.DeadlineExceeded })
-		if got := p.budget.pauseFor(p, 0); err == nil || got > 2*time.Minute {
+		_, err := p.runPaced(t.Context(), func() (int, error) { wait.For(t.Context(), time.Hour); return 0, context.DeadlineExceeded })
+		if got := p.budget.requiredPause(p, 0); err == nil || got > 2*time.Minute {
 			t.Errorf("got %v and a pause of %s after a request that hung, want at most two minutes", err, got)
 		}
 	})
 }
 
-func TestBudgets_CapThePassesOfWaits(t *testing.T) {
+func TestBudgets_ThrottleReconciliationForStoreWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := NewBudgets(0).waits, time.Now()
 		for n := 1; n <= 600; n++ {
-			if _, err := p.do(t.Context(), func() (int, error) { wait.For(t.Context(), time.Second); return 0, nil }); err != nil {
+			if _, err := p.runPaced(t.Context(), func() (int, error) { wait.For(t.Context(), time.Second); return 0, nil }); err != nil {
 				t.Fatal(err)
 			}
 			if n == 5 && time.Since(began) != 5*time.Second {

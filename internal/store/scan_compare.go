@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// pair holds two states of one document: as the query returns it, and as the target has it.
-type pair struct{ want, got state }
+// comparison holds two states of one document: as the query returns it, and as the target has it.
+type comparison struct{ want, got documentState }
 
-// foreign reports whether another program has written or changed the document.
-func (p pair) foreign() bool { return p.got.exists && p.got.hash == 0 }
+// changedByOtherProgram reports whether another program has written or changed the document.
+func (p comparison) changedByOtherProgram() bool { return p.got.exists && p.got.hash == 0 }
 
-type state struct {
+type documentState struct {
 	exists bool
 	hash   uint64
 }
@@ -21,43 +21,43 @@ type state struct {
 // such a document always differs.
 const rejectedHash = 2
 
-func stateOf(d *Document, rejected map[string]error) state {
+func loadedStateOf(d *Document, rejected map[string]error) documentState {
 	switch {
 	case rejected[d.ID] != nil:
-		return state{exists: true, hash: rejectedHash}
+		return documentState{exists: true, hash: rejectedHash}
 	case d.Body != nil:
-		return state{exists: true, hash: Hash(d.Body)}
+		return documentState{exists: true, hash: Hash(d.Body)}
 	}
-	return state{}
+	return documentState{}
 }
 
-// loadHashes returns the state of each document as the query returns it.
-func (f *fill) loadHashes(ctx context.Context, ids []string) (map[string]pair, error) {
-	pairs := make(map[string]pair, len(ids))
-	return pairs, f.load(ctx, withVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
+// loadQueryHashes returns the state of each document as the query returns it.
+func (f *fill) loadQueryHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
+	pairs := make(map[string]comparison, len(ids))
+	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		for i := range loaded {
-			pairs[loaded[i].ID] = pair{want: stateOf(&loaded[i], rejected)}
+			pairs[loaded[i].ID] = comparison{want: loadedStateOf(&loaded[i], rejected)}
 		}
 		return nil
 	})
 }
 
-// readHashes adds the target's state of each document to pairs.
-func (f *fill) readHashes(ctx context.Context, pairs map[string]pair) error {
+// readTargetHashes adds the target's state of each document to pairs.
+func (f *fill) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
 	want := make(map[string]uint64, len(pairs))
 	for id, p := range pairs {
 		if p.want.exists {
 			want[id] = p.want.hash
 		}
 	}
-	equal, err := f.findEqual(ctx, want)
+	equal, err := f.findByHash(ctx, want)
 	if err != nil {
 		return err
 	}
 	var others []string
 	for id, p := range pairs {
 		if _, ok := equal[id]; ok {
-			pairs[id] = pair{want: p.want, got: p.want}
+			pairs[id] = comparison{want: p.want, got: p.want}
 		} else {
 			others = append(others, id)
 		}
@@ -67,15 +67,15 @@ func (f *fill) readHashes(ctx context.Context, pairs map[string]pair) error {
 	}
 	hashes, err := f.target.Reader.Hashes(ctx, f.name, others)
 	for id, hash := range hashes {
-		pairs[id] = pair{want: pairs[id].want, got: state{exists: true, hash: hash}}
+		pairs[id] = comparison{want: pairs[id].want, got: documentState{exists: true, hash: hash}}
 	}
 	return err
 }
 
-// findEqual returns, by ID, documents that had the wanted hash at the target's last refresh. It may
-// omit any of them. A document contains its key, so a hash identifies the document, unless two keys
-// have the same JSON.
-func (f *fill) findEqual(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
+// findByHash returns, by ID, documents that had the wanted hash at the target's last refresh. It
+// may omit any of them. A document contains its key, so a hash identifies the document, unless two
+// keys have the same JSON.
+func (f *fill) findByHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
 	equal := make(map[string]Stored, len(want))
 	lister, ok := f.target.Reader.(HashLister)
 	if !ok {
@@ -88,7 +88,7 @@ func (f *fill) findEqual(ctx context.Context, want map[string]uint64) (map[strin
 		}
 		ids[hash] = id
 	}
-	listed, err := lister.HashList(ctx, f.name, slices.Collect(maps.Keys(want)))
+	listed, err := lister.ListHashes(ctx, f.name, slices.Collect(maps.Keys(want)))
 	for _, one := range listed {
 		if id := ids[one.Hash]; id != "" {
 			equal[id] = one
@@ -97,37 +97,37 @@ func (f *fill) findEqual(ctx context.Context, want map[string]uint64) (map[strin
 	return equal, err
 }
 
-// compare returns both hashes of each document, and sees every acknowledged write.
-func (f *fill) compare(ctx context.Context, ids []string) (map[string]pair, error) {
-	pairs := make(map[string]pair, len(ids))
-	return pairs, f.load(ctx, withVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
-		stored, err := f.stored(ctx, idsOf(loaded))
+// loadBothHashes returns both hashes of each document, and sees every acknowledged write.
+func (f *fill) loadBothHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
+	pairs := make(map[string]comparison, len(ids))
+	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
+		stored, err := f.readTargetStates(ctx, idsOf(loaded))
 		for i := range loaded {
-			pairs[loaded[i].ID] = pair{want: stateOf(&loaded[i], rejected), got: stored[loaded[i].ID]}
+			pairs[loaded[i].ID] = comparison{want: loadedStateOf(&loaded[i], rejected), got: stored[loaded[i].ID]}
 		}
 		return err
 	})
 }
 
-// stored returns the state of documents in the target, and sees every acknowledged write.
-func (f *fill) stored(ctx context.Context, ids []string) (map[string]state, error) {
-	states := make(map[string]state, len(ids))
+// readTargetStates returns the state of documents in the target, and sees every acknowledged write.
+func (f *fill) readTargetStates(ctx context.Context, ids []string) (map[string]documentState, error) {
+	states := make(map[string]documentState, len(ids))
 	if reader, ok := f.target.Reader.(VersionReader); ok {
 		versions, err := reader.Versions(ctx, f.name, ids)
 		for id, one := range versions {
-			states[id] = state{exists: true, hash: one.Hash}
+			states[id] = documentState{exists: true, hash: one.Hash}
 		}
 		return states, err
 	}
 	hashes, err := f.target.Reader.Hashes(ctx, f.name, ids)
 	for id, hash := range hashes {
-		states[id] = state{exists: true, hash: hash}
+		states[id] = documentState{exists: true, hash: hash}
 	}
 	return states, err
 }
 
-// refresh makes all acknowledged writes searchable.
-func (f *fill) refresh(ctx context.Context) error {
+// refreshTarget makes all acknowledged writes searchable.
+func (f *fill) refreshTarget(ctx context.Context) error {
 	if target, ok := f.target.Reader.(Refresher); ok {
 		return target.Refresh(ctx, f.name)
 	}

@@ -40,16 +40,16 @@ type replicaFailure struct {
 	at  time.Time
 }
 
-// compareOn runs a step of the comparison at the scan's pace, on the replica if possible. The step
-// may run several times, and must not write.
-func (s *scan) compareOn(ctx context.Context, step func(from *fill) (rows int, err error)) error {
+// queryPreferringReplica runs a step of the comparison at the scan's pace, on the replica if
+// possible. The step may run several times, and must not write.
+func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *fill) (rows int, err error)) error {
 	r := &s.replica
 	for replicated, ok := s.fill.documents.(source.Replicated); ok && r.mayWait != nil; {
 		waits := r.mayWait()
 		if r.reader == nil && !waits && time.Now().Before(r.renewAt) {
 			break
 		}
-		err := s.renewReplica(ctx, replicated, waits)
+		err := s.awaitReplicaCatchUp(ctx, replicated, waits)
 		if err == nil {
 			err = s.pacedQuery(ctx, func() (int, error) { return step(r.reader) })
 		}
@@ -72,10 +72,10 @@ func (s *scan) compareOn(ctx context.Context, step func(from *fill) (rows int, e
 	return s.pacedQuery(ctx, func() (int, error) { return step(s.fill) })
 }
 
-// renewReplica waits until the replica has replayed the primary's current position, unless the scan
-// has a recent one. A scan's first position is read after the scan began, so the replica cannot
-// hide a change that the scan has to find.
-func (s *scan) renewReplica(ctx context.Context, replicated source.Replicated, waits bool) error {
+// awaitReplicaCatchUp waits until the replica has replayed the primary's current position, unless
+// the scan has a recent one. A scan's first position is read after the scan began, so the replica
+// cannot hide a change that the scan has to find.
+func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replicated, waits bool) error {
 	r, f := &s.replica, s.fill
 	if r.reader != nil && time.Now().Before(r.renewAt) {
 		return nil
@@ -88,7 +88,7 @@ func (s *scan) renewReplica(ctx context.Context, replicated source.Replicated, w
 	if err != nil {
 		return err
 	}
-	r.reader, r.renewAt = newFill(f.store, &record.Fill{Name: f.name, Definition: f.def}, f.end), time.Now().Add(replicaRenewal)
+	r.reader, r.renewAt = newFill(f.store, &record.Fill{Name: f.name, Definition: f.def}, f.cancelFill), time.Now().Add(replicaRenewal)
 	r.reader.documents = documents
 	r.reader.docsPerLoad.Store(f.docsPerLoad.Load())
 	return nil
@@ -108,13 +108,13 @@ func (f *fill) replicaWarnings() []kafkasync.Fault {
 // mayWaitForReplica reports whether the pass may wait for an unusable replica: it is a background
 // pass that neither the store nor a 'store wait' depends on.
 func (p *pass) mayWaitForReplica() bool {
-	return p.stored.Background() && p.fill.known().Passes.Regular == "" && p.fill.store.answer.Load().Hurry < p.stored.ID
+	return p.stored.IsBackground() && p.fill.leaderState().Passes.Regular == "" && p.fill.store.answer.Load().Hurry < p.stored.ID
 }
 
-// confirmShrinking counts the documents on the primary before the delete guard withholds a delete.
+// recountOnPrimary counts the documents on the primary before the delete guard withholds a delete.
 // The guard takes each document that the walk has not seen for a pending delete, but the replica
 // may only have lacked the latest inserts.
-func (p *pass) confirmShrinking(ctx context.Context) error {
+func (p *pass) recountOnPrimary(ctx context.Context) error {
 	if !p.walked || !p.replica.used {
 		return nil
 	}

@@ -25,7 +25,7 @@ type replicaFixture struct {
 
 func withReplica(t *testing.T, rows int, test func(*testing.T, *replicaFixture)) {
 	t.Helper()
-	withBackground(t, rows, func(t *testing.T, primary *passFixture) {
+	withBackgroundPasses(t, rows, func(t *testing.T, primary *passFixture) {
 		r := &replicaFixture{passFixture: primary, replica: &passFixture{afterLoad: func() {}}, afterReplay: func() {}}
 		r.fill.documents = r
 		r.fill.store.fills[r.fill.name] = r.fill
@@ -57,7 +57,7 @@ func (f flakyReplica) Load(ctx context.Context, keys []string, each func(int, []
 	return f.Documents.Load(ctx, keys, each)
 }
 
-func (r *replicaFixture) requestedPass() record.Pass {
+func (r *replicaFixture) runRequestedPass() record.Pass {
 	r.record.Served.RequestPass("a test", source.Commit{})
 	return r.reconcile()
 }
@@ -71,22 +71,22 @@ func (r *replicaFixture) warnings() (all string) {
 	return all
 }
 
-// scans returns each kind of scan, by name.
-func (r *replicaFixture) scans() map[string]func() {
+// scansByName returns each kind of scan, by name.
+func (r *replicaFixture) scansByName() map[string]func() {
 	return map[string]func(){
-		"background pass":        func() { r.nextPass() },
+		"background pass":        func() { r.awaitNextPass() },
 		"weekly verification":    func() { r.verifyWeekly() },
-		"requested pass":         func() { r.requestedPass() },
+		"requested pass":         func() { r.runRequestedPass() },
 		"requested verification": func() { r.verify(true) },
 		"regular pass":           func() { r.record.Served.Passes.Regular = "the clock"; r.reconcile() },
 	}
 }
 
 func forEachScan(t *testing.T, test func(t *testing.T, r *replicaFixture, waits bool, scan func())) {
-	for name := range new(replicaFixture).scans() {
+	for name := range new(replicaFixture).scansByName() {
 		t.Run(name, func(t *testing.T) {
 			withReplica(t, 3000, func(t *testing.T, r *replicaFixture) {
-				test(t, r, name == "background pass" || name == "weekly verification", r.scans()[name])
+				test(t, r, name == "background pass" || name == "weekly verification", r.scansByName()[name])
 			})
 		})
 	}
@@ -94,11 +94,11 @@ func forEachScan(t *testing.T, test func(t *testing.T, r *replicaFixture, waits 
 
 func TestReplica_ServesComparisonsAndPrimaryServesRepairs(t *testing.T) {
 	forEachScan(t, func(t *testing.T, r *replicaFixture, _ bool, scan func()) {
-		r.set(0, 1, "new")
-		r.set(1, 2, "")
-		if scan(); r.differences() != 0 || r.replica.loads < 2999 || r.loads == 0 || r.loads > 20 {
+		r.setRows(0, 1, "new")
+		r.setRows(1, 2, "")
+		if scan(); r.countDifferences() != 0 || r.replica.loads < 2999 || r.loads == 0 || r.loads > 20 {
 			t.Errorf("got %d differences, %d loads from the replica and %d from the primary, want only the suspects from the primary",
-				r.differences(), r.replica.loads, r.loads)
+				r.countDifferences(), r.replica.loads, r.loads)
 		}
 	})
 }
@@ -106,12 +106,12 @@ func TestReplica_ServesComparisonsAndPrimaryServesRepairs(t *testing.T) {
 func TestReplica_LagCausesNoWriteAndNoDrift(t *testing.T) {
 	forEachScan(t, func(t *testing.T, r *replicaFixture, _ bool, scan func()) {
 		r.afterReplay = func() {
-			r.set(0, 10, "new")
-			r.set(10, 20, "")
-			r.set(3000, 3010, "inserted")
+			r.setRows(0, 10, "new")
+			r.setRows(10, 20, "")
+			r.setRows(3000, 3010, "inserted")
 			for i := range 20 {
-				r.deliver(i)
-				r.deliver(3000 + i/2)
+				r.deliverMessage(i)
+				r.deliverMessage(3000 + i/2)
 			}
 			r.afterReplay, r.writes = func() {}, 0
 		}
@@ -122,17 +122,17 @@ func TestReplica_LagCausesNoWriteAndNoDrift(t *testing.T) {
 	})
 }
 
-func TestReplica_OutageDelaysOnlyScansThatNobodyAwaits(t *testing.T) {
+func TestReplica_OutageDelaysOnlyBackgroundScans(t *testing.T) {
 	forEachScan(t, func(t *testing.T, r *replicaFixture, waits bool, scan func()) {
-		r.set(2999, 3000, "new")
+		r.setRows(2999, 3000, "new")
 		warned := make(chan string, 1)
 		r.replica.afterLoad = func() { // after the first page
 			r.upAt, r.replica.afterLoad = time.Now().Add(time.Hour), func() {}
 			time.AfterFunc(time.Minute, func() { warned <- r.warnings() })
 		}
 		scan()
-		if waited := !time.Now().Before(r.upAt); waited != waits || (r.loads < 20) != waits || r.differences() != 0 {
-			t.Errorf("got a wait: %t, %d loads from the primary and %d differences, want a wait: %t", waited, r.loads, r.differences(), waits)
+		if waited := !time.Now().Before(r.upAt); waited != waits || (r.loads < 20) != waits || r.countDifferences() != 0 {
+			t.Errorf("got a wait: %t, %d loads from the primary and %d differences, want a wait: %t", waited, r.loads, r.countDifferences(), waits)
 		}
 		if got := <-warned; !strings.Contains(got, "the replica is down") {
 			t.Errorf("got the warnings %q during the outage, want the replica's error", got)
@@ -146,7 +146,7 @@ func TestReplica_OutageDelaysOnlyScansThatNobodyAwaits(t *testing.T) {
 func TestReplica_LongScanRequiresNewerPositions(t *testing.T) {
 	withReplica(t, 3000, func(t *testing.T, r *replicaFixture) {
 		r.replica.loading = 5 * time.Second
-		if r.requestedPass(); r.replays < 2 {
+		if r.runRequestedPass(); r.replays < 2 {
 			t.Errorf("got %d positions for a pass of several minutes, want more", r.replays)
 		}
 	})
@@ -155,19 +155,19 @@ func TestReplica_LongScanRequiresNewerPositions(t *testing.T) {
 func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
 	withReplica(t, 200, func(t *testing.T, r *replicaFixture) {
 		r.record.Served.Passes.Guard = record.DeleteGuard{Since: time.Now(), Peak: 1000}
-		r.set(0, 1, "")
+		r.setRows(0, 1, "")
 		r.afterReplay = func() {
-			r.set(200, 1000, "inserted")
+			r.setRows(200, 1000, "inserted")
 			for i := 200; i < 1000; i++ {
-				r.deliver(i)
+				r.deliverMessage(i)
 			}
 		}
-		if got := r.requestedPass(); got.Held != 0 || got.Deleted != 1 {
+		if got := r.runRequestedPass(); got.Held != 0 || got.Deleted != 1 {
 			t.Errorf("got %+v, want one delete and no hold", got)
 		}
 		r.afterReplay = func() {}
-		r.set(0, 1000, "")
-		if got := r.requestedPass(); got.Held != 999 {
+		r.setRows(0, 1000, "")
+		if got := r.runRequestedPass(); got.Held != 999 {
 			t.Errorf("got %+v for an emptied table, want all deletes withheld", got)
 		}
 	})

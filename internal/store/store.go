@@ -77,7 +77,7 @@ type Store struct {
 	analyzed    atomic.Int64                  // see record.Report.Analyzed
 	reported    atomic.Pointer[record.Report] // the status in the last successful report
 	analysisDue atomic.Int64                  // the next refreshDependencies, in Unix nanoseconds
-	step        wait.Signal                   // wakes the tasks that run afterReport
+	wakeTasks   wait.Signal                   // wakes the tasks that run afterReport
 
 	mu            sync.Mutex
 	fills         map[string]*fill  // the running fills, by name
@@ -111,7 +111,7 @@ func New(cfg Config) *Store {
 		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
 	}
 	s.editWriter = make(chan struct{}, 1)
-	s.Reloaded(cfg.Siblings)
+	s.NoteConfigReload(cfg.Siblings)
 	s.answer.Store(&record.Answer{})
 	return s
 }
@@ -121,12 +121,12 @@ func New(cfg Config) *Store {
 func (s *Store) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	tasks.Go(func() { s.repeat(ctx, "test target", checkQueryInterval, s.probeTarget) })
-	tasks.Go(func() { s.repeat(ctx, "examine query", checkQueryInterval, s.checkQuery) })
-	tasks.Go(func() { s.repeat(ctx, "delete old fills", afterReport, s.removeRetiredFills) })
-	tasks.Go(func() { s.repeat(ctx, "count new query", afterReport, s.guardQueryChange) })
+	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
+	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
+	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeRetiredFills) })
+	tasks.Go(func() { s.repeatTask(ctx, "count new query", afterReport, s.guardQueryChange) })
 	var reported time.Time // when the leader last counted this process as alive
-	s.repeat(ctx, "report", time.Millisecond, func(ctx context.Context) error {
+	s.repeatTask(ctx, "report", time.Millisecond, func(ctx context.Context) error {
 		answer, err := s.report(ctx, record.Report{})
 		if err != nil && s.cfg.Target.Marker == nil && time.Since(reported) > record.ProcessTimeout {
 			// The leader considers this process dead, and may start a fill with another query. A
@@ -134,7 +134,7 @@ func (s *Store) Run(ctx context.Context) error {
 			s.answer.Store(&record.Answer{})
 		}
 		s.syncFills(ctx, &tasks) // also after an error: sendEvent may have updated the answer
-		if s.step.Broadcast(); err == nil {
+		if s.wakeTasks.Broadcast(); err == nil {
 			reported = s.awaitNextReport(ctx, answer)
 		}
 		return err
@@ -142,13 +142,13 @@ func (s *Store) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// repeat runs a task at the given interval until ctx ends, and backs off after errors. The store
-// reports the error of the task's last run.
-func (s *Store) repeat(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
+// repeatTask runs a task at the given interval until ctx ends, and backs off after errors. The
+// store reports the error of the task's last run.
+func (s *Store) repeatTask(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
 	defer s.setLastError(task, nil)
 	failing := false
 	for attempts := (wait.Attempts{}); ; {
-		began, step := time.Now(), s.step.Next()
+		began, step := time.Now(), s.wakeTasks.Next()
 		err := run(ctx)
 		pause := wait.Aligned(every)
 		if ctx.Err() != nil {
@@ -220,7 +220,7 @@ func (s *Store) addStatus(r *record.Report) {
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
 	r.Ready, r.Warnings, r.Fills = s.targetOK && s.queryErr == nil, slices.Concat(s.warnings, s.queueWarnings), map[string]record.Progress{}
-	may, held := s.mayReplace()
+	may, held := s.mayStartNewQuery()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
 	r.Written, r.CaughtUp, r.Derives = s.written.Load(), s.caughtUp.Load(), s.cfg.Trace != nil
@@ -274,9 +274,9 @@ func (s *Store) syncFills(ctx context.Context, tasks *sync.WaitGroup) {
 	defer s.mu.Unlock()
 	known := &s.answer.Load().Record
 	for name, f := range s.fills {
-		// See takeOverQuery.
+		// See replaceBrokenQuery.
 		if one := known.Fill(name); one == nil || one.Definition.Query != f.def.Query {
-			f.end()
+			f.cancelFill()
 			delete(s.fills, name)
 		}
 	}
@@ -300,14 +300,14 @@ func (s *Store) consumerConfig(f *record.Fill) consumer.Config {
 	maps.Copy(properties, s.cfg.Kafka)
 	return consumer.Config{
 		Brokers: s.cfg.Brokers, Kafka: properties, Token: s.cfg.Token,
-		Topics: []string{f.Definition.Topic}, Name: record.Group(s.cfg.Cluster, s.cfg.Name, f.Name),
+		Topics: []string{f.Definition.Topic}, Name: record.GroupName(s.cfg.Cluster, s.cfg.Name, f.Name),
 		Memory: 16 << 20, RetryMax: 5 * time.Second, Drain: 5 * time.Second, SkipForeign: true, Logger: s.cfg.Logger,
 	}
 }
 
 // probeTarget checks that the target is reachable and can store documents.
 func (s *Store) probeTarget(ctx context.Context) error {
-	err := s.cfg.Target.Writer.Try(ctx, Document{})
+	err := s.cfg.Target.Writer.TryWrite(ctx, Document{})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.targetOK = err == nil
@@ -324,7 +324,7 @@ func (s *Store) removeRetiredFills(ctx context.Context) error {
 	}
 	for _, name := range answer.Record.Retired {
 		if s.cfg.Target.Switch != nil {
-			if err := s.removeOwn(ctx, answer, name); err != nil {
+			if err := s.removeOwnIndex(ctx, answer, name); err != nil {
 				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
 			}
 		}

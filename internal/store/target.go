@@ -47,9 +47,9 @@ type Writer interface {
 	Write(ctx context.Context, fill string, docs []Document) (refused map[string]error, err error)
 	// DeleteOlder deletes all documents with a lower version.
 	DeleteOlder(ctx context.Context, fill string, version int64) error
-	// Try returns an error if the target is unreachable or would reject doc. It leaves no data
+	// TryWrite returns an error if the target is unreachable or would reject doc. It leaves no data
 	// behind. If doc has no body, TryWrite tests only the address and the credentials.
-	Try(ctx context.Context, doc Document) error
+	TryWrite(ctx context.Context, doc Document) error
 }
 
 // Marker stores a watermark (the mark) beside the documents of a fill. Raft holds the same number,
@@ -58,9 +58,9 @@ type Marker interface {
 	// Create creates a fill's index or key space, with mark 0. It does nothing if the fill exists,
 	// and returns ErrLost if the existing fill has another owner.
 	Create(ctx context.Context, fill string, owner Owner) error
-	// Mark returns ErrLost if the fill's mark is missing or below least. Otherwise it raises the
-	// mark to next.
-	Mark(ctx context.Context, fill string, least, next int64) error
+	// CheckAndRaiseMark returns ErrLost if the fill's mark is missing or below least. Otherwise it
+	// raises the mark to next.
+	CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error
 }
 
 // Owner identifies the store that a fill belongs to. Targets keep it as JSON. It is zero for the
@@ -117,9 +117,9 @@ type VersionReader interface {
 
 // HashLister is a Reader that returns versions and hashes at less cost without their IDs.
 type HashLister interface {
-	// HashList returns the documents that exist, in any order and as of the last refresh. It
+	// ListHashes returns the documents that exist, in any order and as of the last refresh. It
 	// returns none if the target cannot list the fill.
-	HashList(ctx context.Context, fill string, ids []string) ([]Stored, error)
+	ListHashes(ctx context.Context, fill string, ids []string) ([]Stored, error)
 }
 
 // Getter is a Reader that returns whole documents, for the few that may have drifted.

@@ -31,7 +31,7 @@ type verifier struct {
 	scan     scan
 	had      int64 // documents in the target after the walk
 	withheld bool  // the delete guard has blocked a delete
-	suspects map[string]pair
+	suspects map[string]comparison
 	// wrong holds the IDs of the extra documents found so far, because a listing may return an ID
 	// twice.
 	wrong map[string]bool
@@ -43,13 +43,13 @@ var errReplaced = errors.New("a newer verification or reconciliation pass has re
 
 // verify runs the verification that the record asks for.
 func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	if known != answer.Record.Served || f.target.Reader == nil || !answer.Record.Verification.Runs() {
+	if known != answer.Record.Served || f.target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
 	}
 	// Resume after an error; otherwise a large table might never finish.
 	if wanted := answer.Record.Verification; f.verifier == nil || f.verifier.result.ID != wanted.ID {
-		f.verifier = &verifier{fill: f, result: *wanted, suspects: map[string]pair{}, wrong: map[string]bool{}}
-		pace := atRate(requestedRate)
+		f.verifier = &verifier{fill: f, result: *wanted, suspects: map[string]comparison{}, wrong: map[string]bool{}}
+		pace := newRatePacer(requestedRate)
 		if wanted.Automatic {
 			pace.rate = automaticRate
 		}
@@ -75,37 +75,37 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 
 // run takes the missing and different documents from the walk, and the extra ones from the listing.
 func (v *verifier) run(ctx context.Context) (err error) {
-	if err := v.scan.walk(ctx, func(pairs map[string]pair) error { return v.collectSuspects(ctx, pairs, true) }); err != nil {
+	if err := v.scan.walkTable(ctx, func(pairs map[string]comparison) error { return v.collectSuspects(ctx, pairs, true) }); err != nil {
 		return err
 	}
-	if err := v.confirm(ctx); err != nil {
+	if err := v.confirmSuspects(ctx); err != nil {
 		return err
 	}
 	if v.had, err = v.target.Reader.Count(ctx, v.name); err != nil {
 		return err
 	}
-	if err := v.scan.listUnseen(ctx, func(pairs map[string]pair) error { return v.collectSuspects(ctx, pairs, false) }); err != nil {
+	if err := v.scan.listUnseenDocuments(ctx, func(pairs map[string]comparison) error { return v.collectSuspects(ctx, pairs, false) }); err != nil {
 		return err
 	}
-	return v.confirm(ctx)
+	return v.confirmSuspects(ctx)
 }
 
-// replaced reports whether a newer verification is requested, or another process is in charge.
-func (v *verifier) replaced() bool {
+// isSuperseded reports whether a newer verification is requested, or another process is in charge.
+func (v *verifier) isSuperseded() bool {
 	a := v.store.answer.Load()
-	return !a.InCharge || !a.Record.Verification.Runs() || a.Record.Verification.ID != v.result.ID
+	return !a.InCharge || !a.Record.Verification.IsRunning() || a.Record.Verification.ID != v.result.ID
 }
 
 // mayWaitForReplica reports whether nobody waits for the verification, or for its end.
-func (v *verifier) mayWaitForReplica() bool { return v.result.Automatic && !v.replaced() }
+func (v *verifier) mayWaitForReplica() bool { return v.result.Automatic && !v.isSuperseded() }
 
 // collectSuspects collects the suspects of a page, whose IDs come from the table or the target.
-func (v *verifier) collectSuspects(ctx context.Context, pairs map[string]pair, fromTable bool) error {
-	if v.replaced() {
+func (v *verifier) collectSuspects(ctx context.Context, pairs map[string]comparison, fromTable bool) error {
+	if v.isSuperseded() {
 		return errReplaced
 	}
 	if len(v.suspects) >= maxSuspects {
-		if err := v.confirm(ctx); err != nil {
+		if err := v.confirmSuspects(ctx); err != nil {
 			return err
 		}
 	}
@@ -121,9 +121,10 @@ func (v *verifier) collectSuspects(ctx context.Context, pairs map[string]pair, f
 	return nil
 }
 
-// confirm rechecks the suspects, counts those that are wrong, and repairs them if requested.
-func (v *verifier) confirm(ctx context.Context) error {
-	if err := v.scan.recheck(ctx, v.suspects, v.catchUp); err != nil {
+// confirmSuspects rechecks the suspects, counts those that are wrong, and repairs them if
+// requested.
+func (v *verifier) confirmSuspects(ctx context.Context) error {
+	if err := v.scan.recheckSuspects(ctx, v.suspects, v.awaitAllChangesApplied); err != nil {
 		return err
 	}
 	ids, r := slices.Sorted(maps.Keys(v.suspects)), &v.result
@@ -145,7 +146,7 @@ func (v *verifier) confirm(ctx context.Context) error {
 	}
 	// The table scan's count gives the number of extra documents, unless the query has lost rows
 	// since.
-	extra, guard := max(r.Extra, v.had-r.Checked), v.known().Passes.GuardAt(time.Now(), v.had)
+	extra, guard := max(r.Extra, v.had-r.Checked), v.leaderState().Passes.GuardAt(time.Now(), v.had)
 	if v.withheld = r.Automatic && r.Extra > 0 && !guard.Allows(extra, v.had-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
 	}
@@ -158,10 +159,10 @@ func (v *verifier) confirm(ctx context.Context) error {
 
 // repair rewrites documents, and counts those that are correct afterwards.
 func (v *verifier) repair(ctx context.Context, ids []string) error {
-	if err := v.rewrite(ctx, ids); err != nil {
+	if err := v.reloadAndWrite(ctx, ids); err != nil {
 		return err
 	}
-	now, err := v.compare(ctx, ids)
+	now, err := v.loadBothHashes(ctx, ids)
 	for _, p := range now {
 		if p.want == p.got {
 			v.result.Repaired++
@@ -170,15 +171,15 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 	return err
 }
 
-// catchUp waits until the fill has applied all changes committed so far: the pipeline has published
-// them and the related rows that they affect (touches), and the consumers have handled those
-// messages.
-func (v *verifier) catchUp(ctx context.Context) error {
+// awaitAllChangesApplied waits until the fill has applied all changes committed so far: the
+// pipeline has published them and the related rows that they affect (touches), and the consumers
+// have handled those messages.
+func (v *verifier) awaitAllChangesApplied(ctx context.Context) error {
 	// The pipeline's lag is based on a slightly old response of the database server.
 	const margin = time.Second
 	began := time.Now()
 	published := func(a *record.Answer) bool { return a.Unpublished >= 0 && a.Unpublished+margin < time.Since(began) }
-	answer, err := v.await(ctx, published)
+	answer, err := v.pollLeaderUntil(ctx, published)
 	if err != nil {
 		return err
 	}
@@ -186,15 +187,15 @@ func (v *verifier) catchUp(ctx context.Context) error {
 		touchesPublished := func(a *record.Answer) bool {
 			return !slices.ContainsFunc(a.TouchBackfills, func(id uint64) bool { return slices.Contains(answer.TouchBackfills, id) })
 		}
-		if _, err := v.await(ctx, touchesPublished); err != nil {
+		if _, err := v.pollLeaderUntil(ctx, touchesPublished); err != nil {
 			return err
 		}
 	}
-	return v.barrier(ctx)
+	return v.awaitConsumerBarrier(ctx)
 }
 
-// await polls the leader until its answer satisfies wanted.
-func (v *verifier) await(ctx context.Context, wanted func(*record.Answer) bool) (*record.Answer, error) {
+// pollLeaderUntil polls the leader until its answer satisfies wanted.
+func (v *verifier) pollLeaderUntil(ctx context.Context, wanted func(*record.Answer) bool) (*record.Answer, error) {
 	for wait.For(ctx, record.ReportEvery/4) {
 		// The report task logs any error.
 		if answer, err := v.store.report(ctx, record.Report{}); err == nil && wanted(answer) {

@@ -18,28 +18,28 @@ func (r *passFixture) verifyWeekly() record.Counts {
 	return r.record.Verification.Counts
 }
 
-func TestWeeklyRepair_KeepsWhatAPassWithholds(t *testing.T) {
+func TestWeeklyRepair_KeepsDocumentsProtectedByDeleteGuard(t *testing.T) {
 	withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
 		r.loading, r.record.Served.Passes.Regular = time.Second, "a materialized view"
-		r.set(0, 2800, "hidden")
+		r.setRows(0, 2800, "hidden")
 		if got := r.reconcile(); got.Deleted != 2000 || got.Held != 800 {
 			t.Fatalf("got %+v, want half of the documents deleted and 800 deletes withheld", got)
 		}
-		if got := r.verifyWeekly(); got.Extra != 800 || len(r.existing()) != 2000 {
-			t.Errorf("got %+v and %d documents, want the 800 extra documents kept", got, len(r.existing()))
+		if got := r.verifyWeekly(); got.Extra != 800 || len(r.existingIDs()) != 2000 {
+			t.Errorf("got %+v and %d documents, want the 800 extra documents kept", got, len(r.existingIDs()))
 		}
 	})
 }
 
-func TestWeeklyRepair_DeletesUpToHalf(t *testing.T) {
+func TestWeeklyRepair_DeletesAtMostHalfOfDocuments(t *testing.T) {
 	for missing, want := range map[int]int{2000: 2001, 2500: 4001} {
 		withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
-			r.set(0, missing, "")
-			r.set(4000, 4001, "inserted")
+			r.setRows(0, missing, "")
+			r.setRows(4000, 4001, "inserted")
 			got, held := r.verifyWeekly(), want == 4001
-			if len(r.existing()) != want || (r.reconcile().Held > 0) != held {
+			if len(r.existingIDs()) != want || (r.reconcile().Held > 0) != held {
 				t.Errorf("%d rows deleted: got %+v, %d documents and %+v, want %d documents and a hold: %t",
-					missing, got, len(r.existing()), r.record.Served.Passes.Last, want, held)
+					missing, got, len(r.existingIDs()), r.record.Served.Passes.Last, want, held)
 			}
 		})
 	}

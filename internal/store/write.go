@@ -61,14 +61,14 @@ func (f *fill) planBatch(batch []kafkasync.Message) batchWork {
 		}
 		version := consumer.Version(m)
 		if m.Op == kafkasync.Truncated {
-			if w.truncate = max(w.truncate, version); f.known().ReadsChildren() {
+			if w.truncate = max(w.truncate, version); f.leaderState().ReadsInheritingTables() {
 				w.pass = m.Table + " was truncated, and its inheriting tables may still have rows"
 			}
 			continue
 		}
 		// A backfill for all consumers omits inheriting tables. Without a Reader, the purge (sweep)
 		// after that backfill would delete their documents.
-		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.known().ReadsChildren() {
+		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.leaderState().ReadsInheritingTables() {
 			w.pass = m.Table + " was backfilled without its inheriting tables"
 		} else {
 			w.sweep = max(w.sweep, m.Sweep)
@@ -94,10 +94,10 @@ func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error 
 	}
 	w := f.planBatch(batch)
 	// Without a Reader, reconciliation runs as a backfill, and backfill messages carry no commit.
-	if pass := f.known().Passes.Current; pass != nil && f.target.Reader == nil {
+	if pass := f.leaderState().Passes.Current; pass != nil && f.target.Reader == nil {
 		w.commits = append(w.commits, pass.Commits()...)
 	}
-	if err := f.documents.Await(ctx, w.commits); err != nil {
+	if err := f.documents.AwaitVisible(ctx, w.commits); err != nil {
 		return err
 	}
 	if err := f.writeBatch(ctx, batch, w.docs); err != nil {
@@ -111,7 +111,7 @@ func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error 
 			return fmt.Errorf("deleting the documents of the truncated table %s: %w", f.def.Table, err)
 		}
 	}
-	if w.sweep > f.known().Sweep || w.pass != "" {
+	if w.sweep > f.leaderState().Sweep || w.pass != "" {
 		return f.store.sendEvent(ctx, record.Event{Fill: f.name, Sweep: w.sweep, RequestPass: w.pass})
 	}
 	return nil
@@ -129,18 +129,18 @@ func (f *fill) writeBatch(ctx context.Context, batch []kafkasync.Message, docs [
 	if len(docs) <= editMessages && f.isLive() {
 		express = f.store.editWriter
 	}
-	stop := f.overtake(ctx, batch, nil)
-	release, err := acquire(ctx, f.store.writers, express)
+	stop := f.writeEditsAheadOfBacklog(ctx, batch, nil)
+	release, err := acquireToken(ctx, f.store.writers, express)
 	if stop(); err != nil {
 		return err
 	}
-	defer f.overtake(ctx, batch, docs)()
+	defer f.writeEditsAheadOfBacklog(ctx, batch, docs)()
 	defer release()
 	return f.writeWithToken(ctx, docs)
 }
 
-// acquire takes a token from whichever semaphore has one first. others may be nil.
-func acquire(ctx context.Context, tokens, others chan struct{}) (release func(), err error) {
+// acquireToken takes a token from whichever semaphore has one first. others may be nil.
+func acquireToken(ctx context.Context, tokens, others chan struct{}) (release func(), err error) {
 	select {
 	case others <- struct{}{}:
 		return func() { <-others }, nil
@@ -151,7 +151,7 @@ func acquire(ctx context.Context, tokens, others chan struct{}) (release func(),
 	}
 }
 
-func withVersion(ids []string, version int64) []Document {
+func documentsAtVersion(ids []string, version int64) []Document {
 	docs := make([]Document, len(ids))
 	for i, id := range ids {
 		docs[i] = Document{ID: id, Version: version}
@@ -177,7 +177,7 @@ func (f *fill) writeLoaded(ctx context.Context, loaded []Document, rejected map[
 	if len(rejected) > 0 {
 		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return rejected[d.ID] != nil })
 	}
-	toWrite, err := f.withoutRedundant(ctx, toWrite)
+	toWrite, err := f.dropRedundantWrites(ctx, toWrite)
 	if err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 	if len(docs) == 0 {
 		return nil
 	}
-	release, err := acquire(ctx, f.store.writers, nil)
+	release, err := acquireToken(ctx, f.store.writers, nil)
 	if err != nil {
 		return err
 	}
@@ -209,12 +209,12 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 
 // loadWithToken is load for a caller that already holds a writer token.
 func (f *fill) loadWithToken(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
-	if err := f.store.queryBlocked(f.def.Query); err != nil {
+	if err := f.store.whyQueryBlocked(f.def.Query); err != nil {
 		return err
 	}
-	listed := rejectionReasons(f.known())
+	listed := rejectionReasons(f.leaderState())
 	for maxDocs := f.docsPerLoad.Load(); len(docs) > 0; {
-		part, began := firstPart(docs, int(maxDocs), listed), time.Now()
+		part, began := nextLoadChunk(docs, int(maxDocs), listed), time.Now()
 		rejected, size, err := f.loadPart(ctx, part)
 		// Use the wall clock: the monotonic clock stops while the machine is suspended.
 		age := time.Now().Round(0).Sub(began)
@@ -242,10 +242,10 @@ func (f *fill) loadWithToken(ctx context.Context, docs []Document, use func(load
 	return nil
 }
 
-// firstPart returns a copy of the documents to load next. A previously rejected document is loaded
-// alone: a slow row would fail the statement for the other rows, and several consecutive slow rows
-// would be blamed on the query.
-func firstPart(docs []Document, maxDocs int, listed map[string]string) []Document {
+// nextLoadChunk returns a copy of the documents to load next. A previously rejected document is
+// loaded alone: a slow row would fail the statement for the other rows, and several consecutive
+// slow rows would be blamed on the query.
+func nextLoadChunk(docs []Document, maxDocs int, listed map[string]string) []Document {
 	docs = docs[:min(len(docs), maxDocs)]
 	for i := range docs {
 		if _, rejected := listed[docs[i].ID]; rejected {
@@ -304,7 +304,7 @@ func (f *fill) loadPart(ctx context.Context, docs []Document) (rejected map[stri
 // reportRejections tells the leader which documents are newly rejected, and which are no longer
 // rejected.
 func (f *fill) reportRejections(ctx context.Context, docs []Document, rejected map[string]error) error {
-	known := f.known()
+	known := f.leaderState()
 	if len(rejected) == 0 && len(known.Refused) == 0 {
 		return nil
 	}

@@ -16,12 +16,12 @@ func redundant(d *Document, stored Stored) bool {
 	return stored.Version >= d.Version-1 && stored.Hash == Hash(d.Body)
 }
 
-// withoutRedundant returns the documents that must be written. Deletes are always written, because
-// they leave their version in the target.
+// dropRedundantWrites returns the documents that must be written. Deletes are always written,
+// because they leave their version in the target.
 //
 // The target's last refresh is recent enough to skip a write: a write that has landed since then
 // could just as well land after this check.
-func (f *fill) withoutRedundant(ctx context.Context, docs []Document) ([]Document, error) {
+func (f *fill) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
 	reader, ok := f.target.Reader.(VersionReader)
 	if !ok {
 		return docs, nil
@@ -35,7 +35,7 @@ func (f *fill) withoutRedundant(ctx context.Context, docs []Document) ([]Documen
 	if len(candidates) == 0 {
 		return docs, nil
 	}
-	stored, err := f.findEqual(ctx, candidates)
+	stored, err := f.findByHash(ctx, candidates)
 	if err != nil {
 		return nil, err
 	}

@@ -17,22 +17,22 @@ func (r *passFixture) handle(batch ...kafkasync.Message) {
 	}
 }
 
-func delayed(m kafkasync.Message) kafkasync.Message {
+func asDelayMessage(m kafkasync.Message) kafkasync.Message {
 	m.Delayed = time.Minute
 	return m
 }
 
 func TestDelayMessage_SkipsRedundantWrites(t *testing.T) {
 	r := newPassFixture(t, 3)
-	r.set(0, 3, "new")
+	r.setRows(0, 3, "new")
 	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12)}
 	r.handle(batch...)
-	r.set(1, 2, "visible only later")
+	r.setRows(1, 2, "visible only later")
 	r.record.Served.Refused = []record.Refusal{{ID: key(2), Why: "a timeout"}}
 	r.fill.store.answer.Store(&record.Answer{Record: r.record})
-	r.handle(delayed(batch[0]), delayed(batch[1]), delayed(batch[2]))
-	if refused := r.record.Served.Refused; r.writes != 4 || r.differences() != 0 || len(refused) > 0 {
-		t.Errorf("got %d writes, %d differences and the refused %v, want one write for three delay messages", r.writes, r.differences(), refused)
+	r.handle(asDelayMessage(batch[0]), asDelayMessage(batch[1]), asDelayMessage(batch[2]))
+	if refused := r.record.Served.Refused; r.writes != 4 || r.countDifferences() != 0 || len(refused) > 0 {
+		t.Errorf("got %d writes, %d differences and the refused %v, want one write for three delay messages", r.writes, r.countDifferences(), refused)
 	}
 	if r.handle(batch[0]); r.writes != 5 {
 		t.Errorf("got %d writes, want that an instant message is always written", r.writes)
@@ -46,7 +46,7 @@ func TestDelayMessage_ReadsOnlyUnrefreshedDocumentsByID(t *testing.T) {
 	r.handle(batch[:2]...)
 	target.refreshed = maps.Clone(r.docs)
 	r.handle(batch[2]) // the consumer merges the last message into its delay message
-	r.handle(delayed(batch[0]), delayed(batch[1]), delayed(batch[2]), delayed(batch[3]))
+	r.handle(asDelayMessage(batch[0]), asDelayMessage(batch[1]), asDelayMessage(batch[2]), asDelayMessage(batch[3]))
 	if version := r.docs[key(3)].Version; r.writes != 4 || target.detailed != 2 || version != 27 {
 		t.Errorf("got %d writes, %d reads by ID and the version %d, want 4, 2 and 27", r.writes, target.detailed, version)
 	}
@@ -57,11 +57,11 @@ func TestDelayMessage_ReadsOnlyUnrefreshedDocumentsByID(t *testing.T) {
 func TestDelayMessage_WinsOverSlowWriter(t *testing.T) {
 	for name, row := range map[string]string{"changed and changed back": "old", "inserted and deleted": ""} {
 		r := newPassFixture(t, 1)
-		if r.set(0, 1, row); row == "" {
+		if r.setRows(0, 1, row); row == "" {
 			clear(r.docs)
 		}
-		r.handle(delayed(message(key(0), 'u', 15)))
-		if _, err := r.Write(t.Context(), "", []Document{{ID: key(0), Version: 20, Body: body("in between")}}); err != nil || r.differences() != 0 {
+		r.handle(asDelayMessage(message(key(0), 'u', 15)))
+		if _, err := r.Write(t.Context(), "", []Document{{ID: key(0), Version: 20, Body: body("in between")}}); err != nil || r.countDifferences() != 0 {
 			t.Errorf("%s: got %v and %s, want that the late write is refused", name, err, r.docs[key(0)].Body)
 		}
 	}

@@ -47,8 +47,8 @@ func (f *fill) enqueue(ctx context.Context, batch []kafkasync.Message) error {
 	return nil
 }
 
-// trim deletes the consumed entries of a Queue, and logs new warnings.
-func (f *fill) trim(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+// trimQueue deletes the consumed entries of a Queue, and logs new warnings.
+func (f *fill) trimQueue(ctx context.Context, _ *record.Answer, known *record.Fill) error {
 	if f.target.Queue == nil || known.Stage == record.Planned {
 		return nil
 	}

@@ -56,7 +56,7 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 	return s
 }
 
-func (s *writeFixture) Await(_ context.Context, commits []source.Commit) error {
+func (s *writeFixture) AwaitVisible(_ context.Context, commits []source.Commit) error {
 	s.awaited = append(s.awaited, commits...)
 	return nil
 }
@@ -125,7 +125,7 @@ func (s *writeFixture) DeleteOlder(_ context.Context, _ string, version int64) e
 	return nil
 }
 
-func (s *writeFixture) Try(context.Context, Document) error { return nil }
+func (s *writeFixture) TryWrite(context.Context, Document) error { return nil }
 
 func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 	t.Helper()
@@ -134,7 +134,7 @@ func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 	}
 }
 
-func (s *writeFixture) has(t *testing.T, want string) {
+func (s *writeFixture) requireDocuments(t *testing.T, want string) {
 	t.Helper()
 	var all []string
 	for _, id := range slices.Sorted(maps.Keys(s.docs)) {
@@ -149,20 +149,20 @@ func message(key string, op kafkasync.Op, seq int64) kafkasync.Message {
 	return kafkasync.Message{Pipeline: "shop", Table: "public.t", Key: []byte(key), Op: op, Seq: seq}
 }
 
-func TestHandle_FollowsTableNotMessageOp(t *testing.T) {
+func TestHandle_WritesCurrentRowRegardlessOfMessageOp(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one", `["a",2]`: "two", "8": "eight", "9": "nine"})
 	s.docs["5"] = Document{ID: "5", Version: 2, Body: []byte("{}")}
 	delayed, otherTable, otherPipeline := message("1", 'd', 10), message("8", 'u', 15), message("9", 'u', 16)
 	delayed.Delayed, otherTable.Table, otherPipeline.Pipeline = time.Minute, "public.other", "other"
 	s.handle(t, delayed, message("1", 'u', 9), message(`["a",2]`, 'c', 11), message("5", 'u', 14), otherTable, otherPipeline)
-	s.has(t, `1={"name":"one"}@21 ["a",2]={"name":"two"}@22`)
+	s.requireDocuments(t, `1={"name":"one"}@21 ["a",2]={"name":"two"}@22`)
 }
 
 func TestHandle_TruncateKeepsLaterRows(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "again", "3": "new"})
 	s.docs["9"] = Document{ID: "9", Version: 2, Body: []byte("{}")}
 	s.handle(t, message("1", 'u', 10), message("2", 'u', 11), message("", 't', 12), message("1", 'c', 13), message("3", 'c', 14))
-	s.has(t, `1={"name":"again"}@26 3={"name":"new"}@28`)
+	s.requireDocuments(t, `1={"name":"again"}@26 3={"name":"new"}@28`)
 }
 
 func TestHandle_AwaitsEachTransactionOnce(t *testing.T) {
@@ -183,7 +183,7 @@ func TestHandle_RecordsRejectedDocumentAndContinues(t *testing.T) {
 		batch = append(batch, message(strconv.Itoa(id+1), 'u', 10))
 	}
 	s.handle(t, batch...)
-	s.has(t, `1={"name":"one"}@20 2={}@2 5={"name":"five"}@20`)
+	s.requireDocuments(t, `1={"name":"one"}@20 2={}@2 5={"name":"five"}@20`)
 	if got, want := fmt.Sprint(s.record.Next.Refused), "[{2 several rows} {3 ugly} {4 kafkasync cannot process the document because of a bug: index out of range}]"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -238,7 +238,7 @@ func TestLoad_DiscardsDocumentsOlderThanMaxAge(t *testing.T) {
 		if err := s.fill.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
 			t.Error("got no error, want that the batch comes again")
 		}
-		s.has(t, "")
+		s.requireDocuments(t, "")
 	})
 }
 
@@ -264,7 +264,7 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 }
 
 // The fixture's target has no Reader, like an HTTP target.
-func TestSweep_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
+func TestPurgeStale_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	s := newWriteFixture(map[string]string{})
 	var batch []kafkasync.Message
 	for n := range record.MaxRefused + 1 {
@@ -273,21 +273,21 @@ func TestSweep_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 		batch = append(batch, message(id, 'r', 10))
 	}
 	s.handle(t, batch...)
-	if err := s.fill.sweep(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
+	if err := s.fill.purgeStaleDocuments(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that the sweep waits and all stay", err, len(s.docs))
 	}
 	// The leader does this when it resends the rows.
 	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10
-	if err := s.fill.sweep(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
+	if err := s.fill.purgeStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that all stay until they have been sent again", err, len(s.docs))
 	}
 	s.record.Next.MoreRefused, s.record.Next.Swept, s.record.Next.Adopt = true, 0, true
-	if err := s.fill.sweep(t.Context(), 20); err != nil || len(s.docs) != 0 {
+	if err := s.fill.purgeStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != 0 {
 		t.Errorf("got %v and %d documents in a fill that an operator has ordered, want none", err, len(s.docs))
 	}
 }
 
-func TestRun_StopsWritingUnmarkedTargetWithoutLeader(t *testing.T) {
+func TestRun_StopsWritingToUnfencedTargetWhenLeaderIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cut := newWriteFixture(nil), atomic.Bool{}
 		store := s.fill.store
@@ -338,16 +338,16 @@ func TestCheckQuery_BlocksHarmfulQuery(t *testing.T) {
 	if err := errors.Join(store.checkQuery(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v while the database does not answer, want the reason from before", err)
 	}
-	s.has(t, "")
+	s.requireDocuments(t, "")
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found[1:], nil }
 	if err := store.checkQuery(t.Context()); err != nil || len(store.warnings) != 1 {
 		t.Errorf("got %v and the warnings %v, want one warning", err, store.warnings)
 	}
 	s.handle(t, batch...)
-	s.has(t, `1={"name":"one"}@20`)
+	s.requireDocuments(t, `1={"name":"one"}@20`)
 }
 
-func TestHandle_PassBackfillAwaitsRequestingCommit(t *testing.T) {
+func TestHandle_ReconciliationBackfillAwaitsCommitVisibility(t *testing.T) {
 	s := newWriteFixture(nil)
 	s.record.Next.Passes.Current = &record.Pass{Request: record.Request{Pos: "0/1", Xid: 7}}
 	s.handle(t, message("1", 'r', 1))
@@ -356,27 +356,27 @@ func TestHandle_PassBackfillAwaitsRequestingCommit(t *testing.T) {
 	}
 }
 
-func TestFinish_InterruptedPassDoesNotBlockResendSweep(t *testing.T) {
+func TestFinishLoad_InterruptedReconciliationDoesNotBlockPurge(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newWriteFixture(nil)
 		s.fill.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
 		s.record.Apply(&record.Event{Fill: s.record.Next.Name, Served: true}, time.Now())
 		f := s.record.Served
 		f.Stage, f.Sweep, f.Resending, f.Passes.Current = record.Sent, 5, resending, &record.Pass{ID: 1}
-		if err := s.fill.finish(t.Context(), &record.Answer{Record: s.record}, f); err != nil || f.Swept != want {
+		if err := s.fill.finishLoad(t.Context(), &record.Answer{Record: s.record}, f); err != nil || f.Swept != want {
 			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, f.Swept, want)
 		}
 	}
 }
 
-func TestRepeat_LogsRecoveryOnce(t *testing.T) {
+func TestRepeatTask_LogsRecoveryOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		s := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		back := time.Now().Add(20 * time.Second)
-		s.repeat(ctx, "count", time.Second, func(context.Context) error {
+		s.repeatTask(ctx, "count", time.Second, func(context.Context) error {
 			if time.Now().Before(back) {
 				return errors.New("connection refused")
 			}

@@ -51,8 +51,9 @@ func (d *Document) AppendVectors(dst []byte) []byte {
 	return dst
 }
 
-// AppendSources appends a JSON object with the Source hash of each vector that the document has.
-func (d *Document) AppendSources(dst []byte) []byte {
+// AppendVectorSources appends a JSON object with the Source hash of each vector that the document
+// has.
+func (d *Document) AppendVectorSources(dst []byte) []byte {
 	dst = append(dst, '{')
 	separator := ""
 	for _, v := range d.Vectors {
@@ -68,9 +69,9 @@ type VectorReader interface {
 	// Vectors returns, by ID, the vectors that documents have in the given fields. It sees every
 	// acknowledged write.
 	Vectors(ctx context.Context, fill string, ids, fields []string) (map[string][]Vector, error)
-	// Pending returns up to limit IDs of documents with VectorsPending, and their total number, as
-	// of the last refresh. It may include deleted documents, until they are deleted again.
-	Pending(ctx context.Context, fill string, limit int) (ids []string, total int64, err error)
+	// ListPending returns up to limit IDs of documents with VectorsPending, and their total number,
+	// as of the last refresh. It may include deleted documents, until they are deleted again.
+	ListPending(ctx context.Context, fill string, limit int) (ids []string, total int64, err error)
 }
 
 // Leader gives an Embedder access to the store's replicated state.
@@ -102,8 +103,8 @@ func (s storeLeader) Answer() *record.Answer { return s.answer.Load() }
 
 func (s storeLeader) Send(ctx context.Context, e record.Event) error { return s.sendEvent(ctx, e) }
 
-// embeds returns the vectors that this process writes to the fill.
-func (f *fill) embeds() []record.Embed {
+// embedSettings returns the vectors that this process writes to the fill.
+func (f *fill) embedSettings() []record.Embed {
 	switch own := &f.store.cfg.Definition; {
 	case f.target.Embedder == nil:
 		return nil
@@ -115,7 +116,7 @@ func (f *fill) embeds() []record.Embed {
 
 // writeToTarget writes loaded documents, with vectors if the fill has any.
 func (f *fill) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
-	if embeds := f.embeds(); len(embeds) > 0 {
+	if embeds := f.embedSettings(); len(embeds) > 0 {
 		return f.target.Embedder.Write(ctx, storeLeader{f.store}, f.name, embeds, docs)
 	}
 	return f.target.Writer.Write(ctx, f.name, docs)
@@ -128,8 +129,8 @@ func (f *fill) vectorTasks() []task {
 	}
 	return []task{
 		{"embed", checkInterval, true, []step{f.maintainEmbedder}},
-		{"count vectors", checkInterval, false, []step{f.countPending}},
-		{"finish vectors", afterReport, false, []step{f.finishVectors}},
+		{"count vectors", checkInterval, false, []step{f.countPendingVectors}},
+		{"finish vectors", afterReport, false, []step{f.embedPendingDocuments}},
 	}
 }
 
@@ -140,15 +141,15 @@ func (f *fill) maintainEmbedder(ctx context.Context, answer *record.Answer, know
 	return f.target.Embedder.Maintain(ctx, storeLeader{f.store})
 }
 
-// listPending returns up to limit documents whose vectors are pending, and counts them all.
-func (f *fill) listPending(ctx context.Context, limit int) ([]string, error) {
+// listPendingVectors returns up to limit documents whose vectors are pending, and counts them all.
+func (f *fill) listPendingVectors(ctx context.Context, limit int) ([]string, error) {
 	reader, ok := f.target.Reader.(VectorReader)
-	if !ok || len(f.embeds()) == 0 {
+	if !ok || len(f.embedSettings()) == 0 {
 		return nil, nil
 	}
 	f.countingVectors.Lock()
 	defer f.countingVectors.Unlock()
-	ids, total, err := reader.Pending(ctx, f.name, limit)
+	ids, total, err := reader.ListPending(ctx, f.name, limit)
 	if err != nil {
 		return nil, fmt.Errorf("listing the documents that wait for a vector: %w", err)
 	}
@@ -156,69 +157,69 @@ func (f *fill) listPending(ctx context.Context, limit int) ([]string, error) {
 	return ids, nil
 }
 
-func (f *fill) countPending(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+func (f *fill) countPendingVectors(ctx context.Context, _ *record.Answer, known *record.Fill) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
-	_, err := f.listPending(ctx, 0)
+	_, err := f.listPendingVectors(ctx, 0)
 	return err
 }
 
-// recountPending updates the count, so that it includes every acknowledged write.
-func (f *fill) recountPending(ctx context.Context) error {
-	if err := f.refresh(ctx); err != nil {
+// recountPendingVectors updates the count, so that it includes every acknowledged write.
+func (f *fill) recountPendingVectors(ctx context.Context) error {
+	if err := f.refreshTarget(ctx); err != nil {
 		return err
 	}
-	_, err := f.listPending(ctx, 0)
+	_, err := f.listPendingVectors(ctx, 0)
 	return err
 }
 
-// awaitsVectors reports whether a document that is not rejected has a pending vector. Its callers
-// run several times a second, so it trusts a count that is too high.
-func (f *fill) awaitsVectors(ctx context.Context) (bool, error) {
-	known := f.known()
-	if len(f.embeds()) == 0 {
+// hasPendingVectors reports whether a document that is not rejected has a pending vector. Its
+// callers run several times a second, so it trusts a count that is too high.
+func (f *fill) hasPendingVectors(ctx context.Context) (bool, error) {
+	known := f.leaderState()
+	if len(f.embedSettings()) == 0 {
 		return false, nil
 	}
 	if f.pendingVectors.Load() > int64(len(known.Refused)) {
 		return true, nil
 	}
-	if err := f.refresh(ctx); err != nil {
+	if err := f.refreshTarget(ctx); err != nil {
 		return false, err
 	}
-	ids, err := f.listPending(ctx, record.MaxRefused+1)
+	ids, err := f.listPendingVectors(ctx, record.MaxRefused+1)
 	rejected := rejectionReasons(known)
 	return slices.ContainsFunc(ids, func(id string) bool { return rejected[id] == "" }), err
 }
 
 func (f *fill) canEmbed() bool {
-	embeds := f.embeds()
+	embeds := f.embedSettings()
 	return len(embeds) > 0 && f.target.Embedder.Available(storeLeader{f.store}, embeds)
 }
 
-// finishVectors rewrites the documents whose vectors are pending. The target is the only record of
-// them, so the backlog has no size limit and survives any crash.
-func (f *fill) finishVectors(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+// embedPendingDocuments rewrites the documents whose vectors are pending. The target is the only
+// record of them, so the backlog has no size limit and survives any crash.
+func (f *fill) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Fill) error {
 	for known.Stage == record.Sent && f.pendingVectors.Load() > 0 && f.canEmbed() && f.store.answer.Load().InCharge {
 		version, err := f.reserveVersion(ctx)
 		if err != nil {
 			return err
 		}
-		if err := f.awaitHandled(ctx); err != nil { // see repairSuspects
+		if err := f.awaitMessagesHandled(ctx); err != nil { // see repairSuspects
 			return err
 		}
-		ids, err := f.listPending(ctx, maxKeys)
+		ids, err := f.listPendingVectors(ctx, maxKeys)
 		if err != nil {
 			return err
 		}
 		before := f.pendingVectors.Load()
 		// A rejected document stays pending, and is left to retryRejected.
-		rejected := rejectionReasons(f.known())
+		rejected := rejectionReasons(f.leaderState())
 		ids = slices.DeleteFunc(ids, func(id string) bool { return rejected[id] != "" })
-		if err := f.write(ctx, withVersion(ids, version)); err != nil {
+		if err := f.write(ctx, documentsAtVersion(ids, version)); err != nil {
 			return err
 		}
-		if err := f.recountPending(ctx); err != nil {
+		if err := f.recountPendingVectors(ctx); err != nil {
 			return err
 		}
 		if f.pendingVectors.Load() >= before && !wait.For(ctx, checkInterval) {
@@ -228,10 +229,10 @@ func (f *fill) finishVectors(ctx context.Context, _ *record.Answer, known *recor
 	return nil
 }
 
-// mixedModels returns an error if the configured definition must not replace the documents.
-func (s *Store) mixedModels(known *record.Record) error {
-	field := known.MixedField(&s.cfg.Definition)
-	if field == "" || s.ephemeral() {
+// checkModelChange returns an error if the configured definition must not replace the documents.
+func (s *Store) checkModelChange(known *record.Record) error {
+	field := known.FieldWithChangedModel(&s.cfg.Definition)
+	if field == "" || s.isEphemeral() {
 		return nil
 	}
 	return &kafkasync.Fault{

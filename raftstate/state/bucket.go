@@ -60,9 +60,9 @@ func Pauses() Bucket[time.Time] {
 	}
 }
 
-// Overflows holds, for each pipeline, the times at which it resumed after its slot exceeded the WAL
-// retention limit.
-func Overflows() Bucket[[]time.Time] { return listBucket("overflows/", encodeTime, decodeTime) }
+// SlotOverflowTimes holds, for each pipeline, the times at which it resumed after its slot exceeded
+// the WAL retention limit.
+func SlotOverflowTimes() Bucket[[]time.Time] { return listBucket("overflows/", encodeTime, decodeTime) }
 
 // Topics holds, for each pipeline, the offsets that Kafka has acknowledged: sorted strings in the
 // format of package pipeline, each containing a space.
@@ -91,7 +91,7 @@ func textBucket(prefix string) Bucket[string] {
 
 // DeletePipelineCommands returns the commands that delete a pipeline from all buckets.
 func DeletePipelineCommands(pipeline string) []Name {
-	return []Name{Pauses().Put(pipeline, time.Time{}), Topics().Put(pipeline, nil), Overflows().Put(pipeline, nil)}
+	return []Name{Pauses().Put(pipeline, time.Time{}), Topics().Put(pipeline, nil), SlotOverflowTimes().Put(pipeline, nil)}
 }
 
 // listBucket returns a bucket of slices that stores one DelayRule per element.

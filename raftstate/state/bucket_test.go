@@ -84,12 +84,12 @@ func TestTopics_EncodingIsBackwardCompatible(t *testing.T) {
 func TestSlotOverflowTimes_SurviveSnapshot(t *testing.T) {
 	times := []time.Time{time.Date(2026, 12, 1, 8, 0, 0, 0, time.UTC), time.Date(2026, 12, 1, 9, 0, 0, 5, time.UTC)}
 	s := New()
-	if _, err := s.Apply(Overflows().Put("shop", times)); err != nil {
+	if _, err := s.Apply(SlotOverflowTimes().Put("shop", times)); err != nil {
 		t.Fatal(err)
 	}
 	restored, err := DecodeSnapshot(EncodeSnapshot(s))
-	if err != nil || !slices.Equal(Overflows().Get(&restored, "shop"), times) {
-		t.Errorf("got %v, %v, want %v", Overflows().Get(&restored, "shop"), err, times)
+	if err != nil || !slices.Equal(SlotOverflowTimes().Get(&restored, "shop"), times) {
+		t.Errorf("got %v, %v, want %v", SlotOverflowTimes().Get(&restored, "shop"), err, times)
 	}
 	for _, forget := range DeletePipelineCommands("shop") {
 		if _, err := restored.Apply(forget); err != nil {

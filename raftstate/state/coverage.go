@@ -111,8 +111,9 @@ func (r *Record) recordSkippedAsGaps() {
 	r.lost = nil
 }
 
-// GaveUp reports whether there are skipped changes that have not been recorded as gaps yet.
-func (r *Record) GaveUp() bool { return r.lost != nil }
+// HasSkippedChanges reports whether there are skipped changes that have not been recorded as gaps
+// yet.
+func (r *Record) HasSkippedChanges() bool { return r.lost != nil }
 
 func isDropped(c source.Coverage) bool {
 	_, dropped := c.DroppedAt()

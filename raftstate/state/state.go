@@ -121,9 +121,9 @@ func (s *State) Apply(c Command) (Record, error) {
 // ClusterID returns the cluster's ID, or "" before the first Identify.
 func (s *State) ClusterID() string { return s.clusterID }
 
-// Pairs returns the delayed topics in use, sorted by topic and delay. The caller must not modify
-// the slice.
-func (s *State) Pairs() []kafkasync.Pair { return s.pairs }
+// DelayedTopics returns the delayed topics in use, sorted by topic and delay. The caller must not
+// modify the slice.
+func (s *State) DelayedTopics() []kafkasync.Pair { return s.pairs }
 
 // DelayRules returns each member's delay patterns. The caller must not modify the map, which Apply
 // updates in place.

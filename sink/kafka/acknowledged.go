@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// Recall implements sink.Sink.
-func (s *Sink) Recall(topics []sink.Topic) {
+// SetKnownEndOffsets implements sink.Sink.
+func (s *Sink) SetKnownEndOffsets(topics []sink.Topic) {
 	for _, t := range topics {
 		if used := s.topics[t.Name]; used != nil {
 			used.SetEndOffsets(t.Ends)
@@ -21,19 +21,19 @@ func (s *Sink) Recall(topics []sink.Topic) {
 	}
 }
 
-// Acknowledged implements sink.Sink.
-func (s *Sink) Acknowledged() []sink.Topic {
+// AckedEndOffsets implements sink.Sink.
+func (s *Sink) AckedEndOffsets() []sink.Topic {
 	s.topicsMu.Lock()
 	defer s.topicsMu.Unlock()
 	topics := make([]sink.Topic, 0, len(s.topics))
 	for name, t := range s.topics {
-		topics = append(topics, sink.Topic{Name: name, Ends: t.Ends()})
+		topics = append(topics, sink.Topic{Name: name, Ends: t.AckedEndOffsets()})
 	}
 	return topics
 }
 
-// Survey implements sink.Sink. The end offset of a leaderless partition is unknown.
-func (s *Sink) Survey(ctx context.Context, names []string) ([]sink.Topic, error) {
+// FetchTopics implements sink.Sink. The end offset of a leaderless partition is unknown.
+func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, error) {
 	brokers := rdkafka.Offsets{Admin: s.admin, KeepLeaderless: true}
 	// Fetch the IDs before the end offsets. If a topic is recreated in between, the result has the
 	// old ID with the new offsets, and the next call detects the new ID. The reverse order would
@@ -63,8 +63,8 @@ func (s *Sink) Survey(ctx context.Context, names []string) ([]sink.Topic, error)
 	return topics, nil
 }
 
-// Locate implements sink.Sink.
-func (s *Sink) Locate(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
+// PrepareDelayedTopic implements sink.Sink.
+func (s *Sink) PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
 	if s.broken != nil {
 		return kafkasync.Pair{}, fmt.Errorf("fetching the end offsets of topic %s after the Kafka producer has failed: %w", topic, s.broken)
 	}
@@ -87,7 +87,7 @@ func (s *Sink) Locate(ctx context.Context, topic string, delay time.Duration) (k
 func (s *Sink) fetchEndOffsets(ctx context.Context, name string) (id string, ends []int64, err error) {
 	started := time.Now()
 	err = s.retry(ctx, func(ctx context.Context) error {
-		found, err := s.Survey(ctx, []string{name})
+		found, err := s.FetchTopics(ctx, []string{name})
 		if err != nil {
 			return err
 		}

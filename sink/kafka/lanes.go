@@ -49,9 +49,9 @@ type spreadPartition struct {
 	messages []*kafkasync.Message
 }
 
-// partitionsToSpread groups a batch by partition, or returns nil if the batch is not to be spread.
-// Only changes are spread: the latency of backfill and delay messages does not matter.
-func (s *Sink) partitionsToSpread(msgs []kafkasync.Message) (partitions []spreadPartition) {
+// partitionsForParallelSend groups a batch by partition, or returns nil if the batch is not to be
+// spread. Only changes are spread: the latency of backfill and delay messages does not matter.
+func (s *Sink) partitionsForParallelSend(msgs []kafkasync.Message) (partitions []spreadPartition) {
 	if len(msgs) < minSpreadPartitions || len(msgs) > maxSpreadMessages {
 		return nil
 	}
@@ -74,9 +74,9 @@ func (s *Sink) partitionsToSpread(msgs []kafkasync.Message) (partitions []spread
 	return partitions
 }
 
-// readyLanes returns the additional producers if they know all the partitions. Otherwise it starts
-// connecting them, and returns nil.
-func (s *Sink) readyLanes(partitions []spreadPartition) *lanes {
+// readyParallelProducers returns the additional producers if they know all the partitions.
+// Otherwise it starts connecting them, and returns nil.
+func (s *Sink) readyParallelProducers(partitions []spreadPartition) *lanes {
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (s *Sink) readyLanes(partitions []spreadPartition) *lanes {
 		return l
 	}
 	go func() {
-		if err := s.connectLanes(l, unknown); err != nil {
+		if err := s.connectParallelProducers(l, unknown); err != nil {
 			s.log.Debug("additional Kafka producers could not connect", "err", err)
 			select {
 			case <-time.After(laneRetryDelay):
@@ -109,8 +109,8 @@ func (s *Sink) readyLanes(partitions []spreadPartition) *lanes {
 	return nil
 }
 
-// connectLanes opens the missing producers, and fetches the partitions of the topics.
-func (s *Sink) connectLanes(l *lanes, topics []string) error {
+// connectParallelProducers opens the missing producers, and fetches the partitions of the topics.
+func (s *Sink) connectParallelProducers(l *lanes, topics []string) error {
 	for len(l.producers) < laneCount {
 		properties := s.cfg.producerProperties(s.bound)
 		properties["linger.ms"] = "1" // Flush blocks, so Publish can flush only the main producer
@@ -145,17 +145,17 @@ func (s *Sink) connectLanes(l *lanes, topics []string) error {
 	return nil
 }
 
-// publishOverLanes publishes a batch in parallel: its partitions are assigned round-robin to the
+// publishInParallel publishes a batch in parallel: its partitions are assigned round-robin to the
 // main producer and the additional producers (lanes).
-func (s *Sink) publishOverLanes(ctx context.Context, l *lanes, partitions []spreadPartition) error {
+func (s *Sink) publishInParallel(ctx context.Context, l *lanes, partitions []spreadPartition) error {
 	for i, p := range partitions {
 		// The main producer partitions its records itself, and so notices added partitions.
 		producer, topic, number := s.producer, p.topic, rdkafka.PartitionByKey
 		if lane := i%(laneCount+1) - 1; lane >= 0 {
 			producer, topic, number = l.producers[lane], l.topics[p.topic.Name()].handles[lane], p.number
 			// Detecting a truncated log needs the partition's last offset from any producer.
-			topic.MergeEnd(p.topic, number)
-			defer p.topic.MergeEnd(topic, number)
+			topic.MergeEndOffset(p.topic, number)
+			defer p.topic.MergeEndOffset(topic, number)
 		}
 		s.batch.producer = producer
 		for _, m := range p.messages {

@@ -90,8 +90,8 @@ func TestParallelProducers_KeepOrderAndEndOffsets(t *testing.T) {
 		}
 		lastSeq[r.Partition], partitions[string(r.Key)] = r.Seq, r.Partition
 	}
-	found, err := f.Survey(t.Context(), []string{"products"})
-	if got := f.Acknowledged(); err != nil || len(records) != f.sent || !slices.Equal(got[0].Ends, found[0].Ends) {
+	found, err := f.FetchTopics(t.Context(), []string{"products"})
+	if got := f.AckedEndOffsets(); err != nil || len(records) != f.sent || !slices.Equal(got[0].Ends, found[0].Ends) {
 		t.Errorf("got %d records, the end offsets %v and %v, want %d records and %v", len(records), got, err, f.sent, found)
 	}
 }
@@ -114,9 +114,9 @@ func TestParallelProducers_DetectTruncatedLog(t *testing.T) {
 	msgs, ends := f.changes(100), make([]int64, 12)
 	second := f.secondPartition(msgs)
 	ends[second] = 1 << 40
-	f.Recall([]sink.Topic{{Name: "products", Ends: ends}})
+	f.SetKnownEndOffsets([]sink.Topic{{Name: "products", Ends: ends}})
 	err := f.Publish(t.Context(), msgs)
-	if got := f.Acknowledged()[0].Ends[second]; err == nil || got != ^ends[second] {
+	if got := f.AckedEndOffsets()[0].Ends[second]; err == nil || got != ^ends[second] {
 		t.Errorf("got %v and the end offset %d, want an error and %d", err, got, ^ends[second])
 	}
 }

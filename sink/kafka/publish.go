@@ -48,9 +48,9 @@ func (s *Sink) Partition(m *kafkasync.Message) int32 {
 func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	s.batch.reset() // a failed call may have left records in it
-	partitions := s.partitionsToSpread(msgs)
-	if l := s.readyLanes(partitions); l != nil {
-		return s.publishOverLanes(ctx, l, partitions)
+	partitions := s.partitionsForParallelSend(msgs)
+	if l := s.readyParallelProducers(partitions); l != nil {
+		return s.publishInParallel(ctx, l, partitions)
 	}
 	s.batch.producer = s.producer
 	for i := range msgs {

@@ -35,7 +35,7 @@ func mute(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func TestReach_ReportsConnectivity(t *testing.T) {
+func TestCheckBrokersReachable_ReportsConnectivity(t *testing.T) {
 	_, answers := fake(t)
 	_, refuses := fake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "cdc", "another"))
 	silent := mute(t)
@@ -75,7 +75,7 @@ func TestReach_ReportsConnectivity(t *testing.T) {
 }
 
 // A large cluster has very many topics, and takes longer to list them than an answer may take.
-func TestReach_DoesNotListTopics(t *testing.T) {
+func TestCheckBrokersReachable_DoesNotListTopics(t *testing.T) {
 	cluster, cfg := fake(t, kfake.SeedTopics(1, "of-others"))
 	var asked, all atomic.Int32
 	cluster.ControlKey(int16(kmsg.Metadata), func(r kmsg.Request) (kmsg.Response, error, bool) {

@@ -18,7 +18,7 @@ func testDetectsLogTruncation(t *testing.T, h Harness) {
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
 	mustPublish(t, s, Messages(topic, 1, 100))
-	acknowledged, polled := s.Acknowledged(), mustFetchTopic(t, s, topic)
+	acknowledged, polled := s.AckedEndOffsets(), mustFetchTopic(t, s, topic)
 	closeSink(t, s)
 	if len(acknowledged) != 1 || acknowledged[0].Name != topic || len(polled.Ends) != int(partitions) || !reflect.DeepEqual(acknowledged[0].Ends, polled.Ends) {
 		t.Fatalf("got %+v acknowledged, want one topic that ends as in %+v", acknowledged, polled)
@@ -27,7 +27,7 @@ func testDetectsLogTruncation(t *testing.T, h Harness) {
 	// A later sink compares the offsets with those of the earlier one.
 	s = h.Open(t)
 	mustPrepare(t, s, topic)
-	s.Recall([]sink.Topic{polled, {Name: "unused", Ends: []int64{1}}})
+	s.SetKnownEndOffsets([]sink.Topic{polled, {Name: "unused", Ends: []int64{1}}})
 	mustPublish(t, s, Messages(topic, 101, 100))
 	polled = mustFetchTopic(t, s, topic)
 	closeSink(t, s)
@@ -39,11 +39,11 @@ func testDetectsLogTruncation(t *testing.T, h Harness) {
 	for p := range expected.Ends {
 		expected.Ends[p] += 1000
 	}
-	s.Recall([]sink.Topic{expected})
+	s.SetKnownEndOffsets([]sink.Topic{expected})
 	if err := s.Publish(t.Context(), Messages(topic, 201, 100)); err == nil {
 		t.Error("of messages with lower offsets than earlier ones: got nil, want an error")
 	}
-	found := s.Acknowledged()
+	found := s.AckedEndOffsets()
 	if len(found) != 1 || !slices.ContainsFunc(found[0].Ends, func(end int64) bool { return end < 0 }) {
 		t.Errorf("got %+v, want the complement of an end in %+v", found, expected)
 	}
@@ -57,7 +57,7 @@ func testDetectsLogTruncation(t *testing.T, h Harness) {
 
 func mustFetchTopic(t *testing.T, s sink.Sink, topic string) sink.Topic {
 	t.Helper()
-	found, err := s.Survey(t.Context(), []string{topic, topic + "-that-is-not-there"})
+	found, err := s.FetchTopics(t.Context(), []string{topic, topic + "-that-is-not-there"})
 	if err != nil || len(found) == 0 || found[0].Name != topic {
 		t.Fatalf("got %+v and %v, want the topic %s", found, err, topic)
 	}
@@ -136,8 +136,8 @@ func (s *MemorySink) trackEndOffsets(msgs []kafkasync.Message) (grown func() err
 	}
 }
 
-// Recall implements sink.Sink.
-func (s *MemorySink) Recall(topics []sink.Topic) {
+// SetKnownEndOffsets implements sink.Sink.
+func (s *MemorySink) SetKnownEndOffsets(topics []sink.Topic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range topics {
@@ -147,8 +147,8 @@ func (s *MemorySink) Recall(topics []sink.Topic) {
 	}
 }
 
-// Acknowledged implements sink.Sink.
-func (s *MemorySink) Acknowledged() (topics []sink.Topic) {
+// AckedEndOffsets implements sink.Sink.
+func (s *MemorySink) AckedEndOffsets() (topics []sink.Topic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name, ends := range s.seen {
@@ -157,8 +157,8 @@ func (s *MemorySink) Acknowledged() (topics []sink.Topic) {
 	return topics
 }
 
-// Survey implements sink.Sink. A topic exists if it has been used since it was last dropped.
-func (s *MemorySink) Survey(ctx context.Context, names []string) (topics []sink.Topic, err error) {
+// FetchTopics implements sink.Sink. A topic exists if it has been used since it was last dropped.
+func (s *MemorySink) FetchTopics(ctx context.Context, names []string) (topics []sink.Topic, err error) {
 	for _, name := range names {
 		if s.store.exists(name) {
 			id, ends := s.store.topicIDAndEnds(name)

@@ -13,12 +13,12 @@ func testReportsEndOffsets(t *testing.T, h Harness) {
 	const before, after, delay = 100, 50, 5 * time.Minute
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
-	fresh := mustLocate(t, s, topic, delay)
+	fresh := mustPrepareDelayedTopic(t, s, topic, delay)
 	if fresh.Topic != topic || fresh.Delay != delay || !reflect.DeepEqual(fresh.Ends, make([]int64, partitions)) {
 		t.Errorf("of a new topic: got %+v, want %s, %s and the beginning of %d partitions", fresh, topic, delay, partitions)
 	}
 	mustPublish(t, s, Messages(topic, 1, before))
-	pair := mustLocate(t, s, topic, delay)
+	pair := mustPrepareDelayedTopic(t, s, topic, delay)
 	if pair.ID != fresh.ID || len(pair.Ends) != int(partitions) {
 		t.Fatalf("of the topic in use: got %+v, want the same id as in %+v and as many partitions", pair, fresh)
 	}
@@ -29,7 +29,7 @@ func testReportsEndOffsets(t *testing.T, h Harness) {
 			t.Errorf("got seq %d at %d on partition %d that ended at %d, want it on the other side", r.Seq, r.Offset, r.Partition, end)
 		}
 	}
-	if _, err := s.Locate(t.Context(), topic, delay); err == nil {
+	if _, err := s.PrepareDelayedTopic(t.Context(), topic, delay); err == nil {
 		t.Error("locating after Close: got nil, want an error")
 	}
 }
@@ -38,20 +38,20 @@ func testRecreatedTopicHasNewID(t *testing.T, h Harness) {
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
 	mustPublish(t, s, Messages(topic, 1, 10))
-	was := mustLocate(t, s, topic, time.Minute)
+	was := mustPrepareDelayedTopic(t, s, topic, time.Minute)
 	closeSink(t, s)
 	h.Drop(t, topic)
 	s = h.Open(t)
-	is := mustLocate(t, s, topic, time.Minute)
+	is := mustPrepareDelayedTopic(t, s, topic, time.Minute)
 	closeSink(t, s)
 	if is.ID == was.ID || !reflect.DeepEqual(is.Ends, make([]int64, partitions)) {
 		t.Errorf("got %+v after %+v, want another id and the beginnings", is, was)
 	}
 }
 
-func mustLocate(t *testing.T, s sink.Sink, topic string, delay time.Duration) kafkasync.Pair {
+func mustPrepareDelayedTopic(t *testing.T, s sink.Sink, topic string, delay time.Duration) kafkasync.Pair {
 	t.Helper()
-	pair, err := s.Locate(t.Context(), topic, delay)
+	pair, err := s.PrepareDelayedTopic(t.Context(), topic, delay)
 	if err != nil {
 		t.Fatalf("locating topic %s: %v", topic, err)
 	}

@@ -27,14 +27,14 @@ type Visibility struct {
 	Lacked  []source.Commit // the commits that are unknown to the server
 }
 
-// Await implements source.Documents.
+// AwaitVisible implements source.Documents.
 //
 // A transaction can be unknown to the server for two reasons. Either the server is the old primary,
 // and the checkpoint will soon point to the new one. Or it is the new primary, and the transaction
 // was lost in the failover and will never arrive. Only waiting distinguishes the two cases.
 // AwaitVisible waits once per failover: after that, any unknown transaction from before the wait
 // counts as lost.
-func (l *Loader[C]) Await(ctx context.Context, commits []source.Commit) error {
+func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) error {
 	ask := l.db.Watch(commits)
 	if ask == nil {
 		return nil

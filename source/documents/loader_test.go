@@ -164,7 +164,7 @@ func TestLoader_CloseLetsConnectionsInUseFinish(t *testing.T) {
 	}
 }
 
-func TestAwait_WaitsOnceForTransactionsLostInFailover(t *testing.T) {
+func TestAwaitVisible_WaitsOnceForTransactionsLostInFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := (&fakeDatabase{answer: func(all []source.Commit) Visibility { return Visibility{Lacked: all} }}).loader(t)
 		failover := time.Now()
@@ -173,7 +173,7 @@ func TestAwait_WaitsOnceForTransactionsLostInFailover(t *testing.T) {
 			waits     bool
 		}{{-2 * time.Second, true}, {-time.Second, false}, {10 * time.Second, true}} {
 			began := time.Now()
-			err := l.Await(t.Context(), []source.Commit{{Xid: 7, At: failover.Add(c.committed)}})
+			err := l.AwaitVisible(t.Context(), []source.Commit{{Xid: 7, At: failover.Add(c.committed)}})
 			if took := time.Since(began); err != nil || (took >= lostAfter) != c.waits {
 				t.Errorf("a commit %s after the failover: got %v after %s, want that it is awaited: %v", c.committed, err, took, c.waits)
 			}
@@ -181,12 +181,12 @@ func TestAwait_WaitsOnceForTransactionsLostInFailover(t *testing.T) {
 	})
 }
 
-func TestAwait_KeepsWaitingForARunningTransaction(t *testing.T) {
+func TestAwaitVisible_KeepsWaitingForARunningTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*lostAfter)
 		defer cancel()
 		l := (&fakeDatabase{answer: func([]source.Commit) Visibility { return Visibility{Running: true} }}).loader(t)
-		if err := l.Await(ctx, []source.Commit{{Xid: 7}}); !errors.Is(err, context.DeadlineExceeded) {
+		if err := l.AwaitVisible(ctx, []source.Commit{{Xid: 7}}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want that it waits to the end", err)
 		}
 	})

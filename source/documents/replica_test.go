@@ -105,8 +105,8 @@ func onReplica(t *testing.T, d source.Replicated) source.Documents {
 	return replica
 }
 
-// wantRefused checks that neither statement of a scan runs.
-func wantRefused(t *testing.T, d source.Documents, why string) {
+// wantScanRefused checks that neither statement of a scan runs.
+func wantScanRefused(t *testing.T, d source.Documents, why string) {
 	t.Helper()
 	if got, err := load(t.Context(), d, "1"); err == nil || !strings.Contains(err.Error(), why) || got[0] != "none" {
 		t.Errorf("got %s and %v, want the error %q", got, err, why)
@@ -116,7 +116,7 @@ func wantRefused(t *testing.T, d source.Documents, why string) {
 	}
 }
 
-func wantUnusable(t *testing.T, d source.Replicated, why string) {
+func wantReplicaUnusable(t *testing.T, d source.Replicated, why string) {
 	t.Helper()
 	devtest.Until(t, time.Minute, "a response of the replica", func() bool {
 		_, err := d.OnReplica(t.Context(), 1500*time.Millisecond)
@@ -149,19 +149,19 @@ func TestOnReplica_ReadsOnlyFromCurrentReplicaOfPrimary(t *testing.T) {
 		listed := p.withReadURL(t, strings.Replace(replica.url(), server.Addr(), server.Addr()+","+p.server.Addr(), 1), "SELECT id, v, "+
 			p.either("inet_server_port()", "@@port")+" AS port FROM "+p.table("t"))
 		wantDocuments(t, onReplica(t, listed), "1", document("new", replica))
-		wantUnusable(t, p.withReadURL(t, unrelated.url(), ""), diverged)
+		wantReplicaUnusable(t, p.withReadURL(t, unrelated.url(), ""), diverged)
 
 		replica.pauseReplay(t)
 		p.run(t, "UPDATE t SET v = 'newer'")
-		wantUnusable(t, d, behind)
+		wantReplicaUnusable(t, d, behind)
 		// The primary stands in for a second, current replica.
 		front.route(server.Addr(), p.server.Addr())
 		scan := onReplica(t, d)
 		wantDocuments(t, scan, "1", document("newer", p.database))
 		front.route(server.Addr())
-		wantRefused(t, scan, behind)
+		wantScanRefused(t, scan, behind)
 		front.route()
-		wantUnusable(t, d, "read_url")
+		wantReplicaUnusable(t, d, "read_url")
 
 		front.route(server.Addr())
 		replica.run(t, p.either("SELECT pg_wal_replay_resume()", "START REPLICA SQL_THREAD"))
@@ -169,8 +169,8 @@ func TestOnReplica_ReadsOnlyFromCurrentReplicaOfPrimary(t *testing.T) {
 		wantDocuments(t, scan, "1", document("newer", replica))
 		must(t, promote(t.Context()))
 		replica.run(t, "UPDATE t SET v = 'promoted'")
-		wantRefused(t, scan, diverged)
-		wantUnusable(t, d, diverged)
+		wantScanRefused(t, scan, diverged)
+		wantReplicaUnusable(t, d, diverged)
 	})
 }
 
@@ -192,7 +192,7 @@ func TestOnReplica_DoesNotWaitForUnflushedWAL(t *testing.T) {
 	}
 }
 
-func TestOnReplica_RecoveryConflictRejectsNoDocument(t *testing.T) {
+func TestOnReplica_RecoveryConflictDoesNotMarkDocumentsRejected(t *testing.T) {
 	t.Parallel()
 	p := newReplicaPair(t, pg, nil)
 	server, _ := p.replica()
@@ -243,5 +243,5 @@ func TestOnReplica_RefusesStandbyOnAnotherTimeline(t *testing.T) {
 		return cascaded.Exec(t.Context(), p.name, "SELECT 1 / count(*) FROM t WHERE v = 'promoted'") == nil
 	})
 	p.run(t, "INSERT INTO t SELECT n, 'passes the LSN of the standby' FROM generate_series(2, 10000) n")
-	wantRefused(t, scan, diverged)
+	wantScanRefused(t, scan, diverged)
 }

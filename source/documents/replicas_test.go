@@ -83,7 +83,7 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 func (db database) follow(t *testing.T, before func()) (head source.Position, next func() []source.Commit) {
 	t.Helper()
 	s, memory := db.source(t, route.Encoding{}, nil), sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	must(t, err)
 	before()
 	stream, err := s.Open(t.Context(), head, memory.NextRun())
@@ -104,12 +104,12 @@ func wantWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
-	if err := d.Await(ctx, commits); !errors.Is(err, context.DeadlineExceeded) {
+	if err := d.AwaitVisible(ctx, commits); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v, want that Await waits for %+v", err, commits)
 	}
 }
 
-func TestAwait_WaitsForCommitAndFollowsFailover(t *testing.T) {
+func TestAwaitVisible_WaitsForCommitAndFollowsFailover(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {
@@ -163,7 +163,7 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 	var waiting sync.WaitGroup
 	for range 3 {
 		waiting.Go(func() {
-			err := d.Await(t.Context(), commits)
+			err := d.AwaitVisible(t.Context(), commits)
 			if got, loaded := load(t.Context(), d, "1"); err != nil || loaded != nil || got[0] != `{"id":1,"v":"new"}` {
 				t.Errorf("got %s, %v and %v after the wait, want the new row", got, err, loaded)
 			}
@@ -213,7 +213,7 @@ func (p replicaPair) failOver(t *testing.T, old source.Position) {
 	commits := next()
 	wantWaiting(t, both, commits) // the message arrives before the checkpoint
 	checkpoint.Store(head)
-	must(t, both.Await(t.Context(), commits))
+	must(t, both.AwaitVisible(t.Context(), commits))
 	wantDocuments(t, both, "1", `{"id":1,"v":"newest"}`)
 	var fault *kafkasync.Fault
 	wrongServer := regexp.MustCompile("whose (WAL|binlog) is being read")

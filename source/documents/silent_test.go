@@ -63,12 +63,12 @@ func TestLoader_HonorsContextOnSilentServer(t *testing.T) {
 			"Load":              func(ctx context.Context) error { _, err := load(ctx, d, "1"); return err },
 			"Load without keys": func(ctx context.Context) error { return d.Load(ctx, nil, nil) },
 			"Keys":              func(ctx context.Context) error { _, _, err := d.Keys(ctx, "", 1); return err },
-			"Await":             func(ctx context.Context) error { return d.Await(ctx, []source.Commit{{Pos: "0/1", Xid: 7}}) },
+			"Await":             func(ctx context.Context) error { return d.AwaitVisible(ctx, []source.Commit{{Pos: "0/1", Xid: 7}}) },
 		} {
 			wantDocuments(t, d, "1", `{"id":1}`)
 			silent.Store(true)
 			// A backfill's commit, which needs no query to the server.
-			must(t, d.Await(t.Context(), []source.Commit{{At: time.Now()}}))
+			must(t, d.AwaitVisible(t.Context(), []source.Commit{{At: time.Now()}}))
 			for _, connection := range []string{"an open", "a new"} {
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				if err := call(ctx); !errors.Is(err, context.DeadlineExceeded) {

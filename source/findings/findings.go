@@ -95,8 +95,8 @@ type Rules interface {
 	// MissingNamedTables returns the tables that rules capture by their full name, and that are not
 	// in tables.
 	MissingNamedTables(tables []string) []string
-	// Mentions reports whether any rule matches the table, including a skip rule.
-	Mentions(table string) bool
+	// AnyRuleMatches reports whether any rule matches the table, including a skip rule.
+	AnyRuleMatches(table string) bool
 }
 
 // RereadsTable reports whether the rules of a source.Selector republish unchanged rows of a table,
@@ -109,8 +109,8 @@ func RereadsTable(sel any, table string) bool {
 // PublishesTable reports whether the changes of a captured table become messages under the rules of
 // a source.Selector.
 func PublishesTable(sel any, table string) bool {
-	rules, ok := sel.(interface{ Unpublished(table string) bool })
-	return !ok || !rules.Unpublished(table)
+	rules, ok := sel.(interface{ HasNoOwnMessages(table string) bool })
+	return !ok || !rules.HasNoOwnMessages(table)
 }
 
 // JoinNames joins the names for a single line. It shortens a long list.

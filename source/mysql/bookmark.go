@@ -6,8 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Bookmark implements source.Bookmarker.
-func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
+// MarkLogEnd implements source.Bookmarker.
+func (s *Source) MarkLogEnd(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	// connectForDocuments skips an old primary, whose binlog ends too early.
 	c, err := s.connectForDocuments(ctx, checkpoint)
 	if err != nil {
@@ -24,9 +24,9 @@ func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func
 	}, nil
 }
 
-// LoadsEarly implements source.EarlyLoader: without GTIDs, MySQL does not show whether a given
-// transaction is visible.
-func (*Source) LoadsEarly(checkpoint source.Position) bool {
+// MayLoadBeforeVisible implements source.EarlyLoader: without GTIDs, MySQL does not show whether a
+// given transaction is visible.
+func (*Source) MayLoadBeforeVisible(checkpoint source.Position) bool {
 	at, err := parsePosition(checkpoint)
 	return err != nil || at.kind == kindFile
 }

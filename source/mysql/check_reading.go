@@ -43,8 +43,8 @@ func (s *Source) grantReplicationFix(user string) faults.Fix {
 // grantSelectFix returns the narrowest statements that let a user read what the rules capture.
 func (c *checker) grantSelectFix(user string) faults.Fix {
 	wanted := [][2]string{{}}
-	if rules, ok := c.sel.(interface{ Wanted() [][2]string }); ok {
-		wanted = rules.Wanted()
+	if rules, ok := c.sel.(interface{ CapturedTableNames() [][2]string }); ok {
+		wanted = rules.CapturedTableNames()
 	}
 	var grants []string
 	for _, w := range wanted {
@@ -96,7 +96,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	}
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	switch err := c.source.seek(limit, from); {
+	switch err := c.source.validateSeek(limit, from); {
 	case isDenied(err):
 		c.ErrorSQLf("M19", "the server sends its binlog only to users with this privilege", c.source.grantReplicationFix(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
@@ -215,11 +215,11 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 // checkConditions checks that the server accepts the WHERE conditions of the touches settings
 // (fan-out) that republish rows of a table, including access to the tables of their subqueries.
 func (c *checker) checkConditions(ctx context.Context, r *reader, t *checkedTable) {
-	rules, ok := c.sel.(interface{ TouchConditions(table string) []string })
+	rules, ok := c.sel.(interface{ RelatedRowConditions(table string) []string })
 	if !ok {
 		return
 	}
-	for _, where := range rules.TouchConditions(t.fullName()) {
+	for _, where := range rules.RelatedRowConditions(t.fullName()) {
 		_, err := r.Next(ctx, source.Page{Table: t.fullName(), Where: where, Indexed: true}, new(source.Batch))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {

@@ -286,7 +286,7 @@ func (c *checker) checkRowImages() {
 			continue // T03 reports it
 		}
 		key := c.sel.Key(t.fullName(), t.primary)
-		touches := source.TouchColumns(c.sel, t.fullName())
+		touches := source.ReferenceColumns(c.sel, t.fullName())
 		var lacks, json []string
 		for _, name := range wanted {
 			column := t.column(name)

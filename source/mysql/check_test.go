@@ -60,15 +60,15 @@ type rules struct {
 	unpublished string // a table with publish: false
 }
 
-func (r rules) Unpublished(table string) bool { return table == r.unpublished }
+func (r rules) HasNoOwnMessages(table string) bool { return table == r.unpublished }
 
 func (r rules) ComparedColumns(string) []string { return slices.Clone(r.changed) }
 
-func (r rules) TouchConditions(string) []string { return r.where }
+func (r rules) RelatedRowConditions(string) []string { return r.where }
 
-func (r rules) Touching(string) []string { return r.touches }
+func (r rules) ReferenceColumns(string) []string { return r.touches }
 
-func (r rules) Ignored(string, []string) []string { return r.ignored }
+func (r rules) IgnoredColumns(string, []string) []string { return r.ignored }
 
 func (r rules) Refresh(string) time.Duration { return r.refresh }
 
@@ -102,7 +102,7 @@ func (r rules) Key(table string, primaryKey []string) []string {
 	return primaryKey
 }
 
-func (r rules) Mentions(table string) bool { return r.Captures(table) }
+func (r rules) AnyRuleMatches(table string) bool { return r.Captures(table) }
 
 func (r rules) MissingNamedTables(tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(r.match), func(m string) bool { return slices.Contains(tables, m) })
@@ -359,10 +359,10 @@ func TestCheck_FixGrantsHiddenColumns(t *testing.T) {
 		p.rules.payload = map[string][]string{p.table("products"): {"name"}, p.table("keyed"): nil, p.table("coded"): nil}
 		p.options.Backfill = true
 		s := open(t, p.cfg, p.rules)
-		if _, err := s.Head(t.Context(), sourcetest.NewState()); err != nil {
+		if _, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
 			t.Fatal(err)
 		}
-		wantFault(t, s.Uncovered()[p.table("keyed")], kafkasync.Wait, "only column-level privileges", "GRANT SELECT ON")
+		wantFault(t, s.CaptureProblems()[p.table("keyed")], kafkasync.Wait, "only column-level privileges", "GRANT SELECT ON")
 		r, err := s.Read(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -402,7 +402,7 @@ func TestCheck_ReportsUnusableAccount(t *testing.T) {
 		p := newCheckTarget(t, server)
 		for _, c := range []struct{ cause, what string }{{"PASSWORD EXPIRE", "password has expired"}, {"ACCOUNT LOCK", "is locked"}} {
 			p.do(t, "ALTER USER "+p.user+" "+c.cause)
-			_, err := open(t, p.cfg, p.rules).Head(t.Context(), sourcetest.NewState())
+			_, err := open(t, p.cfg, p.rules).PrepareFirstStart(t.Context(), sourcetest.NewState())
 			wantFault(t, err, kafkasync.Wait, c.what)
 			fix := p.wantProblem(t, fails, "M19", c.what).Fix
 			p.do(t, strings.NewReplacer("'...'", "'secret'", "...", p.user).Replace(statement(fix)))
@@ -671,7 +671,7 @@ func TestCheck_ReportsRDSRetention(t *testing.T) {
 		CREATE PROCEDURE mysql.rds_set_configuration (n VARCHAR(100), v INT) UPDATE mysql.rds_configuration SET value = v WHERE name = n`)
 	guard := func(want string) {
 		t.Helper()
-		kept, err := open(t, p.cfg, p.rules).Guard(t.Context(), "mysql:", time.Now().Add(-time.Hour))
+		kept, err := open(t, p.cfg, p.rules).CheckLogRetained(t.Context(), "mysql:", time.Now().Add(-time.Hour))
 		if err != nil || !strings.Contains(kept.Risk(), want) {
 			t.Errorf("got %+v (%v) while the pipeline is paused, want %q", kept, err, want)
 		}

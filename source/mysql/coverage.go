@@ -90,7 +90,7 @@ func (s *Source) newCoverage(memory source.Memory, catalog pinnedServer, from so
 // so a linear search would take quadratic time.
 func (c *coverage) registryEntry(table string) (source.Coverage, bool) {
 	if c.registered == nil {
-		covered := c.memory.Covered()
+		covered := c.memory.CapturedTables()
 		c.registered = make(map[string]source.Coverage, len(covered))
 		for _, known := range covered {
 			c.registered[known.Table] = known
@@ -125,7 +125,7 @@ func withoutTables(covered []source.Coverage, tables ...string) []source.Coverag
 // save stores a new registry together with additional gaps.
 func (c *coverage) save(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	c.registered = nil
-	return c.memory.Cover(ctx, covered, gaps)
+	return c.memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
 // onTableRows is called when the binlog has rows of a publishable table.
@@ -174,7 +174,7 @@ func (c *coverage) onPositionReached(ctx context.Context, at position) error {
 func (c *coverage) listsOmittedTableAgain(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
-	return slices.ContainsFunc(c.memory.Covered(), func(known source.Coverage) bool {
+	return slices.ContainsFunc(c.memory.CapturedTables(), func(known source.Coverage) bool {
 		return known.Until != "" && !isDropped(known) && slices.Contains(l.tables, known.Table) && !slices.Contains(before, known.Table)
 	})
 }
@@ -232,7 +232,7 @@ func (c *coverage) register(ctx context.Context, tables, empty []string, since s
 		}
 		gaps = append(gaps, gap)
 	}
-	covered := withoutTables(c.memory.Covered(), tables...)
+	covered := withoutTables(c.memory.CapturedTables(), tables...)
 	for _, table := range tables {
 		covered = append(covered, newTableCoverage(table, since))
 	}

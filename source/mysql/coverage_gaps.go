@@ -67,7 +67,7 @@ func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
 	if !ended && time.Now().Before(c.flushDeadline()) {
 		return false, nil
 	}
-	covered := c.memory.Covered()
+	covered := c.memory.CapturedTables()
 	var gaps []source.Gap
 	for _, table := range slices.Sorted(maps.Keys(c.pendingGaps)) {
 		g := c.pendingGaps[table]
@@ -88,7 +88,7 @@ func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
 // why instead if the event must not be skipped: either the decision is left to an operator, or a
 // backfill could not read one of the tables.
 func (c *coverage) skipUnreadableEvent(ctx context.Context, at position, why error, tables ...string) error {
-	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.OnlyObserved(c.selector, table) })
+	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
 	if !c.skips && (len(published) > 0 || len(tables) == 0) {
 		return why
 	}
@@ -121,7 +121,7 @@ func (c *coverage) capturedTables() []string { return c.tablesInDatabases(nil) }
 // tablesInDatabases returns the captured tables of some databases, or of all if none are given.
 func (c *coverage) tablesInDatabases(databases []string) []string {
 	tables := slices.Collect(maps.Keys(c.unregistered))
-	for _, known := range c.memory.Covered() {
+	for _, known := range c.memory.CapturedTables() {
 		if !isDropped(known) {
 			tables = append(tables, known.Table)
 		}

@@ -31,7 +31,7 @@ func (db *database) openWithSkips(t *testing.T, cfg mysql.Config, selector sourc
 
 // After each of these events, the pipeline resumes on the same server, as the supervisor would make
 // it.
-func TestRenew_ResumesAfterBinlogLoss(t *testing.T) {
+func TestRecoverFromLogLoss_ResumesAfterBinlogLoss(t *testing.T) {
 	t.Parallel()
 	type loss struct {
 		name string
@@ -77,11 +77,11 @@ func TestRenew_ResumesAfterBinlogLoss(t *testing.T) {
 			if !source.IsLost(err) {
 				t.Fatalf("got %v, want it to be known as lost log", err)
 			}
-			to, err := db.open(t, db.suite()).Renew(t.Context(), p.pos, earlier, p.memory)
+			to, err := db.open(t, db.suite()).RecoverFromLogLoss(t.Context(), p.pos, earlier, p.memory)
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.memory.SetIntact("") // as Skip does
+			p.memory.SetSourceState("") // as Skip does
 			p = db.reopen(t, columns{"t": nil}, to, p.memory)
 			p.wants(t, insert())
 		}
@@ -113,7 +113,7 @@ type repeatSelector struct {
 	again string
 }
 
-func (o repeatSelector) Repeats(table string) bool { return table == o.again }
+func (o repeatSelector) HasDelayMessages(table string) bool { return table == o.again }
 
 func TestFailover_SkipsLostTransactions(t *testing.T) {
 	t.Parallel()
@@ -148,10 +148,10 @@ func TestFailover_SkipsLostTransactions(t *testing.T) {
 		there.run(t, "SET GLOBAL read_only = OFF", "INSERT INTO t VALUES (3)")
 
 		selector := repeatSelector{db.selector(wanted), db.prefix() + "t"}
-		p.memory.SetEarlier(p.pos) // as for a server that was promoted long ago
+		p.memory.SetEarlierPosition(p.pos) // as for a server that was promoted long ago
 		_, err = there.openWithSkips(t, there.config(), selector).Open(t.Context(), p.pos, p.memory.NextRun())
 		wantStop(t, err, "lacks transactions")
-		p.memory.SetEarlier(earlier)
+		p.memory.SetEarlierPosition(earlier)
 		_, err = there.open(t, selector).Open(t.Context(), p.pos, p.memory.NextRun())
 		wantStop(t, err, "lacks transactions", recoverCommand)
 		p.wantGaps(t)
@@ -170,14 +170,14 @@ func TestFailover_SkipsLostTransactions(t *testing.T) {
 	})
 }
 
-func TestRenew_RejectsServerRestoredFromOlderBackup(t *testing.T) {
+func TestRecoverFromLogLoss_RejectsServerRestoredFromOlderBackup(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		purge(t, db)
 		// A position sorts its servers, and this server's UUID is time-based.
 		beyond := map[string]source.Position{"mysql": p.pos + ",ffffffff-ffff-ffff-ffff-ffffffffffff:1-23", "mariadb": p.pos + ",8-77-100"}[server.Flavour()]
-		_, err := db.open(t, db.suite()).Renew(t.Context(), beyond, beyond, sourcetest.NewState())
+		_, err := db.open(t, db.suite()).RecoverFromLogLoss(t.Context(), beyond, beyond, sourcetest.NewState())
 		wantStop(t, err, "lacks transactions")
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Err == nil {
@@ -243,7 +243,7 @@ func TestGaps_StoredEverySecondAndBeforePositionAdvances(t *testing.T) {
 	})
 }
 
-func TestGaps_MutationsAreDetected(t *testing.T) {
+func TestSuite_DetectsPlantedBugsThatLoseGaps(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	devtest.InstallComponents(t, devstack.ComponentMySQL)
 	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestGaps_StoredEverySecondAndBeforePositionAdvances")

@@ -73,8 +73,8 @@ func (c *coverage) reclaimTopic(ctx context.Context, table string, at position) 
 			continue // dropped or renamed again
 		}
 		topics.Release(now)
-		taken := topics.Claim(table) != nil // by a third table
-		if err := topics.Claim(now); err != nil && !taken {
+		taken := topics.ClaimTopic(table) != nil // by a third table
+		if err := topics.ClaimTopic(now); err != nil && !taken {
 			return c.omitTable(ctx, now, at, err)
 		}
 	}
@@ -103,7 +103,7 @@ func (c *coverage) onTablesRemoved(ctx context.Context, gone removedTables, at p
 	}
 	c.omitted.deleteIf(gone.has)
 	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.has(table) })
-	covered := c.memory.Covered()
+	covered := c.memory.CapturedTables()
 	for table, published := range c.unregistered {
 		if !gone.has(table) {
 			continue

@@ -28,14 +28,14 @@ func (m *unpublishableError) Unwrap() error { return m.err }
 
 // topicClaimer is a selector that gives each table a topic of its own.
 type topicClaimer interface {
-	Claim(table string) error
+	ClaimTopic(table string) error
 	Release(table string)
 }
 
 // claimTopic reserves a table's topic. It fails if another table owns the topic.
 func claimTopic(s source.Selector, table string) error {
 	if topics, ok := s.(topicClaimer); ok {
-		return topics.Claim(table)
+		return topics.ClaimTopic(table)
 	}
 	return nil
 }
@@ -79,9 +79,9 @@ func (o *omittedTables) deleteIf(gone func(table string) bool) {
 	maps.DeleteFunc(o.why, func(table string, _ *kafkasync.Fault) bool { return gone(table) })
 }
 
-// Uncovered returns, by table, why some or all changes of a currently or formerly captured table
-// are not published.
-func (s *Source) Uncovered() map[string]error {
+// CaptureProblems returns, by table, why some or all changes of a currently or formerly captured
+// table are not published.
+func (s *Source) CaptureProblems() map[string]error {
 	why := map[string]error{}
 	if unlogged := s.unloggedErr.Load(); unlogged != nil && *unlogged != nil {
 		for _, table := range s.Tables() {
@@ -102,7 +102,7 @@ func (c *coverage) syncWithRules(ctx context.Context, at position) error {
 		return err
 	}
 	out := map[string]bool{}
-	for _, known := range c.memory.Covered() {
+	for _, known := range c.memory.CapturedTables() {
 		out[known.Table] = known.Until != ""
 	}
 	// An operator may have removed a table with `kafkasync table forget`.
@@ -130,7 +130,7 @@ func (c *coverage) omitTable(ctx context.Context, table string, at position, why
 			return err
 		}
 	}
-	covered := c.memory.Covered()
+	covered := c.memory.CapturedTables()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
 	if i < 0 || covered[i].Until != "" {
 		return nil
@@ -144,7 +144,7 @@ func (c *coverage) resumeTable(ctx context.Context, table string, at position) e
 	if !c.isOmitted(table) {
 		return nil
 	}
-	covered := c.memory.Covered()
+	covered := c.memory.CapturedTables()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
 	if isReplay(covered[i].Until, at) {
 		return nil
@@ -176,7 +176,7 @@ func (c *coverage) isOmitted(table string) bool {
 // recheckOmittedTables resumes the omitted tables that have become publishable, for example because
 // a migration added a primary key. It examines only the tables for which changed returns true.
 func (c *coverage) recheckOmittedTables(ctx context.Context, at position, changed func(table string) bool) error {
-	for _, known := range c.memory.Covered() {
+	for _, known := range c.memory.CapturedTables() {
 		if !c.isOmitted(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
 		}
@@ -199,7 +199,7 @@ func (c *coverage) recheckOmittedTables(ctx context.Context, at position, change
 // claimAllTopics claims the topics of the covered tables in registration order, so that of two
 // tables that would share a topic, the later one is always omitted.
 func (c *coverage) claimAllTopics(ctx context.Context, at position) error {
-	for _, known := range c.memory.Covered() {
+	for _, known := range c.memory.CapturedTables() {
 		if known.Until != "" || !c.selector.Captures(known.Table) {
 			continue
 		}
@@ -219,14 +219,14 @@ func (c *coverage) endUncapturedTables(ctx context.Context, at position) error {
 	if !ok {
 		return nil
 	}
-	before := c.memory.Covered()
+	before := c.memory.CapturedTables()
 	after := source.ForgetDropped(slices.Clone(before), time.Now())
 	for i := range after {
 		known := &after[i]
 		schema, _ := source.SplitName(known.Table)
 		switch {
 		case isDropped(*known), c.selector.Captures(known.Table):
-		case rules.Mentions(known.Table), slices.Contains(SystemSchemas(), schema):
+		case rules.AnyRuleMatches(known.Table), slices.Contains(SystemSchemas(), schema):
 			known.Table = ""
 		default:
 			why := &kafkasync.Fault{

@@ -35,7 +35,7 @@ func (db *database) everything(t *testing.T) *route.Router {
 // wantOmitted checks the omitted tables. want has a substring of each reason.
 func (p *streamReader) wantOmitted(t *testing.T, s *mysql.Source, want map[string]string) {
 	t.Helper()
-	got := s.Uncovered()
+	got := s.CaptureProblems()
 	if len(got) != len(want) {
 		t.Errorf("got %q left out, want %q", got, want)
 	}
@@ -44,7 +44,7 @@ func (p *streamReader) wantOmitted(t *testing.T, s *mysql.Source, want map[strin
 			t.Errorf("got %q for %s, want %q", got[p.prefix+table], table, why)
 		}
 	}
-	for _, c := range p.memory.Covered() {
+	for _, c := range p.memory.CapturedTables() {
 		if _, dropped := c.DroppedAt(); dropped {
 			continue
 		}
@@ -143,7 +143,7 @@ func TestCoverage_OmitsTableWhoseTopicIsTaken(t *testing.T) {
 		first.run(t, fmt.Sprintf("CREATE TABLE %s.t (id int PRIMARY KEY)", second), fmt.Sprintf("INSERT INTO %s.t VALUES (1)", second), "INSERT INTO t VALUES (2)")
 		p.wants(t, "t c id=2")
 		for i := range 2 {
-			if why := fmt.Sprint(s.Uncovered()[second+".t"]); !strings.Contains(why, "topic t would be shared by") {
+			if why := fmt.Sprint(s.CaptureProblems()[second+".t"]); !strings.Contains(why, "topic t would be shared by") {
 				t.Errorf("got %q, want the topic that both would have", why)
 			}
 			s = first.open(t, file())
@@ -177,13 +177,13 @@ func TestCoverage_GapWhenRuleIsRestored(t *testing.T) {
 		p.wantGaps(t, "u")
 
 		// After the pipeline starts over on another server, earlier positions cannot be compared.
-		covered := p.memory.Covered()
+		covered := p.memory.CapturedTables()
 		for i := range covered {
 			if covered[i].Table == db.prefix()+"u" {
 				covered[i].Until = map[string]source.Position{mysql.MySQL: "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-9", mysql.MariaDB: "mariadb:7-7-9"}[server.Flavour()]
 			}
 		}
-		if err := p.memory.Cover(t.Context(), covered, nil); err != nil {
+		if err := p.memory.SaveCapturedTables(t.Context(), covered, nil); err != nil {
 			t.Fatal(err)
 		}
 		p = db.reads(t, db.open(t, withU()), p.pos, p.memory)
@@ -193,7 +193,7 @@ func TestCoverage_GapWhenRuleIsRestored(t *testing.T) {
 
 		// This is what kafkasync table forget does.
 		p = db.reads(t, s, p.pos, p.memory)
-		if err := p.memory.Cover(t.Context(), slices.DeleteFunc(p.memory.Covered(), func(c source.Coverage) bool { return c.Table == db.prefix()+"u" }), nil); err != nil {
+		if err := p.memory.SaveCapturedTables(t.Context(), slices.DeleteFunc(p.memory.CapturedTables(), func(c source.Coverage) bool { return c.Table == db.prefix()+"u" }), nil); err != nil {
 			t.Fatal(err)
 		}
 		p = db.reads(t, s, p.pos, p.memory)
@@ -250,7 +250,7 @@ func TestCoverage_ReplacementOfArchivedTableKeepsTopic(t *testing.T) {
 			p = db.reads(t, s, p.pos, p.memory)
 			db.run(t, fmt.Sprintf("INSERT INTO %s.t VALUES (4)", archive), "INSERT INTO t VALUES (5)")
 			p.wants(t, "t c id=5")
-			if why := fmt.Sprint(s.Uncovered()[archive+".t"]); !strings.Contains(why, "topic t would be shared by") {
+			if why := fmt.Sprint(s.CaptureProblems()[archive+".t"]); !strings.Contains(why, "topic t would be shared by") {
 				t.Errorf("after %q: got %q, want the topic that both would have", rotate, why)
 			}
 			db.run(t, fmt.Sprintf("DROP TABLE %s.t", archive))

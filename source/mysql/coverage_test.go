@@ -16,7 +16,7 @@ import (
 // covered returns the names of the registered tables, without the database.
 func (p *streamReader) covered() []string {
 	var names []string
-	for _, c := range p.memory.Covered() {
+	for _, c := range p.memory.CapturedTables() {
 		if _, dropped := c.DroppedAt(); !dropped {
 			names = append(names, strings.TrimPrefix(c.Table, p.prefix))
 		}
@@ -451,7 +451,7 @@ func TestCoverage_RegistersInvisibleTableAtFirstRow(t *testing.T) {
 		cfg := db.config()
 		cfg.URL, cfg.Password = "mysql://"+user+"@"+server.Addr(), "pass"
 		s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.NewState()
-		head, err := s.Head(t.Context(), memory)
+		head, err := s.PrepareFirstStart(t.Context(), memory)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -468,13 +468,13 @@ func TestCoverage_RegistersInvisibleTableAtFirstRow(t *testing.T) {
 	})
 }
 
-func TestHead_KeepsRegistryAfterRecovery(t *testing.T) {
+func TestFirstStart_KeepsCapturedTablesAfterRecovery(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		p := db.begin(t, columns{"t": nil})
 		db.run(t, "CREATE TABLE more (id int PRIMARY KEY)", "INSERT INTO more VALUES (1)")
 		wanted := columns{"t": nil, "more": nil}
-		head, err := db.open(t, db.selector(wanted)).Head(t.Context(), p.memory.NextRun())
+		head, err := db.open(t, db.selector(wanted)).PrepareFirstStart(t.Context(), p.memory.NextRun())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -497,19 +497,19 @@ func TestSeek_ValidatesPositionAndReportsSkips(t *testing.T) {
 			from, to source.Position
 			skips    bool
 		}{{from, p.pos, true}, {p.pos, from, false}, {p.pos, p.pos, false}, {"", p.pos, true}} {
-			if skips, err := s.Seek(t.Context(), tt.from, tt.to); err != nil || skips != tt.skips {
+			if skips, err := s.ValidateSeek(t.Context(), tt.from, tt.to); err != nil || skips != tt.skips {
 				t.Errorf("from %s to %s: got %v %v, want %v", tt.from, tt.to, skips, err, tt.skips)
 			}
 		}
-		_, err := s.Seek(t.Context(), from, "nonsense")
+		_, err := s.ValidateSeek(t.Context(), from, "nonsense")
 		wantStop(t, err, "nonsense", "position show")
 		if err := s.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if left, err := s.Dismantle(t.Context()); err != nil || len(left) != 0 {
+		if left, err := s.DropServerObjects(t.Context()); err != nil || len(left) != 0 {
 			t.Errorf("got %q %v, want nothing left", left, err)
 		}
-		if err := s.Reach(t.Context()); err != nil {
+		if err := s.CheckReachable(t.Context()); err != nil {
 			t.Error(err)
 		}
 	}

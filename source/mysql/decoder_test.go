@@ -86,7 +86,7 @@ func TestDecoder_SkipsUnknownEventWithGap(t *testing.T) {
 		{"an event after the description of a table that no rule captures", 172, map[uint64]*tableDefinition{8: {}}, nil},
 	} {
 		dec := newDecoder(kindMySQL)
-		if err := dec.coverage.memory.Cover(t.Context(), []source.Coverage{newTableCoverage("shop.t", ""), newTableCoverage("shop.u", "")}, nil); err != nil {
+		if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newTableCoverage("shop.t", ""), newTableCoverage("shop.u", "")}, nil); err != nil {
 			t.Fatal(err)
 		}
 		dec.coverage.skips, dec.coverage.readable = true, map[string]bool{"shop.t": true, "shop.u": true}
@@ -168,7 +168,7 @@ func TestApplyPurgedGTIDs_WaitsUntilBinlogIsRead(t *testing.T) {
 	}
 	dec.prepared.byXID = map[string]*xaBranch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
 	memory := dec.coverage.memory.(*sourcetest.FakeState)
-	if err := memory.Cover(t.Context(), []source.Coverage{newTableCoverage("shop.t", "")}, nil); err != nil {
+	if err := memory.SaveCapturedTables(t.Context(), []source.Coverage{newTableCoverage("shop.t", "")}, nil); err != nil {
 		t.Fatal(err)
 	}
 	s := &stream{decoder: dec, monitor: &monitor{}}
@@ -211,7 +211,7 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 func TestDecoder_NeedsNoCatalogForEmptiedMemoryTable(t *testing.T) {
 	const table = "shop." + sourcetest.Items
 	dec := newDecoder(kindMariaDB)
-	if err := dec.coverage.memory.Cover(t.Context(), []source.Coverage{newTableCoverage(table, "")}, nil); err != nil {
+	if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newTableCoverage(table, "")}, nil); err != nil {
 		t.Fatal(err)
 	}
 	dec.tables.mariaDB, dec.selector = true, sourcetest.Selector{Prefix: "shop."}

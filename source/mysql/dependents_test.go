@@ -19,7 +19,7 @@ func (db *database) batchesAfter(t *testing.T, p *streamReader, statements strin
 	db.run(t, statements)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	reached, err := db.open(t, columns{}).Bookmark(ctx, "")
+	reached, err := db.open(t, columns{}).MarkLogEnd(ctx, "")
 	for b := new(source.Batch); err == nil && (b.Pos == "" || !reached(b.Pos)); {
 		if err = p.stream.Next(ctx, b); err == nil {
 			each(b)

@@ -74,7 +74,7 @@ func TestStream_StopsOnPurgedBinlog(t *testing.T) {
 		db.run(t, "INSERT INTO t VALUES (2)", "FLUSH LOGS", "INSERT INTO t VALUES (3)", "FLUSH LOGS", "SET GLOBAL binlog_expire_logs_seconds = 259200")
 		guarded := db.open(t, db.suite())
 		for pausedFor, danger := range map[time.Duration]bool{time.Hour: false, 40 * time.Hour: true} {
-			kept, err := guarded.Guard(t.Context(), p.pos, time.Now().Add(-pausedFor))
+			kept, err := guarded.CheckLogRetained(t.Context(), p.pos, time.Now().Add(-pausedFor))
 			if err != nil || !strings.Contains(kept.Data, "older than 3 days") || kept.Danger != "" != danger {
 				t.Errorf("paused for %v: got %+v, %v; want the retention, and danger %t", pausedFor, kept, err, danger)
 			}
@@ -89,9 +89,9 @@ func TestStream_StopsOnPurgedBinlog(t *testing.T) {
 			return len(rows) == 1
 		})
 		wantStop(t, db.openError(t, p.pos, p.memory), "purged", recoverCommand)
-		_, err := db.open(t, db.suite()).Seek(t.Context(), "", p.pos)
+		_, err := db.open(t, db.suite()).ValidateSeek(t.Context(), "", p.pos)
 		wantStop(t, err, "purged")
-		_, err = guarded.Guard(t.Context(), p.pos, time.Now())
+		_, err = guarded.CheckLogRetained(t.Context(), p.pos, time.Now())
 		wantStop(t, err, "purged")
 	}
 	onOwn(t, nil, test)
@@ -118,7 +118,7 @@ func TestStream_StopsOnLostTransactions(t *testing.T) {
 		wantStop(t, err, "lacks transactions", "900000", recoverCommand)
 		// After as many new transactions, the loss would be invisible.
 		p.wantGaps(t, "t")
-		_, err = db.open(t, db.suite()).Seek(t.Context(), p.pos, beyond)
+		_, err = db.open(t, db.suite()).ValidateSeek(t.Context(), p.pos, beyond)
 		wantStop(t, err, "lacks transactions")
 	})
 }
@@ -127,9 +127,9 @@ func TestStream_StopsOnLostTransactions(t *testing.T) {
 func TestOpen_RecordsGapForTruncatedBinlog(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
-		read := string(p.memory.Intact())
+		read := string(p.memory.SourceState())
 		// Some nodes have stored a second word.
-		p.memory.SetIntact(source.Position(read[:strings.LastIndexByte(read, ':')] + ":4000000000 others"))
+		p.memory.SetSourceState(source.Position(read[:strings.LastIndexByte(read, ':')] + ":4000000000 others"))
 		// The second start finds the same files, because no position was stored in between.
 		for range 2 {
 			p = db.reopen(t, columns{"t": nil}, p.pos, p.memory)
@@ -207,17 +207,17 @@ func TestOpen_StopsOnPositionOfOtherFlavour(t *testing.T) {
 }
 
 // `recover --new-slot` keeps the coverage of an earlier Postgres source, but no position.
-func TestHead_StartsOverAfterSwitchFromPostgres(t *testing.T) {
+func TestFirstStart_StartsOverAfterSwitchFromPostgres(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 		const before = "7380012345678901234:1:0/16B3748"
 		memory := sourcetest.NewResumedState()
-		err := memory.Cover(t.Context(), []source.Coverage{{Table: db.prefix() + "t", ID: "16385/16390", Since: before}, {Table: db.prefix() + "u", ID: "16386/16391", Until: before}}, nil)
+		err := memory.SaveCapturedTables(t.Context(), []source.Coverage{{Table: db.prefix() + "t", ID: "16385/16390", Since: before}, {Table: db.prefix() + "u", ID: "16386/16391", Until: before}}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		s := db.open(t, db.selector(columns{"t": nil, "u": nil}))
-		head, err := s.Head(t.Context(), memory)
+		head, err := s.PrepareFirstStart(t.Context(), memory)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -259,7 +259,7 @@ func TestConnect_StopsOnWrongFlavour(t *testing.T) {
 		if server.Flavour() == "mysql" {
 			cfg.Flavour = "mariadb"
 		}
-		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.NewState())
+		_, err := open(t, cfg, sourcetest.Selector{}).PrepareFirstStart(t.Context(), sourcetest.NewState())
 		wantStop(t, err, "the server is M", "instead of "+cfg.Flavour)
 	})
 }
@@ -277,7 +277,7 @@ func TestConnect_ReportsDeniedAccess(t *testing.T) {
 		read := func(t *testing.T) error {
 			t.Helper()
 			s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.NewState()
-			head, err := s.Head(t.Context(), memory)
+			head, err := s.PrepareFirstStart(t.Context(), memory)
 			if err != nil {
 				return err
 			}
@@ -316,7 +316,7 @@ func TestConnect_ReportsUnsupportedAuthPlugin(t *testing.T) {
 	cfg := db.config()
 	cfg.URL, cfg.Password = "mysql://"+user+"@"+db.server.Addr()+"/", "secret"
 	head := func() error {
-		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.NewState())
+		_, err := open(t, cfg, sourcetest.Selector{}).PrepareFirstStart(t.Context(), sourcetest.NewState())
 		return err
 	}
 	err := head()
@@ -334,7 +334,7 @@ func TestConnect_ReportsUnsupportedAuthPlugin(t *testing.T) {
 func TestConnect_WaitsWhileBinlogIsDisabled(t *testing.T) {
 	t.Parallel()
 	onOwn(t, map[string]string{"skip_log_bin": "1"}, func(t *testing.T, server *devstack.MySQL) {
-		_, err := open(t, mysql.Config{Flavour: server.Flavour(), URL: server.URL(""), ServerID: 7400}, sourcetest.Selector{}).Head(t.Context(), sourcetest.NewState())
+		_, err := open(t, mysql.Config{Flavour: server.Flavour(), URL: server.URL(""), ServerID: 7400}, sourcetest.Selector{}).PrepareFirstStart(t.Context(), sourcetest.NewState())
 		wantFault(t, err, kafkasync.Wait, "writes no binary log", "log_bin")
 	})
 }

@@ -83,14 +83,14 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	return st, nil
 }
 
-// Head registers the tables that are covered from now on, and returns the end of the binlog. It
-// creates nothing on the server.
-func (s *Source) Head(ctx context.Context, memory source.Memory) (source.Position, error) {
-	at, err := s.head(ctx, memory)
+// PrepareFirstStart registers the tables that are covered from now on, and returns the end of the
+// binlog. It creates nothing on the server.
+func (s *Source) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
+	at, err := s.prepareFirstStart(ctx, memory)
 	return at, s.withPipelineName(err)
 }
 
-func (s *Source) head(ctx context.Context, memory source.Memory) (source.Position, error) {
+func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
 	c, err := s.connect(ctx)
 	if err != nil {
 		return "", err
@@ -113,16 +113,16 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 	if err != nil {
 		return "", err
 	}
-	if !memory.Declared() {
-		if err := memory.Declare(ctx); err != nil {
+	if !memory.SetupStarted() {
+		if err := memory.MarkSetupStarted(ctx); err != nil {
 			return "", err
 		}
 	}
-	covered := initialCoverage(memory.Covered(), tables)
+	covered := initialCoverage(memory.CapturedTables(), tables)
 	if err := s.omitUnpublishable(ctx, c, covered, at.encode()); err != nil {
 		return "", err
 	}
-	if err := memory.Cover(ctx, covered, nil); err != nil {
+	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
 		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
 	saveFilePosition(memory, filePosition{c.server.uuid, unreadFile, firstOffset})

@@ -105,8 +105,8 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 	return progress, nil
 }
 
-// Blank implements source.Reader.
-func (r *reader) Blank(ctx context.Context, table string, b *source.Batch) error {
+// PlaceholderRow implements source.Reader.
+func (r *reader) PlaceholderRow(ctx context.Context, table string, b *source.Batch) error {
 	return r.withPlan(ctx, table, b, func(p *readPlan) error {
 		if err := r.bindResultColumns(ctx, p); err != nil {
 			return err

@@ -11,8 +11,8 @@ import (
 
 var _ source.EndReader = (*reader)(nil)
 
-// End implements source.Ending.
-func (r *reader) End(ctx context.Context, table string) (where, shape string, err error) {
+// UpToLastRowCondition implements source.Ending.
+func (r *reader) UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error) {
 	b := new(source.Batch)
 	err = r.withPlan(ctx, table, b, func(p *readPlan) error {
 		if err := r.configureSession(ctx, p, source.Page{}); err != nil {

@@ -11,11 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// Settle implements source.Reader. The server sends a transaction to binlog readers shortly before
-// it becomes visible to other sessions, and semi-synchronous replication waits for a replica in
-// between. AwaitOpenTransactions waits for the transactions that are currently in that window.
-// Later transactions are read from the binlog in full.
-func (r *reader) Settle(ctx context.Context) error {
+// AwaitOpenTransactions implements source.Reader. The server sends a transaction to binlog readers
+// shortly before it becomes visible to other sessions, and semi-synchronous replication waits for a
+// replica in between. AwaitOpenTransactions waits for the transactions that are currently in that
+// window. Later transactions are read from the binlog in full.
+func (r *reader) AwaitOpenTransactions(ctx context.Context) error {
 	err := r.connect(ctx)
 	if err == nil {
 		err = r.awaitPendingCommits(ctx)

@@ -113,7 +113,7 @@ func TestReader_OperatorConditionUsesServerTimeZone(t *testing.T) {
 		wantLines(t, db.rows(t, r, source.Page{Table: "orders", Where: "made > NOW() - INTERVAL 1 HOUR", Local: true}), "orders r id=1", "orders r id=3")
 		wantLines(t, db.rows(t, r, source.Page{Table: "ticks", Where: "at < '2026-01-01 21:30:00'", Local: true}),
 			"ticks r at=0000-00-00 00:00:00.000", "ticks r at=2026-01-02T00:30:00Z", "ticks r at=2026-01-02T01:30:00.5Z", "ticks r at=2026-01-02T02:30:00Z")
-		end, _, err := r.(source.EndReader).End(t.Context(), db.prefix()+"ticks")
+		end, _, err := r.(source.EndReader).UpToLastRowCondition(t.Context(), db.prefix()+"ticks")
 		if got := db.rows(t, r, source.Page{Table: "ticks", Where: end}); err != nil || len(got) != 5 {
 			t.Errorf("got %q (%v) up to the end of the table, want all 5 rows", got, err)
 		}
@@ -282,18 +282,18 @@ func TestCoverage_ResumesTableAfterGrant(t *testing.T) {
 			cfg := db.config()
 			cfg.URL, cfg.Password = strings.Replace(cfg.URL, "root", "reader", 1), "p"
 			s, memory := open(t, cfg, db.selector(columns{"t": nil, "u": nil})), sourcetest.NewState()
-			head, err := s.Head(t.Context(), memory)
+			head, err := s.PrepareFirstStart(t.Context(), memory)
 			if err != nil {
 				t.Fatal(err)
 			}
 			p := db.reads(t, s, head, memory)
 			db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 			p.wants(t, "u c id=1")
-			if s.Uncovered()[db.prefix()+"t"] == nil {
+			if s.CaptureProblems()[db.prefix()+"t"] == nil {
 				t.Fatal("a table that cannot be described is not named as left out")
 			}
 			db.run(t, "GRANT SELECT ON "+db.name+".t TO reader")
-			for id := 2; s.Uncovered()[db.prefix()+"t"] != nil; id++ {
+			for id := 2; s.CaptureProblems()[db.prefix()+"t"] != nil; id++ {
 				db.run(t, fmt.Sprintf("INSERT INTO u VALUES (%d)", id))
 				p.read(t, len(p.lines)+1)
 			}

@@ -14,16 +14,16 @@ import (
 
 var _ source.Repairable = (*Source)(nil)
 
-// Seek implements source.Repairable. Reading can start at any position that the server has reached,
-// if it still has the binlog that follows.
-func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool, err error) {
+// ValidateSeek implements source.Repairable. Reading can start at any position that the server has
+// reached, if it still has the binlog that follows.
+func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
 	at, err := parsePosition(to)
 	if err != nil {
 		return false, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: err.Error(), Fix: "write the position in the format that `kafkasync position show` prints",
 		}
 	}
-	if err := s.seek(ctx, at); err != nil {
+	if err := s.validateSeek(ctx, at); err != nil {
 		return false, s.withPipelineName(err)
 	}
 	if from == "" {
@@ -36,7 +36,7 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	return !was.hasReached(at), nil
 }
 
-func (s *Source) seek(ctx context.Context, at position) error {
+func (s *Source) validateSeek(ctx context.Context, at position) error {
 	c, err := s.connectForPosition(ctx, at)
 	if err != nil {
 		return err
@@ -80,8 +80,9 @@ func (s *Source) probeDump(ctx context.Context, c *session, at position) error {
 	}
 }
 
-// Reach returns nil if a usable server accepts a new connection and responds before ctx ends.
-func (s *Source) Reach(ctx context.Context) error {
+// CheckReachable returns nil if a usable server accepts a new connection and responds before ctx
+// ends.
+func (s *Source) CheckReachable(ctx context.Context) error {
 	c, err := s.connect(ctx)
 	if _, ok := errors.AsType[*mysql.MyError](err); ok && !kafkasync.Unreachable(err) {
 		return nil // an error response still proves that the server is reachable
@@ -93,9 +94,9 @@ func (s *Source) Reach(ctx context.Context) error {
 	return nil
 }
 
-// Guard checks that the server still has the binlog after a position while the pipeline is paused
-// or stopped. The server purges by its retention settings, regardless of readers.
-func (s *Source) Guard(ctx context.Context, from source.Position, since time.Time) (source.RetainedLog, error) {
+// CheckLogRetained checks that the server still has the binlog after a position while the pipeline
+// is paused or stopped. The server purges by its retention settings, regardless of readers.
+func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, since time.Time) (source.RetainedLog, error) {
 	kept := source.RetainedLog{Bytes: -1}
 	if from == "" {
 		return kept, nil
@@ -107,7 +108,7 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
 	if s.mariaDB() { // MariaDB reveals a purge only to a dump request
-		if err := s.catchUp.check(s.seek(ctx, at)); err != nil {
+		if err := s.catchUp.check(s.validateSeek(ctx, at)); err != nil {
 			return kept, s.withPipelineName(err)
 		}
 	}

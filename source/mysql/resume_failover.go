@@ -159,12 +159,12 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 	if connectErr != nil {
 		return nil, at, connectErr
 	}
-	if s.requireSharedHistory(ctx, c, memory.Earlier(), memory) != nil {
+	if s.requireSharedHistory(ctx, c, memory.EarlierPosition(), memory) != nil {
 		c.close()
 		return nil, at, err
 	}
 	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them", "server", c.server.host, "lacks", behind.missing, "from", string(behind.rest.encode()))
-	once := slices.DeleteFunc(memory.Covered(), func(known source.Coverage) bool {
+	once := slices.DeleteFunc(memory.CapturedTables(), func(known source.Coverage) bool {
 		return known.Until != "" || source.HasDelayMessages(s.selector, known.Table)
 	})
 	if err := s.recordGaps(ctx, memory, once, at.encode(), causeBehind); err != nil {

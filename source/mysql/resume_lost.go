@@ -34,7 +34,7 @@ func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory s
 	if !errors.As(err, new(*lostError)) || s.lostAt == at.encode() {
 		return err
 	}
-	if err := s.recordGaps(ctx, memory, memory.Covered(), at.encode(), causeLost); err != nil {
+	if err := s.recordGaps(ctx, memory, memory.CapturedTables(), at.encode(), causeLost); err != nil {
 		return err
 	}
 	s.lostAt = at.encode()
@@ -47,13 +47,13 @@ const unreadFile = "unread.000001"
 // saveFilePosition stores the file and offset of the end of the last transaction read. It uses
 // Memory.SourceState, which is stored with the checkpoint and which earlier releases ignore.
 func saveFilePosition(memory source.Memory, read filePosition) {
-	memory.SetIntact(position{kind: kindFile, file: read}.encode())
+	memory.SetSourceState(position{kind: kindFile, file: read}.encode())
 }
 
 // savedFilePosition returns what saveFilePosition stored, or the zero value if that is unknown.
 func savedFilePosition(memory source.Memory) filePosition {
 	// Some nodes have stored additional fields.
-	text, _, _ := strings.Cut(string(memory.Intact()), " ")
+	text, _, _ := strings.Cut(string(memory.SourceState()), " ")
 	at, err := parsePosition(source.Position(text))
 	if err != nil {
 		return filePosition{}
@@ -73,7 +73,7 @@ func (s *stream) saveProgress(e endPosition) {
 func (s *Source) detectTruncation(ctx context.Context, c *session, memory source.Memory, at position) error {
 	read := savedFilePosition(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.encode() }
-	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.Covered(), since) {
+	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
 	}
 	if own, err := c.hasOwnTransactionsIn(ctx, at); err != nil || !own {
@@ -86,7 +86,7 @@ func (s *Source) detectTruncation(ctx context.Context, c *session, memory source
 	if err != nil || read.describeTruncation(files) == "" {
 		return err
 	}
-	covered := memory.Covered()
+	covered := memory.CapturedTables()
 	for i := range covered {
 		covered[i].Since = at.encode()
 	}
@@ -95,18 +95,18 @@ func (s *Source) detectTruncation(ctx context.Context, c *session, memory source
 
 // recordGaps records a gap for some tables before a stream exists.
 func (s *Source) recordGaps(ctx context.Context, memory source.Memory, of []source.Coverage, at source.Position, cause string) error {
-	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, memory.Covered(), gapsForTables(of, at, cause))
+	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, memory.CapturedTables(), gapsForTables(of, at, cause))
 }
 
-// Renew implements source.Repairable. Nothing has to be prepared: reading resumes at the end of the
-// binlog.
-func (s *Source) Renew(ctx context.Context, _, earlier source.Position, memory source.Memory) (source.Position, error) {
-	at, err := s.renew(ctx, earlier, memory)
+// RecoverFromLogLoss implements source.Repairable. Nothing has to be prepared: reading resumes at
+// the end of the binlog.
+func (s *Source) RecoverFromLogLoss(ctx context.Context, _, earlier source.Position, memory source.Memory) (source.Position, error) {
+	at, err := s.recoverFromLogLoss(ctx, earlier, memory)
 	return at, s.withPipelineName(err)
 }
 
-func (s *Source) renew(ctx context.Context, earlier source.Position, memory source.Memory) (source.Position, error) {
-	c, err := s.connectForRenew(ctx, earlier, memory)
+func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position, memory source.Memory) (source.Position, error) {
+	c, err := s.connectAfterLogLoss(ctx, earlier, memory)
 	if err != nil {
 		return "", err
 	}
@@ -123,10 +123,10 @@ func (s *Source) renew(ctx context.Context, earlier source.Position, memory sour
 	return end.encode(), nil
 }
 
-// connectForRenew connects to the server on which a pipeline can start over: a writable server that
-// shares the pipeline's history. If two servers qualify, one must have all transactions of the
+// connectAfterLogLoss connects to the server on which a pipeline can start over: a writable server
+// that shares the pipeline's history. If two servers qualify, one must have all transactions of the
 // other.
-func (s *Source) connectForRenew(ctx context.Context, earlier source.Position, memory source.Memory) (found *session, refused error) {
+func (s *Source) connectAfterLogLoss(ctx context.Context, earlier source.Position, memory source.Memory) (found *session, refused error) {
 	for _, host := range s.address.hosts {
 		c, err := s.tryHost(ctx, host)
 		if err == nil {

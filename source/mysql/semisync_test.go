@@ -13,7 +13,7 @@ import (
 
 // A semi-sync server sends a transaction to binlog readers before the replica has it. A promoted
 // replica may therefore lack the transaction.
-func TestSemiSync_PositionNeverPassesCommit(t *testing.T) {
+func TestSemiSync_PositionNeverPassesLastCommittedTransaction(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		ctx := t.Context()
@@ -76,7 +76,7 @@ func TestSemiSync_PositionNeverPassesCommit(t *testing.T) {
 		if p.pos == before {
 			t.Fatal("the position has not moved with a transaction that a replica has")
 		}
-		if err := reader.Settle(ctx); err != nil {
+		if err := reader.AwaitOpenTransactions(ctx); err != nil {
 			t.Fatal(err)
 		}
 		wantLines(t, db.rows(t, reader, source.Page{Table: "t"}), "t r id=1", "t r id=2")
@@ -122,7 +122,7 @@ func wantUnsettled(t *testing.T, reader source.Reader) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if err := reader.Settle(ctx); !errors.Is(err, context.DeadlineExceeded) {
+	if err := reader.AwaitOpenTransactions(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("Settle: got %v while a transaction waits for a replica, want that it waits, too", err)
 	}
 }

@@ -31,7 +31,7 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	db.connect(t)
 	tables := columns{"t": nil}
 	const why = "does not write them to its binlog"
-	_, err := db.open(t, db.selector(tables)).Head(t.Context(), sourcetest.NewState())
+	_, err := db.open(t, db.selector(tables)).PrepareFirstStart(t.Context(), sourcetest.NewState())
 	wantFault(t, err, kafkasync.Wait, why, "_updates=ON", "kafkasync backfill start")
 
 	// As in an active-passive pair: the active server replicates from the passive one, which has no
@@ -42,7 +42,7 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	db.run(t, "SET GLOBAL read_only = OFF")
 	s := db.open(t, db.selector(tables))
 	p := db.follow(t, s)
-	p.memory.SetIntact(source.Position(strings.Replace(string(p.memory.Intact()), "unread.000001:4", "binlog.000001:4000000000", 1)))
+	p.memory.SetSourceState(source.Position(strings.Replace(string(p.memory.SourceState()), "unread.000001:4", "binlog.000001:4000000000", 1)))
 	p = db.reads(t, s, p.pos, p.memory.NextRun())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "t c id=1")
@@ -50,7 +50,7 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 
 	made.run(t, "INSERT INTO t VALUES (7)")
 	catchUp()
-	p.readUntil(t, func() bool { return strings.Contains(fmt.Sprint(s.Uncovered()[db.prefix()+"t"]), why) })
+	p.readUntil(t, func() bool { return strings.Contains(fmt.Sprint(s.CaptureProblems()[db.prefix()+"t"]), why) })
 	// The position is that before the changes of the other one.
 	p = db.reopen(t, tables, p.pos, p.memory)
 	db.run(t, "INSERT INTO t VALUES (2)")

@@ -10,15 +10,15 @@ import (
 // MariaDB have neither, so there is nothing to create or remove on the server.
 type slotless struct{}
 
-func (slotless) Release(context.Context) error                           { return nil }
-func (slotless) Dismantle(context.Context) ([]string, error)             { return nil, nil }
-func (slotless) Withdraw(string) string                                  { return "" }
-func (slotless) KeepWritable(context.Context, source.Position) error     { return nil }
-func (slotless) RetainedBytes() int64                                    { return 0 }
-func (slotless) RequireOwnSlot(context.Context, source.Position) error   { return nil }
-func (slotless) Outdated(context.Context) ([]string, error)              { return nil, nil }
-func (slotless) HasSlotOf(string, source.Position, source.Position) bool { return false }
+func (slotless) Release(context.Context) error                                    { return nil }
+func (slotless) DropServerObjects(context.Context) ([]string, error)              { return nil, nil }
+func (slotless) UnpublishTableSQL(string) string                                  { return "" }
+func (slotless) UnpublishUnwritableTables(context.Context, source.Position) error { return nil }
+func (slotless) RetainedBytes() int64                                             { return 0 }
+func (slotless) RequireOwnSlot(context.Context, source.Position) error            { return nil }
+func (slotless) DropOldSlotsSQL(context.Context) ([]string, error)                { return nil, nil }
+func (slotless) UsesSlotOfPipeline(string, source.Position, source.Position) bool { return false }
 
-func (slotless) DismantleRemoved(context.Context, string, source.Position, []source.Coverage) (bool, []string, error) {
+func (slotless) DropObjectsOfPipeline(context.Context, string, source.Position, []source.Coverage) (bool, []string, error) {
 	return false, nil, nil
 }

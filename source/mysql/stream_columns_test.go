@@ -85,7 +85,7 @@ type ignoringSelector struct {
 	ignored []string
 }
 
-func (i ignoringSelector) Ignored(string, []string) []string { return i.ignored }
+func (i ignoringSelector) IgnoredColumns(string, []string) []string { return i.ignored }
 
 func TestStream_SkipsUpdatesOfIgnoredColumns(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {

@@ -313,7 +313,7 @@ func TestFailover_ReadsWritableServer(t *testing.T) {
 			s := open(t, mysql.Config{Flavour: primary.Flavour(), URL: both, ServerID: 9000 + serial.Add(1)}, db.selector(columns{"t": nil}))
 			p := &streamReader{prefix: db.prefix(), memory: memory.NextRun(), pos: from}
 			if from == "" {
-				head, err := s.Head(t.Context(), p.memory)
+				head, err := s.PrepareFirstStart(t.Context(), p.memory)
 				if err != nil {
 					return nil, err
 				}

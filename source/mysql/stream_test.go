@@ -65,7 +65,7 @@ func (db *database) begin(t *testing.T, wanted columns) *streamReader {
 func (db *database) follow(t *testing.T, s *mysql.Source) *streamReader {
 	t.Helper()
 	memory := sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatalf("Head: %v", err)
 	}

@@ -244,7 +244,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schem
 				"that the error names from the table's rule, or change the column's definition",
 		}, true}
 	}
-	d.table.Columns, d.table.Optional = source.AppendObservedColumns(t.selector, name, d.table.Columns, info.Definition().Columns)
+	d.table.Columns, d.table.Optional = source.AppendColumnsReadByStores(t.selector, name, d.table.Columns, info.Definition().Columns)
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
 	d.fromCatalog, d.table.Types = !complete, d.layout.Types(info)
 	if !named {

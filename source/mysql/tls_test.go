@@ -59,7 +59,7 @@ func TestConnect_HonorsTLSModes(t *testing.T) {
 					Flavour: server.Flavour(), URL: "mysql://cdc@" + tt.host + ":" + port + "/?" + tt.query, Password: "pass", ServerID: 9000 + serial.Add(1),
 				}
 				s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.NewState()
-				head, err := s.Head(t.Context(), memory)
+				head, err := s.PrepareFirstStart(t.Context(), memory)
 				if tt.want != "" {
 					wantFault(t, err, kafkasync.Wait, tt.want)
 					continue
@@ -86,10 +86,10 @@ func TestConnect_HonorsTLSModes(t *testing.T) {
 				Flavour: server.Flavour(), URL: "mysql://cdc@localhost:" + port + "/?tls=verify-full&ssl-ca=" + url.QueryEscape(strangers), Password: "pass", ServerID: 9000 + serial.Add(1),
 			}
 			s := open(t, cfg, db.selector(columns{"t": nil}))
-			_, err = s.Head(t.Context(), sourcetest.NewState())
+			_, err = s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 			wantFault(t, err, kafkasync.Wait, "not signed by a trusted CA")
 			replace(t, strangers, server.CA())
-			if _, err := s.Head(t.Context(), sourcetest.NewState()); err != nil {
+			if _, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
 				t.Errorf("with the authority in the file since: %v", err)
 			}
 		})
@@ -130,7 +130,7 @@ func writeUnrelatedCA(t *testing.T) (path string) {
 func TestConnect_ReportsServerWithoutTLS(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		cfg := mysql.Config{Flavour: server.Flavour(), URL: server.URL("") + "?tls=required", ServerID: 7400}
-		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.NewState())
+		_, err := open(t, cfg, sourcetest.Selector{}).PrepareFirstStart(t.Context(), sourcetest.NewState())
 		wantFault(t, err, kafkasync.Wait, "does not accept TLS", "tls=disabled")
 	})
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Bookmark implements source.Bookmarker. It writes a heartbeat, because the WAL may end with
+// MarkLogEnd implements source.Bookmarker. It writes a heartbeat, because the WAL may end with
 // records that never move a stream's position.
-func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
+func (s *Source) MarkLogEnd(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	server, err := parseCheckpoint(checkpoint)
 	if err != nil {
 		return nil, s.withPipelineName(err)

@@ -15,9 +15,9 @@ import (
 // tablesToRead returns the captured tables that the pipeline SELECTs from: all that produce
 // messages if backfills are enabled, otherwise only those that the rules re-read.
 func (c *checker) tablesToRead() []table {
-	rules, knows := c.sel.(interface{ Unpublished(table string) bool })
+	rules, knows := c.sel.(interface{ HasNoOwnMessages(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
-		return knows && rules.Unpublished(t.Name) || !c.opts.Backfill && !findings.RereadsTable(c.sel, t.Name)
+		return knows && rules.HasNoOwnMessages(t.Name) || !c.opts.Backfill && !findings.RereadsTable(c.sel, t.Name)
 	})
 }
 
@@ -43,13 +43,13 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 // errors are reported: others may be caused by the NULL that replaces the values of the changed
 // row.
 func (c *checker) checkConditions(ctx context.Context, found []table) {
-	rules, ok := c.sel.(interface{ TouchConditions(table string) []string })
+	rules, ok := c.sel.(interface{ RelatedRowConditions(table string) []string })
 	if !ok {
 		return
 	}
 	var tried []source.Page
 	for i := range found {
-		for _, where := range rules.TouchConditions(found[i].Name) {
+		for _, where := range rules.RelatedRowConditions(found[i].Name) {
 			tried = append(tried, source.Page{Table: found[i].Name, Where: where})
 		}
 	}

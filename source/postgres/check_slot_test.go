@@ -257,7 +257,7 @@ func TestCheck_RejectsSlotOfOtherDatabase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = s.Head(t.Context(), sourcetest.NewState())
+	_, err = s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || strings.Contains(err.Error(), "drop") || !strings.Contains(err.Error(), "names that are not in use") {
 		t.Errorf("got %v, want a stop with the way to choose another name", err)
 	}

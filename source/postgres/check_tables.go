@@ -63,7 +63,7 @@ func (c *checker) checkTables() {
 	for i := range c.tables {
 		// A publication may hold more than the rules ask for.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
-			c.reportFault("P11", c.withRisk(t, c.source.withdrawalFault(c.pub, t)))
+			c.reportFault("P11", c.withRisk(t, c.source.unpublishFault(c.pub, t)))
 		}
 	}
 	c.hintAtPostgres18Upgrade()
@@ -146,7 +146,7 @@ func attributeNames(columns []attribute) []string {
 // checkFanOutColumns checks that the WAL contains the old values of the columns that the touches
 // setting (fan-out) uses to find the related rows to republish.
 func (c *checker) checkFanOutColumns(t *table) {
-	columns := source.TouchColumns(c.sel, t.Name)
+	columns := source.ReferenceColumns(c.sel, t.Name)
 	if len(columns) > 0 {
 		c.Okf("P34", "the replica identities include the columns that the touches settings require")
 	}

@@ -45,13 +45,13 @@ type rules struct {
 
 func (r rules) ComparedColumns(string) []string { return r.compared }
 
-func (r rules) TouchConditions(string) []string { return r.conditions }
+func (r rules) RelatedRowConditions(string) []string { return r.conditions }
 
 func (r rules) RepublishesRows(table string) bool { return table == r.reread }
 
-func (r rules) Touching(string) []string { return r.touches }
+func (r rules) ReferenceColumns(string) []string { return r.touches }
 
-func (r rules) Ignored(string, []string) []string { return r.ignored }
+func (r rules) IgnoredColumns(string, []string) []string { return r.ignored }
 
 func (r rules) Captures(table string) bool { _, ok := r.payload[table]; return ok }
 
@@ -81,7 +81,7 @@ func (r rules) Key(table string, primaryKey []string) []string {
 	return primaryKey
 }
 
-func (r rules) Mentions(table string) bool { return r.Captures(table) }
+func (r rules) AnyRuleMatches(table string) bool { return r.Captures(table) }
 
 func (r rules) MissingNamedTables(tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(r.match), func(m string) bool { return slices.Contains(tables, m) })

@@ -80,7 +80,7 @@ func (db *database) beginPersistently(t *testing.T, selector source.Selector) *s
 	t.Helper()
 	s, p := db.open(t, selector), &streamRecorder{memory: sourcetest.NewState()}
 	if err := retryThrice(t, func() (err error) {
-		p.pos, err = s.Head(t.Context(), p.memory)
+		p.pos, err = s.PrepareFirstStart(t.Context(), p.memory)
 		return err
 	}); err != nil {
 		t.Fatalf("Head: %v", err)
@@ -182,7 +182,7 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 		t.Run(c.name, func(t *testing.T) {
 			db.url = strings.Replace(direct, up, c.hosts, 1) + "?" + c.attrs
 			s := db.open(t, wanted)
-			_, headErr := s.Head(t.Context(), sourcetest.NewState())
+			_, headErr := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 			stream, openErr := s.Open(t.Context(), p.pos, sourcetest.NewResumedState())
 			if openErr == nil {
 				_ = stream.Close()
@@ -277,7 +277,7 @@ func TestUpgrade_ResumesOnCopiedSlot(t *testing.T) {
 		t.Fatalf("got %v, want a stop that says to adopt the slot, and not to drop it", err)
 	}
 	told := memory.NextRun() // the memory after that command
-	at, err := s.Head(t.Context(), told)
+	at, err := s.PrepareFirstStart(t.Context(), told)
 	if err != nil {
 		t.Fatal(err)
 	}

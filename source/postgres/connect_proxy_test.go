@@ -106,7 +106,7 @@ func runThrough(t *testing.T, db *database, wanted columns, from source.Position
 	t.Helper()
 	s := db.open(t, wanted)
 	if from == "" {
-		_, err := s.Head(t.Context(), sourcetest.NewState())
+		_, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 		return err
 	}
 	stream, err := s.Open(t.Context(), from, sourcetest.NewResumedState())

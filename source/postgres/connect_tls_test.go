@@ -43,7 +43,7 @@ func (e connectCase) connectAndRead(t *testing.T, p *checkFixture) error {
 // readFrom is connectAndRead for an existing source.
 func (e connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source) error {
 	t.Helper()
-	head, err := s.Head(t.Context(), sourcetest.NewState())
+	head, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 	if err != nil {
 		return err
 	}

@@ -79,18 +79,18 @@ type lockedMemory struct {
 	mu sync.Mutex
 }
 
-// Cover implements source.Register.
-func (r *lockedMemory) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+// SaveCapturedTables implements source.Register.
+func (r *lockedMemory) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.Memory.Cover(ctx, covered, gaps)
+	return r.Memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
 // addGaps stores gaps, and leaves the coverage as it is.
 func (r *lockedMemory) addGaps(ctx context.Context, gaps []source.Gap) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.Memory.Cover(ctx, r.Covered(), gaps)
+	return r.Memory.SaveCapturedTables(ctx, r.CapturedTables(), gaps)
 }
 
 // initialSync runs the first comparison of the tables and the publication. It returns the published
@@ -231,7 +231,7 @@ func (ct *coverageTracker) syncCoverage(ctx context.Context, conn *pgx.Conn, inv
 		return missingPublicationError(ct.source.cfg.Publication)
 	}
 	incomplete := inv.publication.requireAllOperations()
-	before := ct.restoreOriginalNames(inv, ct.memory.Covered())
+	before := ct.restoreOriginalNames(inv, ct.memory.CapturedTables())
 	var after []source.Coverage
 	var errs []error
 	for _, c := range before {
@@ -252,7 +252,7 @@ func (ct *coverageTracker) syncCoverage(ctx context.Context, conn *pgx.Conn, inv
 	}
 	after = source.ForgetDropped(after, time.Now())
 	if !slices.Equal(before, after) {
-		if err := ct.memory.Cover(ctx, after, gaps); err != nil {
+		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
 		ct.skipped.invalidate() // rows of a table that is no longer covered may have to be skipped
@@ -289,7 +289,7 @@ func (ct *coverageTracker) updateTableCoverage(ctx context.Context, c source.Cov
 				"table", c.Table, "now", e.Name)
 			return c, false, nil
 		}
-		if rules, ok := ct.source.selector.(tableReleaser); ok && rules.Releases(c.Table) {
+		if rules, ok := ct.source.selector.(tableReleaser); ok && rules.IsNoLongerNeededByStores(c.Table) {
 			log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
 			return c, false, nil
 		}
@@ -331,7 +331,7 @@ func (ct *coverageTracker) positionAt(lsn pglogrepl.LSN) source.Position {
 // advances.
 func (ct *coverageTracker) requireRule(table string) error {
 	book, ok := ct.source.selector.(findings.Rules)
-	if ok && book.Mentions(table) {
+	if ok && book.AnyRuleMatches(table) {
 		return nil
 	}
 	return &kafkasync.Fault{

@@ -32,7 +32,7 @@ const explainWaitAfter = 5 * time.Second
 // coverPendingTables turns pending tables into candidates, and marks a candidate as covered once
 // the transactions that predate it have ended.
 func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Conn) error {
-	covered := ct.memory.Covered()
+	covered := ct.memory.CapturedTables()
 	pending := ct.pendingTables(covered)
 	if len(pending) == 0 {
 		clear(ct.joining)
@@ -107,7 +107,7 @@ func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *p
 	for i, e := range ready {
 		gaps[i] = source.Gap{Table: e.Name, To: ct.positionAt(end), Cause: causeInterrupted}
 	}
-	return ct.memory.Cover(ctx, ct.memory.Covered(), gaps)
+	return ct.memory.SaveCapturedTables(ctx, ct.memory.CapturedTables(), gaps)
 }
 
 // invalidateServerCache drops the tables from the publication and adds them again, which
@@ -252,11 +252,11 @@ func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Cov
 	for _, table := range slices.Sorted(maps.Keys(gaps)) {
 		missing = append(missing, gaps[table])
 	}
-	if err := ct.memory.Cover(ctx, covered, missing); err != nil {
+	if err := ct.memory.SaveCapturedTables(ctx, covered, missing); err != nil {
 		return err
 	}
 	for _, g := range missing {
-		if source.OnlyObserved(ct.source.selector, g.Table) { // it has no rows to send
+		if source.IsCapturedOnlyForStores(ct.source.selector, g.Table) { // it has no rows to send
 			ct.source.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
 			continue
 		}
@@ -362,9 +362,9 @@ func (n *loggedProblems) prune(problems map[string]error) {
 	maps.DeleteFunc(n.logged, func(table, _ string) bool { return problems[table] == nil })
 }
 
-// Uncovered returns, by table, why a captured table is not fully covered, as of the last refresh.
-// It is empty if all captured tables are covered.
-func (s *Source) Uncovered() map[string]error {
+// CaptureProblems returns, by table, why a captured table is not fully covered, as of the last
+// refresh. It is empty if all captured tables are covered.
+func (s *Source) CaptureProblems() map[string]error {
 	if why := s.uncovered.Load(); why != nil {
 		return maps.Clone(*why)
 	}

@@ -93,7 +93,7 @@ func (o *primaryKeyHistory) lastKey(table uint32, fits func(key []string) bool) 
 // because another node may have been the leader since and stored later key changes.
 func (ct *coverageTracker) loadPrimaryKeys() {
 	ct.source.keys.clearAttnums()
-	for _, c := range ct.memory.Covered() {
+	for _, c := range ct.memory.CapturedTables() {
 		_, key := splitCoverageID(c.ID)
 		ct.source.keys.setNewest(tableOIDOfCoverage(c.ID), key)
 	}
@@ -115,7 +115,7 @@ func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn,
 		ct.source.keys.addIfUnknown(t.OID, keys[t.OID].Names)
 		ct.source.keys.setNewest(t.OID, t.primaryKey())
 	}
-	before := ct.memory.Covered()
+	before := ct.memory.CapturedTables()
 	after := slices.Clone(before)
 	var gaps []source.Gap
 	for i := range after {
@@ -135,7 +135,7 @@ func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn,
 		}
 	}
 	if len(gaps) > 0 || !slices.Equal(before, after) {
-		if err := ct.memory.Cover(ctx, after, gaps); err != nil {
+		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
 	}

@@ -270,7 +270,7 @@ func (ct *coverageTracker) detectRewrites(ctx context.Context, conn *pgx.Conn, o
 	}
 	if len(other) > 0 {
 		var covered []uint32
-		for _, c := range ct.memory.Covered() {
+		for _, c := range ct.memory.CapturedTables() {
 			covered = append(covered, tableOIDOfCoverage(c.ID))
 		}
 		found, err := queryRewrittenTables(ctx, conn, covered, other, ct.rewrites.oldest)
@@ -294,7 +294,7 @@ func (ct *coverageTracker) detectRewrites(ctx context.Context, conn *pgx.Conn, o
 }
 
 func (ct *coverageTracker) recordRewriteGaps(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
-	covered := ct.memory.Covered()
+	covered := ct.memory.CapturedTables()
 	var gaps []source.Gap
 	for _, c := range covered {
 		var err error
@@ -312,5 +312,5 @@ func (ct *coverageTracker) recordRewriteGaps(ctx context.Context, conn *pgx.Conn
 	if len(gaps) == 0 {
 		return nil
 	}
-	return ct.memory.Cover(ctx, covered, gaps)
+	return ct.memory.SaveCapturedTables(ctx, covered, gaps)
 }

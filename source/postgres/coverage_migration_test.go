@@ -146,7 +146,7 @@ func TestMigration_GapForRowsWrittenAfterKeyIsDropped(t *testing.T) {
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey; INSERT INTO t VALUES (1)", "INSERT INTO other VALUES (2)")
 	memory := p.memory.NextRun()
 	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, memory).wants(t, "public.other c id=2")
-	for _, c := range memory.Covered() {
+	for _, c := range memory.CapturedTables() {
 		if interrupted := c.Until != ""; interrupted != (c.Table == "public.t") {
 			t.Errorf("got %+v, want a gap of public.t that goes on, and none of the other table", c)
 		}
@@ -262,7 +262,7 @@ func TestMigration_StoresKeyOrder(t *testing.T) {
 	db := newDatabase(t, `CREATE TABLE pair (b int, "a""[b" int, PRIMARY KEY ("a""[b", b))`)
 	p := db.begin(t, columns{"public.pair": nil})
 	order := func(want string) func() bool {
-		return func() bool { return strings.HasSuffix(p.memory.Covered()[0].ID, want) }
+		return func() bool { return strings.HasSuffix(p.memory.CapturedTables()[0].ID, want) }
 	}
 	eventually(t, order(`["a\"[b","b"]`))
 	// The new table makes refresh read the keys again.
@@ -298,7 +298,7 @@ func TestMigration_GapWhenMessageKeysChange(t *testing.T) {
 			t.Run(c.name+map[bool]string{true: " while nobody reads"}[down], func(t *testing.T) {
 				db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "INSERT INTO t VALUES (1, 7)", "ALTER TABLE t REPLICA IDENTITY FULL")
 				p := db.begin(t, selectorFromRules(t, c.rules...))
-				eventually(t, func() bool { return strings.HasSuffix(p.memory.Covered()[0].ID, `["id"]`) })
+				eventually(t, func() bool { return strings.HasSuffix(p.memory.CapturedTables()[0].ID, `["id"]`) })
 				if down {
 					db.closeRecorder(t, p)
 				}

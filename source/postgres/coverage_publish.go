@@ -12,7 +12,7 @@ import (
 // fill the server's disk.
 func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) error {
 	clear(ct.uncoverable)
-	registered := ct.memory.Covered()
+	registered := ct.memory.CapturedTables()
 	uncoverable, covered := ct.source.uncoverableTables(inv.publication, registeredTables(registered, inv.hasTable), found), coveredMemberships(registered)
 	fit, added := map[uint32]bool{}, false
 	for i := range found {

@@ -65,7 +65,7 @@ func (o *skippedTables) coveredName(oid uint32) string {
 // be published.
 func (o *skippedTables) coveredNamesByOID() map[uint32]string {
 	all := map[uint32]string{}
-	for _, c := range o.memory.Covered() {
+	for _, c := range o.memory.CapturedTables() {
 		if c.Until == "" {
 			all[tableOIDOfCoverage(c.ID)] = c.Table
 		}
@@ -126,7 +126,7 @@ func (o *skippedTables) decideSkip(ctx context.Context, conn *pgx.Conn, oid uint
 		return false, err
 	}
 	p.markGeneratedColumnsSent(found)
-	why := o.source.uncoverableTables(p, append(registeredTables(o.memory.Covered(), func(other string) bool { return exist[other] }), others...), found)[name]
+	why := o.source.uncoverableTables(p, append(registeredTables(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
@@ -139,7 +139,7 @@ func (o *skippedTables) requireFreeTopic(name string, exist map[string]bool) err
 		return nil
 	}
 	exists := func(other string) bool { return exist[other] }
-	others := slices.DeleteFunc(registeredTables(o.memory.Covered(), exists), func(other string) bool { return !exists(other) })
+	others := slices.DeleteFunc(registeredTables(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
 	if why := known.Refused(append(others, name))[name]; why != nil {
 		// Do not wrap why: as a Fault, it would prevent the restart.
 		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
@@ -212,7 +212,7 @@ type lostRows struct {
 // skipUndecodableRow skips a row of the covered table name. It returns why if the pipeline must
 // stop instead, because no backfill could close the gap.
 func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
-	published := !source.OnlyObserved(o.source.selector, name)
+	published := !source.IsCapturedOnlyForStores(o.source.selector, name)
 	if published && !o.source.skips {
 		return why
 	}
@@ -258,8 +258,8 @@ func (s *Source) probeTableRead(ctx context.Context, table string) error {
 	return err
 }
 
-// due returns when the pending gaps may be stored, or the zero time if there are none.
-func (l *lostRows) due() time.Time {
+// gapsDueAt returns when the pending gaps may be stored, or the zero time if there are none.
+func (l *lostRows) gapsDueAt() time.Time {
 	if len(l.tables) == 0 {
 		return time.Time{}
 	}

@@ -56,14 +56,14 @@ func TestSkipped_UnpublishableTableDoesNotBlockOthers(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, append([]string{"CREATE TABLE t (id int PRIMARY KEY)"}, c.first...)...)
 			s, memory := db.open(t, keyed{"public.t", "public.odd"}), sourcetest.NewState()
-			head, err := s.Head(t.Context(), memory)
+			head, err := s.PrepareFirstStart(t.Context(), memory)
 			if err != nil {
 				t.Fatal(err)
 			}
 			p := openRecorder(t, s, head, memory.NextRun())
 			db.run(t, append(c.later, "INSERT INTO t VALUES (1)")...)
 			p.wants(t, "public.t c id=1")
-			eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.Uncovered()["public.odd"]), c.why) })
+			eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.CaptureProblems()["public.odd"]), c.why) })
 			if got := covered(p.memory); !slices.Equal(got, []string{"public.t"}) {
 				t.Errorf("got %q covered, want public.t alone", got)
 			}
@@ -71,7 +71,7 @@ func TestSkipped_UnpublishableTableDoesNotBlockOthers(t *testing.T) {
 			gapOf(t, p.memory, "public.odd")
 			db.run(t, "INSERT INTO odd VALUES (2)")
 			p.wants(t, "public.t c id=1", "public.odd c id=2")
-			eventually(t, func() bool { return len(s.Uncovered()) == 0 })
+			eventually(t, func() bool { return len(s.CaptureProblems()) == 0 })
 		})
 	}
 }
@@ -114,7 +114,7 @@ func (db *database) openAll(t *testing.T) (*postgres.Source, *sourcetest.FakeSta
 		t.Fatal(err)
 	}
 	s, memory := db.open(t, rules), sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestSkipped_TopicConflictDoesNotBlockOthers(t *testing.T) {
 		p := openRecorder(t, s, head, memory.NextRun())
 		db.run(t, "INSERT INTO archive.products VALUES (1)", "INSERT INTO products VALUES (2)")
 		p.wants(t, "public.products c id=2")
-		if why := fmt.Sprint(s.Uncovered()["archive.products"]); !strings.Contains(why, "topic products would be shared by") {
+		if why := fmt.Sprint(s.CaptureProblems()["archive.products"]); !strings.Contains(why, "topic products would be shared by") {
 			t.Errorf("there from the start %t: got %q, want who has the topic", first, why)
 		}
 		if got := s.Tables(); !slices.Equal(got, []string{"public.products"}) {
@@ -152,12 +152,12 @@ func TestSkipped_ReplacementOfArchivedTableIsPublished(t *testing.T) {
 	db.run(t, "INSERT INTO events VALUES (1)", "BEGIN; ALTER TABLE events SET SCHEMA archive; CREATE TABLE events (id int PRIMARY KEY); COMMIT")
 	p.wants(t, "public.events c id=1")
 	eventually(t, func() bool {
-		return s.Uncovered()["archive.events"] != nil && slices.Equal(covered(p.memory), []string{"public.events"})
+		return s.CaptureProblems()["archive.events"] != nil && slices.Equal(covered(p.memory), []string{"public.events"})
 	})
 	db.run(t, "INSERT INTO archive.events VALUES (2)", "INSERT INTO events VALUES (3)")
 	p.wants(t, "public.events c id=1", "public.events c id=3")
-	if err := s.KeepWritable(t.Context(), p.pos); err != nil || s.Uncovered()["public.events"] != nil || s.Uncovered()["archive.events"] == nil {
-		t.Errorf("got %v and %q left out during a pause, want the archive alone", err, s.Uncovered())
+	if err := s.UnpublishUnwritableTables(t.Context(), p.pos); err != nil || s.CaptureProblems()["public.events"] != nil || s.CaptureProblems()["archive.events"] == nil {
+		t.Errorf("got %v and %q left out during a pause, want the archive alone", err, s.CaptureProblems())
 	}
 }
 
@@ -169,7 +169,7 @@ func TestSkipped_DroppedTableFreesTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := db.begin(t, rules)
-	if err := rules.Claim("public.products"); err != nil { // as its first message does
+	if err := rules.ClaimTopic("public.products"); err != nil { // as its first message does
 		t.Fatal(err)
 	}
 	db.run(t, "CREATE SCHEMA archive", "CREATE TABLE archive.products (id int PRIMARY KEY)", "DROP TABLE products")
@@ -188,7 +188,7 @@ func TestSkipped_RetriesDoNotRepeatWarnings(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE odd (id int)")
 	s, log := sourceWithLog(t, db.url, db.conn.Config().Database, columns{"public.t": nil, "public.odd": {"id"}})
 	memory := sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +215,7 @@ func streamWithUnreadableRows(t *testing.T, db *database, url string, skips bool
 		t.Fatal(err)
 	}
 	memory := sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -271,7 +271,7 @@ func TestSkipped_GapIsStoredBeforePositionAdvances(t *testing.T) {
 	}
 }
 
-func TestSkippedRows_MutationThatLosesGapIsDetected(t *testing.T) {
+func TestSuite_DetectsPlantedBugThatLosesGapOfSkippedRows(t *testing.T) {
 	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestSkipped_GapIsStoredBeforePositionAdvances")
 }
 

@@ -19,7 +19,7 @@ import (
 // Dropped tables are omitted.
 func covered(memory *sourcetest.FakeState) []string {
 	var list []string
-	for _, c := range memory.Covered() {
+	for _, c := range memory.CapturedTables() {
 		if _, dropped := c.DroppedAt(); dropped {
 			continue
 		}
@@ -160,7 +160,7 @@ func TestCoverage_WaitsForNewestTransaction(t *testing.T) {
 	// Use a role that cannot add the table.
 	reader.url = strings.Replace(db.url, "postgres@", "cdc@", 1)
 	s, memory := reader.open(t, columns{"public.t": nil, "public.late": nil}), sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +171,7 @@ func TestCoverage_WaitsForNewestTransaction(t *testing.T) {
 	open.run(t, "BEGIN", "INSERT INTO late VALUES (1)") // the server does not send this row
 	db.run(t, "COMMIT")
 	eventually(t, func() bool {
-		return slices.Contains(covered(p.memory), "public.late") || strings.Contains(fmt.Sprint(s.Uncovered()["public.late"]), "the table is in the "+
+		return slices.Contains(covered(p.memory), "public.late") || strings.Contains(fmt.Sprint(s.CaptureProblems()["public.late"]), "the table is in the "+
 			"publication, and will be captured once")
 	})
 	// After the commit, the WAL may already have grown beyond the gap.

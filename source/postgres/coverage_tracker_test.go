@@ -26,7 +26,7 @@ type trackerFixture struct {
 func newTrackerFixture(t *testing.T, r *dualFormatReader, selector source.Selector) *trackerFixture {
 	t.Helper()
 	s, notes := r.source(t, selector), sourcetest.NewState()
-	head, err := s.Head(t.Context(), notes)
+	head, err := s.PrepareFirstStart(t.Context(), notes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func (ct *trackerFixture) refreshUntil(t *testing.T, done func() bool) {
 		ct.retryAt = time.Now().Add(time.Hour)
 		ct.refreshOnce(t)
 		if !wait.For(ctx, 10*time.Millisecond) {
-			t.Fatalf("waited in vain: got %+v covered, the gaps %+v and the problems %q", ct.notes.Covered(), ct.notes.Gaps(), ct.problems)
+			t.Fatalf("waited in vain: got %+v covered, the gaps %+v and the problems %q", ct.notes.CapturedTables(), ct.notes.Gaps(), ct.problems)
 		}
 	}
 }
@@ -75,7 +75,7 @@ func (ct *trackerFixture) refreshUntil(t *testing.T, done func() bool) {
 // covers reports whether exactly these tables are covered, without an interruption.
 func (ct *trackerFixture) covers(names ...string) bool {
 	covered := map[string]bool{}
-	for _, c := range ct.notes.Covered() {
+	for _, c := range ct.notes.CapturedTables() {
 		if _, dropped := c.DroppedAt(); !dropped {
 			covered[c.Table] = c.Until == "" && !covered[c.Table]
 		}
@@ -118,7 +118,7 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 	}
 	ct.refreshOnce(t)
 	ct.run(t, update)
-	if why := fmt.Sprint(ct.coverageTracker.source.Uncovered()["public.t"]); ct.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
+	if why := fmt.Sprint(ct.coverageTracker.source.CaptureProblems()["public.t"]); ct.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
 		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", ct.last.entries, why)
 	}
 	ct.run(t, "ALTER TABLE b ADD PRIMARY KEY (id)")
@@ -214,12 +214,12 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 			}
 			ct.refreshUntil(t, func() bool { return ct.covers(c.covered...) })
 			if _, err := ct.initialSync(t.Context(), ct.conn, ct.origin); err != nil || !ct.covers(c.covered...) {
-				t.Errorf("got %v and %+v covered in the next run, want %q", err, ct.notes.Covered(), c.covered)
+				t.Errorf("got %v and %+v covered in the next run, want %q", err, ct.notes.CapturedTables(), c.covered)
 			}
 			if skips, err := ct.skipped.SkipsTable(t.Context(), moved, "archive.events"); err != nil || !skips {
 				t.Errorf("got %t, %v for its rows, want them skipped", skips, err)
 			}
-			if why := fmt.Sprint(ct.coverageTracker.source.Uncovered()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
+			if why := fmt.Sprint(ct.coverageTracker.source.CaptureProblems()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
 				t.Errorf("got the reason %q, want the topic", why)
 			}
 		})
@@ -231,7 +231,7 @@ func TestCoverageTracker_RenamedEmptyTableHasNoGap(t *testing.T) {
 	ct.run(t, "ALTER TABLE t RENAME TO other")
 	ct.refreshOnce(t)
 	if gaps := ct.notes.Gaps(); !ct.covers("public.other") || len(gaps) != 0 {
-		t.Errorf("got %+v covered and the gaps %+v, want the new name and no gap", ct.notes.Covered(), gaps)
+		t.Errorf("got %+v covered and the gaps %+v, want the new name and no gap", ct.notes.CapturedTables(), gaps)
 	}
 }
 
@@ -239,15 +239,15 @@ func TestCoverageTracker_RenamedEmptyTableHasNoGap(t *testing.T) {
 // its gap could never end.
 func TestCoverageTracker_EndsGapOfDroppedTableUnderReusedName(t *testing.T) {
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.origin.walStart()}}, ct.notes.Covered()...)
-	if err := ct.notes.Cover(t.Context(), stored, nil); err != nil {
+	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.origin.walStart()}}, ct.notes.CapturedTables()...)
+	if err := ct.notes.SaveCapturedTables(t.Context(), stored, nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := ct.initialSync(t.Context(), ct.conn, ct.origin); err != nil {
 		t.Fatal(err)
 	}
 	if gaps := ct.notes.Gaps(); !ct.covers("public.t") || len(gaps) != 1 || gaps[0].To == "" {
-		t.Errorf("got %+v covered and the gaps %+v, want one of each", ct.notes.Covered(), gaps)
+		t.Errorf("got %+v covered and the gaps %+v, want one of each", ct.notes.CapturedTables(), gaps)
 	}
 }
 

@@ -52,7 +52,7 @@ func newFailoverReader(t *testing.T) *failoverReader {
 	closeAfter(t, standby)
 	f := &failoverReader{primary: primary, standby: standby, memory: sourcetest.NewState(), seen: map[string]bool{}}
 	f.source, f.logs = sourceWithLog(t, f.url(), "shop", columns{"public.t": nil})
-	if f.at, err = f.source.Head(t.Context(), f.memory); err != nil {
+	if f.at, err = f.source.PrepareFirstStart(t.Context(), f.memory); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(f.close)
@@ -206,7 +206,7 @@ func (f *failoverReader) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 	query(t, f.primary.URL("shop"), "SELECT pg_create_logical_replication_slot('plain', 'pgoutput')")
 	s, _ := sourceWithLog(t, f.url(), "plain", columns{"public.t": nil})
 	memory := sourcetest.NewResumedState()
-	at, err := s.Head(t.Context(), memory)
+	at, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}

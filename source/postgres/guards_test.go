@@ -20,7 +20,7 @@ import (
 
 // Each of these problems would silently lose changes if the first start ignored it. Startup and
 // Check share their conditions, so the tests of Check have the full list of cases.
-func TestHead_RejectsSetupThatLosesChanges(t *testing.T) {
+func TestFirstStart_RejectsSetupThatLosesChanges(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		schema []string
@@ -48,7 +48,7 @@ func TestHead_RejectsSetupThatLosesChanges(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, c.schema...)
-			_, err := db.open(t, c.wanted).Head(t.Context(), sourcetest.NewState())
+			_, err := db.open(t, c.wanted).PrepareFirstStart(t.Context(), sourcetest.NewState())
 			if kafkasync.ClassOf(err) == kafkasync.Retry || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "to fix: ") {
 				t.Errorf("got %v, want a fault with %q and its fix", err, c.want)
 			}
@@ -70,7 +70,7 @@ func TestStream_StopsWhenReplicaIdentityNarrows(t *testing.T) {
 	}
 }
 
-func TestHead_DoesNotAdoptUnfinishedSlot(t *testing.T) {
+func TestFirstStart_DoesNotAdoptUnfinishedSlot(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	open, err := pgx.Connect(t.Context(), db.url)
 	if err != nil {
@@ -90,14 +90,14 @@ func TestHead_DoesNotAdoptUnfinishedSlot(t *testing.T) {
 	}
 	made := make(chan answer, 1)
 	go func() {
-		head, err := s.Head(t.Context(), sourcetest.NewState())
+		head, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 		made <- answer{head, err}
 	}()
 	// The slot is visible before it is consistent. For that it waits for the open transaction.
 	eventually(t, func() bool {
 		return query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()") == "1"
 	})
-	head, err := s.Head(t.Context(), sourcetest.NewResumedState())
+	head, err := s.PrepareFirstStart(t.Context(), sourcetest.NewResumedState())
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "still being created") {
 		t.Fatalf("got %q %v, want to wait for the slot", head, err)
 	}
@@ -108,7 +108,7 @@ func TestHead_DoesNotAdoptUnfinishedSlot(t *testing.T) {
 	if first.err != nil {
 		t.Fatal(first.err)
 	}
-	if head, err = s.Head(t.Context(), sourcetest.NewResumedState()); err != nil || head != first.head {
+	if head, err = s.PrepareFirstStart(t.Context(), sourcetest.NewResumedState()); err != nil || head != first.head {
 		t.Errorf("got %q %v, want %q", head, err, first.head)
 	}
 }
@@ -152,7 +152,7 @@ func TestPublication_NotAttemptedWithoutPrivileges(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, err = s.Head(t.Context(), sourcetest.NewState())
+			_, err = s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 			var asked *pgconn.PgError
 			if kafkasync.ClassOf(err) != kafkasync.Wait || errors.As(err, &asked) || !strings.Contains(err.Error(), fmt.Sprintf(c.want, role)) {
 				t.Errorf("got %v, want to wait for %s, and no error of the server", err, c.want)
@@ -165,14 +165,14 @@ func TestPublication_NotAttemptedWithoutPrivileges(t *testing.T) {
 type rulesSelector struct{ columns }
 
 func (d rulesSelector) MissingNamedTables([]string) []string { return nil }
-func (d rulesSelector) Mentions(table string) bool {
+func (d rulesSelector) AnyRuleMatches(table string) bool {
 	return d.Captures(table) || table == "public.skipped"
 }
 
 func TestCoverage_RejectsTableWhoseRuleWasRemoved(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE skipped (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	memory := sourcetest.NewState()
-	head, err := db.open(t, rulesSelector{columns{"public.t": nil, "public.u": nil, "public.skipped": nil}}).Head(t.Context(), memory)
+	head, err := db.open(t, rulesSelector{columns{"public.t": nil, "public.u": nil, "public.skipped": nil}}).PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func TestCoverage_RejectsTableWhoseRuleWasRemoved(t *testing.T) {
 func TestStream_StopsWhenPublicationIsDropped(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,15 +17,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// Head creates the publication, then the slot. The order matters: decoding reads the catalog as of
-// each change, so it would not find a publication created after the slot. Creating the slot waits
-// for all open transactions; check P27 lists them.
-func (s *Source) Head(ctx context.Context, memory source.Memory) (source.Position, error) {
-	at, err := s.head(ctx, memory)
+// PrepareFirstStart creates the publication, then the slot. The order matters: decoding reads the
+// catalog as of each change, so it would not find a publication created after the slot. Creating
+// the slot waits for all open transactions; check P27 lists them.
+func (s *Source) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
+	at, err := s.prepareFirstStart(ctx, memory)
 	return at, s.withPipelineName(err)
 }
 
-func (s *Source) head(ctx context.Context, memory source.Memory) (source.Position, error) {
+func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return "", err
@@ -46,18 +46,18 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 	if err := firstFault(facts.requireFreeSlotAndSender(slot)); err != nil {
 		return "", err
 	}
-	if slot != nil && !memory.Declared() {
+	if slot != nil && !memory.SetupStarted() {
 		if err := s.requireCompatibleSlot(slot); err != nil {
 			return "", err
 		}
 		return "", s.foreignSlotFault(slot)
 	}
-	found, err := s.initialTables(ctx, conn, memory.Covered())
+	found, err := s.initialTables(ctx, conn, memory.CapturedTables())
 	if err != nil {
 		return "", err
 	}
-	if !memory.Declared() {
-		if err := memory.Declare(ctx); err != nil {
+	if !memory.SetupStarted() {
+		if err := memory.MarkSetupStarted(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -73,7 +73,7 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 	if err != nil {
 		return "", err
 	}
-	if err := s.ensurePublication(ctx, conn, tablesRequiredForNewSlot(found, memory.Covered())); err != nil {
+	if err := s.ensurePublication(ctx, conn, tablesRequiredForNewSlot(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
 	// Store the coverage before creating the slot. Then, if the next run finds the slot after a
@@ -112,7 +112,7 @@ func (s *Source) storeInitialCoverage(ctx context.Context, conn *pgx.Conn, memor
 	for i := range found {
 		names[found[i].Name] = true
 	}
-	before := memory.Covered()
+	before := memory.CapturedTables()
 	covered, err := s.buildCoverage(ctx, conn, before, func(table string) bool { return names[table] })
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func (s *Source) storeInitialCoverage(ctx context.Context, conn *pgx.Conn, memor
 			covered = append(covered, c.AsDropped(time.Now(), server.walStart()))
 		}
 	}
-	return memory.Cover(ctx, covered, nil)
+	return memory.SaveCapturedTables(ctx, covered, nil)
 }
 
 // buildCoverage returns the coverage of the tables that wants accepts, given the stored coverage
@@ -296,7 +296,7 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 		return "", err
 	}
 	at.lsn = slot.ConfirmedFlush
-	if len(memory.Covered()) > 0 {
+	if len(memory.CapturedTables()) > 0 {
 		return at.position(), nil
 	}
 	return at.position(), s.storeInterruptedCoverage(ctx, conn, memory, at)
@@ -314,7 +314,7 @@ func (s *Source) storeInterruptedCoverage(ctx context.Context, conn *pgx.Conn, m
 	for i := range covered {
 		covered[i].Until = at.walStart()
 	}
-	return memory.Cover(ctx, covered, nil)
+	return memory.SaveCapturedTables(ctx, covered, nil)
 }
 
 // connectReplication opens a replication connection. All of its bytes are read through w.

@@ -210,10 +210,10 @@ func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	work.Wait()
 }
 
-// TestKeepalive_MutationThatAdvancesEarlyIsDetected runs the test above with a stream whose
+// TestSuite_DetectsPlantedBugThatAdvancesEarlyOnKeepalive runs the test above with a stream whose
 // position moves past an open transaction, and checks that it fails: a test that cannot fail proves
 // nothing.
-func TestKeepalive_MutationThatAdvancesEarlyIsDetected(t *testing.T) {
+func TestSuite_DetectsPlantedBugThatAdvancesEarlyOnKeepalive(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	out := patch.AssertTestsFail(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestKeepalive_DoesNotAdvanceInsideTransaction")
 	if !strings.Contains(out, `the position "1:1:0/5000"`) {

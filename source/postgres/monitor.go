@@ -283,10 +283,10 @@ func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (b
 	return busy, classifyError(err, "checking whether the server is decoding its WAL")
 }
 
-// Reach returns nil if the server accepts a new connection and answers before ctx is done. It
-// accepts the same servers as the pipeline does. The deadline is divided among the servers in the
-// URL.
-func (s *Source) Reach(ctx context.Context) error {
+// CheckReachable returns nil if the server accepts a new connection and answers before ctx is done.
+// It accepts the same servers as the pipeline does. The deadline is divided among the servers in
+// the URL.
+func (s *Source) CheckReachable(ctx context.Context) error {
 	to := s.conn.Copy()
 	if until, ok := ctx.Deadline(); ok {
 		splitTimeoutAmongHosts(to, time.Until(until))

@@ -62,7 +62,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	db := connectTo(t, server.url("shop"), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (x text)")
 	s, j := sourceWithLog(t, db.url, "shop", columns{"public.t": nil})
 	memory := sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	kept, err := s.Guard(t.Context(), p.pos, time.Now()) // as during a pause
+	kept, err := s.CheckLogRetained(t.Context(), p.pos, time.Now()) // as during a pause
 	if err != nil || kept.Bytes < 60e6 || kept.Danger == "" || !strings.Contains(kept.Risk(), " MB of WAL") {
 		t.Errorf("got %+v, %v; want what the server keeps, and the danger", kept, err)
 	}
@@ -110,7 +110,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	if !strings.Contains(err.Error(), "was invalidated") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
 		t.Errorf("got %v, want an invalidated slot and the way out", err)
 	}
-	if _, err := s.Guard(t.Context(), p.pos, time.Now()); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "was invalidated") {
+	if _, err := s.CheckLogRetained(t.Context(), p.pos, time.Now()); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "was invalidated") {
 		t.Errorf("got %v, want a pause to notice it too", err)
 	}
 }
@@ -120,7 +120,7 @@ func TestMonitor_CountsUnreadWAL(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
 	s, _ := sourceWithLog(t, db.url, "watched", columns{"public.t": nil})
 	memory := sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +250,7 @@ func streamThroughProxy(t *testing.T) (*stallingProxy, *database, *postgres.Sour
 		t.Fatal(err)
 	}
 	memory := sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -265,7 +265,7 @@ func TestWatchdog_AbortsOnUnreachableServer(t *testing.T) {
 	t.Parallel()
 	const all = 1 << 30
 	n, db, s, p := streamThroughProxy(t)
-	if err := s.Reach(t.Context()); err != nil {
+	if err := s.CheckReachable(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.lose(all)
@@ -281,7 +281,7 @@ func TestWatchdog_AbortsOnUnreachableServer(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := s.Reach(ctx); !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server does not respond") {
+	if err := s.CheckReachable(ctx); !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server does not respond") {
 		t.Errorf("got %v, want that the server does not answer", err)
 	}
 	if err := p.stream.Close(); err != nil {
@@ -316,11 +316,11 @@ func TestWatchdog_KeepsStreamIfServerAcceptsConnections(t *testing.T) {
 	p.wants(t, "public.t c id=1", "public.t c id=2")
 }
 
-func TestReach_RejectionCountsAsReachable(t *testing.T) {
+func TestCheckReachable_RejectionCountsAsReachable(t *testing.T) {
 	db := newDatabase(t)
 	_, address, _ := strings.Cut(db.url, "@")
 	db.url = "postgres://nobody-of-that-name@" + address
-	if err := db.open(t, columns{}).Reach(t.Context()); err == nil || kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "nobody-of-that-name") {
+	if err := db.open(t, columns{}).CheckReachable(t.Context()); err == nil || kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "nobody-of-that-name") {
 		t.Errorf("got %v, want a server that does not know the role", err)
 	}
 	for url, want := range map[string]string{
@@ -328,7 +328,7 @@ func TestReach_RejectionCountsAsReachable(t *testing.T) {
 		"postgres://postgres@nowhere.invalid/": "cannot be resolved",
 	} {
 		db.url = url
-		if err := db.open(t, columns{}).Reach(t.Context()); !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), want) {
+		if err := db.open(t, columns{}).CheckReachable(t.Context()); !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want that nobody is reached: %s", url, err, want)
 		}
 	}

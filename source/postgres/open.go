@@ -64,7 +64,7 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Memory)
 		return nil, err
 	}
 	st.wire = w
-	memory.SetIntact(source.Position(s.cfg.Slot))
+	memory.SetSourceState(source.Position(s.cfg.Slot))
 	s.startGoroutines(ctx, st)
 	return st, nil
 }
@@ -88,7 +88,7 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	s.storePublished(published)
+	s.storePublishedTableNames(published)
 	binary, err := s.canUseBinary(ctx, conn, published)
 	if err != nil {
 		return nil, err
@@ -121,12 +121,12 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 func recordLostWALEnd(ctx context.Context, memory source.Memory, at walPosition) error {
 	const cause = "the server's WAL ends before the position that was already read: " +
 		"the server was restored to an earlier point, or lost the end of its WAL"
-	covered := memory.Covered()
+	covered := memory.CapturedTables()
 	gaps := make([]source.Gap, len(covered))
 	for i, c := range covered {
 		gaps[i] = source.Gap{Table: c.Table, To: at.position(), Cause: cause}
 	}
-	return memory.Cover(ctx, covered, gaps)
+	return memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
 // findUsableSlot returns the pipeline's slot, or an error if it is missing, invalidated or

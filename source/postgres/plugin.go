@@ -61,7 +61,7 @@ func (s *Source) wantedColumnTypes(t *table) []uint32 {
 	if err != nil {
 		return nil
 	}
-	wanted, _ = source.AppendObservedColumns(s.selector, t.Name, wanted, attributeNames(t.Columns))
+	wanted, _ = source.AppendColumnsReadByStores(s.selector, t.Name, wanted, attributeNames(t.Columns))
 	var oids []uint32
 	for _, a := range t.Columns {
 		if slices.Contains(wanted, a.Name) {

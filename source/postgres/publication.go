@@ -243,8 +243,8 @@ func withPublishFix(err error, p *publication, t *table) error {
 	return &both
 }
 
-// storePublished stores the names of the published tables for Tables.
-func (s *Source) storePublished(found []table) {
+// storePublishedTableNames stores the names of the published tables for Tables.
+func (s *Source) storePublishedTableNames(found []table) {
 	published := tableNames(found)
 	s.published.Store(&published)
 }

@@ -11,8 +11,9 @@ import (
 
 // tableReleaser is implemented by a selector that captures tables for stores, without a rule.
 type tableReleaser interface {
-	// Releases reports whether a table was captured only for stores, and is not needed any more.
-	Releases(table string) bool
+	// IsNoLongerNeededByStores reports whether a table was captured only for stores, and is not
+	// needed any more.
+	IsNoLongerNeededByStores(table string) bool
 }
 
 // unpublishUnneededTables removes tables from the publication once no store needs them. The user
@@ -26,7 +27,7 @@ func (ct *coverageTracker) unpublishUnneededTables(ctx context.Context, conn *pg
 	}
 	name := ct.source.cfg.Publication
 	for _, c := range before {
-		if _, dropped := c.DroppedAt(); dropped || !rules.Releases(c.Table) {
+		if _, dropped := c.DroppedAt(); dropped || !rules.IsNoLongerNeededByStores(c.Table) {
 			continue
 		}
 		var foreign bool

@@ -245,9 +245,10 @@ func (p *publication) markHeapColumnsSent(root uint32, h *heap) {
 	}
 }
 
-// Withdraw returns the statement that takes a table out of the publication, for an operator to
-// run: this package itself leaves a table in the publication as long as it can be published.
-func (s *Source) Withdraw(table string) string {
+// UnpublishTableSQL returns the statement that takes a table out of the publication, for an
+// operator to run: this package itself leaves a table in the publication as long as it can be
+// published.
+func (s *Source) UnpublishTableSQL(table string) string {
 	return dropFromPublicationSQL(s.cfg.Publication, quoteTable(table))
 }
 
@@ -270,7 +271,7 @@ func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, in
 	if p := inv.publication; p != nil {
 		p.markGeneratedColumnsSent(all)
 		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
-			if err := ct.withdrawBrokenTables(ctx, conn, inv, failing); err != nil {
+			if err := ct.unpublishUnwritableTables(ctx, conn, inv, failing); err != nil {
 				return nil, err
 			}
 		}
@@ -278,11 +279,11 @@ func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, in
 	return slices.DeleteFunc(all, func(t table) bool { return !captures(t.Name) }), nil
 }
 
-// KeepWritable removes tables from the publication if the application's UPDATE and DELETE fail on
-// them, and reports them in CaptureProblems. An open stream does this continuously. KeepWritable
-// changes nothing unless the server matches the position, because another server's publication may
-// belong to someone else.
-func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
+// UnpublishUnwritableTables removes tables from the publication if the application's UPDATE and
+// DELETE fail on them, and reports them in CaptureProblems. An open stream does this continuously.
+// UnpublishUnwritableTables changes nothing unless the server matches the position, because another
+// server's publication may belong to someone else.
+func (s *Source) UnpublishUnwritableTables(ctx context.Context, from source.Position) error {
 	if from == "" {
 		return nil
 	}
@@ -310,7 +311,7 @@ func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
 	if err != nil {
 		return err
 	}
-	why := maps.Clone(s.Uncovered())
+	why := maps.Clone(s.CaptureProblems())
 	if why == nil {
 		why = map[string]error{}
 	}
@@ -322,14 +323,14 @@ func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
 	return nil
 }
 
-// withdrawBrokenTables takes tables out of the publication whose UPDATE and DELETE fail: a table
-// that lost its primary key while it was published, or one that inherits from a published table and
-// was added to the publication along with it.
-func (ct *coverageTracker) withdrawBrokenTables(ctx context.Context, conn *pgx.Conn, inv *inventory, failing []table) error {
+// unpublishUnwritableTables takes tables out of the publication whose UPDATE and DELETE fail: a
+// table that lost its primary key while it was published, or one that inherits from a published
+// table and was added to the publication along with it.
+func (ct *coverageTracker) unpublishUnwritableTables(ctx context.Context, conn *pgx.Conn, inv *inventory, failing []table) error {
 	withdrawn, again := false, false
 	for i := range failing {
 		t := &failing[i]
-		err := ct.source.withdrawBrokenTable(ctx, conn, inv.publication, t)
+		err := ct.source.unpublishUnwritableTable(ctx, conn, inv.publication, t)
 		if ctx.Err() != nil {
 			return err
 		}
@@ -356,19 +357,19 @@ func (ct *coverageTracker) withdrawBrokenTables(ctx context.Context, conn *pgx.C
 	return nil
 }
 
-// withdrawBrokenTable takes a table out of the publication, or returns a Fault with the statement
-// that an operator has to run.
-func (s *Source) withdrawBrokenTable(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
+// unpublishUnwritableTable takes a table out of the publication, or returns a Fault with the
+// statement that an operator has to run.
+func (s *Source) unpublishUnwritableTable(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
 	// Other programs may subscribe to a publication that another role owns.
 	if !p.listsOnlyByName(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
-		return s.withdrawalFault(p, t)
+		return s.unpublishFault(p, t)
 	}
 	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
 }
 
-// withdrawalFault returns the Fault for a table whose UPDATE and DELETE fail because it is
+// unpublishFault returns the Fault for a table whose UPDATE and DELETE fail because it is
 // published.
-func (s *Source) withdrawalFault(p *publication, t *table) *kafkasync.Fault {
+func (s *Source) unpublishFault(p *publication, t *table) *kafkasync.Fault {
 	h := t.firstWithBadIdentity()
 	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.listsOnlyByName(t) {

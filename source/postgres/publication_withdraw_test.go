@@ -16,12 +16,12 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestWithdraw_StatementRemovesTableFromPublication(t *testing.T) {
+func TestUnpublish_StatementRemovesTableFromPublication(t *testing.T) {
 	db := newDatabase(t, `CREATE SCHEMA "My Shop"`, `CREATE TABLE "My Shop"."or""d.ers" (id int PRIMARY KEY)`, "CREATE TABLE kept (id int PRIMARY KEY)")
 	name := `"` + db.conn.Config().Database + `"`
 	db.run(t, `CREATE PUBLICATION `+name+` FOR TABLE "My Shop"."or""d.ers", kept`)
 	s := db.open(t, sourcetest.Selector{Prefix: "public."})
-	db.run(t, s.Withdraw(`My Shop.or"d.ers`))
+	db.run(t, s.UnpublishTableSQL(`My Shop.or"d.ers`))
 	if got := db.published(t); got != "kept" {
 		t.Errorf("got %s left in the publication, want kept", got)
 	}
@@ -92,10 +92,10 @@ func TestPublication_ChildTableStaysUpdatable(t *testing.T) {
 
 // In the middle of a migration a table has no primary key. The application's updates fail until the
 // table has left the publication.
-func TestWithdraw_TableStaysUnpublishedUntilItHasKeyAgain(t *testing.T) {
+func TestUnpublish_TableStaysUnpublishedUntilItHasKeyAgain(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)")
 	s, memory := db.open(t, columns{"public.t": nil, "public.u": nil}), sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestWithdraw_TableStaysUnpublishedUntilItHasKeyAgain(t *testing.T) {
 	p.wants(t, "public.t c id=1", "public.u c id=1")
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 	db.execUntilSuccess(t, "UPDATE t SET v = 1")
-	eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.Uncovered()["public.t"]), "no primary key") })
+	eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.CaptureProblems()["public.t"]), "no primary key") })
 	// The entry becomes "public.t until ...".
 	eventually(t, func() bool { return covered(p.memory)[0] != "public.t" })
 	db.run(t, "INSERT INTO u VALUES (2)")
@@ -113,11 +113,11 @@ func TestWithdraw_TableStaysUnpublishedUntilItHasKeyAgain(t *testing.T) {
 	gapOf(t, p.memory, "public.t")
 	db.run(t, "UPDATE t SET v = 2")
 	p.wants(t, "public.t c id=1", "public.u c id=1", "public.u c id=2", "public.t u id=1")
-	eventually(t, func() bool { return len(s.Uncovered()) == 0 })
+	eventually(t, func() bool { return len(s.CaptureProblems()) == 0 })
 }
 
 // A pipeline that is paused or has stopped does not open a stream.
-func TestKeepWritable_WithdrawsKeylessTableWithoutStream(t *testing.T) {
+func TestUnpublish_RemovesKeylessTableWhileNotStreaming(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1, 0)")
 	wanted := columns{"public.t": nil, "public.u": nil}
 	p := db.begin(t, wanted)
@@ -125,17 +125,17 @@ func TestKeepWritable_WithdrawsKeylessTableWithoutStream(t *testing.T) {
 	s := db.open(t, wanted)
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 	elsewhere := "1" + p.pos // on another server, whose publication may not be ours
-	if err := s.KeepWritable(t.Context(), elsewhere); err != nil || db.published(t) != "t,u" {
+	if err := s.UnpublishUnwritableTables(t.Context(), elsewhere); err != nil || db.published(t) != "t,u" {
 		t.Errorf("got %s published and error %v, want t,u and nil", db.published(t), err)
 	}
-	if err := s.KeepWritable(t.Context(), p.pos); err != nil {
+	if err := s.UnpublishUnwritableTables(t.Context(), p.pos); err != nil {
 		t.Fatal(err)
 	}
 	db.execUntilSuccess(t, "UPDATE t SET v = 1")
 	if got := db.published(t); got != "u" {
 		t.Errorf("got %s published, want u", got)
 	}
-	if why := fmt.Sprint(s.Uncovered()["public.t"]); !strings.Contains(why, "primary key") {
+	if why := fmt.Sprint(s.CaptureProblems()["public.t"]); !strings.Contains(why, "primary key") {
 		t.Errorf("got %q as the reason why t is not published, want that it lacks a primary key", why)
 	}
 	db.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
@@ -147,7 +147,7 @@ func TestKeepWritable_WithdrawsKeylessTableWithoutStream(t *testing.T) {
 
 // If the role lacks the privileges to take a table out, the reason in CaptureProblems contains the
 // statement that helps.
-func TestWithdraw_FailureReportsFix(t *testing.T) {
+func TestUnpublish_FailureReportsFix(t *testing.T) {
 	for _, c := range []struct{ name, publication, want string }{
 		{"everything is published", "FOR ALL TABLES", "REPLICA IDENTITY FULL;"},
 		{"its schema is published", "FOR TABLES IN SCHEMA public", "REPLICA IDENTITY FULL;"},
@@ -160,7 +160,7 @@ func TestWithdraw_FailureReportsFix(t *testing.T) {
 			p := openRecorder(t, s, head, memory.NextRun())
 			db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 			var why string
-			eventually(t, func() bool { err := s.Uncovered()["public.t"]; why = fmt.Sprint(err); return err != nil })
+			eventually(t, func() bool { err := s.CaptureProblems()["public.t"]; why = fmt.Sprint(err); return err != nil })
 			if !strings.Contains(why, "the application's UPDATE and DELETE on public.t fail") || !strings.Contains(why, c.want) {
 				t.Fatalf("got %q, want that the application fails, and %s", why, c.want)
 			}
@@ -177,7 +177,7 @@ func TestWithdraw_FailureReportsFix(t *testing.T) {
 }
 
 // A publication of another role may be shared, and its tables may be there for other subscribers.
-func TestWithdraw_KeepsUncapturedTableInForeignPublication(t *testing.T) {
+func TestUnpublish_KeepsUncapturedTableInForeignPublication(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE theirs (n int)")
 	name := quoted(db.conn.Config().Database)
 	other := quoted(db.conn.Config().Database + "_other")
@@ -185,12 +185,12 @@ func TestWithdraw_KeepsUncapturedTableInForeignPublication(t *testing.T) {
 		"GRANT CREATE ON DATABASE "+name+" TO "+other, "ALTER PUBLICATION "+name+" OWNER TO "+other)
 	t.Cleanup(func() { db.runAtEnd(t, "DROP OWNED BY "+other+" CASCADE", "DROP ROLE "+other) })
 	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	openRecorder(t, s, head, memory.NextRun())
-	if why := fmt.Sprint(s.Uncovered()["public.theirs"]); !strings.Contains(why, `DROP TABLE ONLY "public"."theirs";`) {
+	if why := fmt.Sprint(s.CaptureProblems()["public.theirs"]); !strings.Contains(why, `DROP TABLE ONLY "public"."theirs";`) {
 		t.Errorf("got %q, want the statement that takes it out", why)
 	}
 	if got := db.published(t); got != "t,theirs" {
@@ -240,12 +240,12 @@ func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
 
 // At the first start a single statement locks all tables. While it waits for one of them, an ALTER
 // TABLE of another one waits for us, and all queries of that table wait behind the ALTER TABLE.
-func TestHead_DoesNotWaitForLocks(t *testing.T) {
+func TestFirstStart_DoesNotWaitForLocks(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY)")
 	db.lockInOtherSession(t, "LOCK TABLE b IN SHARE UPDATE EXCLUSIVE MODE")
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
-	_, err := db.open(t, columns{"public.a": nil, "public.b": nil}).Head(ctx, sourcetest.NewState())
+	_, err := db.open(t, columns{"public.a": nil, "public.b": nil}).PrepareFirstStart(ctx, sourcetest.NewState())
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "a table is locked") {
 		t.Errorf("got %v, want to wait for who locks the table", err)
 	}

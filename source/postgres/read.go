@@ -70,9 +70,10 @@ func (p *pageReader) Close() error {
 	return nil
 }
 
-// Settle implements source.Reader. It allocates a transaction ID, which is higher than that of
-// every transaction that has written so far, and waits until all open transactions have higher IDs.
-func (p *pageReader) Settle(ctx context.Context) error {
+// AwaitOpenTransactions implements source.Reader. It allocates a transaction ID, which is higher
+// than that of every transaction that has written so far, and waits until all open transactions
+// have higher IDs.
+func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
 	oldest, own, err := oldestAndNewXID(ctx, p.conn)
 	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
@@ -134,8 +135,8 @@ func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.B
 	return progress, err
 }
 
-// Blank implements source.Reader.
-func (p *pageReader) Blank(ctx context.Context, table string, b *source.Batch) error {
+// PlaceholderRow implements source.Reader.
+func (p *pageReader) PlaceholderRow(ctx context.Context, table string, b *source.Batch) error {
 	b.Reset()
 	plan, err := p.cachedPlan(ctx, table)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 
 var _ source.EndReader = (*pageReader)(nil)
 
-// End implements source.Ending.
-func (p *pageReader) End(ctx context.Context, table string) (where, shape string, err error) {
+// UpToLastRowCondition implements source.Ending.
+func (p *pageReader) UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error) {
 	plan, err := p.cachedPlan(ctx, table)
 	if err != nil {
 		return "", "", err

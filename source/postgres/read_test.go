@@ -213,7 +213,7 @@ func TestReader_PlaceholderRowSupportsEveryType(t *testing.T) {
 	reader := openPages(t, r.source(t, selector))
 	for table := range selector {
 		var b source.Batch
-		if err := reader.Blank(t.Context(), table, &b); err != nil {
+		if err := reader.PlaceholderRow(t.Context(), table, &b); err != nil {
 			t.Errorf("%s: %v", table, err)
 		} else if len(b.Changes) != 1 || b.Changes[0].New[0].Kind == source.Null {
 			t.Errorf("%s: got %+v, want one row with a value", table, b.Changes)
@@ -301,19 +301,19 @@ func TestReader_UnsendableRowNamesTable(t *testing.T) {
 	}
 }
 
-func TestReader_SettleWaitsForWritingTransaction(t *testing.T) {
+func TestAwaitOpenTransactions_WaitsForWritingTransaction(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	r.run(t, "BEGIN", "INSERT INTO items VALUES (1)")
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	if err := reader.Settle(ctx); !errors.Is(err, context.DeadlineExceeded) {
+	if err := reader.AwaitOpenTransactions(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v while the transaction is open, want the context's end", err)
 	}
 	// pgx has closed the connection because the context ended.
 	reader = openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	settled := make(chan error, 1)
-	go func() { settled <- reader.Settle(t.Context()) }()
+	go func() { settled <- reader.AwaitOpenTransactions(t.Context()) }()
 	r.run(t, "COMMIT")
 	if err := <-settled; err != nil {
 		t.Fatal(err)

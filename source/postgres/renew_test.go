@@ -16,7 +16,7 @@ import (
 )
 
 // Each case loses WAL that the pipeline has not read yet.
-func TestRenew_ResumesAfterWALLoss(t *testing.T) {
+func TestRecoverFromLogLoss_ResumesAfterWALLoss(t *testing.T) {
 	const drop, create = "SELECT pg_drop_replication_slot(current_database())", "SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')"
 	for _, c := range []struct {
 		name  string
@@ -55,7 +55,7 @@ func TestRenew_ResumesAfterWALLoss(t *testing.T) {
 				t.Fatalf("got %v, want a loss, because %q", err, c.what)
 			}
 			db.awaitUnread(t)
-			to, err := s.Renew(t.Context(), p.pos, head, memory)
+			to, err := s.RecoverFromLogLoss(t.Context(), p.pos, head, memory)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -69,7 +69,7 @@ func TestRenew_ResumesAfterWALLoss(t *testing.T) {
 	}
 }
 
-func TestRenew_RejectsOtherServer(t *testing.T) {
+func TestRecoverFromLogLoss_RejectsOtherServer(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
@@ -79,7 +79,7 @@ func TestRenew_RejectsOtherServer(t *testing.T) {
 		"checkpoint is from a different server":                "1" + head,
 		"the server is the old primary from before a failover": source.Position(parts[0] + ":7:" + parts[2]),
 	} {
-		if _, err := s.Renew(t.Context(), head, earlier, memory); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), what) {
+		if _, err := s.RecoverFromLogLoss(t.Context(), head, earlier, memory); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), what) {
 			t.Errorf("got %v, want it refused because %q", err, what)
 		}
 	}
@@ -88,7 +88,7 @@ func TestRenew_RejectsOtherServer(t *testing.T) {
 	}
 }
 
-func TestEvict_ReportsReaderWithCopiedDataDir(t *testing.T) {
+func TestEvictWalsender_ReportsSlotReaderWithCopiedDataDir(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "SELECT pg_replication_slot_advance(current_database(), pg_current_wal_lsn())")
@@ -117,14 +117,14 @@ func requireWALLoss(t *testing.T, db *database, p *streamRecorder, earlier sourc
 		t.Fatalf("got %v, want a loss, because %q", err, what)
 	}
 	db.awaitUnread(t)
-	to, err := s.Renew(t.Context(), p.pos, earlier, memory)
+	to, err := s.RecoverFromLogLoss(t.Context(), p.pos, earlier, memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return openRecorder(t, s, to, memory.NextRun())
 }
 
-func TestRenew_ResumesAfterServerLosesFiles(t *testing.T) {
+func TestRecoverFromLogLoss_ResumesAfterServerLosesFiles(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, nil)
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {

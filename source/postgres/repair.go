@@ -15,9 +15,9 @@ import (
 
 var _ source.Repairable = (*Source)(nil)
 
-// Seek implements source.Repairable. The server can be read from any position
+// ValidateSeek implements source.Repairable. The server can be read from any position
 // between the slot's confirmed LSN and the end of the WAL.
-func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool, err error) {
+func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (skips bool, err error) {
 	at, err := parsePosition(to)
 	if err != nil {
 		return false, &kafkasync.Fault{
@@ -102,9 +102,9 @@ const sharedSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, ARRAY (
 		  AND NOT EXISTS (SELECT FROM pg_publication WHERE pubname = slot_name AND pubname <> $1) ORDER BY 1)
 	FROM pg_publication WHERE pubname = $1`
 
-// Dismantle implements source.Repairable: it drops the slot, and the publication if this role owns
-// it and nobody else may read it.
-func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
+// DropServerObjects implements source.Repairable: it drops the slot, and the publication if this
+// role owns it and nobody else may read it.
+func (s *Source) DropServerObjects(ctx context.Context) (left []string, err error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return nil, err
@@ -151,10 +151,11 @@ func CleanupStatements(pipeline string, at source.Position) []string {
 	}
 }
 
-// HasSlotOf reports whether this pipeline uses the slot of a removed pipeline, as after a rename
-// that kept the slot. The two positions show whether both read the same server, since another
-// server may have a slot with that name. A pipeline without a position counts as using the slot.
-func (s *Source) HasSlotOf(removed string, at, own source.Position) bool {
+// UsesSlotOfPipeline reports whether this pipeline uses the slot of a removed pipeline, as after a
+// rename that kept the slot. The two positions show whether both read the same server, since
+// another server may have a slot with that name. A pipeline without a position counts as using the
+// slot.
+func (s *Source) UsesSlotOfPipeline(removed string, at, own source.Position) bool {
 	was, err := parsePosition(at)
 	if err != nil || s.cfg.Slot != defaultSlotName(removed) {
 		return false
@@ -163,11 +164,12 @@ func (s *Source) HasSlotOf(removed string, at, own source.Position) bool {
 	return err != nil || now.system == was.system
 }
 
-// DismantleRemoved is DropServerObjects for another pipeline, which was removed from the config
-// file. It does nothing and returns false if that pipeline did not read this server. Matching slot
-// and publication names are no proof, because another kafkasync instance may have a pipeline of the
-// same name here. The proof is a table in the publication whose membership ID appears in covered.
-func (s *Source) DismantleRemoved(ctx context.Context, pipeline string, at source.Position, covered []source.Coverage) (here bool, left []string, err error) {
+// DropObjectsOfPipeline is DropServerObjects for another pipeline, which was removed from the
+// config file. It does nothing and returns false if that pipeline did not read this server.
+// Matching slot and publication names are no proof, because another kafkasync instance may have a
+// pipeline of the same name here. The proof is a table in the publication whose membership ID
+// appears in covered.
+func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at source.Position, covered []source.Coverage) (here bool, left []string, err error) {
 	was, err := parsePosition(at)
 	if err != nil {
 		return false, nil, nil // the pipeline read another kind of database
@@ -194,7 +196,7 @@ func (s *Source) DismantleRemoved(ctx context.Context, pipeline string, at sourc
 	if here, err = other.publishesAnyOf(ctx, covered); !here || err != nil {
 		return false, nil, err
 	}
-	left, err = other.Dismantle(ctx)
+	left, err = other.DropServerObjects(ctx)
 	return true, left, err
 }
 
@@ -225,11 +227,11 @@ func inactiveSlots(ctx context.Context, conn *pgx.Conn, own string, others []str
 	return names, classifyError(err, "listing inactive slots")
 }
 
-// Outdated returns statements that drop slots the pipeline may have used before its slot setting
-// changed; the server retains WAL for them. They may belong to someone else, so each statement is
-// commented out. DropOldSlotsSQL returns nothing if Release or DropServerObjects has just found the
-// configured slot, because then the name has not changed.
-func (s *Source) Outdated(ctx context.Context) (statements []string, err error) {
+// DropOldSlotsSQL returns statements that drop slots the pipeline may have used before its slot
+// setting changed; the server retains WAL for them. They may belong to someone else, so each
+// statement is commented out. DropOldSlotsSQL returns nothing if Release or DropServerObjects has
+// just found the configured slot, because then the name has not changed.
+func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err error) {
 	if s.released.Load() {
 		return nil, nil
 	}

@@ -20,7 +20,7 @@ import (
 func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.Source, *sourcetest.FakeState, source.Position) {
 	t.Helper()
 	s, memory := db.open(t, selector), sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatalf("Head: %v", err)
 	}
@@ -50,7 +50,7 @@ func TestSeek_ValidatesPositionAndReportsSkip(t *testing.T) {
 		{"another system", p.pos, "1" + head, false, "does not belong to this server, which has the system identifier"},
 		{"no position", p.pos, "0/16B3748", false, "expected SYSTEM_ID:TIMELINE:LSN"},
 	} {
-		skips, err := s.Seek(t.Context(), c.from, c.to)
+		skips, err := s.ValidateSeek(t.Context(), c.from, c.to)
 		switch {
 		case c.refused != "" && (err == nil || !strings.Contains(err.Error(), c.refused)):
 			t.Errorf("%s: got %v, want it refused with %q", c.name, err, c.refused)
@@ -80,7 +80,7 @@ func TestRelease_DropsInactiveSlot(t *testing.T) {
 	}
 	// After that PrepareFirstStart creates a new slot, and the registered tables stay covered.
 	again := memory.NextRun()
-	head, err := s.Head(t.Context(), again)
+	head, err := s.PrepareFirstStart(t.Context(), again)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestRequireOwnSlot_RejectsCheckpointOfOtherServer(t *testing.T) {
 			t.Errorf("%s, without a slot: got %v, want nil", at, err)
 		}
 	}
-	head, err := s.Head(t.Context(), sourcetest.NewState())
+	head, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,12 +126,12 @@ func TestRelease_KeepsForeignSlot(t *testing.T) {
 	}
 }
 
-func TestDismantle_RemovesSlotAndPublication(t *testing.T) {
+func TestDropServerObjects_RemovesSlotAndPublication(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, _ := db.prepared(t, columns{"public.t": nil})
 	db.lockInOtherSession(t, "LOCK TABLE t IN SHARE UPDATE EXCLUSIVE MODE") // as VACUUM does
 	for range 2 {
-		left, err := s.Dismantle(t.Context())
+		left, err := s.DropServerObjects(t.Context())
 		if err != nil || len(left) != 0 {
 			t.Fatalf("got %q left and %v, want nothing", left, err)
 		}
@@ -143,16 +143,16 @@ func TestDismantle_RemovesSlotAndPublication(t *testing.T) {
 
 // An operator can choose to adopt a slot that the pipeline created before the cluster lost its
 // data.
-func TestHead_AdoptsExistingSlotOnlyIfIntentWasStored(t *testing.T) {
+func TestFirstStart_AdoptsExistingSlotOnlyAfterInterruptedSetup(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, head := db.prepared(t, columns{"public.t": nil})
-	_, err := s.Head(t.Context(), sourcetest.NewState())
+	_, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "kafkasync recover shop --adopt-slot") {
 		t.Errorf("got %v, want a stop that names the way out", err)
 	}
 	db.run(t, "INSERT INTO t VALUES (1)")
 	told := sourcetest.NewResumedState()
-	at, err := s.Head(t.Context(), told)
+	at, err := s.PrepareFirstStart(t.Context(), told)
 	if err != nil || at != head {
 		t.Fatalf("got %q %v, want the slot where it stands, at %q", at, err, head)
 	}
@@ -166,7 +166,7 @@ func TestHead_AdoptsExistingSlotOnlyIfIntentWasStored(t *testing.T) {
 
 // A table may have been added to the publication after the slot's confirmed position. Decoding
 // leaves out the changes that were written before that.
-func TestHead_AdoptedSlotCoversOnlyPublishedChanges(t *testing.T) {
+func TestFirstStart_AdoptedSlotCoversOnlyPublishedChanges(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO late VALUES (1)")
@@ -174,7 +174,7 @@ func TestHead_AdoptedSlotCoversOnlyPublishedChanges(t *testing.T) {
 	db.run(t, "ALTER PUBLICATION "+pgx.Identifier{db.conn.Config().Database}.Sanitize()+" ADD TABLE late")
 	s := db.open(t, columns{"public.t": nil, "public.late": nil})
 	told := sourcetest.NewResumedState()
-	at, err := s.Head(t.Context(), told)
+	at, err := s.PrepareFirstStart(t.Context(), told)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func TestHead_AdoptedSlotCoversOnlyPublishedChanges(t *testing.T) {
 
 // Two installations have a pipeline of the same name on one database: each has a slot of its own,
 // and both have the default publication.
-func TestDismantle_KeepsSharedPublication(t *testing.T) {
+func TestDropServerObjects_KeepsSharedPublication(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	first, _, _ := db.prepared(t, columns{"public.t": nil})
 	name := db.conn.Config().Database
@@ -197,16 +197,16 @@ func TestDismantle_KeepsSharedPublication(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := second.Head(t.Context(), sourcetest.NewState()); err != nil {
+	if _, err := second.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
 	drop := "-- run this only if the publication is not needed by the reader of slot " + name + ": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
-	if left, err := second.Dismantle(t.Context()); err != nil || !slices.Equal(left, []string{drop}) {
+	if left, err := second.DropServerObjects(t.Context()); err != nil || !slices.Equal(left, []string{drop}) {
 		t.Errorf("got %q left and %v, want %q", left, err, drop)
 	}
 	other := name + "_3" // a pipeline with another name, whose publication has it too
 	db.run(t, "CREATE PUBLICATION "+pgx.Identifier{other}.Sanitize(), "SELECT pg_create_logical_replication_slot('"+other+"', 'pgoutput')")
-	if left, err := first.Dismantle(t.Context()); err != nil || len(left) != 0 {
+	if left, err := first.DropServerObjects(t.Context()); err != nil || len(left) != 0 {
 		t.Errorf("got %q left and %v, want nothing", left, err)
 	}
 	if got := query(t, db.url, "SELECT string_agg(pubname, ',') FROM pg_publication"); got != other {
@@ -215,11 +215,11 @@ func TestDismantle_KeepsSharedPublication(t *testing.T) {
 }
 
 // DropServerObjects returns the statement for a publication that the role does not own.
-func TestDismantle_ReportsWhatRoleCannotDrop(t *testing.T) {
+func TestDropServerObjects_ReportsWhatRoleCannotDrop(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	limited, role := db.withLimitedRole(t, "FOR TABLE t")
 	s, _, _ := limited.prepared(t, columns{"public.t": nil})
-	left, err := s.Dismantle(t.Context())
+	left, err := s.DropServerObjects(t.Context())
 	if want := "DROP PUBLICATION IF EXISTS " + role + ";"; err != nil || !slices.Equal(left, []string{want}) {
 		t.Errorf("got %q left and %v, want %q", left, err, want)
 	}
@@ -234,7 +234,7 @@ func TestRecover_UncapturedTableIsAddedLaterWithGap(t *testing.T) {
 	db.run(t, "INSERT INTO late VALUES (1)", "SELECT pg_drop_replication_slot(current_database())")
 	wanted["public.late"] = nil
 	s, again := db.open(t, wanted), memory.NextRun()
-	head, err := s.Head(t.Context(), again)
+	head, err := s.PrepareFirstStart(t.Context(), again)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -263,7 +263,7 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 
 	s, memory := limited.open(t, wanted), p.memory.NextRun()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -274,7 +274,7 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 	db.run(t, "INSERT INTO t VALUES (1)")
 	again.wants(t, "public.t c id=1")
 	for _, table := range []string{"removed", "late", "keyless"} {
-		if why := fmt.Sprint(s.Uncovered()["public."+table]); !strings.Contains(why, `ADD TABLE ONLY "public"."`+table+`";`) {
+		if why := fmt.Sprint(s.CaptureProblems()["public."+table]); !strings.Contains(why, `ADD TABLE ONLY "public"."`+table+`";`) {
 			t.Errorf("got %q for %s, want the statement that publishes it", why, table)
 		}
 	}
@@ -285,12 +285,12 @@ func TestRecover_RestartsFromMySQLPosition(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 	const before = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
 	memory := sourcetest.NewResumedState()
-	err := memory.Cover(t.Context(), []source.Coverage{{Table: "public.t", ID: "binlog/public.t", Since: before}, {Table: "public.u", ID: "binlog/public.u", Until: before}}, nil)
+	err := memory.SaveCapturedTables(t.Context(), []source.Coverage{{Table: "public.t", ID: "binlog/public.t", Since: before}, {Table: "public.u", ID: "binlog/public.u", Until: before}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := db.open(t, columns{"public.t": nil, "public.u": nil})
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -306,7 +306,7 @@ func TestRecover_RestartsFromMySQLPosition(t *testing.T) {
 	})
 }
 
-func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
+func TestDropObjectsOfPipeline_DropsOnlyOwnObjects(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	name := db.conn.Config().Database
@@ -317,7 +317,7 @@ func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	memory := sourcetest.NewState()
-	at, err := s.Head(t.Context(), memory)
+	at, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -355,13 +355,13 @@ func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
 	} else if want := "restore its previous value to resume without data loss (inactive slots: " + removed + "); otherwise run: kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
-	if left, err := heir.Outdated(t.Context()); err != nil || len(left) != 1 || !strings.HasPrefix(left[0], "-- if ") || !strings.HasSuffix(left[0], ": SELECT pg_drop_replication_slot('"+removed+"');") {
+	if left, err := heir.DropOldSlotsSQL(t.Context()); err != nil || len(left) != 1 || !strings.HasPrefix(left[0], "-- if ") || !strings.HasSuffix(left[0], ": SELECT pg_drop_replication_slot('"+removed+"');") {
 		t.Errorf("got %q, %v, want the statement for the earlier slot, and when to run it", left, err)
 	}
-	if !s.HasSlotOf(name, at, at) || !s.HasSlotOf(name, at, "") || s.HasSlotOf(name, "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", at) || heir.HasSlotOf(name, at, at) {
+	if !s.UsesSlotOfPipeline(name, at, at) || !s.UsesSlotOfPipeline(name, at, "") || s.UsesSlotOfPipeline(name, "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", at) || heir.UsesSlotOfPipeline(name, at, at) {
 		t.Error("the slot of a removed pipeline belongs to the pipeline that is set to read it, and to no other")
 	}
-	if s.HasSlotOf(name, "1"+at, at) {
+	if s.UsesSlotOfPipeline(name, "1"+at, at) {
 		t.Error("a slot of the same name on another server is not that of the removed pipeline")
 	}
 	slots := func() (n int) {
@@ -370,7 +370,7 @@ func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
 		}
 		return n
 	}
-	others := slices.Clone(memory.Covered())
+	others := slices.Clone(memory.CapturedTables())
 	for i := range others {
 		others[i].ID = "1" + others[i].ID
 	}
@@ -378,13 +378,13 @@ func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
 		at      source.Position
 		covered []source.Coverage
 	}{
-		"a different server": {"1" + at, memory.Covered()}, "a publication of somebody else": {at, others}, "a MySQL": {"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", memory.Covered()},
+		"a different server": {"1" + at, memory.CapturedTables()}, "a publication of somebody else": {at, others}, "a MySQL": {"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", memory.CapturedTables()},
 	} {
-		if here, _, err := heir.DismantleRemoved(t.Context(), name, c.at, c.covered); here || err != nil || slots() != 1 {
+		if here, _, err := heir.DropObjectsOfPipeline(t.Context(), name, c.at, c.covered); here || err != nil || slots() != 1 {
 			t.Errorf("%s: got %t, %v with %d slots, want it left alone", what, here, err, slots())
 		}
 	}
-	here, left, err := heir.DismantleRemoved(t.Context(), name, at, memory.Covered())
+	here, left, err := heir.DropObjectsOfPipeline(t.Context(), name, at, memory.CapturedTables())
 	if !here || len(left) != 0 || err != nil || slots() != 0 {
 		t.Errorf("got %t, %q, %v with %d slots, want the slot and the publication removed", here, left, err, slots())
 	}
@@ -403,7 +403,7 @@ func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
 		if err := heir.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if left, err := heir.Outdated(t.Context()); err != nil || len(left) != want {
+		if left, err := heir.DropOldSlotsSQL(t.Context()); err != nil || len(left) != want {
 			t.Errorf("got %q, %v, want %d statements", left, err, want)
 		}
 	}

@@ -212,7 +212,7 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 // lastSlotName returns the name of the slot that the pipeline last read, or "" if unknown. The name
 // is stored in Register.SourceState, where earlier releases stored a position.
 func lastSlotName(memory source.Register) string {
-	if noted := string(memory.Intact()); !strings.Contains(noted, ":") {
+	if noted := string(memory.SourceState()); !strings.Contains(noted, ":") {
 		return noted
 	}
 	return ""

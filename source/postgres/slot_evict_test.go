@@ -134,7 +134,7 @@ func TestEvict_KeepsSlotReaderThatMayHoldTheLease(t *testing.T) {
 	}
 }
 
-func TestEvict_DoesNothingAfterLeaseLoss(t *testing.T) {
+func TestEvictWalsender_DoesNothingAfterLeaseLoss(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	pid := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
@@ -148,7 +148,7 @@ func TestEvict_DoesNothingAfterLeaseLoss(t *testing.T) {
 	}
 }
 
-func TestEvict_NeedsGrantForOtherRole(t *testing.T) {
+func TestEvictWalsender_NeedsGrantForOtherRole(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	_, memory, head := db.prepared(t, columns{"public.t": nil})
 	name := db.conn.Config().Database

@@ -171,9 +171,9 @@ func maxSlotWALKeepSize(ctx context.Context, conn *pgx.Conn) (keep int64, err er
 // last check, which is repeated every minute; 0 before the first one.
 func (s *Source) RetainedBytes() int64 { return s.retained.Load() }
 
-// Guard checks the slot while the pipeline is paused. It fails with class Stop once the slot is
-// lost.
-func (s *Source) Guard(ctx context.Context, from source.Position, _ time.Time) (source.RetainedLog, error) {
+// CheckLogRetained checks the slot while the pipeline is paused. It fails with class Stop once the
+// slot is lost.
+func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ time.Time) (source.RetainedLog, error) {
 	if from == "" { // there is no slot yet
 		return source.RetainedLog{}, nil
 	}

@@ -182,7 +182,7 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 		}
 		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.lsn {
-			until = s.skipped.lost.due()
+			until = s.skipped.lost.gapsDueAt()
 		}
 		err := s.receive(ctx, r.stop, until)
 		if errors.Is(err, errStopped) && g.IsWaiting() {
@@ -287,7 +287,7 @@ func (s *stream) decodeBuffered(ctx context.Context, b *source.Batch) error {
 			b.Changes = b.Changes[:whole]
 		}
 	}
-	if due := s.skipped.lost.due(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
+	if due := s.skipped.lost.gapsDueAt(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
 		s.at.lsn = s.decoder.End
 		if err := s.skipped.register(ctx, s.at.position()); err != nil {
 			return err

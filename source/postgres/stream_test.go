@@ -51,7 +51,7 @@ type streamRecorder struct {
 func (db *database) begin(t *testing.T, selector source.Selector) *streamRecorder {
 	t.Helper()
 	s, memory := db.open(t, selector), sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatalf("Head: %v", err)
 	}
@@ -329,7 +329,7 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 			s := db.open(t, columns{"public.t": nil})
 			memory := sourcetest.NewState()
-			head, err := s.Head(t.Context(), memory)
+			head, err := s.PrepareFirstStart(t.Context(), memory)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -350,7 +350,7 @@ func TestOpen_RecordsGapWhenWALEndIsLost(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s := db.open(t, columns{"public.t": nil})
 	memory := sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -374,7 +374,7 @@ func TestCoverage_NewKeylessTableDoesNotBlockOthers(t *testing.T) {
 	db.run(t, "CREATE TABLE keyless (n int)", "CREATE TABLE late (id int PRIMARY KEY)")
 	s := db.open(t, wanted)
 	p = openRecorder(t, s, p.pos, p.memory.NextRun())
-	if why := fmt.Sprint(s.Uncovered()["public.keyless"]); !strings.Contains(why, "no primary key") {
+	if why := fmt.Sprint(s.CaptureProblems()["public.keyless"]); !strings.Contains(why, "no primary key") {
 		t.Errorf("got %q about the table that cannot be covered, want the reason", why)
 	}
 	db.run(t, "INSERT INTO keyless VALUES (1)", "UPDATE keyless SET n = 2", "INSERT INTO late VALUES (1)", "INSERT INTO t VALUES (1)")

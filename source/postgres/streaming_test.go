@@ -104,7 +104,7 @@ func (db *database) follow(t *testing.T, name, setting string) *slotReader {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.head, err = f.source.Head(t.Context(), f.memory); err != nil {
+	if f.head, err = f.source.PrepareFirstStart(t.Context(), f.memory); err != nil {
 		t.Fatal(err)
 	}
 	return f
@@ -178,7 +178,7 @@ func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 	db := connectTo(t, devtest.Database(t)+"?"+streamEarly, "CREATE TABLE t (id int PRIMARY KEY, filler text)", "ALTER TABLE t ALTER filler SET STORAGE EXTERNAL",
 		"INSERT INTO t VALUES (1)")
 	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,7 +220,7 @@ func TestStreaming_SpoolsToFileOrFallsBack(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
 	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
 	memory := sourcetest.NewState()
-	head, err := s.Head(t.Context(), memory)
+	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -383,7 +383,7 @@ func (w *workload) step(s *workSession) string {
 func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
 	reader, memory := db.open(t, columns{"public.t": {"id", "v"}}), sourcetest.NewState()
-	head, err := reader.Head(t.Context(), memory)
+	head, err := reader.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -414,7 +414,7 @@ func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
 func TestStreaming_RetriesAsTextWithoutBinaryOutput(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, rights aclitem[])")
 	reader, memory := db.open(t, columns{"public.t": {"id"}}), sourcetest.NewState()
-	head, err := reader.Head(t.Context(), memory)
+	head, err := reader.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -491,7 +491,7 @@ func TestStreaming_SkipsUnsendableTransactionAtReportedPosition(t *testing.T) {
 			}
 
 			behind := source.Position(named[1])
-			if skips, err := db.open(t, wanted).Seek(t.Context(), p.pos, behind); err != nil || !skips {
+			if skips, err := db.open(t, wanted).ValidateSeek(t.Context(), p.pos, behind); err != nil || !skips {
 				t.Fatalf("got skips %t, %v from the position, want that it is taken", skips, err)
 			}
 			if got := openRecorder(t, db.open(t, wanted), behind, p.memory.NextRun()).read(t, 1); len(got) != 1 || !strings.Contains(got[0], "id=3") {

@@ -223,18 +223,18 @@ func parsePosition(p source.Position) (walPosition, error) {
 	return at, nil
 }
 
-// Renew implements source.Repairable. It never drops a readable slot. If the slot's position
-// differs from the pipeline's, as after a failover or a restore, streaming resumes at the slot's
-// position. If the slot's WAL cannot be decoded, the slot is advanced to the end of the WAL.
+// RecoverFromLogLoss implements source.Repairable. It never drops a readable slot. If the slot's
+// position differs from the pipeline's, as after a failover or a restore, streaming resumes at the
+// slot's position. If the slot's WAL cannot be decoded, the slot is advanced to the end of the WAL.
 //
 // RecoverFromLogLoss does not change the stored coverage. If the publication is new, the next run
 // detects that by comparing it with the coverage.
-func (s *Source) Renew(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
-	at, err := s.renew(ctx, from, earlier, memory)
+func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
+	at, err := s.recoverFromLogLoss(ctx, from, earlier, memory)
 	return at, s.withPipelineName(err)
 }
 
-func (s *Source) renew(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
+func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
 	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
 	if err != nil {
 		return "", err
@@ -266,11 +266,11 @@ func (s *Source) renew(ctx context.Context, from, earlier source.Position, memor
 			return "", err
 		}
 	}
-	found, err := s.initialTables(ctx, conn, memory.Covered())
+	found, err := s.initialTables(ctx, conn, memory.CapturedTables())
 	if err != nil {
 		return "", err
 	}
-	if err := s.ensurePublication(ctx, conn, tablesRequiredForNewSlot(found, memory.Covered())); err != nil {
+	if err := s.ensurePublication(ctx, conn, tablesRequiredForNewSlot(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
 	if slot != nil && slot.lostReason() == "" {

@@ -27,23 +27,23 @@ type fixture struct {
 func newFixture(t *testing.T, h Harness) fixture {
 	t.Helper()
 	w := fixture{h: h, db: h.New(t)}
-	w.head = w.runHead(t, NewState())
+	w.head = w.prepareFirstStart(t, NewState())
 	return w
 }
 
-func (w *fixture) runHead(t *testing.T, memory *FakeState) source.Position {
+func (w *fixture) prepareFirstStart(t *testing.T, memory *FakeState) source.Position {
 	t.Helper()
 	w.memory = memory
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	head, err := w.db.Source(t).Head(ctx, memory)
+	head, err := w.db.Source(t).PrepareFirstStart(ctx, memory)
 	if err != nil {
 		t.Fatalf("Head: %v", err)
 	}
 	if head == "" {
 		t.Fatal("Head: got no position")
 	}
-	if !memory.WasDeclared() {
+	if !memory.WasSetupEverStarted() {
 		t.Fatal("Head: the server was prepared under an intent that nobody had declared")
 	}
 	return head

@@ -169,20 +169,20 @@ func (m *Memory) Changes(p source.Position) (int, error) {
 	return count, nil
 }
 
-// Head implements source.Source: it creates the slot, or adopts it.
-func (m *Memory) Head(ctx context.Context, memory source.Memory) (source.Position, error) {
+// PrepareFirstStart implements source.Source: it creates the slot, or adopts it.
+func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
 	if err := m.hook(BeforeHead); err != nil {
 		return "", err
 	}
-	if !memory.Declared() {
+	if !memory.SetupStarted() {
 		if m.hasSlot() {
 			return "", &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot exists already", Risk: "what it was read by"}
 		}
-		if err := memory.Declare(ctx); err != nil {
+		if err := memory.MarkSetupStarted(ctx); err != nil {
 			return "", err
 		}
 	}
-	if err := memory.Cover(ctx, []source.Coverage{{Table: m.prefix + Items, ID: "1"}, {Table: m.prefix + Lines, ID: "2"}}, nil); err != nil {
+	if err := memory.SaveCapturedTables(ctx, []source.Coverage{{Table: m.prefix + Items, ID: "1"}, {Table: m.prefix + Lines, ID: "2"}}, nil); err != nil {
 		return "", err
 	}
 	at := m.ensureSlot()

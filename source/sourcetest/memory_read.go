@@ -19,8 +19,8 @@ func (m *Memory) Read(context.Context) (source.Reader, error) { return memoryRea
 
 type memoryReader struct{ m *Memory }
 
-func (memoryReader) Settle(context.Context) error { return nil }
-func (memoryReader) Close() error                 { return nil }
+func (memoryReader) AwaitOpenTransactions(context.Context) error { return nil }
+func (memoryReader) Close() error                                { return nil }
 
 func (r memoryReader) Next(_ context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	b.Reset()
@@ -41,7 +41,7 @@ func (r memoryReader) Next(_ context.Context, page source.Page, b *source.Batch)
 	return progress, nil
 }
 
-func (r memoryReader) Blank(_ context.Context, table string, b *source.Batch) error {
+func (r memoryReader) PlaceholderRow(_ context.Context, table string, b *source.Batch) error {
 	b.Reset()
 	name := strings.TrimPrefix(table, r.m.prefix)
 	r.m.mu.Lock()

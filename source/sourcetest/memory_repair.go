@@ -10,8 +10,8 @@ import (
 
 var _ source.Repairable = (*Memory)(nil)
 
-// Seek implements source.Repairable.
-func (m *Memory) Seek(_ context.Context, from, to source.Position) (skips bool, err error) {
+// ValidateSeek implements source.Repairable.
+func (m *Memory) ValidateSeek(_ context.Context, from, to source.Position) (skips bool, err error) {
 	number, err := parseMemoryPosition(to)
 	if err != nil {
 		return false, err
@@ -39,13 +39,13 @@ func (m *Memory) Release(context.Context) error {
 	return nil
 }
 
-// Dismantle implements source.Repairable. There is nothing to remove but the slot.
-func (m *Memory) Dismantle(ctx context.Context) (left []string, err error) {
+// DropServerObjects implements source.Repairable. There is nothing to remove but the slot.
+func (m *Memory) DropServerObjects(ctx context.Context) (left []string, err error) {
 	return nil, m.Release(ctx)
 }
 
-// Renew implements source.Repairable: it moves the slot to the end of the log.
-func (m *Memory) Renew(context.Context, source.Position, source.Position, source.Memory) (source.Position, error) {
+// RecoverFromLogLoss implements source.Repairable: it moves the slot to the end of the log.
+func (m *Memory) RecoverFromLogLoss(context.Context, source.Position, source.Position, source.Memory) (source.Position, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.prepared, m.confirmed = true, len(m.log)

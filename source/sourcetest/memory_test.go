@@ -34,7 +34,7 @@ func TestMemory_PassesSourceSuite(t *testing.T) {
 
 func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 	m := sourcetest.NewMemory(10, nil)
-	head, err := m.Head(t.Context(), sourcetest.NewState())
+	head, err := m.PrepareFirstStart(t.Context(), sourcetest.NewState())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestMemory_HookErrorFailsTheCall(t *testing.T) {
 		}
 		return nil
 	})
-	if _, err := m.Head(t.Context(), sourcetest.NewState()); !errors.Is(err, want) {
+	if _, err := m.PrepareFirstStart(t.Context(), sourcetest.NewState()); !errors.Is(err, want) {
 		t.Fatalf("got the error %v, want %v", err, want)
 	}
 	if m.Confirmed() == "" {

@@ -40,36 +40,36 @@ func NewResumedState() *FakeState {
 
 // NextRun returns the memory of the next run, with the same state and the next epoch.
 func (n *FakeState) NextRun() *FakeState {
-	return &FakeState{epoch: n.epoch + 1, before: n.WasDeclared(), state: n.state}
+	return &FakeState{epoch: n.epoch + 1, before: n.WasSetupEverStarted(), state: n.state}
 }
 
-// Declared implements source.Intent.
-func (n *FakeState) Declared() bool { return n.before }
+// SetupStarted implements source.Intent.
+func (n *FakeState) SetupStarted() bool { return n.before }
 
-// Declare implements source.Intent.
-func (n *FakeState) Declare(context.Context) error {
+// MarkSetupStarted implements source.Intent.
+func (n *FakeState) MarkSetupStarted(context.Context) error {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.declared = true
 	return nil
 }
 
-// WasDeclared reports whether this run or an earlier one declared its intent.
-func (n *FakeState) WasDeclared() bool {
+// WasSetupEverStarted reports whether this run or an earlier one declared its intent.
+func (n *FakeState) WasSetupEverStarted() bool {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return n.state.declared
 }
 
-// Covered implements source.Register.
-func (n *FakeState) Covered() []source.Coverage {
+// CapturedTables implements source.Register.
+func (n *FakeState) CapturedTables() []source.Coverage {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return slices.Clone(n.state.covered)
 }
 
-// Cover implements source.Register.
-func (n *FakeState) Cover(_ context.Context, covered []source.Coverage, gaps []source.Gap) error {
+// SaveCapturedTables implements source.Register.
+func (n *FakeState) SaveCapturedTables(_ context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.covered = slices.Clone(covered)
@@ -77,30 +77,30 @@ func (n *FakeState) Cover(_ context.Context, covered []source.Coverage, gaps []s
 	return nil
 }
 
-// Intact implements source.Register.
-func (n *FakeState) Intact() source.Position {
+// SourceState implements source.Register.
+func (n *FakeState) SourceState() source.Position {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return n.state.intact
 }
 
-// Earlier implements source.Register.
-func (n *FakeState) Earlier() source.Position {
+// EarlierPosition implements source.Register.
+func (n *FakeState) EarlierPosition() source.Position {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return n.state.earlier
 }
 
-// SetEarlier sets what EarlierPosition returns.
-func (n *FakeState) SetEarlier(p source.Position) {
+// SetEarlierPosition sets what EarlierPosition returns.
+func (n *FakeState) SetEarlierPosition(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.earlier = p
 }
 
-// SetIntact implements source.Register. Later runs see the position at once, because there are no
-// commits here.
-func (n *FakeState) SetIntact(p source.Position) {
+// SetSourceState implements source.Register. Later runs see the position at once, because there are
+// no commits here.
+func (n *FakeState) SetSourceState(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.intact = p

@@ -10,10 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func testHeadStartsAtLogEnd(t *testing.T, h Harness) {
+func testFirstStartIsAtLogEnd(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
 	w.exec(t, Tx{{Kind: Insert, Row: Item(1, "before")}})
-	w.head = w.runHead(t, NewState())
+	w.head = w.prepareFirstStart(t, NewState())
 	after := Tx{{Kind: Insert, Row: Item(2, "after")}}
 	w.exec(t, after)
 	w.openStream(t, w.head).expectChanges(t, after)
@@ -21,9 +21,9 @@ func testHeadStartsAtLogEnd(t *testing.T, h Harness) {
 
 // If a run is cut short between PrepareFirstStart and the first checkpoint, the next one must adopt
 // the objects that PrepareFirstStart has created, and not lose changes that were committed since.
-func testResumedHeadAdoptsSlot(t *testing.T, h Harness) {
+func testResumedSetupAdoptsSlot(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
-	w.head = w.runHead(t, NewResumedState()) // the earlier run was cut short before it had created anything
+	w.head = w.prepareFirstStart(t, NewResumedState()) // the earlier run was cut short before it had created anything
 	if !h.Prepares {
 		return
 	}
@@ -31,20 +31,20 @@ func testResumedHeadAdoptsSlot(t *testing.T, h Harness) {
 	w.exec(t, after)
 
 	fresh := NewState()
-	_, err := w.db.Source(t).Head(t.Context(), fresh)
+	_, err := w.db.Source(t).PrepareFirstStart(t.Context(), fresh)
 	wantClass(t, err, kafkasync.Stop)
-	if fresh.WasDeclared() {
+	if fresh.WasSetupEverStarted() {
 		t.Fatal("Head: an intent was declared over what belongs to somebody else: the next run would adopt it")
 	}
-	adopted := w.runHead(t, NewResumedState())
+	adopted := w.prepareFirstStart(t, NewResumedState())
 	w.openStream(t, adopted).expectChanges(t, after)
 }
 
 // Tables that exist at the first start are covered from the first position on, without a gap.
-func testHeadRegistersTables(t *testing.T, h Harness) {
+func testFirstStartRegistersTables(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	var names []string
-	for _, c := range w.memory.Covered() {
+	for _, c := range w.memory.CapturedTables() {
 		if c.ID == "" || c.Since != "" || c.Until != "" {
 			t.Errorf("got %+v, want it told from another table of its name, and covered from the first position on", c)
 		}

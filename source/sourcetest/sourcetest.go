@@ -46,9 +46,9 @@ func Run(t *testing.T, h Harness) {
 		name string
 		run  func(*testing.T, Harness)
 	}{
-		{"HeadIsNow", testHeadStartsAtLogEnd},
-		{"HeadResumedAdoptsAndFreshRefuses", testResumedHeadAdoptsSlot},
-		{"HeadRegistersWhatItCovers", testHeadRegistersTables},
+		{"HeadIsNow", testFirstStartIsAtLogEnd},
+		{"HeadResumedAdoptsAndFreshRefuses", testResumedSetupAdoptsSlot},
+		{"HeadRegistersWhatItCovers", testFirstStartRegistersTables},
 		{"ChangesArriveInCommitOrder", testChangesInCommitOrder},
 		{"RolledBackDoesNotArrive", testRollbackIsNotDelivered},
 		{"KeyChangeHasTheOldKey", testKeyChangeHasOldKey},

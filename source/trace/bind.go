@@ -65,7 +65,7 @@ func (b *binder) bindSQL(sql string) *query {
 	if err != nil {
 		b.markUnsupported(err)
 	}
-	b.mentioned = append(b.mentioned, namesIn(tokens)...)
+	b.mentioned = append(b.mentioned, identifiersIn(tokens)...)
 	return b.bindSubquery(nil, tokens, true).query
 }
 

@@ -86,9 +86,9 @@ func comparesText(term expr) bool {
 	return ok && text(left) && text(right)
 }
 
-// lookupOf returns the lookup of an occurrence for changes to table, which is the occurrence's own
-// table or inherits from it. It returns nil if the occurrence is untraced.
-func (a *analysis) lookupOf(it *item, table *Relation) *lookup {
+// lookupForOccurrence returns the lookup of an occurrence for changes to table, which is the
+// occurrence's own table or inherits from it. It returns nil if the occurrence is untraced.
+func (a *analysis) lookupForOccurrence(it *item, table *Relation) *lookup {
 	whole := a.lookupUsingColumns(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
 	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {

@@ -6,10 +6,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// namesIn returns every part of every name in tokens, at any depth.
-func namesIn(tokens []sqltree.Token) (names []string) {
+// identifiersIn returns every part of every name in tokens, at any depth.
+func identifiersIn(tokens []sqltree.Token) (names []string) {
 	for i := range tokens {
-		names = append(append(names, tokens[i].Path...), namesIn(tokens[i].Inner)...)
+		names = append(append(names, tokens[i].Path...), identifiersIn(tokens[i].Inner)...)
 	}
 	return names
 }
@@ -74,7 +74,7 @@ func (a *analysis) columnsWithTheirInputs(table *Relation, names []string) (foun
 	add(func(name string) bool { return a.hasColumn(names, name) })
 	for i := 0; i < len(found); i++ {
 		tokens, err := sqltree.Lex(found[i].Generated+found[i].Computed, a.Syntax)
-		inputs := namesIn(tokens)
+		inputs := identifiersIn(tokens)
 		add(func(name string) bool { return err != nil || a.hasColumn(inputs, name) })
 	}
 	return found

@@ -160,7 +160,7 @@ func (p *path) resolveColumn(e expr) (ref, bool) {
 // joinItem decides how an item is joined. An outer join stays outer, with its whole ON clause,
 // unless WHERE rejects its null-extended rows.
 func (p *path) joinItem(it *item) {
-	outer, conditions := it.staysOuter() && !slices.Contains(p.changed.visibility.matching, it), it.guards
+	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.matching, it), it.guards
 	if p.borrowed[it] {
 		outer, conditions = it.outer, it.on
 	}

@@ -59,8 +59,8 @@ func (p *planner) appendToReadOrder(it *item, guards []expr, v visibility) {
 	it.linked = it.linked || it.body().referencesAny(isLinked) || slices.ContainsFunc(guards, func(g expr) bool { return g.referencesAny(isLinked) })
 }
 
-// placeItem makes an item the next read, after the reads inside its subqueries.
-func (p *planner) placeItem(it *item, guards []expr, v visibility) {
+// addItemToReadOrder makes an item the next read, after the reads inside its subqueries.
+func (p *planner) addItemToReadOrder(it *item, guards []expr, v visibility) {
 	p.placeSubqueries(it.call, false, v)
 	if it.query != nil {
 		p.placeQuery(it.query, it, guards, v)
@@ -97,7 +97,7 @@ func (p *planner) placeFromItems(b *block, pushed []expr, v visibility) {
 		for _, it := range b.items {
 			// Subqueries in ON see each side as an ordinary read without guards.
 			it.reduced = true
-			p.placeItem(it, nil, v)
+			p.addItemToReadOrder(it, nil, v)
 		}
 		p.placeSubqueries(joinExprs(b.items[1].on, "and"), false, v)
 		return
@@ -115,7 +115,7 @@ func (p *planner) placeFromItems(b *block, pushed []expr, v visibility) {
 		}
 	}
 	for len(bp.unplaced) > 0 {
-		bp.placeNext()
+		bp.placeBestRankedItem()
 	}
 	bp.placeTermSubqueries(bp.pool, v)
 }
@@ -137,7 +137,7 @@ func (e expr) rejectsNull(it *item) (rejects bool) {
 	return rejects
 }
 
-func (it *item) staysOuter() bool { return it.outer && !it.reduced }
+func (it *item) staysOuterJoined() bool { return it.outer && !it.reduced }
 
 // placeTermSubqueries places the subqueries of terms.
 func (p *blockPlan) placeTermSubqueries(terms []*term, v visibility) {
@@ -169,7 +169,7 @@ func (p *blockPlan) placeTermSubqueries(terms []*term, v visibility) {
 //	SELECT r.id FROM r LEFT JOIN a ON a.x = r.y WHERE a.id IS NULL
 func (p *blockPlan) candidateGuards(it *item) (terms []*term) {
 	all := p.pool
-	if it.staysOuter() {
+	if it.staysOuterJoined() {
 		all = p.on[it]
 	}
 	for _, t := range all {
@@ -203,7 +203,7 @@ const (
 //
 //	SELECT r.id, c.z FROM c, b, a, r WHERE a.x = r.id AND b.id = a.y AND c.id = b.y
 func (p *blockPlan) rankAsNextRead(it *item) int {
-	if p.referencesUnplaced(it, it.body()) || it.staysOuter() && p.referencesUnplaced(it, joinExprs(it.on, "and")) {
+	if p.referencesUnplaced(it, it.body()) || it.staysOuterJoined() && p.referencesUnplaced(it, joinExprs(it.on, "and")) {
 		return rankWaiting
 	}
 	rank := rankUnlinked
@@ -223,7 +223,7 @@ func (p *blockPlan) rankAsNextRead(it *item) int {
 		}
 	}
 	switch {
-	case !it.staysOuter():
+	case !it.staysOuterJoined():
 		return rank
 	case rank == rankEquality:
 		return rankOuterEquality
@@ -231,7 +231,7 @@ func (p *blockPlan) rankAsNextRead(it *item) int {
 	return rankOuter
 }
 
-// placeNext places the item with the best rank.
+// placeBestRankedItem places the item with the best rank.
 //
 // A term with a subquery is not a guard, because the subquery is read after the item. Here only a.x
 // = r.y guards a, so the lookup still works if the row of b is deleted too ("a term with a subquery
@@ -256,7 +256,7 @@ func (p *blockPlan) rankAsNextRead(it *item) int {
 //
 //	SELECT r.id, a.z FROM r LEFT JOIN a
 //	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))
-func (p *blockPlan) placeNext() {
+func (p *blockPlan) placeBestRankedItem() {
 	it := slices.MinFunc(p.unplaced, func(a, b *item) int { return p.rankAsNextRead(a) - p.rankAsNextRead(b) })
 	terms := p.candidateGuards(it)
 	linked := it.body().referencesAny(isLinked) || slices.ContainsFunc(terms, func(t *term) bool { return t.settled && t.referencesAny(isLinked) })
@@ -271,15 +271,15 @@ func (p *blockPlan) placeNext() {
 		}
 	}
 	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *item) bool { return other == it })
-	p.placeItem(it, guards, p.visibility)
+	p.addItemToReadOrder(it, guards, p.visibility)
 	p.placeTermSubqueries(p.on[it], visibility{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
-	if !it.linked && it.relation != nil && !it.staysOuter() {
-		p.linkByFunction(it)
+	if !it.linked && it.relation != nil && !it.staysOuterJoined() {
+		p.linkThroughTableFunction(it)
 	}
 }
 
-// linkByFunction links a table through a function that expands its rows, as JSON_TABLE or unnest do
-// with a list of ids. The function reads nothing else, so both count as one read, and the
+// linkThroughTableFunction links a table through a function that expands its rows, as JSON_TABLE or
+// unnest do with a list of ids. The function reads nothing else, so both count as one read, and the
 // function's guards apply to the table too. Here j.n = r.id links a ("a function that expands a row
 // links its table"):
 //
@@ -291,9 +291,9 @@ func (p *blockPlan) placeNext() {
 //
 //	SELECT r.id, (SELECT count(*) FROM a LEFT JOIN unnest(ARRAY[a.x]) j (n) ON j.n = r.id) AS s
 //	FROM r
-func (p *blockPlan) linkByFunction(table *item) {
+func (p *blockPlan) linkThroughTableFunction(table *item) {
 	for i, f := range p.unplaced {
-		if !f.call.referencesItem(table) || f.call.hasSubquery() || f.staysOuter() || p.referencesUnplaced(f, f.call) {
+		if !f.call.referencesItem(table) || f.call.hasSubquery() || f.staysOuterJoined() || p.referencesUnplaced(f, f.call) {
 			continue
 		}
 		var guards []expr
@@ -304,7 +304,7 @@ func (p *blockPlan) linkByFunction(table *item) {
 		}
 		if joinExprs(guards, "and").referencesAny(isLinked) {
 			p.unplaced = slices.Delete(p.unplaced, i, i+1)
-			p.placeItem(f, guards, p.visibility)
+			p.addItemToReadOrder(f, guards, p.visibility)
 			table.guards, table.linked = slices.Concat(table.guards, guards), true
 			return
 		}
@@ -324,14 +324,15 @@ func (p *planner) placeSubqueries(e expr, isTerm bool, v visibility) {
 		var guards []expr
 		if left != nil {
 			for n, value := range left.rowFields() {
-				guards = append(guards, guardForIn(columnExpr(ref{item: sub, column: n}), value, isTerm && whole))
+				guards = append(guards, conditionForInSubquery(columnExpr(ref{item: sub, column: n}), value, isTerm && whole))
 			}
 		}
 		p.placeQuery(sub.query, sub, guards, v)
 	}
 }
 
-// guardForIn returns the condition under which a row of a subquery affects the result of IN.
+// conditionForInSubquery returns the condition under which a row of a subquery affects the result
+// of IN.
 //
 // If it matters only whether IN is true, that is the equality. Here a.y = r.x guards a ("IN passes
 // its equality"):
@@ -342,7 +343,7 @@ func (p *planner) placeSubqueries(e expr, isTerm bool, v visibility) {
 // a.y = r.x OR a.y IS NULL OR r.x IS NULL ("a NULL matters to NOT IN"):
 //
 //	SELECT r.id FROM r WHERE r.x NOT IN (SELECT y FROM a WHERE a.x = r.y)
-func guardForIn(output, value expr, onlyTrue bool) expr {
+func conditionForInSubquery(output, value expr, onlyTrue bool) expr {
 	cases := []expr{equalsExpr(output, value)}
 	for _, side := range []expr{output, value} {
 		if !onlyTrue && !side.notNull() {

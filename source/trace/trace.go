@@ -126,7 +126,7 @@ func (a *analysis) bindAndPlan(in Input) {
 		a.keys, guards = append(a.keys, own), append(guards, equalsExpr(output, own))
 	}
 	a.appendToReadOrder(a.key, nil, visibility{})
-	a.placeItem(top, guards, visibility{})
+	a.addItemToReadOrder(top, guards, visibility{})
 }
 
 // tableOccurrences returns the items that read a table, whether or not the planner has placed them.
@@ -169,7 +169,7 @@ func (a *analysis) addOccurrence(ctx context.Context, catalog Catalog, it *item)
 		if a.affectsOnlyOwnDocument(it, table) {
 			continue
 		}
-		l := a.lookupOf(it, table)
+		l := a.lookupForOccurrence(it, table)
 		if l == nil {
 			d.Untraced = cmp.Or(d.Untraced, whyUntraced(it))
 			continue

@@ -68,7 +68,7 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 // if there is none.
 func (op *Operator) slotSuccessor(p raftstate.Pipeline) string {
 	for _, m := range op.Pipelines {
-		if m.Source.HasSlotOf(p.Name, p.Position, cluster.PipelineState(op.Peers, m.Name).Position) {
+		if m.Source.UsesSlotOfPipeline(p.Name, p.Position, cluster.PipelineState(op.Peers, m.Name).Position) {
 			return m.Name
 		}
 	}
@@ -80,7 +80,7 @@ func (op *Operator) slotSuccessor(p raftstate.Pipeline) string {
 func (op *Operator) dropSlotAndPublication(ctx context.Context, name string, l *raftstate.Lease) (found bool, left []string, err error) {
 	var errs []error
 	for _, m := range op.Pipelines {
-		if found, left, err = m.Source.DismantleRemoved(ctx, name, l.Position(), l.Covered()); found {
+		if found, left, err = m.Source.DropObjectsOfPipeline(ctx, name, l.Position(), l.CapturedTables()); found {
 			return true, left, err
 		}
 		errs = append(errs, err) // the slot may be on the server that failed
@@ -144,11 +144,11 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node. "+
 			"Or, to start the pipeline from scratch at the database's current position, keep it in the config files and restart every node.", m.Name)
-		if l.Declared() {
+		if l.SetupStarted() {
 			if err := m.Source.RequireOwnSlot(ctx, l.Position()); err != nil {
 				return err
 			}
-			left, err := m.Source.Dismantle(ctx)
+			left, err := m.Source.DropServerObjects(ctx)
 			if err != nil {
 				return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", m.Name, err)
 			}
@@ -173,7 +173,7 @@ func leftoverCleanupSQL(ctx context.Context, m *supervisor.Pipeline, at source.P
 	if m.Slotless {
 		return database.CleanupSQL(m.Name, at), nil
 	}
-	statements, err := m.Source.Outdated(ctx)
+	statements, err := m.Source.DropOldSlotsSQL(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("looking for a replication slot previously used by pipeline %s: %w", m.Name, err)
 	}

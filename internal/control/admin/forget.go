@@ -37,7 +37,7 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.Forget) (api.Result
 	}
 	result.Text = fmt.Sprintf("Pipeline %s has removed %s from its list of captured tables.", m.Name, cmd.Table)
 	return result, op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
-		return l.Cover(ctx, slices.DeleteFunc(l.Covered(), func(c source.Coverage) bool { return c.Table == cmd.Table }), nil)
+		return l.SaveCapturedTables(ctx, slices.DeleteFunc(l.CapturedTables(), func(c source.Coverage) bool { return c.Table == cmd.Table }), nil)
 	})
 }
 
@@ -88,7 +88,7 @@ func requoteTableName(table string) string {
 // unpublishTableSQL returns the SQL statements that remove a forgotten table from the publication.
 // The operator has to run them; the forget command does not.
 func unpublishTableSQL(m *supervisor.Pipeline, table string) []string {
-	if statement := m.Source.Withdraw(table); statement != "" {
+	if statement := m.Source.UnpublishTableSQL(table); statement != "" {
 		return []string{statement}
 	}
 	return nil

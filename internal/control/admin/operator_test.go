@@ -85,7 +85,7 @@ func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	// a slot that the pipeline did not create
-	if _, err := n.Source.Head(t.Context(), sourcetest.NewState()); err != nil {
+	if _, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
 	n.Write(t, 1, false)
@@ -110,7 +110,7 @@ func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	// a slot that the pipeline did not create
-	if _, err := n.Source.Head(t.Context(), sourcetest.NewState()); err != nil {
+	if _, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
 	n.Start(t)
@@ -122,7 +122,7 @@ func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
 	if result := n.Command(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
 		t.Errorf("got %+v, want the pipeline dropped and the server left alone", result)
 	}
-	if _, err := n.Source.Head(t.Context(), sourcetest.NewState()); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if _, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState()); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want the slot to be there still", err)
 	}
 }

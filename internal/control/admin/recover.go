@@ -116,10 +116,10 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 // left holds the SQL statements that drop what the pipeline may have created under an earlier
 // configuration.
 func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (text string, left []string, err error) {
-	if !l.Declared() && m.Slotless {
+	if !l.SetupStarted() && m.Slotless {
 		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix the pipeline's error: "+cause)
 	}
-	if !l.Declared() {
+	if !l.SetupStarted() {
 		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a replication slot yet, "+
 			"so there is nothing to recover; an existing slot of the same name may belong to another client", m.Name), "",
 			"fix the pipeline's error: "+cause)
@@ -160,7 +160,7 @@ func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, 
 
 func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
 	from := l.Position()
-	skips, err := m.Source.Seek(ctx, from, to)
+	skips, err := m.Source.ValidateSeek(ctx, from, to)
 	if err != nil {
 		return "", fmt.Errorf("changing the position of pipeline %s: %w", m.Name, err)
 	}
@@ -197,7 +197,7 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 	result := api.Result{Done: true}
 	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		from, before := l.Position(), cluster.PipelineState(op.Peers, m.Name).Gaps
-		skips, err := m.Source.Seek(ctx, from, to)
+		skips, err := m.Source.ValidateSeek(ctx, from, to)
 		if err != nil {
 			return fmt.Errorf("changing the position of pipeline %s: %w", m.Name, err)
 		}

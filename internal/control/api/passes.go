@@ -30,14 +30,14 @@ type Reconciliation struct {
 // ReconciliationOf returns nil for an index generation (fill) that needs no reconciliation pass and
 // has completed none.
 func ReconciliationOf(p *record.Passes, now time.Time) *Reconciliation {
-	if p.Regular == "" && p.Pending() == "" && p.Last == nil {
+	if p.Regular == "" && p.PendingReason() == "" && p.Last == nil {
 		return nil
 	}
-	r := &Reconciliation{Regular: p.Regular, Pending: p.Pending(), AgeSeconds: -1, HeldDeletes: p.Held()}
+	r := &Reconciliation{Regular: p.Regular, Pending: p.PendingReason(), AgeSeconds: -1, HeldDeletes: p.WithheldDeletes()}
 	if last := p.Last; last != nil {
 		r.AgeSeconds, r.DurationSeconds = max(0, now.Sub(last.Began).Seconds()), last.Ended.Sub(last.Began).Seconds()
 		r.Checked, r.Written, r.Deleted, r.WorkSeconds = last.Checked, last.Written, last.Deleted, last.Work.Seconds()
-		if !last.Background() { // messages keep the unstable documents of a traced store current
+		if !last.IsBackground() { // messages keep the unstable documents of a traced store current
 			r.Unstable, r.UnstableField = last.Unstable, last.UnstableField
 		}
 	}
@@ -63,7 +63,7 @@ func DriftOf(f *record.Fill, now time.Time) *Drift {
 		return nil
 	}
 	return &Drift{
-		Documents: d.Documents, AgeSeconds: max(0, now.Sub(d.Found).Seconds()), Recent: f.Drifting(now),
+		Documents: d.Documents, AgeSeconds: max(0, now.Sub(d.Found).Seconds()), Recent: f.DriftedRecently(now),
 		Unrepaired: d.Unrepaired, Examples: EmptyIfNil(d.Examples), Fields: EmptyIfNil(d.Fields),
 	}
 }

@@ -122,8 +122,8 @@ type Uncovered struct {
 	Fault *kafkasync.Fault `json:"fault"`
 }
 
-// UncoveredOf returns the Uncovered entry for a table and its error.
-func UncoveredOf(table string, why error) Uncovered {
+// NewUncoveredTable returns the Uncovered entry for a table and its error.
+func NewUncoveredTable(table string, why error) Uncovered {
 	t := LastErrorOf(why)
 	return Uncovered{table, t.Error, t.Fault}
 }

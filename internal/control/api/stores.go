@@ -146,8 +146,8 @@ func (o WaitStore) Timeout() (time.Duration, error) {
 	return cmp.Or(time.Duration(o.TimeoutSeconds*float64(time.Second)), MaxWait), nil
 }
 
-// Waited returns WaitedSeconds.
-func (o WaitStore) Waited() time.Duration {
+// WaitedDuration returns WaitedSeconds.
+func (o WaitStore) WaitedDuration() time.Duration {
 	return time.Duration(o.WaitedSeconds * float64(time.Second))
 }
 

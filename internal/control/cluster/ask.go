@@ -52,8 +52,8 @@ type Question struct {
 	Body json.RawMessage `json:"body,omitempty"`
 }
 
-// Ask sends a request through via and decodes the response.
-func Ask[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any) (answer T, err error) {
+// SendRequest sends a request through via and decodes the response.
+func SendRequest[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any) (answer T, err error) {
 	q := Question{Kind: kind}
 	if body != nil {
 		if q.Body, err = json.Marshal(body); err != nil {
@@ -133,7 +133,7 @@ func PollWithTimeout[T any](ctx context.Context, timeout time.Duration, p Peers,
 	replies := make(map[string]Reply[T], len(nodes))
 	for _, id := range nodes {
 		group.Go(func() {
-			answer, err := Ask[T](ctx, SenderTo(p, id), kind, body)
+			answer, err := SendRequest[T](ctx, SenderTo(p, id), kind, body)
 			mu.Lock()
 			defer mu.Unlock()
 			replies[id] = Reply[T]{Answer: answer, Err: err}

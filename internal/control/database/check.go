@@ -28,7 +28,7 @@ type CheckOptions struct {
 // Check runs the preflight checks of `kafkasync check` on a pipeline's database.
 func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	o.pipeline, o.application, o.nodes = p.Name, applicationName(cfg, p.Name), max(1, len(cfg.Cluster.Nodes))
-	o.slots = slotsOf(cfg)
+	o.slots = configuredSlotNames(cfg)
 	for _, p := range cfg.Pipelines {
 		o.pipelines = append(o.pipelines, p.Name)
 	}
@@ -40,27 +40,27 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 // touchSelector is a selector whose rules may have touches. *route.Router is one.
 type touchSelector interface {
 	source.Selector
-	HasTouches() bool
-	TablesInTouches(tables []string) []string
-	CheckTouches(described map[string]source.Description) []kafkasync.Finding
+	HasTouchesSetting() bool
+	TablesInTouchesSettings(tables []string) []string
+	CheckTouchesSettings(described map[string]source.Description) []kafkasync.Finding
 }
 
 // checkTouchesSettings checks the rules' touches settings (which republish related rows) against
 // the table definitions.
 func checkTouchesSettings(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	rules, ok := sel.(touchSelector)
-	if !ok || !rules.HasTouches() {
+	if !ok || !rules.HasTouchesSetting() {
 		return nil
 	}
 	db, err := kind.open(openOptions{Pipeline: o.pipeline, Application: o.application, Selector: sel, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil // reported by the database's own checks
 	}
-	described, err := db.Describe(ctx, rules.TablesInTouches(nil))
+	described, err := db.Describe(ctx, rules.TablesInTouchesSettings(nil))
 	if err != nil {
 		return nil // as above
 	}
-	return rules.CheckTouches(described)
+	return rules.CheckTouchesSettings(described)
 }
 
 // NeedsSchemaRegistry reports whether a rule of the pipeline needs the schema registry.

@@ -61,7 +61,7 @@ func engineOf(cfg *config.Config, p config.Pipeline) engine {
 // source skips what it cannot decode and records a gap; otherwise the pipeline stops there.
 func New(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (Source, error) {
 	return engineOf(cfg, p).open(openOptions{
-		Pipeline: p.Name, Application: applicationName(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: slotsOf(cfg), Skips: skips,
+		Pipeline: p.Name, Application: applicationName(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: configuredSlotNames(cfg), Skips: skips,
 	})
 }
 
@@ -83,8 +83,8 @@ func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, check
 	return Loader{db.NewLoader(checkpoint), db}, nil
 }
 
-// slotsOf returns the slot names of all configured pipelines.
-func slotsOf(cfg *config.Config) (slots []string) {
+// configuredSlotNames returns the slot names of all configured pipelines.
+func configuredSlotNames(cfg *config.Config) (slots []string) {
 	for _, p := range cfg.Pipelines {
 		if p.Postgres.Slot != "" {
 			slots = append(slots, p.Postgres.Slot)

@@ -18,8 +18,8 @@ import (
 // Registry holds the pairs of topic and delay that are registered in the cluster. It is implemented
 // by *raftstate.Node.
 type Registry interface {
-	Pairs() (pairs []kafkasync.Pair, changed <-chan struct{})
-	Unnamed() (pairs []kafkasync.Pair, revision uint64)
+	DelayedTopics() (pairs []kafkasync.Pair, changed <-chan struct{})
+	UnmatchedDelayedTopics() (pairs []kafkasync.Pair, revision uint64)
 	Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error
 }
 
@@ -66,7 +66,7 @@ type runningDelayer struct {
 func (d *Runner) runDelayers(ctx context.Context) {
 	defer d.syncDelayers(ctx, nil)
 	for ctx.Err() == nil {
-		pairs, changed := d.registry.Pairs()
+		pairs, changed := d.registry.DelayedTopics()
 		d.syncDelayers(ctx, pairs)
 		select {
 		case <-changed:

@@ -32,7 +32,7 @@ type memoryRegistry struct {
 	refuse   error // returned by Release
 }
 
-func (b *memoryRegistry) Pairs() ([]kafkasync.Pair, <-chan struct{}) {
+func (b *memoryRegistry) DelayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.pairs, b.changed
@@ -47,7 +47,7 @@ func (b *memoryRegistry) set(pairs ...kafkasync.Pair) {
 	b.changed = make(chan struct{})
 }
 
-func (b *memoryRegistry) Unnamed() ([]kafkasync.Pair, uint64) {
+func (b *memoryRegistry) UnmatchedDelayedTopics() ([]kafkasync.Pair, uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.unnamed {
@@ -111,7 +111,7 @@ func newRunnerFixture(t *testing.T) *runnerFixture {
 	})
 	w.delays = &Runner{releaseAfter: unnamedFor, registry: w.book, log: log, running: map[time.Duration]*runningDelayer{}, open: func(delay time.Duration) (*delayer.Delayer, error) {
 		return delayer.New(delayer.Config{
-			Name: "test", Delay: delay, Brokers: w.cfg.Brokers, Pairs: w.book.Pairs, Clock: clock, Logger: log, OpenSink: open,
+			Name: "test", Delay: delay, Brokers: w.cfg.Brokers, Pairs: w.book.DelayedTopics, Clock: clock, Logger: log, OpenSink: open,
 		})
 	}}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
@@ -130,7 +130,7 @@ func newRunnerFixture(t *testing.T) *runnerFixture {
 // pair creates a topic and returns its pair with the delay.
 func (w *runnerFixture) pair(topic string, delay time.Duration) kafkasync.Pair {
 	w.t.Helper()
-	pair, err := w.out.Locate(w.t.Context(), topic, delay)
+	pair, err := w.out.PrepareDelayedTopic(w.t.Context(), topic, delay)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func TestRelease_RemovesDrainedTopicThatNoRuleMatches(t *testing.T) {
 	since, now := map[pairKey]time.Time{}, time.Now()
 	inspect := func(after time.Duration) []kafkasync.Pair {
 		w.delays.releaseUnusedTopics(t.Context(), since, now.Add(after))
-		pairs, _ := w.book.Pairs()
+		pairs, _ := w.book.DelayedTopics()
 		return pairs
 	}
 	if got := inspect(0); len(got) != 2 {
@@ -242,7 +242,7 @@ func TestRelease_RemovesDelayOfDeletedTopic(t *testing.T) {
 	w.awaitSettled(kafkasync.Pair{Topic: "gone", Delay: time.Second})
 	since := map[pairKey]time.Time{{"gone", time.Second}: time.Now().Add(-time.Hour)}
 	w.delays.releaseUnusedTopics(t.Context(), since, time.Now())
-	if pairs, _ := w.book.Pairs(); len(pairs) != 0 {
+	if pairs, _ := w.book.DelayedTopics(); len(pairs) != 0 {
 		t.Errorf("got %+v, want none", pairs)
 	}
 }

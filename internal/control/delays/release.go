@@ -32,7 +32,7 @@ func (d *Runner) releaseUnusedPeriodically(ctx context.Context) {
 }
 
 func (d *Runner) releaseUnusedTopics(ctx context.Context, since map[pairKey]time.Time, now time.Time) {
-	unnamed, revision := d.registry.Unnamed()
+	unnamed, revision := d.registry.UnmatchedDelayedTopics()
 	seen := map[pairKey]bool{}
 	for _, p := range unnamed {
 		key := pairKey{p.Topic, p.Delay}

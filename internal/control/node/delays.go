@@ -26,7 +26,7 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	var made *delayer.Delayer
 	made, err := delayer.New(delayer.Config{
 		Name: n.cfg.Name, Delay: delay, Brokers: settings.Brokers, Properties: settings.Properties, Token: settings.Token,
-		Pairs: n.delayerPairs, Clock: n.clock, Logger: n.log,
+		Pairs: n.delayedTopicsForDelayer, Clock: n.clock, Logger: n.log,
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return kafka.Open(ctx, settings, kafka.Options{
 				Logger: log, Notify: made.Status().Stalled, Appended: n.clock.Appended, InFlight: kafka.DefaultInFlight / 2,

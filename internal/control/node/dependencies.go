@@ -46,6 +46,6 @@ func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Fill, why s
 // those are read from Raft.
 func (n *Node) newTableMatcher(name string, router *route.Router) func(table string) bool {
 	return func(table string) bool {
-		return router.Mentions(table) || slices.Contains(pipeline.TablesCapturedForStores(n.raft.Topics(name)), table)
+		return router.AnyRuleMatches(table) || slices.Contains(pipeline.TablesCapturedForStores(n.raft.Topics(name)), table)
 	}
 }

@@ -48,7 +48,7 @@ func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 func (n *Node) drainStores(ctx context.Context) {
 	ctx, cancel := wait.WithGracePeriod(ctx, drainTimeout)
 	defer cancel()
-	n.stores.Drain(ctx, stoppedBroker{n.parts.Broker, n})
+	n.stores.DrainStores(ctx, stoppedBroker{n.parts.Broker, n})
 }
 
 // stoppedBroker implements leader.StoppedBroker.
@@ -58,17 +58,17 @@ type stoppedBroker struct {
 	node *Node
 }
 
-func (b stoppedBroker) Delayed(topic string) bool {
-	pairs, _ := b.node.raft.Pairs()
+func (b stoppedBroker) HasPendingDelays(topic string) bool {
+	pairs, _ := b.node.raft.DelayedTopics()
 	return slices.ContainsFunc(pairs, func(p kafkasync.Pair) bool {
 		return p.Topic == topic && b.HasUnreadMessages(delayer.GroupOf(b.node.cfg.Name, p.Delay), topic)
 	})
 }
 
-// delayerPairs returns the delayed topics for a delayer. With the embedded broker it omits the
-// topic IDs, or each start would report every topic as recreated.
-func (n *Node) delayerPairs() ([]kafkasync.Pair, <-chan struct{}) {
-	pairs, changed := n.raft.Pairs()
+// delayedTopicsForDelayer returns the delayed topics for a delayer. With the embedded broker it
+// omits the topic IDs, or each start would report every topic as recreated.
+func (n *Node) delayedTopicsForDelayer() ([]kafkasync.Pair, <-chan struct{}) {
+	pairs, changed := n.raft.DelayedTopics()
 	if n.cfg.Embedded {
 		pairs = slices.Clone(pairs)
 		for i := range pairs {
@@ -78,14 +78,14 @@ func (n *Node) delayerPairs() ([]kafkasync.Pair, <-chan struct{}) {
 	return pairs, changed
 }
 
-// withEmptyBroker wraps run so that its first attempt clears the offsets that the previous embedded
-// broker acknowledged. Otherwise the pipeline would record a gap for every table at each start, and
-// resend the table to stores that have resumed.
-func withEmptyBroker(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withSavedOffsetsCleared wraps run so that its first attempt clears the offsets that the previous
+// embedded broker acknowledged. Otherwise the pipeline would record a gap for every table at each
+// start, and resend the table to stores that have resumed.
+func withSavedOffsetsCleared(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !forgotten && len(lease.Topics()) > 0 {
-			if err := lease.KeepTopics(ctx, pipeline.CapturedTableEntries(lease.Topics())); err != nil {
+			if err := lease.SaveTopicOffsets(ctx, pipeline.CapturedTableEntries(lease.Topics())); err != nil {
 				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
 			}
 		}

@@ -47,7 +47,7 @@ func (s *ephemeralSlot) drop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropTimeout)
 	defer cancel()
 	for pause := 10 * time.Millisecond; ; pause *= 2 {
-		left, err := s.source.Dismantle(ctx)
+		left, err := s.source.DropServerObjects(ctx)
 		if err != nil && wait.For(ctx, pause) {
 			continue
 		}

@@ -161,7 +161,7 @@ func (h *handover) transferToFirstEligible(ctx context.Context, voters []string,
 func (h *handover) transferTo(ctx context.Context, to string, why handoverReason) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	if _, err := cluster.Ask[bool](ctx, cluster.SenderTo(h.report.Peers, to), cluster.AskLead, why); err != nil {
+	if _, err := cluster.SendRequest[bool](ctx, cluster.SenderTo(h.report.Peers, to), cluster.AskLead, why); err != nil {
 		return err
 	}
 	timeout := transferTimeout

@@ -80,7 +80,7 @@ func (h *handover) transferIfUnreachable(ctx context.Context, state raftstate.St
 func (h *handover) stalledPipelines() (names []string) {
 	now, since := time.Now(), map[string]time.Time{}
 	for _, p := range h.report.Snapshots() {
-		if !status.NeedsServers(p.State) {
+		if !status.MayWaitForServer(p.State) {
 			continue
 		}
 		first, known := h.reachState.since[p.Name]

@@ -68,13 +68,13 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.report = status.New(status.Config{
-		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.Pairs,
+		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.DelayedTopics,
 		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,
 		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
 		PendingConfig: parts.PendingConfig,
 	})
 	n.operator = &admin.Operator{
-		Peers: n.raft, Membership: n.raft, Hold: n.raft.Hold, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
+		Peers: n.raft, Membership: n.raft, Hold: n.raft.HoldLease, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
 		Reload: parts.Reload,
 	}
 	n.handover = &handover{report: n.report, transfer: n.raft.Transfer, log: log}

@@ -87,7 +87,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	return supervisor.Pipeline{
 		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet,
 		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.newTableMatcher(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
-		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.ExpeditePassRequests(); pipe.RequestCheckpoint() },
+		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.FlushReconciliationRequests(); pipe.RequestCheckpoint() },
 	}, nil
 }
 
@@ -96,7 +96,7 @@ func (n *Node) withLocalState(
 	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
 ) func(context.Context, pipeline.Lease) error {
 	if n.cfg.Embedded {
-		run = withEmptyBroker(run)
+		run = withSavedOffsetsCleared(run)
 	}
 	if n.cfg.Ephemeral && database.HasSlots(n.cfg, p) {
 		slot := &ephemeralSlot{source: db, log: log}
@@ -121,7 +121,7 @@ func (n *Node) withDelayRulesRegistered(run func(context.Context, pipeline.Lease
 // earlier runs.
 func withTopicClaimsReset(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		router.BeginRun(func() []string { return cluster.TableNames(lease.Covered()) })
+		router.BeginRun(func() []string { return cluster.TableNames(lease.CapturedTables()) })
 		return run(ctx, lease)
 	}
 }

@@ -53,18 +53,18 @@ func newSimDatabase() *simDatabase {
 	return &simDatabase{Memory: log, tables: tables, items: map[int64]string{}}
 }
 
-func (*simDatabase) Tables() []string                                      { return []string{"public.items", "public.order_lines"} }
-func (*simDatabase) Reach(context.Context) error                           { return nil }
-func (*simDatabase) Uncovered() map[string]error                           { return nil }
-func (*simDatabase) RetainedBytes() int64                                  { return 0 }
-func (*simDatabase) KeepWritable(context.Context, source.Position) error   { return nil }
-func (*simDatabase) RequireOwnSlot(context.Context, source.Position) error { return nil }
-func (*simDatabase) Outdated(context.Context) ([]string, error)            { return nil, nil }
-func (*simDatabase) Close(context.Context)                                 {}
-func (d *simDatabase) Read(ctx context.Context) (source.Reader, error)     { return d.tables.Read(ctx) }
-func (d *simDatabase) Documents(q source.Query) source.Documents           { return simDocuments{d, q.SQL} }
+func (*simDatabase) Tables() []string                                                 { return []string{"public.items", "public.order_lines"} }
+func (*simDatabase) CheckReachable(context.Context) error                             { return nil }
+func (*simDatabase) CaptureProblems() map[string]error                                { return nil }
+func (*simDatabase) RetainedBytes() int64                                             { return 0 }
+func (*simDatabase) UnpublishUnwritableTables(context.Context, source.Position) error { return nil }
+func (*simDatabase) RequireOwnSlot(context.Context, source.Position) error            { return nil }
+func (*simDatabase) DropOldSlotsSQL(context.Context) ([]string, error)                { return nil, nil }
+func (*simDatabase) Close(context.Context)                                            {}
+func (d *simDatabase) Read(ctx context.Context) (source.Reader, error)                { return d.tables.Read(ctx) }
+func (d *simDatabase) Documents(q source.Query) source.Documents                      { return simDocuments{d, q.SQL} }
 
-func (*simDatabase) Guard(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
+func (*simDatabase) CheckLogRetained(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
 	return source.RetainedLog{Bytes: -1}, nil
 }
 
@@ -193,7 +193,7 @@ func (d *simDatabase) Trace(_ context.Context, q source.Query) (*source.Trace, e
 	return trace, nil
 }
 
-func (d *simDatabase) Bookmark(context.Context, source.Position) (func(source.Position) bool, error) {
+func (d *simDatabase) MarkLogEnd(context.Context, source.Position) (func(source.Position) bool, error) {
 	committed, err := d.Changes(d.End())
 	return func(p source.Position) bool {
 		read, err := d.Changes(p)
@@ -206,7 +206,7 @@ type simDocuments struct {
 	query string
 }
 
-func (simDocuments) Await(context.Context, []source.Commit) error { return nil }
+func (simDocuments) AwaitVisible(context.Context, []source.Commit) error { return nil }
 
 func (d simDocuments) Load(_ context.Context, keys []string, each func(int, []source.Field, error) error) error {
 	result, err := d.db.evaluate(d.query)

@@ -88,8 +88,9 @@ func (s *simEmbedded) terminate() {
 	s.stopProcesses()
 }
 
-// lose stops the node after its checkpoint has passed changes that the target has not received.
-func (s *simEmbedded) lose(change func()) {
+// stopWithUnappliedChanges stops the node after its checkpoint has passed changes that the target
+// has not received.
+func (s *simEmbedded) stopWithUnappliedChanges(change func()) {
 	s.target.down.Store(true)
 	change()
 	sleep(time.Second)
@@ -97,8 +98,8 @@ func (s *simEmbedded) lose(change func()) {
 	s.target.down.Store(false)
 }
 
-// writes returns how many documents get a new version during do.
-func (s *simEmbedded) writes(do func()) (n int) {
+// countWritesDuring returns how many documents get a new version during do.
+func (s *simEmbedded) countWritesDuring(do func()) (n int) {
 	versions := func() map[string]int64 {
 		s.target.mu.Lock()
 		defer s.target.mu.Unlock()
@@ -121,7 +122,7 @@ func (s *simEmbedded) writes(do func()) (n int) {
 // changedRows is the number of rows that simStoreCluster.change changes.
 const changedRows = 9
 
-func TestRestart_CleanStopResumes(t *testing.T) {
+func TestRestart_StoreResumesAfterCleanStop(t *testing.T) {
 	for _, kind := range []targetKind{index, cache, receiver} {
 		simulateEmbedded(t, kind, "max", func(s *simEmbedded) {
 			s.target.latency = time.Second
@@ -131,7 +132,7 @@ func TestRestart_CleanStopResumes(t *testing.T) {
 			s.equals(0, allItems)
 			s.target.latency = 0
 			s.change(7)
-			got := s.writes(func() {
+			got := s.countWritesDuring(func() {
 				s.start()
 				s.equals(time.Second, allItems)
 				s.follows(time.Second, allItems)
@@ -150,8 +151,8 @@ func TestRestart_AfterCrashWritesOnlyChangedDocuments(t *testing.T) {
 			s.terminate() // leaves a mark, which the next start must use up
 			s.start()
 			s.follows(time.Minute, allItems)
-			s.lose(func() { s.change(6) })
-			got := s.writes(func() {
+			s.stopWithUnappliedChanges(func() { s.change(6) })
+			got := s.countWritesDuring(func() {
 				s.start()
 				if except := s.waits(api.WaitStore{}); len(except) > 0 || !maps.Equal(s.target.visible(kind == receiver), s.documents(allItems)) {
 					s.t.Errorf("got stale documents after a wait, or the exceptions %q", except)
@@ -169,7 +170,7 @@ func TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince(t *testing.T) {
 		s.terminate()
 		s.startNode(nil) // no process reports, so the record keeps its mark
 		s.await(time.Minute, "a pipeline that streams", streams)
-		s.lose(func() { s.change(6) })
+		s.stopWithUnappliedChanges(func() { s.change(6) })
 		s.start()
 		s.follows(time.Minute, allItems)
 	})
@@ -208,9 +209,9 @@ func TestRestart_RepairsAfterBrokerFailureOrExpiry(t *testing.T) {
 }
 
 // The second stop is clean, and interrupts the pass.
-func TestRestart_RepairKeepsBackfillRateAndOutlastsCleanStop(t *testing.T) {
+func TestRestart_RepairIsRateLimitedAndContinuesAfterCleanStop(t *testing.T) {
 	simulateEmbedded(t, index, "10", func(s *simEmbedded) {
-		s.lose(func() { s.change(6) })
+		s.stopWithUnappliedChanges(func() { s.change(6) })
 		for range 2 {
 			s.start()
 			sleep(10 * time.Second)
@@ -225,7 +226,7 @@ func TestRestart_RepairKeepsBackfillRateAndOutlastsCleanStop(t *testing.T) {
 func TestRestart_MassDeleteGuardIgnoresCapturedDeletes(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
 		before := s.documents(allItems)
-		s.lose(func() { s.db.Commit(steps(sourcetest.Delete, 11, storeRows, "")) })
+		s.stopWithUnappliedChanges(func() { s.db.Commit(steps(sourcetest.Delete, 11, storeRows, "")) })
 		s.start()
 		var failure api.Failure
 		s.request("a", http.MethodPost, "/api/stores/search/wait", api.WaitStore{}, &failure)
@@ -237,7 +238,7 @@ func TestRestart_MassDeleteGuardIgnoresCapturedDeletes(t *testing.T) {
 		s.follows(time.Minute, allItems)
 	})
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
-		s.lose(func() { s.change(6) })
+		s.stopWithUnappliedChanges(func() { s.change(6) })
 		s.db.Commit(steps(sourcetest.Delete, 11, storeRows, ""))
 		s.start()
 		s.follows(time.Minute, allItems)

@@ -82,8 +82,9 @@ func (s *simStoreCluster) reloadWith(queries ...string) {
 	}
 }
 
-// waitsPromptly checks that a wait for a change is exact, and does not depend on any timer.
-func (s *simStoreCluster) waitsPromptly(deleted int64) {
+// checkWaitReturnsPromptly checks that a wait for a change is exact, and does not depend on any
+// timer.
+func (s *simStoreCluster) checkWaitReturnsPromptly(deleted int64) {
 	s.t.Helper()
 	s.change(deleted)
 	began := time.Now()
@@ -98,7 +99,7 @@ func TestReload_KeepsUnchangedStoresRunning(t *testing.T) {
 		epoch := s.status().Pipelines[0].Epoch
 		s.reloadWith(allItems)
 		s.reloadWith(viewedItems, allItems)
-		s.waitsPromptly(6)
+		s.checkWaitReturnsPromptly(6)
 		if opened, now := s.processes[0].opened.Load(), s.status().Pipelines[0].Epoch; opened != 1 || now != epoch {
 			s.t.Errorf("got %d starts of search and %d restarts of the pipeline, want 1 and 0", opened, now-epoch)
 		}
@@ -126,11 +127,11 @@ func TestIdleStores_ShareOneLongPoll(t *testing.T) {
 		if got := s.requests.take(); got["listen"] > 0 || got["shared"] > seconds+stores || got["report"] > stores*seconds/6 {
 			s.t.Errorf("got the requests %v in %d s, want one long poll a second and few reports", got, seconds)
 		}
-		s.waitsPromptly(6)
+		s.checkWaitReturnsPromptly(6)
 
 		s.requests.released.Store(true)
 		sleep(2 * record.ProcessTimeout)
 		expectRunning()
-		s.waitsPromptly(7)
+		s.checkWaitReturnsPromptly(7)
 	})
 }

@@ -160,7 +160,7 @@ func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
 			s.t.Helper()
 			s.order("stores/search/verify", api.SteerStore{Repair: repair})
 			got := s.shows(time.Minute, "the result", func(one api.Store) bool {
-				return one.Verification != nil && one.Verification.ID == id && !one.Verification.Runs()
+				return one.Verification != nil && one.Verification.ID == id && !one.Verification.IsRunning()
 			}).Verification.Counts
 			if fmt.Sprint(got) != fmt.Sprint(want) {
 				s.t.Errorf("verification %d: got %+v, want %+v", id, got, want)

@@ -152,7 +152,7 @@ func (c *targetClient) in(fill string, do func(*simIndex)) error {
 	})
 }
 
-func (c *targetClient) Try(context.Context, store.Document) error {
+func (c *targetClient) TryWrite(context.Context, store.Document) error {
 	return c.request(func() error { return nil })
 }
 
@@ -186,7 +186,7 @@ func (c *targetClient) Create(_ context.Context, fill string, _ store.Owner) err
 	})
 }
 
-func (c *targetClient) Mark(_ context.Context, fill string, least, next int64) error {
+func (c *targetClient) CheckAndRaiseMark(_ context.Context, fill string, least, next int64) error {
 	return c.request(func() error {
 		if mark, exists := c.marks[fill]; !exists || mark < least {
 			return store.ErrLost

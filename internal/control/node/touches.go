@@ -25,7 +25,7 @@ const describeEvery = 10 * time.Second
 // changed row (see the touches setting), and wakes the backfill runner.
 func newRelatedRowsBackfiller(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.TouchQuery) error {
 	return func(ctx context.Context, l route.TouchQuery) error {
-		if err := backfill.QueueTouchQuery(ctx, store, router, l); err != nil {
+		if err := backfill.QueueRelatedRowsBackfill(ctx, store, router, l); err != nil {
 			return err
 		}
 		select {
@@ -39,10 +39,10 @@ func newRelatedRowsBackfiller(store backfill.Repository, router *route.Router, w
 // loadRelatedTableDefs gives the router the definitions of the tables named in touches settings.
 // With them it can build the messages of most related rows without querying the database.
 func loadRelatedTableDefs(ctx context.Context, router *route.Router, db database.Source) error {
-	if !router.HasTouches() {
+	if !router.HasTouchesSetting() {
 		return nil
 	}
-	described, err := db.Describe(ctx, router.TablesInTouches(db.Tables()))
+	described, err := db.Describe(ctx, router.TablesInTouchesSettings(db.Tables()))
 	if err != nil {
 		return fmt.Errorf("reading the table definitions for the touches setting: %w", err)
 	}
@@ -54,7 +54,7 @@ func loadRelatedTableDefs(ctx context.Context, router *route.Router, db database
 // tables are reloaded while it runs.
 func withTableDefsReloaded(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.Outlet) error {
-	if !router.HasTouches() {
+	if !router.HasTouchesSetting() {
 		return beside
 	}
 	return func(ctx context.Context, out *pipeline.Outlet) error {

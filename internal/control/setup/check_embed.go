@@ -23,7 +23,7 @@ func checkEmbed(ctx context.Context, cfg *config.Config, one *worker.Store, tria
 	if !ok {
 		return nil
 	}
-	if err := step.Try(ctx, trial); err != nil {
+	if err := step.EmbedSample(ctx, trial); err != nil {
 		found, trial.Vectors = append(found, kafkasync.FindingOf("S30", err)), nil
 	}
 	for i, v := range trial.Vectors {

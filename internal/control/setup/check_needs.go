@@ -19,16 +19,16 @@ import (
 // because reconciliation passes can cover that table.
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
 	fills := plannedStoreLoads(ctx, cfg, p)
-	needs := dependency.Needs(cfg.Name, seen.Router, fills)
-	needs.Targets = dependency.UnreadTargetTables(seen.Router, cfg.TargetsIn(p.Name), fills)
-	seen.SetNeeds(needs)
+	needs := dependency.TablesNeededByStores(cfg.Name, seen.Router, fills)
+	needs.Targets = dependency.UnreadTargetTables(seen.Router, cfg.TargetTablesIn(p.Name), fills)
+	seen.SetTablesNeededByStores(needs)
 	found := database.Check(ctx, cfg, p, seen, opts)
 	failed := func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }
 	if len(needs.Reads) == 0 || !slices.ContainsFunc(found, failed) {
 		return found
 	}
 	needs.Reads = nil
-	seen.SetNeeds(needs)
+	seen.SetTablesNeededByStores(needs)
 	without := database.Check(ctx, cfg, p, seen.Router, opts)
 	for i := range found {
 		f := &found[i]

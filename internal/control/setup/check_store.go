@@ -85,7 +85,7 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 		found, trial = checkQuery(ctx, one)
 	}
 	found = append(found, checkEmbed(ctx, cfg, one, &trial)...)
-	switch err := one.Target.Writer.Try(ctx, trial); {
+	switch err := one.Target.Writer.TryWrite(ctx, trial); {
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))
 	case trial.Body == nil:
@@ -97,7 +97,7 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 // checkQuery checks a store's query. It loads sample documents only if the query is valid and safe
 // for the database. trial is one of them.
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
-	if err := one.Prepare(ctx); err != nil {
+	if err := one.ValidateQuery(ctx); err != nil {
 		found = append(found, queryFinding(err, one.QueryAt))
 		found = append(found, deniedQueryWarnings(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
 	} else {

@@ -54,7 +54,7 @@ func (e *draftEmbed) configs() []embedding.Config {
 
 // sampleVectors returns a document that has only vectors; none if a provider fails.
 func sampleVectors(ctx context.Context, one *worker.Store) (doc store.Document) {
-	if step, ok := one.Target.Embedder.(*embedding.Step); ok && step.Try(ctx, &doc) != nil {
+	if step, ok := one.Target.Embedder.(*embedding.Step); ok && step.EmbedSample(ctx, &doc) != nil {
 		return store.Document{}
 	}
 	return doc

@@ -43,7 +43,7 @@ func writeSettings(ctx context.Context, cfg *config.Config, s *config.Store, con
 	if path == "" {
 		return "", nil
 	}
-	columns, vectors := columnsOf(ctx, *cfg, s)
+	columns, vectors := fetchColumnsAndVectors(ctx, *cfg, s)
 	if len(columns) == 0 {
 		return "", nil
 	}
@@ -52,9 +52,9 @@ func writeSettings(ctx context.Context, cfg *config.Config, s *config.Store, con
 	return path, writeNewFile(path, kind.Settings(columns, vectors), readable)
 }
 
-// columnsOf returns the columns and vectors of a store; none if the database rejects its query, or
-// an embedding provider fails.
-func columnsOf(ctx context.Context, cfg config.Config, s *config.Store) ([]source.ResultColumn, []targets.Vector) {
+// fetchColumnsAndVectors returns the columns and vectors of a store; none if the database rejects
+// its query, or an embedding provider fails.
+func fetchColumnsAndVectors(ctx context.Context, cfg config.Config, s *config.Store) ([]source.ResultColumn, []targets.Vector) {
 	cfg.Stores = []config.Store{*s}
 	stores, _ := worker.Open(&cfg, slog.New(slog.DiscardHandler))
 	defer stores.Close(ctx)

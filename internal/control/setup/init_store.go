@@ -212,7 +212,7 @@ func (i *Init) describeStoreAddition(ctx context.Context, s *draftStore) (*Resul
 	if err != nil {
 		return nil, err
 	}
-	problems = append(s.tableProblems(ctx, *cfg, p), problems...)
+	problems = append(s.checkTargetTable(ctx, *cfg, p), problems...)
 	if len(cfg.Stores) > 0 || cfg.StoresProblem != nil {
 		text.WriteString("\n# Add to the stores section:\n" + entry)
 	} else {

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-// tableProblems returns the CREATE TABLE and the grants for a store that init adds to an existing
-// config file. For a new file, Check finds them.
-func (s *draftStore) tableProblems(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
+// checkTargetTable returns the CREATE TABLE and the grants for a store that init adds to an
+// existing config file. For a new file, Check finds them.
+func (s *draftStore) checkTargetTable(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
 	if kind, _ := targets.Find(s.Target); !kind.Exact {
 		return nil
 	}
@@ -24,7 +24,7 @@ func (s *draftStore) tableProblems(ctx context.Context, cfg config.Config, p con
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
 	defer opened.Close(ctx)
 	if err == nil {
-		err = opened.All[0].Target.Writer.Try(ctx, sampleVectors(ctx, &opened.All[0]))
+		err = opened.All[0].Target.Writer.TryWrite(ctx, sampleVectors(ctx, &opened.All[0]))
 	}
 	if err == nil {
 		return nil

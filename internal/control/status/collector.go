@@ -229,8 +229,8 @@ func (r *Collector) StreamsAllPipelines(state raftstate.Status) bool {
 func tableDestinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
 	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {
-		if router.Unpublished(table) {
-			touchesOnly[table] = api.EmptyIfNil(router.Touched(table))
+		if router.HasNoOwnMessages(table) {
+			touchesOnly[table] = api.EmptyIfNil(router.RelatedTables(table))
 		}
 	}
 	found, _ := router.Topics(tables) // the pipeline itself fails if a table has no topic
@@ -248,9 +248,9 @@ func tableDestinations(router *route.Router, tables []string) (topics map[string
 // reason.
 func uncapturedTables(s source.Server) []api.Uncovered {
 	var list []api.Uncovered
-	why := s.Uncovered()
+	why := s.CaptureProblems()
 	for _, table := range slices.Sorted(maps.Keys(why)) {
-		list = append(list, api.UncoveredOf(table, why[table]))
+		list = append(list, api.NewUncoveredTable(table, why[table]))
 	}
 	return list
 }

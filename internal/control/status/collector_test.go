@@ -72,8 +72,8 @@ func (a *singleNode) Status() raftstate.Status {
 	return raftstate.Status{ID: "a", Leader: "a", Role: "leader", Pipelines: []raftstate.Pipeline{shop}}
 }
 
-func (*singleNode) Uncovered() map[string]error { return nil }
-func (*singleNode) AddTo(*api.Status)           {}
+func (*singleNode) CaptureProblems() map[string]error { return nil }
+func (*singleNode) AddTo(*api.Status)                 {}
 
 func newLeader(covered ...string) (*Collector, *singleNode) {
 	a := &singleNode{covered: covered}

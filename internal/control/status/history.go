@@ -57,7 +57,7 @@ func newHistory(r *Collector) *history {
 		fetch: func(ctx context.Context) (map[string][]api.Minute, error) {
 			ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 			defer cancel()
-			return cluster.Ask[map[string][]api.Minute](ctx, r.Peers.Ask, cluster.AskHistory, nil)
+			return cluster.SendRequest[map[string][]api.Minute](ctx, r.Peers.Ask, cluster.AskHistory, nil)
 		},
 		minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{},
 	}

@@ -42,7 +42,7 @@ func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Re
 	group.Go(func() { found.Kafka = serverAnswerOf(r.ReachKafka(ctx)) })
 	for _, m := range r.Pipelines {
 		group.Go(func() {
-			answer := serverAnswerOf(m.Source.Reach(ctx))
+			answer := serverAnswerOf(m.Source.CheckReachable(ctx))
 			mu.Lock()
 			defer mu.Unlock()
 			found.Databases[m.Name] = answer
@@ -110,14 +110,15 @@ func (r *Reach) serversWhere(pipelines []string, matches func(ServerAnswer) bool
 
 func databaseLabel(pipeline string) string { return "the database of pipeline " + pipeline }
 
-// NeedsServers reports whether a pipeline in this state may be blocked by an unreachable server.
-func NeedsServers(s pipeline.State) bool { return s == pipeline.Starting || s == pipeline.Waiting }
+// MayWaitForServer reports whether a pipeline in this state may be blocked by an unreachable
+// server.
+func MayWaitForServer(s pipeline.State) bool { return s == pipeline.Starting || s == pipeline.Waiting }
 
 // unreachableServersFault returns a Fault that names the servers of a pipeline that this node
 // cannot reach; nil if it is not the leader, or if the pipeline waits for another reason.
 func (r *Collector) unreachableServersFault(state raftstate.Status, s pipeline.Snapshot) error {
 	found := r.unreached.Load()
-	if found == nil || !cluster.IsLeader(state) || !NeedsServers(s.State) {
+	if found == nil || !cluster.IsLeader(state) || !MayWaitForServer(s.State) {
 		return nil
 	}
 	var whats, fixes []string

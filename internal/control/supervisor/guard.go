@@ -39,7 +39,7 @@ func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, since 
 	tick := time.NewTicker(guardInterval)
 	defer tick.Stop()
 	for {
-		kept, err := g.source.Guard(ctx, lease.Position(), since)
+		kept, err := g.source.CheckLogRetained(ctx, lease.Position(), since)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -82,13 +82,13 @@ func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedL
 
 const keepWritableInterval = 5 * time.Second
 
-// keepTablesWritable calls KeepWritable periodically for a paused or stopped pipeline, until ctx is
-// canceled.
+// keepTablesWritable calls UnpublishUnwritableTables periodically for a paused or stopped pipeline,
+// until ctx is canceled.
 func keepTablesWritable(ctx context.Context, db source.Server, l pipeline.Lease, log *slog.Logger) {
 	failed := wait.ErrorDeduper{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		if err := db.KeepWritable(ctx, l.Position()); failed.Is(err) && ctx.Err() == nil {
+		if err := db.UnpublishUnwritableTables(ctx, l.Position()); failed.Is(err) && ctx.Err() == nil {
 			log.WarnContext(ctx, "cannot check whether published tables have lost their primary key; retrying", "err", err)
 		}
 		// Scale the interval with the check's duration, to spare a server with many tables.

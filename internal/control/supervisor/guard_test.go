@@ -45,7 +45,7 @@ type losingServer struct {
 	gone atomic.Pointer[kafkasync.Fault]
 }
 
-func (s *losingServer) Guard(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
+func (s *losingServer) CheckLogRetained(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
 	if gone := s.gone.Load(); gone != nil {
 		return source.RetainedLog{}, gone
 	}

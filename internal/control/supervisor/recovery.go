@@ -43,10 +43,10 @@ type autoRecovery struct {
 // skippableLease is a lease under which changes can be skipped. *raftstate.Lease implements it.
 type skippableLease interface {
 	pipeline.Lease
-	Earlier() source.Position
+	EarlierPosition() source.Position
 	Skip(ctx context.Context, p source.Position, cause string) error
-	Overflows() []time.Time
-	KeepOverflows(ctx context.Context, times []time.Time) error
+	SlotOverflowTimes() []time.Time
+	SaveSlotOverflowTimes(ctx context.Context, times []time.Time) error
 }
 
 // recoverIfLogLost maps the error that ended a run to the error that the supervisor acts on. A loss
@@ -66,7 +66,7 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 		r.loss, r.since = what, time.Now()
 	}
 	due := r.since.Add(r.grace)
-	if backoffEnd := overflowBackoffEnd(lease.Overflows(), time.Now()); lost.Overflow && backoffEnd.After(due) {
+	if backoffEnd := overflowBackoffEnd(lease.SlotOverflowTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
 		due = backoffEnd
 	}
 	if lost.After == "" && time.Now().Before(due) {
@@ -93,8 +93,8 @@ func recentOverflows(overflows []time.Time, now time.Time) []time.Time {
 	return recent[max(0, len(recent)-maxRecent):]
 }
 
-// failed reports whether the pipeline stopped because a loss could not be recovered from.
-func (r *autoRecovery) failed() bool { return r != nil && r.loss != "" }
+// hasFailed reports whether the pipeline stopped because a loss could not be recovered from.
+func (r *autoRecovery) hasFailed() bool { return r != nil && r.loss != "" }
 
 // pendingLoss explains why the recovery from a loss is waiting. It has the text and class of the
 // embedded error, but errors.As also finds the loss, so that an operator can recover the pipeline
@@ -134,12 +134,12 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
 		}
 		var err error
-		if to, err = r.source.Renew(ctx, from, lease.Earlier(), lease); err != nil {
+		if to, err = r.source.RecoverFromLogLoss(ctx, from, lease.EarlierPosition(), lease); err != nil {
 			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
 		}
 	}
 	if lost.Overflow {
-		if err := lease.KeepOverflows(ctx, append(recentOverflows(lease.Overflows(), time.Now()), time.Now())); err != nil {
+		if err := lease.SaveSlotOverflowTimes(ctx, append(recentOverflows(lease.SlotOverflowTimes(), time.Now()), time.Now())); err != nil {
 			return err
 		}
 	}

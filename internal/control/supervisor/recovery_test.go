@@ -22,7 +22,7 @@ type truncatedServer struct {
 	earlier source.Position
 }
 
-func (s *truncatedServer) Renew(_ context.Context, _, earlier source.Position, _ source.Memory) (source.Position, error) {
+func (s *truncatedServer) RecoverFromLogLoss(_ context.Context, _, earlier source.Position, _ source.Memory) (source.Position, error) {
 	s.earlier = earlier
 	return "p9", s.refuses
 }
@@ -35,14 +35,14 @@ type skippingLease struct {
 	overflows []time.Time
 }
 
-func (l *skippingLease) Overflows() []time.Time { return l.overflows }
-func (l *skippingLease) KeepOverflows(_ context.Context, times []time.Time) error {
+func (l *skippingLease) SlotOverflowTimes() []time.Time { return l.overflows }
+func (l *skippingLease) SaveSlotOverflowTimes(_ context.Context, times []time.Time) error {
 	l.overflows = times
 	return nil
 }
 
-func (*skippingLease) Position() source.Position { return "p5" }
-func (*skippingLease) Earlier() source.Position  { return "p4" }
+func (*skippingLease) Position() source.Position        { return "p5" }
+func (*skippingLease) EarlierPosition() source.Position { return "p4" }
 func (l *skippingLease) Skip(_ context.Context, p source.Position, cause string) error {
 	l.skipped = append(l.skipped, string(p)+": "+cause)
 	return nil

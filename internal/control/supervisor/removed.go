@@ -53,7 +53,7 @@ type replacementLease struct {
 func (l *replacementLease) Commit(ctx context.Context, p source.Position) error {
 	if l.Position() == "" {
 		if gaps := l.gapsSincePredecessors(p); len(gaps) > 0 {
-			if err := l.Cover(ctx, l.Covered(), gaps); err != nil {
+			if err := l.SaveCapturedTables(ctx, l.CapturedTables(), gaps); err != nil {
 				return err
 			}
 		}
@@ -64,7 +64,7 @@ func (l *replacementLease) Commit(ctx context.Context, p source.Position) error 
 // gapsSincePredecessors returns the gaps between the last positions of the removed pipelines and
 // the first position of this one.
 func (l *replacementLease) gapsSincePredecessors(to source.Position) (gaps []source.Gap) {
-	for _, c := range l.Covered() {
+	for _, c := range l.CapturedTables() {
 		for _, p := range l.removed {
 			if p.Position != "" && p.Position != to && slices.Contains(cluster.TableNames(p.Covered), c.Table) {
 				gaps = append(gaps, source.Gap{
@@ -85,7 +85,7 @@ type dropMarker struct{ marked atomic.Bool }
 // storedState is a pipeline's replicated state. *raftstate.Lease implements it.
 type storedState interface {
 	Position() source.Position
-	Declared() bool
+	SetupStarted() bool
 }
 
 // check returns an error if the pipeline was dropped and must not run. If the pipeline has
@@ -95,7 +95,7 @@ func (d *dropMarker) check(pipeline string, r storedState) error {
 	if !d.marked.Load() {
 		return nil
 	}
-	if r.Position() != "" || r.Declared() {
+	if r.Position() != "" || r.SetupStarted() {
 		d.marked.Store(false)
 		return nil
 	}

@@ -15,7 +15,7 @@ type fakeState struct {
 
 func (s fakeState) Position() source.Position { return s.position }
 
-func (s fakeState) Declared() bool { return s.declared }
+func (s fakeState) SetupStarted() bool { return s.declared }
 
 func TestDropMarker_BlocksRunUntilRestartedElsewhere(t *testing.T) {
 	var s Supervisor

@@ -35,7 +35,7 @@ type Supervisor struct {
 
 // Raft grants leases, and has the state of all pipelines. It is implemented by *raftstate.Node.
 type Raft interface {
-	Hold(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
+	HoldLease(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
 	Status() raftstate.Status
 	PausedSince(pipeline string) time.Time
 }
@@ -57,7 +57,7 @@ func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
 	run := withReplacementGaps(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
 	run = withPauses(pausedRun{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
-	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.Hold, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
+	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
 	if cfg.Recovery != nil {
 		s.recovery = &autoRecovery{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
 	}
@@ -156,7 +156,7 @@ func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease
 	intact, shown := false, why.Error() // intact: a check has found the WAL or binlog
 	return guard.watch(ctx, l, time.Now(), func(_ source.RetainedLog, err error) error {
 		switch {
-		case err == nil && s.recovery.failed():
+		case err == nil && s.recovery.hasFailed():
 			return errLossResolved
 		case err == nil:
 			intact, err = true, why
@@ -194,7 +194,7 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 
 // executeCommand runs a command under its own lease, so that no run can be in progress.
 func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
-	err := cmd.run(ctx, s.name, s.holdUnlessDropped)
+	err := cmd.run(ctx, s.name, s.holdLeaseUnlessDropped)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)
 	}
@@ -209,8 +209,8 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	cmd.done <- err
 }
 
-// holdUnlessDropped acquires the lease for a command. A dropped pipeline accepts no commands.
-func (s *Supervisor) holdUnlessDropped(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
+// holdLeaseUnlessDropped acquires the lease for a command. A dropped pipeline accepts no commands.
+func (s *Supervisor) holdLeaseUnlessDropped(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
 	return s.hold(ctx, name, func(ctx context.Context, l *raftstate.Lease) error {
 		if why := s.dropped.check(name, l); why != nil {
 			return why

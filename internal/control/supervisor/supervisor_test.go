@@ -28,9 +28,9 @@ type supervisorFixture struct {
 // healthyServer is a database that reports no retention problems.
 type healthyServer struct{ source.Server }
 
-func (healthyServer) KeepWritable(context.Context, source.Position) error { return nil }
+func (healthyServer) UnpublishUnwritableTables(context.Context, source.Position) error { return nil }
 
-func (healthyServer) Guard(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
+func (healthyServer) CheckLogRetained(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
 	return source.RetainedLog{Bytes: -1}, nil
 }
 

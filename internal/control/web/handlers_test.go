@@ -39,7 +39,7 @@ func exampleStatus() api.Status {
 			{
 				Name: "shop", State: "streaming", Holder: "a", Epoch: 7, Position: "7301/1/0/16B3748",
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
-				Uncovered:         []api.Uncovered{api.UncoveredOf("public.notes", errors.New("public.notes cannot be published: it has no primary key"))},
+				Uncovered:         []api.Uncovered{api.NewUncoveredTable("public.notes", errors.New("public.notes cannot be published: it has no primary key"))},
 				MessagesPerSecond: new(1204.5), CatchUpSeconds: new(2.5), Transaction: &api.Transaction{Rows: 250000, Committed: due},
 			},
 			{Name: "billing", State: "stopped", Epoch: 2, LastError: api.LastErrorOf(fault)},

@@ -77,7 +77,7 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 			refused = record.MaxRefused + 1
 		}
 		if v := s.Verification; v != nil {
-			differences = v.Wrong() - v.Repaired
+			differences = v.Differences() - v.Repaired
 		}
 		drift, passes := cmp.Or(s.Drift, &api.Drift{}), cmp.Or(s.Reconciliation, &api.Reconciliation{AgeSeconds: -1})
 		sendMetric(ch, m.drift, prometheus.CounterValue, float64(drift.Documents), s.Name)

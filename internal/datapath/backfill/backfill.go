@@ -60,14 +60,14 @@ type Outlet interface {
 // Router turns a row into its messages. It is implemented by *route.Router.
 type Router interface {
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// AppendTouched appends only the messages of related rows, such as the changed row's parent
+	// AppendRelatedRows appends only the messages of related rows, such as the changed row's parent
 	// (the touches setting).
-	AppendTouched(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// CombineTouchQueries returns the queries for the related rows that only the database can
+	AppendRelatedRows(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
+	// CombineRelatedRowQueries returns the queries for the related rows that only the database can
 	// identify.
-	CombineTouchQueries(l *route.TouchQueries) []route.TouchQuery
-	// Unpublished reports whether the rows of a table have no messages.
-	Unpublished(table string) bool
+	CombineRelatedRowQueries(l *route.TouchQueries) []route.TouchQuery
+	// HasNoOwnMessages reports whether the rows of a table have no messages.
+	HasNoOwnMessages(table string) bool
 }
 
 // Config holds the dependencies and settings of a Runner. Rate, Again, Children, Wake and Timing
@@ -154,7 +154,7 @@ func (r *Runner) Run(ctx context.Context, out Outlet) error {
 			ready = r.awaitReady(ctx)
 			continue // the backfill may have changed during the wait
 		}
-		w.runTurn(ctx, b)
+		w.runTimeSlice(ctx, b)
 		lastTurn = time.Now()
 	}
 	return context.Cause(ctx)

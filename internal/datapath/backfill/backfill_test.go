@@ -32,7 +32,7 @@ func TestInitialLoad_IsNotLoggedAsAGap(t *testing.T) {
 	}
 }
 
-func TestPage_ShortenedByLargeRowsIsNotTheLast(t *testing.T) {
+func TestPage_CutShortBySizeLimitDoesNotEndBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.view.Gaps, w.large = []source.Gap{gap(items)}, 30
@@ -203,7 +203,7 @@ func TestRefresh_ReportsMissingPrivilege(t *testing.T) {
 
 // A store with versions rejects the delayed message of a change that is older than a backfill's
 // message.
-func TestRunner_DelaysOnlyRecentlyChangedRows(t *testing.T) {
+func TestRunner_AddsDelayMessageOnlyForRecentlyChangedRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
@@ -251,8 +251,8 @@ func TestRunner_PlantedBugsAreCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, found := range map[string]struct{ by, with string }{
 		"progress_before_page": {"TestRunner_ResumesAfterFailover", "the sweep came, and row"},
-		"number_after_read":    {"TestGap_ClosesAfterAllRowsAndTheSweep", "was read before its number"},
-		"sweep_after_a_loss":   {"TestSweep_IsHeldAfterLossOfMostRows", "want none, and why"},
+		"number_after_read":    {"TestGap_ClosesAfterAllRowsAndStaleRowPurge", "was read before its number"},
+		"sweep_after_a_loss":   {"TestStaleRowPurge_IsPostponedAfterLossOfMostRows", "want none, and why"},
 	} {
 		if out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {
 			t.Errorf("%s: got\n%s\nwant %s to fail with %q", bug, out, found.by, found.with)

@@ -69,19 +69,19 @@ func (c *copier) fetch(ctx context.Context, bf *Backfill, page source.Page, p *p
 	if err != nil {
 		return err
 	}
-	reader, err := c.connected(ctx)
+	reader, err := c.ensureConnected(ctx)
 	if err != nil {
 		return err
 	}
 	if p.progress, err = reader.Next(ctx, page, &p.batch); err != nil {
 		return readError{err}
 	}
-	return c.route(ctx, bf, first, p)
+	return c.buildPageMessages(ctx, bf, first, p)
 }
 
 // estimateRowCount returns the approximate number of rows of a table.
 func (c *copier) estimateRowCount(ctx context.Context, table string) (int64, error) {
-	reader, err := c.connected(ctx)
+	reader, err := c.ensureConnected(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -108,7 +108,7 @@ func (c *copier) onlyNewRowsRemain(ctx context.Context, b *active) bool {
 	var next source.Progress
 	met := &c.pages[0].batch
 	if b.end.where == "" || b.end.shape != b.Shape {
-		b.end.where, b.end.shape, err = reader.End(ctx, b.Table)
+		b.end.where, b.end.shape, err = reader.UpToLastRowCondition(ctx, b.Table)
 	} else {
 		next, err = c.reader.Next(ctx, source.Page{Table: b.Table, Where: b.end.where, After: b.After, Limit: 1}, met)
 	}
@@ -122,7 +122,7 @@ func (c *copier) onlyNewRowsRemain(ctx context.Context, b *active) bool {
 	return next.Shape == b.Shape && next.Read == 1 && len(met.Changes) == 0
 }
 
-func (c *copier) route(ctx context.Context, bf *Backfill, first int64, p *pageBuffer) (err error) {
+func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, first int64, p *pageBuffer) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]
 	if bf.selectsRelatedRows() {
@@ -181,8 +181,8 @@ func (c *copier) awaitPublish(b *active, p *pageBuffer) error {
 	return nil
 }
 
-// connected returns the connection to the database, and opens it if necessary.
-func (c *copier) connected(ctx context.Context) (source.Reader, error) {
+// ensureConnected returns the connection to the database, and opens it if necessary.
+func (c *copier) ensureConnected(ctx context.Context) (source.Reader, error) {
 	if c.reader == nil {
 		reader, err := c.Source.Read(ctx)
 		if err != nil {

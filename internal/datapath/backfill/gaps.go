@@ -170,5 +170,5 @@ func (s *txWaiter) awaitOpenTransactions(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = reader.Close() }() // the connection was only read from
-	return reader.Settle(ctx)
+	return reader.AwaitOpenTransactions(ctx)
 }

@@ -159,7 +159,7 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *active, err error) {
 	switch {
 	case rows > minRows:
 		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
-	case w.conditionFailed(ctx, &b.Backfill, err):
+	case w.isCausedByCondition(ctx, &b.Backfill, err):
 		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
 		w.fallBackToAllRows(ctx, b, errSlow, createIndexAdvice(b.Table))
 	default:

@@ -161,8 +161,8 @@ func (s *schedule) pickNextBackfill(now time.Time) *active {
 }
 
 // waitsToMerge reports whether a backfill of related rows (the touches setting) must wait for a
-// running one of the same table. While it waits, QueueTouchQuery can merge further queries into it,
-// instead of storing a backfill for each query.
+// running one of the same table. While it waits, QueueRelatedRowsBackfill can merge further queries
+// into it, instead of storing a backfill for each query.
 func (s *schedule) waitsToMerge(bf *Backfill) bool {
 	if bf.Why != Touched || bf.Since != 0 {
 		return false

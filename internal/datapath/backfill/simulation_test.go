@@ -128,7 +128,7 @@ type reader struct{ *simulation }
 
 func (r reader) Close() error { return nil }
 
-func (r reader) Settle(ctx context.Context) error {
+func (r reader) AwaitOpenTransactions(ctx context.Context) error {
 	r.mu.Lock()
 	d := r.unsettle
 	r.mu.Unlock()
@@ -200,7 +200,7 @@ func number(text string) int64 {
 	return n
 }
 
-func (r reader) End(_ context.Context, table string) (where, shape string, err error) {
+func (r reader) UpToLastRowCondition(_ context.Context, table string) (where, shape string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ids := r.tables[table]; len(ids) > 0 {
@@ -209,7 +209,7 @@ func (r reader) End(_ context.Context, table string) (where, shape string, err e
 	return where, fmt.Sprint(r.columns), nil
 }
 
-func (r reader) Blank(_ context.Context, table string, b *source.Batch) error {
+func (r reader) PlaceholderRow(_ context.Context, table string, b *source.Batch) error {
 	b.Changes = append(b.Changes[:0], r.row(table, 0))
 	return nil
 }
@@ -331,7 +331,7 @@ func (w *simulation) reads() int {
 // touch stores a backfill of the touched items that match a condition.
 func (w *simulation) touch(t *testing.T, where string) {
 	t.Helper()
-	if err := backfill.QueueTouchQuery(t.Context(), w, new(route.Router), route.TouchQuery{Table: items, Where: where}); err != nil {
+	if err := backfill.QueueRelatedRowsBackfill(t.Context(), w, new(route.Router), route.TouchQuery{Table: items, Where: where}); err != nil {
 		t.Fatal(err)
 	}
 }

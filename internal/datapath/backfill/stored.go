@@ -70,14 +70,14 @@ type Backfill struct {
 	Ended time.Time     `json:"ended,omitzero"`
 }
 
-// sweeps reports whether the backfill ends with a sweep message, which tells consumers to delete
-// the rows that were not sent. That requires publishing all rows. A backfill of related rows needs
-// no sweep, because it is not about deleted rows.
-func (b *Backfill) sweeps() bool { return b.Where == "" && b.Why != Touched }
+// purgesStaleRows reports whether the backfill ends with a sweep message, which tells consumers to
+// delete the rows that were not sent. That requires publishing all rows. A backfill of related rows
+// needs no sweep, because it is not about deleted rows.
+func (b *Backfill) purgesStaleRows() bool { return b.Where == "" && b.Why != Touched }
 
 // closesGaps reports whether the backfill publishes all rows to all consumers. Only then does it
 // close gaps of the table.
-func (b *Backfill) closesGaps() bool { return b.sweeps() && b.For == "" }
+func (b *Backfill) closesGaps() bool { return b.purgesStaleRows() && b.For == "" }
 
 // selectsRelatedRows reports whether the backfill publishes related rows (the touches setting) that
 // match a condition.

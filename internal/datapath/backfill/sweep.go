@@ -16,11 +16,11 @@ import (
 // finish ends a backfill. After a backfill of the whole table it publishes the sweep message, which
 // tells consumers to delete the rows that were not sent, unless that must be postponed.
 func (w *worker) finish(ctx context.Context, b *active) error {
-	if b.sweeps() {
-		if held, err := w.hold(ctx, b); held || err != nil {
+	if b.purgesStaleRows() {
+		if held, err := w.postponePurgeIfUnsafe(ctx, b); held || err != nil {
 			return err
 		}
-		if err := w.copier.publishSweepMessage(ctx, &b.Backfill); err != nil {
+		if err := w.copier.publishPurgeMessage(ctx, &b.Backfill); err != nil {
 			return fmt.Errorf("finishing the backfill of %s: %w", b.Table, err)
 		}
 	}
@@ -59,10 +59,10 @@ func (w *worker) markComplete(ctx context.Context, b *active) error {
 	return w.schedule.save(ctx, b, closed)
 }
 
-// publishSweepMessage publishes the message that ends a backfill of a whole table. Consumers of
+// publishPurgeMessage publishes the message that ends a backfill of a whole table. Consumers of
 // earlier releases treat it like any other message, so it refers to an existing row, unless the
 // table is empty.
-func (c *copier) publishSweepMessage(ctx context.Context, bf *Backfill) error {
+func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	p, first := &c.pages[0], source.Page{Table: bf.Table, Limit: 1}
 	if err := c.fetch(ctx, bf, first, p); err != nil {
 		return err
@@ -101,14 +101,14 @@ func (c *copier) buildPlaceholderMessage(ctx context.Context, bf *Backfill, p *p
 	if err != nil {
 		return err
 	}
-	if err := c.reader.Blank(ctx, bf.Table, &p.batch); err != nil {
+	if err := c.reader.PlaceholderRow(ctx, bf.Table, &p.batch); err != nil {
 		return err
 	}
 	for i := range p.batch.Changes {
 		row := &p.batch.Changes[i]
 		row.Op, row.Old, row.New = kafkasync.Deleted, row.New, nil
 	}
-	if err := c.route(ctx, bf, first, p); err != nil {
+	if err := c.buildPageMessages(ctx, bf, first, p); err != nil {
 		return err
 	}
 	for i := range p.messages {
@@ -125,14 +125,14 @@ func (c *copier) buildPlaceholderMessage(ctx context.Context, bf *Backfill, p *p
 // maxHeld is how long a sweep is postponed for a reason that may resolve itself.
 const maxHeld = time.Hour
 
-// hold reports whether the sweep of a backfill must be postponed. If so, it stores the reason and
-// schedules the next check.
-func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
+// postponePurgeIfUnsafe reports whether the sweep of a backfill must be postponed. If so, it stores
+// the reason and schedules the next check.
+func (w *worker) postponePurgeIfUnsafe(ctx context.Context, b *active) (bool, error) {
 	first := b.Sent.IsZero()
 	if first {
 		b.Sent = time.Now()
 	}
-	why := w.reasonToPostponeSweep(b)
+	why := w.reasonToPostponePurge(b)
 	if why == nil {
 		return false, nil
 	}
@@ -155,10 +155,10 @@ func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
 	return true, w.schedule.save(ctx, b, nil)
 }
 
-// reasonToPostponeSweep returns why the sweep of a backfill must be postponed, or nil. The class is
+// reasonToPostponePurge returns why the sweep of a backfill must be postponed, or nil. The class is
 // Wait if only an operator can decide. The answer survives a restart, because its inputs are either
 // stored or measured again.
-func (w *worker) reasonToPostponeSweep(b *active) *kafkasync.Fault {
+func (w *worker) reasonToPostponePurge(b *active) *kafkasync.Fault {
 	before, known := w.schedule.complete[b.Table]
 	mayResolve := time.Since(b.Sent) < maxHeld
 	switch {

@@ -48,7 +48,7 @@ func (w *simulation) healed() bool { return len(w.view.Gaps) == 0 }
 
 // A restore that fails, or a schema that is loaded into the wrong database, must not delete what
 // consumers have.
-func TestSweep_IsHeldAfterLossOfMostRows(t *testing.T) {
+func TestStaleRowPurge_IsPostponedAfterLossOfMostRows(t *testing.T) {
 	const rows = 12_000
 	for name, left := range map[string]struct {
 		from, to int64
@@ -211,7 +211,7 @@ func TestStaleRowPurge_WaitsWhileTableIsLoaded(t *testing.T) {
 }
 
 // A job whose changes are not logged causes a gap every minute.
-func TestCooldown_SpacesRecurringRepairs(t *testing.T) {
+func TestCooldown_DelaysBackfillsOfRecurringGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(6000)
 		slow := func(c *backfill.Config) { c.Rate = 100 } // so that it takes a minute

@@ -25,11 +25,11 @@ const (
 	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
 )
 
-// QueueTouchQuery stores a backfill of the rows related to a changed row (the touches setting). If
-// one for the same table has not started yet, the two are merged, so that any number of changes
-// needs only a few backfills. If there are still too many, QueueTouchQuery stores a backfill of all
-// rows instead.
-func QueueTouchQuery(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
+// QueueRelatedRowsBackfill stores a backfill of the rows related to a changed row (the touches
+// setting). If one for the same table has not started yet, the two are merged, so that any number
+// of changes needs only a few backfills. If there are still too many, QueueRelatedRowsBackfill
+// stores a backfill of all rows instead.
+func QueueRelatedRowsBackfill(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
 	if err := s.Ready(ctx, true); err != nil {
 		return err
 	}
@@ -53,8 +53,8 @@ func QueueTouchQuery(ctx context.Context, s Repository, r Router, l route.TouchQ
 func queueAllRows(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
 	var all route.TouchQueries
 	all.Add(route.TouchQuery{Table: l.Table, Through: l.Through})
-	for _, bf := range r.CombineTouchQueries(&all) {
-		if err := QueueTouchQuery(ctx, s, r, bf); err != nil {
+	for _, bf := range r.CombineRelatedRowQueries(&all) {
+		if err := QueueRelatedRowsBackfill(ctx, s, r, bf); err != nil {
 			return fmt.Errorf("queuing a backfill of all rows of %s: %w", bf.Table, err)
 		}
 	}
@@ -96,9 +96,9 @@ func (b *active) usesIndexSearch() bool {
 	return b.selectsRelatedRows() && b.searched <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
-// conditionFailed reports whether a read failed because of the condition that selects the touched
-// rows. It tests whether the table can be read without the condition.
-func (w *worker) conditionFailed(ctx context.Context, bf *Backfill, err error) bool {
+// isCausedByCondition reports whether a read failed because of the condition that selects the
+// touched rows. It tests whether the table can be read without the condition.
+func (w *worker) isCausedByCondition(ctx context.Context, bf *Backfill, err error) bool {
 	var readErr readError
 	if !bf.selectsRelatedRows() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
@@ -119,7 +119,7 @@ func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fi
 	err := queueAllRows(ctx, w.Repository, w.Router, route.TouchQuery{Table: b.Table, Through: b.Through})
 	if err == nil {
 		level := slog.LevelWarn
-		if w.schedule.hasFallenBack(b.Table) { // there may be several a second
+		if w.schedule.hasFallenBackToAllRows(b.Table) { // there may be several a second
 			level = slog.LevelDebug
 		}
 		w.Logger.Log(ctx, level, "the query for related rows (touches setting) failed", "table", b.Table, "err", fault)
@@ -134,9 +134,9 @@ func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fi
 	}
 }
 
-// hasFallenBack reports whether the status already shows that a query for related rows of the table
-// failed.
-func (s *schedule) hasFallenBack(table string) bool {
+// hasFallenBackToAllRows reports whether the status already shows that a query for related rows of
+// the table failed.
+func (s *schedule) hasFallenBackToAllRows(table string) bool {
 	for _, b := range s.backfills {
 		if b.Why == Touched && b.State == Failed && b.Table == table {
 			return true
@@ -150,7 +150,7 @@ func (s *schedule) hasFallenBack(table string) bool {
 func (c *copier) buildRelatedRowMessages(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	add := c.Router.Append
 	if bf.Through {
-		add = c.Router.AppendTouched
+		add = c.Router.AppendRelatedRows
 	}
 	var err error
 	for i := range p.batch.Changes {
@@ -160,8 +160,8 @@ func (c *copier) buildRelatedRowMessages(ctx context.Context, bf *Backfill, p *p
 			return err
 		}
 	}
-	for _, l := range c.Router.CombineTouchQueries(&p.buf.TouchQueries) {
-		if err := QueueTouchQuery(ctx, c.Repository, c.Router, l); err != nil {
+	for _, l := range c.Router.CombineRelatedRowQueries(&p.buf.TouchQueries) {
+		if err := QueueRelatedRowsBackfill(ctx, c.Repository, c.Router, l); err != nil {
 			return fmt.Errorf("queuing a backfill of the related rows (touches setting) in %s: %w", l.Table, err)
 		}
 	}

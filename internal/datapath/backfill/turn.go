@@ -34,13 +34,13 @@ type worker struct {
 	unindexed map[string]time.Time
 }
 
-// runTurn gives a backfill its turn, and handles the error.
-func (w *worker) runTurn(ctx context.Context, b *active) {
+// runTimeSlice gives a backfill its turn, and handles the error.
+func (w *worker) runTimeSlice(ctx context.Context, b *active) {
 	if w.lacksIndex(&b.Backfill) {
 		w.fallBackToAllRows(ctx, b, errSlow, createIndexAdvice(b.Table))
 		return
 	}
-	err := w.copyPagesForOneTurn(ctx, b)
+	err := w.copyPagesForTimeSlice(ctx, b)
 	b.lastServed = time.Now()
 	var fault *kafkasync.Fault
 	switch {
@@ -52,7 +52,7 @@ func (w *worker) runTurn(ctx context.Context, b *active) {
 	case isPageTimeout(err):
 		w.handlePageTimeout(ctx, b, err)
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
-		if w.conditionFailed(ctx, &b.Backfill, err) {
+		if w.isCausedByCondition(ctx, &b.Backfill, err) {
 			why, fix := fault.Err, "correct the where condition under touches in the config file; "+
 				"the condition must be valid SQL for every value that replaces a $column placeholder"
 			if fault.Class == kafkasync.Wait {
@@ -76,7 +76,7 @@ func (w *worker) handleTransientError(ctx context.Context, b *active, err error)
 	const maxFailures = 5
 	var readErr readError
 	w.copier.disconnect()
-	if _, connectErr := w.copier.connected(ctx); connectErr != nil || !errors.As(err, &readErr) {
+	if _, connectErr := w.copier.ensureConnected(ctx); connectErr != nil || !errors.As(err, &readErr) {
 		w.Logger.WarnContext(ctx, "a backfill was interrupted; resuming in a second", "table", b.Table, "err", err)
 		wait.For(ctx, time.Second)
 		return
@@ -88,7 +88,7 @@ func (w *worker) handleTransientError(ctx context.Context, b *active, err error)
 		return
 	}
 	const fix = "check the database server's log for the cause"
-	if w.conditionFailed(ctx, &b.Backfill, err) {
+	if w.isCausedByCondition(ctx, &b.Backfill, err) {
 		w.fallBackToAllRows(ctx, b, readErr.error, fix)
 		return
 	}
@@ -128,15 +128,15 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	}
 }
 
-// copyPagesForOneTurn publishes pages for turnTime. It reads each page while the previous one is
+// copyPagesForTimeSlice publishes pages for turnTime. It reads each page while the previous one is
 // being published.
-func (w *worker) copyPagesForOneTurn(ctx context.Context, b *active) error {
+func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *active) error {
 	if b.Since == 0 {
 		if err := w.startBackfill(ctx, b); err != nil {
 			return err
 		}
 	}
-	if w.Router.Unpublished(b.Table) {
+	if w.Router.HasNoOwnMessages(b.Table) {
 		// There is nothing to send, and the table may have no key to read it by.
 		return w.markComplete(ctx, b)
 	}
@@ -202,8 +202,8 @@ func (w *worker) startBackfill(ctx context.Context, b *active) error {
 		b.Began = time.Now()
 	}
 	if b.Why == Touched {
-		// Save now, so that QueueTouchQuery merges no more queries into this backfill. Each merge
-		// would restart it, so it might never finish.
+		// Save now, so that QueueRelatedRowsBackfill merges no more queries into this backfill.
+		// Each merge would restart it, so it might never finish.
 		return w.schedule.save(ctx, b, nil)
 	}
 	return nil

@@ -82,7 +82,7 @@ func (r *trackerFixture) start() {
 	if err := r.Prepare(ctx, r); err != nil {
 		r.t.Fatal(err)
 	}
-	r.Begin(ctx)
+	r.BeginTracking(ctx)
 	ended := make(chan error, 1)
 	r.ended = ended
 	go func() { ended <- r.Run(ctx, r) }()
@@ -146,7 +146,7 @@ func (r *trackerFixture) Describe(_ context.Context, tables []string) (map[strin
 	return found, nil
 }
 
-func (r *trackerFixture) Await(ctx context.Context, _ []source.Commit) error {
+func (r *trackerFixture) AwaitVisible(ctx context.Context, _ []source.Commit) error {
 	var visible time.Time
 	r.with(func() { visible = r.visible })
 	wait.For(ctx, time.Until(visible))
@@ -190,10 +190,10 @@ func (r *trackerFixture) NewFinder(func() source.Position) source.Finder { retur
 func (r *trackerFixture) Changed() <-chan struct{}                      { return r.changed.Next() }
 func (r *trackerFixture) Close(context.Context)                         {}
 func (r *trackerFixture) Position() source.Position                     { return "1" }
-func (r *trackerFixture) GaveUp() bool                                  { return r.gaveUp }
+func (r *trackerFixture) HasSkippedChanges() bool                       { return r.gaveUp }
 func (r *trackerFixture) Epoch() uint64                                 { return 1 }
 func (r *trackerFixture) Commit(context.Context, source.Position) error { return nil }
-func (r *trackerFixture) Covered() []source.Coverage                    { return r.covered }
+func (r *trackerFixture) CapturedTables() []source.Coverage             { return r.covered }
 func (r *trackerFixture) CapturedForStores() []string                   { return r.captured }
 
 func (r *trackerFixture) SaveCapturedForStores(_ context.Context, tables []string) error {

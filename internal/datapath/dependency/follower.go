@@ -76,7 +76,7 @@ func dependencyEdges(rules *route.Router, f *Fill) (all []*edge) {
 			case root.Tombstones:
 				// A message after a tombstone would bring the row back in a compacted topic.
 				all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(l.Reads)})
-			case !rules.TouchCoversLookup(d.Table, f.Table, f.Trace.Key, l):
+			case !rules.RelatedRowsCoverLookup(d.Table, f.Table, f.Trace.Key, l):
 				all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
 			}
 		}
@@ -84,11 +84,11 @@ func dependencyEdges(rules *route.Router, f *Fill) (all []*edge) {
 	return all
 }
 
-// newFollowers builds a follower for each fill (index generation of a store). before holds the
+// newStoreFollowers builds a follower for each fill (index generation of a store). before holds the
 // run's previous followers, or is nil.
-func (t *Tracker) newFollowers(ctx context.Context, fills []Fill, before *followers) *followers {
+func (t *Tracker) newStoreFollowers(ctx context.Context, fills []Fill, before *followers) *followers {
 	made := &followers{fills: fills, byGroup: map[string]*follower{}, byTable: map[string][]*edge{}}
-	made.described = t.describeRoots(ctx, fills, before)
+	made.described = t.describeRootTables(ctx, fills, before)
 	for i := range fills {
 		f, edges := &follower{Fill: fills[i]}, dependencyEdges(t.cfg.Router, &fills[i])
 		f.passes, made.byGroup[f.Group] = lane{to: f}, f
@@ -113,9 +113,9 @@ func hasLookup(edges []*edge) bool {
 	return slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil })
 }
 
-// describeRoots describes the root tables of new and changed fills in one call, because each call
-// costs a connection. The other tables keep their descriptions from before.
-func (t *Tracker) describeRoots(ctx context.Context, fills []Fill, before *followers) map[string]source.Description {
+// describeRootTables describes the root tables of new and changed fills in one call, because each
+// call costs a connection. The other tables keep their descriptions from before.
+func (t *Tracker) describeRootTables(ctx context.Context, fills []Fill, before *followers) map[string]source.Description {
 	described := map[string]source.Description{}
 	var changed []string
 	for i := range fills {
@@ -124,7 +124,7 @@ func (t *Tracker) describeRoots(ctx context.Context, fills []Fill, before *follo
 			continue
 		}
 		if before != nil {
-			if same := before.byGroup[f.Group]; same != nil && same.direct != nil && sameFill(same.Fill, *f) {
+			if same := before.byGroup[f.Group]; same != nil && same.direct != nil && sameIndexGeneration(same.Fill, *f) {
 				described[f.Table] = before.described[f.Table]
 				continue
 			}
@@ -174,7 +174,7 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 		}
 		for _, a := range tables {
 			if f.readsTable(a.Table) {
-				t.queue.requestPass(to, a.Commit, a.Table, "was altered or replaced")
+				t.queue.requestReconciliation(to, a.Commit, a.Table, "was altered or replaced")
 			}
 		}
 	}
@@ -195,9 +195,9 @@ func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.C
 		switch {
 		case c.Op == kafkasync.Updated && !e.layout.watchedColumnChanged(c):
 		case c.Op == kafkasync.Truncated:
-			t.queue.requestPass(e.to, commitOf(c), e.table, "was truncated")
+			t.queue.requestReconciliation(e.to, commitOf(c), e.table, "was truncated")
 		case e.lookup == nil || e.to.direct == nil:
-			t.queue.requestPass(e.to, commitOf(c), e.table, "has changed")
+			t.queue.requestReconciliation(e.to, commitOf(c), e.table, "has changed")
 		default:
 			dst = t.findAffectedDocuments(dst, buf, e, c)
 		}
@@ -222,7 +222,7 @@ func (t *Tracker) findAffectedDocuments(dst []kafkasync.Message, buf *route.Buff
 func (t *Tracker) resolveOrQueueLookup(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change, inputs []source.Value) []kafkasync.Message {
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
-		t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
+		t.queue.requestReconciliation(e.to, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
 			"affected documents")
 	case !e.lookup.Direct:
 		t.queue.addLookupRow(&e.lane, commitOf(c), inputs)
@@ -231,7 +231,7 @@ func (t *Tracker) resolveOrQueueLookup(dst []kafkasync.Message, buf *route.Buffe
 	default:
 		var err error
 		if dst, err = e.to.direct.Append(dst, buf, c, inputs); err != nil {
-			t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
+			t.queue.requestReconciliation(e.to, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}
 	return dst

@@ -33,13 +33,13 @@ func TestHandleDDL_RequestsReconciliationOnceLoadHasStarted(t *testing.T) {
 	})
 }
 
-func TestAppend_DoesNotTrustValuesThatHideAChange(t *testing.T) {
+func TestAppend_TreatsUpdateAsChangeIfEqualValuesMayHideOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		touch := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
 		update.Table.PrimaryKey = []string{"id"}
 		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.Touch{touch}})
-		if _, err := touching.router.AppendTouched(nil, &touching.buf, update); err != nil || len(touching.router.CombineTouchQueries(&touching.buf.TouchQueries)) != 1 {
+		if _, err := touching.router.AppendRelatedRows(nil, &touching.buf, update); err != nil || len(touching.router.CombineRelatedRowQueries(&touching.buf.TouchQueries)) != 1 {
 			t.Errorf("got %v, want that a touch in place of the lookup follows a concealed update", err)
 		}
 

@@ -21,7 +21,7 @@ func (r *trackerFixture) addFills(n int) {
 	})
 }
 
-func TestTracker_DescribesOnlyNewRootsInOneCall(t *testing.T) {
+func TestTracker_DescribesOnlyNewRootTablesInOneCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.addFills(2)
@@ -63,7 +63,7 @@ func TestTracker_RestartsOnceForStoresAddedTogether(t *testing.T) {
 	}
 }
 
-func TestLookup_SharesPublishWithOtherStores(t *testing.T) {
+func TestLookup_ResultsOfSeveralStoresArePublishedTogether(t *testing.T) {
 	for name, test := range map[string]struct {
 		rejected     string
 		sent, passes int

@@ -80,11 +80,11 @@ func (q *queue) addLookupRow(l *lane, commit source.Commit, inputs []source.Valu
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.bytes >= maxBytes {
-		q.requestPassLocked(l.to, commit, l.table, "has changed faster than the affected documents can be looked up")
+		q.requestReconciliationLocked(l.to, commit, l.table, "has changed faster than the affected documents can be looked up")
 		return
 	}
 	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
-		q.requestPassLocked(l.to, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
+		q.requestReconciliationLocked(l.to, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
 		return
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
@@ -102,15 +102,15 @@ func (q *queue) addLookupRow(l *lane, commit source.Commit, inputs []source.Valu
 	j.bytes, q.bytes = j.bytes+size, q.bytes+size
 }
 
-// requestPass queues a request for a reconciliation pass. Its reason is the table's name, followed
-// by event.
-func (q *queue) requestPass(f *follower, commit source.Commit, table, event string) {
+// requestReconciliation queues a request for a reconciliation pass. Its reason is the table's name,
+// followed by event.
+func (q *queue) requestReconciliation(f *follower, commit source.Commit, table, event string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.requestPassLocked(f, commit, table, event)
+	q.requestReconciliationLocked(f, commit, table, event)
 }
 
-func (q *queue) requestPassLocked(f *follower, commit source.Commit, table, event string) {
+func (q *queue) requestReconciliationLocked(f *follower, commit source.Commit, table, event string) {
 	if f.passes.open == nil {
 		q.openJob(&f.passes).why = table + " " + event
 	}
@@ -133,8 +133,8 @@ func (q *queue) wakeWorker() {
 	}
 }
 
-// expeditePassRequests makes the queued requests for reconciliation passes due at once.
-func (q *queue) expeditePassRequests() {
+// flushReconciliationRequests makes the queued requests for reconciliation passes due at once.
+func (q *queue) flushReconciliationRequests() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, j := range q.jobs {
@@ -176,8 +176,8 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	return nil, next
 }
 
-// delayLane keeps the jobs of a lane from starting for the given time.
-func (q *queue) delayLane(l *lane, d time.Duration) {
+// postponeLaneJobs keeps the jobs of a lane from starting for the given time.
+func (q *queue) postponeLaneJobs(l *lane, d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.readyAt = time.Now().Add(d)

@@ -30,7 +30,7 @@ func ClassifyTables(rules *route.Router, root string, trace *source.Trace, uncov
 	for i := range trace.Tables {
 		d := &trace.Tables[i]
 		t := Table{Name: d.Table, Unseen: true, Advice: d.Advice}
-		t.Ignored = slices.DeleteFunc(rules.Ignored(d.Table, keyColumnsOf(d.Table, root, trace)), func(column string) bool {
+		t.Ignored = slices.DeleteFunc(rules.IgnoredColumns(d.Table, keyColumnsOf(d.Table, root, trace)), func(column string) bool {
 			return !d.Reads.All && !slices.Contains(d.Reads.Columns, column)
 		})
 		switch rule, _ := rules.Rule(d.Table); {
@@ -43,7 +43,7 @@ func ClassifyTables(rules *route.Router, root string, trace *source.Trace, uncov
 		case len(t.Ignored) > 0:
 			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
 		default:
-			t.Unseen, t.Reason = false, whyChangesNeedPass(d, rootRule.Tombstones)
+			t.Unseen, t.Reason = false, whyChangesNeedReconciliation(d, rootRule.Tombstones)
 		}
 		all[i] = t
 	}
@@ -58,9 +58,9 @@ func keyColumnsOf(table, root string, trace *source.Trace) []string {
 	return nil
 }
 
-// whyChangesNeedPass returns why changes of a captured table request a reconciliation pass; "" if
-// none does.
-func whyChangesNeedPass(d *source.Dependency, tombstones bool) string {
+// whyChangesNeedReconciliation returns why changes of a captured table request a reconciliation
+// pass; "" if none does.
+func whyChangesNeedReconciliation(d *source.Dependency, tombstones bool) string {
 	switch {
 	case d.Untraced != "":
 		return d.Untraced
@@ -73,9 +73,9 @@ func whyChangesNeedPass(d *source.Dependency, tombstones bool) string {
 	return ""
 }
 
-// WhyContinuousPasses returns why a query needs continuous passes; "" if the WAL or binlog shows
-// every change to its documents.
-func WhyContinuousPasses(trace *source.Trace, tables []Table) string {
+// WhyReconcileContinuously returns why a query needs continuous passes; "" if the WAL or binlog
+// shows every change to its documents.
+func WhyReconcileContinuously(trace *source.Trace, tables []Table) string {
 	if len(trace.Volatile) > 0 {
 		return trace.Volatile[0]
 	}

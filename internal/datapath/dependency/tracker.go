@@ -103,21 +103,21 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 		}
 		fills = t.awaitDependencyAnalysis(ctx, t.cfg.Records.Fills())
 	}
-	needs := t.captureNeeds(fills)
+	needs := t.tablesNeededByStores(fills)
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
 	implied = slices.DeleteFunc(implied, t.hasRule)
 	for _, table := range run.CapturedForStores() {
-		if isCaptured(run.Covered(), table) && !t.hasRule(table) && !slices.Contains(implied, table) {
+		if isCaptured(run.CapturedTables(), table) && !t.hasRule(table) && !slices.Contains(implied, table) {
 			needs.Released = append(needs.Released, table)
 		}
 	}
 	if err := run.SaveCapturedForStores(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(implied, needs.Released))))); err != nil {
 		return err
 	}
-	t.cfg.Router.SetNeeds(needs)
+	t.cfg.Router.SetTablesNeededByStores(needs)
 	t.captured, t.checkpoint = needs, run.Position
 	t.queue.reset()
-	if !run.GaveUp() {
+	if !run.HasSkippedChanges() {
 		return nil
 	}
 	// The Raft state machine itself records lost changes as gaps, so Gaps never sees them.
@@ -141,9 +141,9 @@ func isCaptured(covered []source.Coverage, table string) bool {
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
 }
 
-// Needs returns the tables and columns that fills need besides those of the configured rules.
-// cluster is the name in the config file.
-func Needs(cluster string, rules *route.Router, fills []Fill) route.Needs {
+// TablesNeededByStores returns the tables and columns that fills need besides those of the
+// configured rules. cluster is the name in the config file.
+func TablesNeededByStores(cluster string, rules *route.Router, fills []Fill) route.Needs {
 	needs := route.Needs{Rule: route.StoreRule(cluster), Reads: map[string]source.Reads{}}
 	for i := range fills {
 		f := &fills[i]
@@ -160,8 +160,8 @@ func Needs(cluster string, rules *route.Router, fills []Fill) route.Needs {
 	return needs
 }
 
-func (t *Tracker) captureNeeds(fills []Fill) route.Needs {
-	needs := Needs(t.cfg.Cluster, t.cfg.Router, fills)
+func (t *Tracker) tablesNeededByStores(fills []Fill) route.Needs {
+	needs := TablesNeededByStores(t.cfg.Cluster, t.cfg.Router, fills)
 	if t.cfg.Targets != nil {
 		needs.Targets = UnreadTargetTables(t.cfg.Router, t.cfg.Targets(), fills)
 	}
@@ -189,7 +189,7 @@ func UnreadTargetTables(rules *route.Router, targets []string, fills []Fill) []s
 // releases a table only once all fills have their dependencies, because a new fill usually needs
 // the tables of the fill that it replaces.
 func (t *Tracker) needsRestart(fills []Fill) bool {
-	has, wants := &t.captured, t.captureNeeds(fills)
+	has, wants := &t.captured, t.tablesNeededByStores(fills)
 	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
 		return true
 	}
@@ -242,11 +242,11 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 	return kept, nil
 }
 
-// Begin implements pipeline.Dependents. If the run no longer captures everything that the fills
-// need, it restarts at once, but until then it must track the tables that it has.
-func (t *Tracker) Begin(ctx context.Context) {
+// BeginTracking implements pipeline.Dependents. If the run no longer captures everything that the
+// fills need, it restarts at once, but until then it must track the tables that it has.
+func (t *Tracker) BeginTracking(ctx context.Context) {
 	fills := t.cfg.Records.Fills()
-	next := t.newFollowers(ctx, fills, nil)
+	next := t.newStoreFollowers(ctx, fills, nil)
 	next.partial = t.needsRestart(fills)
 	t.followed.Store(next)
 }
@@ -260,7 +260,7 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	var working sync.WaitGroup
 	working.Go(func() { end(w.run(ctx)) })
 	working.Go(func() { w.sender.run(ctx) })
-	end(t.watchActiveFills(ctx))
+	end(t.watchIndexGenerations(ctx))
 	working.Wait()
 	// The publisher may still route a batch, so keep the followers. Mark them as partial, so that
 	// the leader does not mistake them for those of a running pipeline.
@@ -270,14 +270,14 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	return context.Cause(ctx)
 }
 
-// watchActiveFills replaces the followers whenever the active fills change, until the run must
+// watchIndexGenerations replaces the followers whenever the active fills change, until the run must
 // restart or ctx ends.
-func (t *Tracker) watchActiveFills(ctx context.Context) error {
+func (t *Tracker) watchIndexGenerations(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {
 		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
 		fills, current := t.cfg.Records.Fills(), t.followed.Load()
 		switch {
-		case !current.partial && slices.EqualFunc(fills, current.fills, sameFill) && !t.targetsChanged(fills) &&
+		case !current.partial && slices.EqualFunc(fills, current.fills, sameIndexGeneration) && !t.targetsChanged(fills) &&
 			(!current.describeFailed || time.Since(current.made) < describeInterval):
 			select {
 			case <-changed:
@@ -291,13 +291,15 @@ func (t *Tracker) watchActiveFills(ctx context.Context) error {
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
 			return pipeline.ErrRestart
 		default:
-			t.followed.Store(t.newFollowers(ctx, fills, current))
+			t.followed.Store(t.newStoreFollowers(ctx, fills, current))
 		}
 	}
 	return context.Cause(ctx)
 }
 
-func sameFill(a, b Fill) bool { return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace) }
+func sameIndexGeneration(a, b Fill) bool {
+	return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace)
+}
 
 // awaitDependencyAnalysis waits while the dependencies of new fills keep arriving, so that one
 // start of the pipeline covers them all. It returns the active fills.
@@ -308,7 +310,7 @@ func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, fills []Fill) []F
 		if !wait.For(ctx, pollInterval/4) {
 			break
 		}
-		if now := t.cfg.Records.Fills(); !slices.EqualFunc(now, fills, sameFill) {
+		if now := t.cfg.Records.Fills(); !slices.EqualFunc(now, fills, sameIndexGeneration) {
 			fills, changed = now, time.Now()
 		}
 	}
@@ -339,6 +341,6 @@ func (t *Tracker) Done(mark uint64) bool { return t.queue.isDoneUpTo(mark) }
 // Behind returns how long the oldest lookup or request has been waiting; 0 if none is.
 func (t *Tracker) Behind() time.Duration { return t.queue.oldestJobAge() }
 
-// ExpeditePassRequests stores the queued requests for reconciliation passes at once, because they
-// hold back the checkpoint.
-func (t *Tracker) ExpeditePassRequests() { t.queue.expeditePassRequests() }
+// FlushReconciliationRequests stores the queued requests for reconciliation passes at once, because
+// they hold back the checkpoint.
+func (t *Tracker) FlushReconciliationRequests() { t.queue.flushReconciliationRequests() }

@@ -178,7 +178,7 @@ func TestLookup_IsSuspendedAfterFailure(t *testing.T) {
 	})
 }
 
-func TestLookup_IsThrottledIfItScans(t *testing.T) {
+func TestLookup_IsThrottledIfItNeedsTableScan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.fills[0].Trace.Tables[0].Lookups[0].Scans, r.takes = true, 100*time.Millisecond
@@ -239,12 +239,12 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 			t.Errorf("got the topics %v, want one for the root table, and neither the skipped table nor the unread one", topics)
 		}
 		step(shopTrace(), true)
-		observed := r.router.Observed(categories, tableOf(categories).Columns)
+		observed := r.router.ColumnsReadByStores(categories, tableOf(categories).Columns)
 		r.has("observed columns", &observed, "id", "name")
 		r.covered = []source.Coverage{{Table: products}, {Table: variants}, {Table: categories}}
 		step(nil, false) // a new fill is about to need the same tables
 		step(without, true)
-		if r.router.Captures(categories) || !r.router.Mentions(categories) || !r.router.Releases(categories) {
+		if r.router.Captures(categories) || !r.router.AnyRuleMatches(categories) || !r.router.IsNoLongerNeededByStores(categories) {
 			t.Error("the table that the query has lost is not released")
 		}
 		r.has("remembered tables", &r.captured, categories, products, variants)
@@ -284,7 +284,7 @@ func TestFilterGaps_RequestsReconciliationForJoinedTables(t *testing.T) {
 	r.has("passes", &r.passes, "changes in the WAL or binlog were lost @")
 }
 
-func TestNewFollowers_DescribesSharedTableOnce(t *testing.T) {
+func TestNewStoreFollowers_DescribesSharedTableOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.fills = append(r.fills, dependency.Fill{Store: "cache", Name: "b", Group: "b", Table: products, Trace: shopTrace()})

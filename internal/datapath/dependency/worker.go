@@ -56,8 +56,8 @@ func (w *worker) run(ctx context.Context) error {
 		case j == nil:
 			w.awaitJob(ctx, next)
 		case j.lane.lookup == nil:
-			err = w.requestPass(ctx, j, j.why)
-			w.queue.delayLane(j.lane, requestInterval)
+			err = w.requestReconciliation(ctx, j, j.why)
+			w.queue.postponeLaneJobs(j.lane, requestInterval)
 		default:
 			err = w.runLookupJob(ctx, j)
 		}
@@ -83,9 +83,9 @@ func (w *worker) awaitJob(ctx context.Context, until time.Time) {
 	}
 }
 
-// requestPass stores a request for a reconciliation pass, which replaces the job and the earlier
-// jobs of its lane.
-func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
+// requestReconciliation stores a request for a reconciliation pass, which replaces the job and the
+// earlier jobs of its lane.
+func (w *worker) requestReconciliation(ctx context.Context, j *job, why string) error {
 	f := &j.lane.to.Fill
 	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {
 		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", f.Store, err)
@@ -99,16 +99,16 @@ func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
 func (w *worker) runLookupJob(ctx context.Context, j *job) error {
 	l := j.lane
 	if !time.Now().Before(j.deadline()) {
-		return w.requestPass(ctx, w.queue.closeOpenJob(l),
+		return w.requestReconciliation(ctx, w.queue.closeOpenJob(l),
 			"finding the documents affected by a change to "+l.table+" took longer than "+maxWait.String())
 	}
 	w.buf.Reset()
 	w.messages = w.messages[:0]
-	took, err := w.find(ctx, j)
+	took, err := w.runLookupQuery(ctx, j)
 	switch {
 	case err == nil:
 		if l.lookup.Scans {
-			w.queue.delayLane(l, scanDelayFactor*took)
+			w.queue.postponeLaneJobs(l, scanDelayFactor*took)
 		}
 		if len(w.messages) == 0 {
 			w.queue.finish(j)
@@ -125,23 +125,23 @@ func (w *worker) runLookupJob(ctx context.Context, j *job) error {
 			"store", l.to.Store, "table", l.table, "err", err)
 	}
 	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {
-		w.queue.delayLane(l, retryAfter)
+		w.queue.postponeLaneJobs(l, retryAfter)
 		return nil
 	}
 	w.queue.suspendLookups(l)
-	return w.requestPass(ctx, w.queue.closeOpenJob(l), "the query that finds the documents affected by a change to "+l.table+" failed")
+	return w.requestReconciliation(ctx, w.queue.closeOpenJob(l), "the query that finds the documents affected by a change to "+l.table+" failed")
 }
 
-// find runs a job's lookup, and publishes a message for each affected document. took is the time
-// spent in the database.
-func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err error) {
+// runLookupQuery runs a job's lookup, and publishes a message for each affected document. took is
+// the time spent in the database.
+func (w *worker) runLookupQuery(ctx context.Context, j *job) (took time.Duration, err error) {
 	if w.finder == nil {
 		w.finder = w.newFinder()
 	}
 	// The deadline does not apply to Kafka, because a canceled publish ends the run.
 	limited, cancel := context.WithDeadline(ctx, j.deadline())
 	defer cancel()
-	if err := w.finder.Await(limited, j.commits); err != nil {
+	if err := w.finder.AwaitVisible(limited, j.commits); err != nil {
 		return 0, fmt.Errorf("waiting for committed transactions to become visible: %w", err)
 	}
 	to, began := j.lane.to, time.Now()

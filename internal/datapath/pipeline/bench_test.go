@@ -20,7 +20,7 @@ type endlessSource struct {
 	left  int
 }
 
-func (e *endlessSource) Head(context.Context, source.Memory) (source.Position, error) {
+func (e *endlessSource) PrepareFirstStart(context.Context, source.Memory) (source.Position, error) {
 	return "0", nil
 }
 

@@ -27,7 +27,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
-		seq: newSequence(lease.Floor()), pairs: newDelayedTopicRegistry(out, lease), tombstones: newRecentTombstones(), changed: newChangedRows(), touched: touched,
+		seq: newSequence(lease.FirstSequence()), pairs: newDelayedTopicRegistry(out, lease), tombstones: newRecentTombstones(), changed: newChangedRows(), touched: touched,
 	}
 	commit := &committer{
 		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
@@ -137,7 +137,7 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 			}
 			return err
 		}
-		r.status.reading(b)
+		r.status.recordReadBatch(b)
 		full <- b // never blocks: the channel has room for all batches
 	}
 }

@@ -161,7 +161,7 @@ func (w *crashFixture) openSink(context.Context) (sink.Sink, error) {
 	}
 	return &ledgerSink{
 		ledger:  w.ledger,
-		ceiling: (&fakeLease{c: w.cluster}).Ceiling,
+		ceiling: (&fakeLease{c: w.cluster}).SequenceLimit,
 		knows:   w.cluster.knows,
 		point:   w.crash.point,
 		latency: func(ctx context.Context) error { return after(ctx, 70*time.Millisecond) },

@@ -24,8 +24,8 @@ type Dependents interface {
 	// Gaps is called before gaps (missed changes) are stored. It requests reconciliation passes for
 	// the gaps in tables that stores depend on, and returns the gaps that still need to be stored.
 	Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
-	// Begin is called once the source is open, before the first call of Append.
-	Begin(ctx context.Context)
+	// BeginTracking is called once the source is open, before the first call of Append.
+	BeginTracking(ctx context.Context)
 	// Append appends the messages that can be derived from the change without a query, and queues
 	// the lookups and passes that the change requires.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
@@ -48,7 +48,7 @@ type Sender interface {
 // Capture is the stored state from which a run learns what to capture for stores.
 type Capture interface {
 	Checkpoint
-	Covered() []source.Coverage
+	CapturedTables() []source.Coverage
 	// CapturedForStores returns the tables that were captured only for stores, and
 	// SaveCapturedForStores replaces that list. Without it, a table that a query no longer reads
 	// would look like a table whose rule was deleted by mistake.
@@ -89,7 +89,7 @@ func (l *runLease) SaveCapturedForStores(ctx context.Context, tables []string) e
 	for _, table := range tables {
 		entries = append(entries, capturedPrefix+table)
 	}
-	if err := l.KeepTopics(ctx, entries); err != nil {
+	if err := l.SaveTopicOffsets(ctx, entries); err != nil {
 		return fmt.Errorf("saving the list of tables that are captured for stores: %w", err)
 	}
 	return nil
@@ -100,7 +100,7 @@ type noDependents struct{}
 
 func (noDependents) Prepare(context.Context, Capture) error { return nil }
 func (noDependents) HandleDDL([]source.Alteration)          {}
-func (noDependents) Begin(context.Context)                  {}
+func (noDependents) BeginTracking(context.Context)          {}
 func (noDependents) Run(context.Context, Sender) error      { return nil }
 func (noDependents) LastQueuedID() uint64                   { return 0 }
 func (noDependents) Done(uint64) bool                       { return true }

@@ -36,7 +36,7 @@ func (s *slowLookups) Append(dst []kafkasync.Message, _ *route.Buffer, _ *source
 }
 
 func (s *slowLookups) HandleDDL([]source.Alteration)              { s.queued.Add(1) }
-func (s *slowLookups) Begin(context.Context)                      {}
+func (s *slowLookups) BeginTracking(context.Context)              {}
 func (s *slowLookups) Run(context.Context, pipeline.Sender) error { return nil }
 func (s *slowLookups) LastQueuedID() uint64                       { return s.queued.Load() }
 func (s *slowLookups) Done(mark uint64) bool                      { return s.done.Load() >= mark }

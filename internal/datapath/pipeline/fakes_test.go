@@ -102,29 +102,29 @@ func (l *fakeLease) read() (c fakeCluster) {
 }
 
 func (l *fakeLease) Position() source.Position { return l.read().position }
-func (l *fakeLease) GaveUp() bool              { return false }
-func (l *fakeLease) Declared() bool            { return l.read().declared }
-func (l *fakeLease) Ceiling() int64            { return l.read().ceiling }
+func (l *fakeLease) HasSkippedChanges() bool   { return false }
+func (l *fakeLease) SetupStarted() bool        { return l.read().declared }
+func (l *fakeLease) SequenceLimit() int64      { return l.read().ceiling }
 func (l *fakeLease) Epoch() uint64             { return l.epoch }
-func (l *fakeLease) Floor() int64              { return l.floor }
+func (l *fakeLease) FirstSequence() int64      { return l.floor }
 func (l *fakeLease) Cluster() string           { return "world" }
-func (l *fakeLease) Covered() []source.Coverage {
+func (l *fakeLease) CapturedTables() []source.Coverage {
 	return l.read().covered
 }
 
-func (l *fakeLease) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+func (l *fakeLease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	return l.apply(ctx, "Cover", func() { l.c.covered, l.c.gaps = covered, append(l.c.gaps, gaps...) })
 }
 
-func (l *fakeLease) Intact() source.Position {
+func (l *fakeLease) SourceState() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.intact
 }
 
-func (l *fakeLease) Earlier() source.Position { return l.read().position }
+func (l *fakeLease) EarlierPosition() source.Position { return l.read().position }
 
-func (l *fakeLease) SetIntact(p source.Position) {
+func (l *fakeLease) SetSourceState(p source.Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.intact = p
@@ -134,15 +134,15 @@ func (l *fakeLease) Verify(ctx context.Context) error { return l.apply(ctx, "Ver
 
 func (l *fakeLease) Commit(ctx context.Context, p source.Position) error {
 	l.c.onCommits(p)
-	intact := l.Intact()
+	intact := l.SourceState()
 	return l.apply(ctx, "Commit", func() { l.c.position, l.c.intact, l.c.commits = p, intact, l.c.commits+1 })
 }
 
-func (l *fakeLease) Declare(ctx context.Context) error {
+func (l *fakeLease) MarkSetupStarted(ctx context.Context) error {
 	return l.apply(ctx, "Declare", func() { l.c.declared = true })
 }
 
-func (l *fakeLease) Raise(ctx context.Context, ceiling int64) error {
+func (l *fakeLease) RaiseSequenceLimit(ctx context.Context, ceiling int64) error {
 	return l.apply(ctx, "Raise", func() { l.c.ceiling = max(l.c.ceiling, ceiling) })
 }
 
@@ -156,7 +156,7 @@ func (l *fakeLease) Topics() []string {
 	return l.c.topics
 }
 
-func (l *fakeLease) KeepTopics(ctx context.Context, topics []string) error {
+func (l *fakeLease) SaveTopicOffsets(ctx context.Context, topics []string) error {
 	return l.apply(ctx, "KeepTopics", func() { l.c.topics = topics })
 }
 
@@ -174,7 +174,7 @@ type router struct {
 	refuse string // the Place of the change at which it fails
 }
 
-func (router) HasTouches() bool { return false }
+func (router) HasTouchesSetting() bool { return false }
 
 func (r router) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if r.refuse != "" && c.Place == r.refuse {
@@ -213,12 +213,12 @@ type sinkFunc func(context.Context, []kafkasync.Message) error
 func (f sinkFunc) Publish(ctx context.Context, msgs []kafkasync.Message) error { return f(ctx, msgs) }
 func (f sinkFunc) Prepare(context.Context, []string) error                     { return nil }
 func (f sinkFunc) Partition(*kafkasync.Message) int32                          { return -1 }
-func (f sinkFunc) Recall([]sink.Topic)                                         {}
-func (f sinkFunc) Acknowledged() []sink.Topic                                  { return nil }
-func (f sinkFunc) Survey(context.Context, []string) ([]sink.Topic, error)      { return nil, nil }
+func (f sinkFunc) SetKnownEndOffsets([]sink.Topic)                             {}
+func (f sinkFunc) AckedEndOffsets() []sink.Topic                               { return nil }
+func (f sinkFunc) FetchTopics(context.Context, []string) ([]sink.Topic, error) { return nil, nil }
 func (f sinkFunc) Close() error                                                { return nil }
 
-func (f sinkFunc) Locate(_ context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
+func (f sinkFunc) PrepareDelayedTopic(_ context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
 	return kafkasync.Pair{Topic: topic, Delay: delay}, nil
 }
 

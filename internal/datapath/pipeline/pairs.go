@@ -58,7 +58,7 @@ func (p *delayedTopicRegistry) registerNewTopics(ctx context.Context, msgs []kaf
 }
 
 func (p *delayedTopicRegistry) registerTopic(ctx context.Context, one topicDelay) error {
-	pair, err := p.sink.Locate(ctx, one.topic, one.delay)
+	pair, err := p.sink.PrepareDelayedTopic(ctx, one.topic, one.delay)
 	if err != nil {
 		return err
 	}

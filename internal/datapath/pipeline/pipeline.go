@@ -177,7 +177,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err := known.checkAtStart(ctx); err != nil {
 		return err
 	}
-	p.cfg.Dependents.Begin(ctx)
+	p.cfg.Dependents.BeginTracking(ctx)
 	p.status.SetState(Streaming, nil)
 	return p.streamChanges(ctx, lease, from, stream, out, known)
 }
@@ -189,7 +189,7 @@ func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Posit
 	if from := lease.Position(); from != "" {
 		return from, nil
 	}
-	head, err := p.cfg.Source.Head(ctx, lease)
+	head, err := p.cfg.Source.PrepareFirstStart(ctx, lease)
 	if err != nil {
 		return "", fmt.Errorf("preparing the source: %w", err)
 	}
@@ -198,7 +198,7 @@ func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Posit
 	}
 	// Record the gaps before committing the position, and in the same run. Otherwise a crash in
 	// between would lose the fact that the existing rows were never published.
-	if !lease.GaveUp() {
+	if !lease.HasSkippedChanges() {
 		if err := recordInitialLoadGaps(ctx, lease, head); err != nil {
 			return "", err
 		}
@@ -213,7 +213,7 @@ func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Posit
 // recordInitialLoadGaps records a gap for each covered table, which stands for the rows that exist
 // at the initial position.
 func recordInitialLoadGaps(ctx context.Context, lease Lease, head source.Position) error {
-	covered := lease.Covered()
+	covered := lease.CapturedTables()
 	gaps := make([]source.Gap, len(covered))
 	for i, c := range covered {
 		gaps[i] = source.Gap{Table: c.Table, To: head, Cause: source.Existing}
@@ -221,7 +221,7 @@ func recordInitialLoadGaps(ctx context.Context, lease Lease, head source.Positio
 	if len(gaps) == 0 {
 		return nil
 	}
-	if err := lease.Cover(ctx, covered, gaps); err != nil {
+	if err := lease.SaveCapturedTables(ctx, covered, gaps); err != nil {
 		return fmt.Errorf("recording which tables need an initial backfill: %w", err)
 	}
 	return nil
@@ -241,9 +241,9 @@ type Checkpoint interface {
 	// Position returns the position that was committed last, by any node; "" before the first
 	// commit.
 	Position() source.Position
-	// GaveUp reports whether there are skipped changes that have not been recorded as gaps yet.
-	// Committing the next position records them.
-	GaveUp() bool
+	// HasSkippedChanges reports whether there are skipped changes that have not been recorded as
+	// gaps yet. Committing the next position records them.
+	HasSkippedChanges() bool
 	// Epoch returns the number of this grant of the pipeline's lease.
 	Epoch() uint64
 	// Commit returns once a quorum has stored p. Committing the same position twice is harmless. It
@@ -253,12 +253,12 @@ type Checkpoint interface {
 
 // Ceiling holds the range of sequence numbers that is reserved for this lease.
 type Ceiling interface {
-	// Floor returns the first number that this lease may use.
-	Floor() int64
-	// Ceiling returns the first number that may not be used yet.
-	Ceiling() int64
-	// Raise returns once a quorum has stored the new upper limit.
-	Raise(ctx context.Context, ceiling int64) error
+	// FirstSequence returns the first number that this lease may use.
+	FirstSequence() int64
+	// SequenceLimit returns the first number that may not be used yet.
+	SequenceLimit() int64
+	// RaiseSequenceLimit returns once a quorum has stored the new upper limit.
+	RaiseSequenceLimit(ctx context.Context, ceiling int64) error
 }
 
 // Lease is the part of the cluster's state that a run uses. *raftstate.Lease implements it.

@@ -63,7 +63,7 @@ func (s *sequence) reserve(ctx context.Context, c Ceiling, n int64, now time.Tim
 // allocate returns the first of the next n sequence numbers, after making sure that all of them are
 // reserved in Raft.
 func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Time) (int64, error) {
-	first, raise := s.nextRangeAndLimit(n, c.Ceiling(), now)
+	first, raise := s.nextRangeAndLimit(n, c.SequenceLimit(), now)
 	if first+n > sequenceEnd {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -72,10 +72,10 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 		}
 	}
 	if raise > 0 {
-		if err := c.Raise(ctx, raise); err != nil {
+		if err := c.RaiseSequenceLimit(ctx, raise); err != nil {
 			return 0, fmt.Errorf("reserving sequence numbers: %w", err)
 		}
-		if got := c.Ceiling(); got < first+n {
+		if got := c.SequenceLimit(); got < first+n {
 			return 0, fmt.Errorf("reserving sequence numbers: the cluster reserved numbers only up to %d, but %d was requested", got, raise)
 		}
 	}

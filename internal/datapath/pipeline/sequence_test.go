@@ -18,9 +18,9 @@ type fakeCeiling struct {
 	err    error
 }
 
-func (c *fakeCeiling) Floor() int64   { return 0 }
-func (c *fakeCeiling) Ceiling() int64 { return c.now }
-func (c *fakeCeiling) Raise(_ context.Context, ceiling int64) error {
+func (c *fakeCeiling) FirstSequence() int64 { return 0 }
+func (c *fakeCeiling) SequenceLimit() int64 { return c.now }
+func (c *fakeCeiling) RaiseSequenceLimit(_ context.Context, ceiling int64) error {
 	if c.err != nil {
 		return c.err
 	}

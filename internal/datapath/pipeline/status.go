@@ -237,8 +237,8 @@ func (s *Status) recordCheckpoint(p source.Position) {
 	s.position = p
 }
 
-// reading records a batch that was read.
-func (s *Status) reading(b *source.Batch) {
+// recordReadBatch records a batch that was read.
+func (s *Status) recordReadBatch(b *source.Batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lag.recordRead(b)

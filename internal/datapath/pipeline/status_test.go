@@ -126,7 +126,7 @@ func TestSnapshot_CountsChangesAndMessages(t *testing.T) {
 	}}
 	msgs := []kafkasync.Message{{Topic: "items"}, {Topic: "items"}, {Topic: "lines"}, {Topic: "items"}, {Topic: "items"}}
 	s.beginRun(7, "at", now)
-	s.reading(b)
+	s.recordReadBatch(b)
 	s.recordPublishedBatch(b, msgs, 3*time.Millisecond, now)
 	s.recordCheckpoint("further")
 	s.CountRestart("kafka")
@@ -209,7 +209,7 @@ func TestSnapshot_CountsTransactionAcrossBatches(t *testing.T) {
 		{batch("", "d", "d"), 2},
 		{batch("3"), 0}, // its end was read
 	} {
-		s.reading(step.batch)
+		s.recordReadBatch(step.batch)
 		s.recordPublishedBatch(step.batch, make([]kafkasync.Message, len(step.batch.Changes)), 0, now)
 		if got := s.Snapshot(now).Transaction.Rows; got != step.want {
 			t.Errorf("step %d: got %d rows of the open transaction, want %d", i, got, step.want)

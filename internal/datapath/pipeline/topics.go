@@ -35,9 +35,9 @@ var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had 
 type Topics interface {
 	// Topics returns the entries that were last stored, under any lease.
 	Topics() []string
-	// KeepTopics replaces the entries, one for each topic and each table. It returns once a quorum
-	// has stored them.
-	KeepTopics(ctx context.Context, entries []string) error
+	// SaveTopicOffsets replaces the entries, one for each topic and each table. It returns once a
+	// quorum has stored them.
+	SaveTopicOffsets(ctx context.Context, entries []string) error
 }
 
 // topicMonitor detects that Kafka has lost acknowledged messages or that a table's topic has
@@ -81,7 +81,7 @@ func (m *topicMonitor) checkAtStart(ctx context.Context) error {
 	if err := m.detectLostMessages(ctx, firstPollTimeout); err != nil && !errors.Is(err, errTopicsLost) {
 		return err
 	}
-	m.sink.Recall(slices.Collect(maps.Values(m.known)))
+	m.sink.SetKnownEndOffsets(slices.Collect(maps.Values(m.known)))
 	return nil
 }
 
@@ -113,7 +113,7 @@ func (m *topicMonitor) detectChangedTopics(ctx context.Context) error {
 // capture is interrupted is omitted; it gets a gap anyway when capture resumes.
 func (m *topicMonitor) topicsByTable() map[string]string {
 	routes := map[string]string{}
-	for _, c := range m.lease.Covered() {
+	for _, c := range m.lease.CapturedTables() {
 		if c.Until == "" {
 			routes[c.Table] = ""
 		}
@@ -147,7 +147,7 @@ func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duratio
 // loss, and only then the new expected state.
 func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Duration) error {
 	var covered []string
-	for _, c := range m.lease.Covered() {
+	for _, c := range m.lease.CapturedTables() {
 		covered = append(covered, c.Table)
 	}
 	tables := m.carried(covered)
@@ -198,7 +198,7 @@ func (m *topicMonitor) fetchTopicStates(ctx context.Context, names []string) ([]
 		return cause != "" && !wasRecreated(m.known[is.Name], is)
 	}
 	for pause := 100 * time.Millisecond; ; pause *= 2 {
-		found, err := m.sink.Survey(ctx, names)
+		found, err := m.sink.FetchTopics(ctx, names)
 		if err != nil || !slices.ContainsFunc(found, truncated) || pause > time.Second || !wait.For(ctx, pause) {
 			return found, err
 		}
@@ -222,7 +222,7 @@ func (m *topicMonitor) saveAckedOffsets(ctx context.Context, outlets []*Outlet) 
 
 // addAcknowledged raises the expected end offsets to those that Kafka has acknowledged to a sink.
 func (m *topicMonitor) addAcknowledged(by sink.Sink) {
-	for _, t := range by.Acknowledged() {
+	for _, t := range by.AckedEndOffsets() {
 		was := m.known[t.Name]
 		ends := slices.Clone(was.Ends)
 		for p, end := range t.Ends {
@@ -253,7 +253,7 @@ func (m *topicMonitor) save(ctx context.Context) error {
 	if slices.Equal(entries, m.stored) {
 		return nil
 	}
-	if err := m.lease.KeepTopics(ctx, entries); err != nil {
+	if err := m.lease.SaveTopicOffsets(ctx, entries); err != nil {
 		return err
 	}
 	m.stored = entries

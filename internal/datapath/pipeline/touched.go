@@ -16,10 +16,10 @@ import (
 // touches are the rules under which a change to one row also counts as a change to related rows in
 // other tables.
 type touches interface {
-	HasTouches() bool
-	Touched(table string) []string
-	Unpublished(table string) bool
-	CombineTouchQueries(l *route.TouchQueries) []route.TouchQuery
+	HasTouchesSetting() bool
+	RelatedTables(table string) []string
+	HasNoOwnMessages(table string) bool
+	CombineRelatedRowQueries(l *route.TouchQueries) []route.TouchQuery
 }
 
 // touchedRows collects the conditions that select the rows related to changed rows (the touches
@@ -59,7 +59,7 @@ func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 	var missed []source.Gap
 	// After a Fault, skip the remaining calls: each would take just as long to fail.
 	var refused *kafkasync.Fault
-	for _, l := range t.lease.router.CombineTouchQueries(&taken) {
+	for _, l := range t.lease.router.CombineRelatedRowQueries(&taken) {
 		if t.queueBackfill != nil && refused == nil {
 			err := t.queueBackfill(ctx, l)
 			if err == nil {
@@ -72,7 +72,7 @@ func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 					"table", l.Table, "err", err)
 			}
 		}
-		tables := t.lease.router.Touched(l.Table)
+		tables := t.lease.router.RelatedTables(l.Table)
 		if !l.Through {
 			tables = append(tables, l.Table)
 		}
@@ -105,13 +105,13 @@ type runLease struct {
 	mu sync.Mutex
 }
 
-// Cover implements source.Register.
-func (l *runLease) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+// SaveCapturedTables implements source.Register.
+func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(gaps) > 0 {
 		var err error
-		if gaps, err = l.dependents.Gaps(ctx, l.Covered(), gaps); err != nil {
+		if gaps, err = l.dependents.Gaps(ctx, l.CapturedTables(), gaps); err != nil {
 			return err
 		}
 	}
@@ -124,7 +124,7 @@ func (l *runLease) Cover(ctx context.Context, covered []source.Coverage, gaps []
 func (l *runLease) addGaps(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	covered := l.Covered()
+	covered := l.CapturedTables()
 	return l.saveCoverageAndGaps(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !isTableCaptured(covered, g.Table) }))
 }
 
@@ -133,13 +133,13 @@ func isTableCaptured(covered []source.Coverage, table string) bool {
 }
 
 func (l *runLease) saveCoverageAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	if !l.router.HasTouches() {
-		return l.Lease.Cover(ctx, covered, gaps)
+	if !l.router.HasTouchesSetting() {
+		return l.Lease.SaveCapturedTables(ctx, covered, gaps)
 	}
 	var all []source.Gap
 	add := func(g source.Gap) {
 		known := slices.ContainsFunc(all, func(other source.Gap) bool { return other.Table == g.Table && other.From == g.From && other.To == g.To })
-		if !known && !l.router.Unpublished(g.Table) {
+		if !known && !l.router.HasNoOwnMessages(g.Table) {
 			all = append(all, g)
 		}
 	}
@@ -151,7 +151,7 @@ func (l *runLease) saveCoverageAndGaps(ctx context.Context, covered []source.Cov
 		if g.Cause == source.Existing {
 			continue
 		}
-		for _, table := range l.router.Touched(g.Table) {
+		for _, table := range l.router.RelatedTables(g.Table) {
 			if isTableCaptured(covered, table) {
 				add(source.Gap{
 					Table: table, From: g.From, To: g.To, Cause: "changes to the related table " + g.Table + " were missed (touches)",
@@ -159,5 +159,5 @@ func (l *runLease) saveCoverageAndGaps(ctx context.Context, covered []source.Cov
 			}
 		}
 	}
-	return l.Lease.Cover(ctx, covered, all)
+	return l.Lease.SaveCapturedTables(ctx, covered, all)
 }

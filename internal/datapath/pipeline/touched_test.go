@@ -29,18 +29,18 @@ func (r touchingRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *so
 	return r.router.Append(dst, buf, c)
 }
 
-func (touchingRouter) HasTouches() bool        { return true }
-func (touchingRouter) Unpublished(string) bool { return false }
+func (touchingRouter) HasTouchesSetting() bool      { return true }
+func (touchingRouter) HasNoOwnMessages(string) bool { return false }
 
-func (touchingRouter) Touched(table string) []string {
+func (touchingRouter) RelatedTables(table string) []string {
 	if table == sourcetest.Items {
 		return []string{sourcetest.Lines}
 	}
 	return nil
 }
 
-func (touchingRouter) CombineTouchQueries(l *route.TouchQueries) []route.TouchQuery {
-	return new(route.Router).CombineTouchQueries(l)
+func (touchingRouter) CombineRelatedRowQueries(l *route.TouchQueries) []route.TouchQuery {
+	return new(route.Router).CombineRelatedRowQueries(l)
 }
 
 func TestRelatedRows_AreQueuedBeforeCheckpoint(t *testing.T) {
@@ -98,7 +98,7 @@ func TestRelatedRows_AreQueuedBeforeCheckpoint(t *testing.T) {
 type gapSource struct{ *sourcetest.Memory }
 
 func (l gapSource) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
-	if err := memory.Cover(ctx, memory.Covered(), []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost"}}); err != nil {
+	if err := memory.SaveCapturedTables(ctx, memory.CapturedTables(), []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost"}}); err != nil {
 		return nil, err
 	}
 	return l.Memory.Open(ctx, from, memory)
@@ -109,7 +109,7 @@ func TestRelatedRows_GapExtendsToRelatedTables(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
 		c.position = db.End()
-		if _, err := db.Head(t.Context(), c.grant()); err != nil {
+		if _, err := db.PrepareFirstStart(t.Context(), c.grant()); err != nil {
 			t.Fatal(err)
 		}
 		p, err := pipeline.New(pipeline.Config{Name: "shop", Source: gapSource{db}, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger()})

@@ -2,15 +2,15 @@ package route
 
 import "slices"
 
-// Repeats implements source.DelaySelector.
-func (r *Router) Repeats(table string) bool {
+// HasDelayMessages implements source.DelaySelector.
+func (r *Router) HasDelayMessages(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Delay > 0
 }
 
-// Ignored implements source.IgnoreSelector. It never includes a column that a message needs: one in
-// the key or the payload, or one that a touch uses.
-func (r *Router) Ignored(table string, primaryKey []string) []string {
+// IgnoredColumns implements source.IgnoreSelector. It never includes a column that a message needs:
+// one in the key or the payload, or one that a touch uses.
+func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 	rule := r.findRule(table)
 	if rule == nil || len(rule.Ignore) == 0 {
 		return nil

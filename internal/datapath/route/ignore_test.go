@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-func TestIgnored_ExcludesColumnsThatMessagesNeed(t *testing.T) {
+func TestIgnoredColumns_ExcludesColumnsThatMessagesNeed(t *testing.T) {
 	ignore := []string{"id", "sku", "name", "category_id", "updated_at"}
 	r, err := route.New("shop", []route.Rule{
 		{Match: "public.categories"},
@@ -23,7 +23,7 @@ func TestIgnored_ExcludesColumnsThatMessagesNeed(t *testing.T) {
 	for table, want := range map[string][]string{
 		"public.categories": nil, "public.products": {"updated_at"}, "public.others": {"sku", "name", "category_id", "updated_at"}, "other.table": nil,
 	} {
-		if got := r.Ignored(table, []string{"id"}); !slices.Equal(got, want) {
+		if got := r.IgnoredColumns(table, []string{"id"}); !slices.Equal(got, want) {
 			t.Errorf("%s: got %v ignored, want %v", table, got, want)
 		}
 	}

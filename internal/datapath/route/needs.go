@@ -53,9 +53,9 @@ type needs struct {
 	root, other *rule
 }
 
-// SetNeeds replaces the needs of the stores. It must be called between runs, because a source
-// caches the router's answers.
-func (r *Router) SetNeeds(n Needs) {
+// SetTablesNeededByStores replaces the needs of the stores. It must be called between runs, because
+// a source caches the router's answers.
+func (r *Router) SetTablesNeededByStores(n Needs) {
 	rules := compileRules([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].observedOnly = true
 	r.needs.Store(&needs{Needs: n, root: rules[0], other: rules[1]})
@@ -81,9 +81,9 @@ func (r *Router) isStoreTarget(table string) bool {
 	return n != nil && slices.Contains(n.Targets, table)
 }
 
-// Releases reports whether a table was captured only for stores, and is not needed any more, or
-// whether a wildcard may have captured the table before it became a store's target.
-func (r *Router) Releases(table string) bool {
+// IsNoLongerNeededByStores reports whether a table was captured only for stores, and is not needed
+// any more, or whether a wildcard may have captured the table before it became a store's target.
+func (r *Router) IsNoLongerNeededByStores(table string) bool {
 	n := r.needs.Load()
 	return n != nil && slices.Contains(n.Released, table) || r.isStoreTarget(table) && !r.Captures(table)
 }
@@ -93,8 +93,8 @@ func (r *Router) HasRules() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return !rule.Skip })
 }
 
-// Observed implements source.StoreSelector.
-func (r *Router) Observed(table string, columns []string) []string {
+// ColumnsReadByStores implements source.StoreSelector.
+func (r *Router) ColumnsReadByStores(table string, columns []string) []string {
 	n := r.needs.Load()
 	if n == nil {
 		return nil
@@ -103,8 +103,8 @@ func (r *Router) Observed(table string, columns []string) []string {
 	return slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !reads.All && !slices.Contains(reads.Columns, name) })
 }
 
-// OnlyObserved implements source.StoreSelector.
-func (r *Router) OnlyObserved(table string) bool {
+// IsCapturedOnlyForStores implements source.StoreSelector.
+func (r *Router) IsCapturedOnlyForStores(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.observedOnly
 }
@@ -188,9 +188,9 @@ func integerKind(f source.Form) source.Kind {
 	}
 }
 
-// TouchCoversLookup reports whether a touches setting already republishes the rows of root that the
-// lookup l would find for a change to table. key is the key of root.
-func (r *Router) TouchCoversLookup(table, root string, key []string, l *source.Lookup) bool {
+// RelatedRowsCoverLookup reports whether a touches setting already republishes the rows of root
+// that the lookup l would find for a change to table. key is the key of root.
+func (r *Router) RelatedRowsCoverLookup(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals
 	if l.Direct {

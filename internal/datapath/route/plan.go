@@ -78,7 +78,7 @@ func (r *Router) newPlan(table *source.Table) (*plan, error) {
 
 // buildPlan returns the plan of a table whose topic, key and payload are chosen.
 func (r *Router) buildPlan(table *source.Table, rule *rule, topic string, key []string, payload []Column) *plan {
-	p := &plan{router: r, rule: rule, table: table, touched: r.isTouched(table.Name)}
+	p := &plan{router: r, rule: rule, table: table, touched: r.isRelatedTable(table.Name)}
 	p.blank = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
 	for _, name := range key {
 		p.key = append(p.key, slices.Index(table.Columns, name))

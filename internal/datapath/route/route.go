@@ -21,7 +21,7 @@ type Router struct {
 	pipeline string
 	enc      Encoding
 	rules    []*rule
-	needs    atomic.Pointer[needs] // of the stores; nil before SetNeeds
+	needs    atomic.Pointer[needs] // of the stores; nil before SetTablesNeededByStores
 
 	// described holds the definitions of the tables on either side of a touches setting.
 	described atomic.Pointer[map[string]source.Description]
@@ -61,11 +61,11 @@ func (r *Router) Rule(table string) (Rule, bool) {
 	return Rule{}, false
 }
 
-// Mentions reports whether any rule matches a table, even a skip rule, or whether stores need or
-// have released the table.
-func (r *Router) Mentions(table string) bool {
+// AnyRuleMatches reports whether any rule matches a table, even a skip rule, or whether stores need
+// or have released the table.
+func (r *Router) AnyRuleMatches(table string) bool {
 	_, ok := r.Rule(table)
-	return ok || r.implicitRuleFor(table) != nil || r.Releases(table)
+	return ok || r.implicitRuleFor(table) != nil || r.IsNoLongerNeededByStores(table)
 }
 
 // Refresh returns the interval at which all rows of a table are republished; 0: never.

@@ -96,9 +96,9 @@ func (r *Router) claimNamedTablesTopics() error {
 	return errors.Join(problems...)
 }
 
-// Claim reserves the topic of a table, so that no other table gets it. It fails with a Fault of
-// class Stop if the topic is invalid or taken.
-func (r *Router) Claim(table string) error {
+// ClaimTopic reserves the topic of a table, so that no other table gets it. It fails with a Fault
+// of class Stop if the topic is invalid or taken.
+func (r *Router) ClaimTopic(table string) error {
 	rule := r.findRule(table)
 	if rule == nil {
 		return fmt.Errorf("assigning a topic to %s: no table rule matches the table", table)
@@ -174,7 +174,7 @@ func (r *Router) claimTopic(claims map[string]claim, table string, rule *rule) (
 		claims[topic] = claim{table, rule}
 	case first.table == table:
 	default:
-		if why, risk, fix := SharingProblem(first.rule.Rule, rule.Rule); why != "" {
+		if why, risk, fix := TopicSharingProblem(first.rule.Rule, rule.Rule); why != "" {
 			return "", &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("topic %s would be shared by %s "+
 					"and %s, but %s", topic, first.table, table, why), Risk: risk, Fix: fix,
@@ -184,9 +184,9 @@ func (r *Router) claimTopic(claims map[string]claim, table string, rule *rule) (
 	return topic, nil
 }
 
-// SharingProblem returns why the tables of two rules cannot share a topic, the risk, and the fix.
-// All are "" if they can.
-func SharingProblem(a, b Rule) (why, risk, fix string) {
+// TopicSharingProblem returns why the tables of two rules cannot share a topic, the risk, and the
+// fix. All are "" if they can.
+func TopicSharingProblem(a, b Rule) (why, risk, fix string) {
 	switch {
 	case a.Tombstones || b.Tombstones:
 		return "a table with tombstones needs its own topic", "a tombstone for a row of one table would remove a row of " +

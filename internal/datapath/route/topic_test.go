@@ -52,7 +52,7 @@ func TestTopics_ReportsAllProblemsAtOnce(t *testing.T) {
 	}
 }
 
-func TestTopic_GoesToTheFirstTable(t *testing.T) {
+func TestTopic_IsReservedForFirstTableThatClaimsIt(t *testing.T) {
 	r := router(t, route.Rule{Match: "c.x"}, route.Rule{Match: "c.y", Skip: true}, route.Rule{Match: "*.*"})
 	for _, tables := range [][]string{{"b.y", "a.x", "a.y", "c.x", "c.y"}, {"a.y", "a.x", "b.y", "c.x", "c.y"}} {
 		got := r.Refused(tables)
@@ -65,7 +65,7 @@ func TestTopic_GoesToTheFirstTable(t *testing.T) {
 	}
 }
 
-func TestTopics_ClaimsNothing(t *testing.T) {
+func TestTopics_ListingReservesNoTopic(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	if _, err := r.Topics([]string{"shop.products"}); err != nil {
 		t.Fatal(err)
@@ -139,7 +139,7 @@ func TestTopic_OfNamedTableIsReserved(t *testing.T) {
 
 // A source asks for the columns of partition leaves as well, whose rows arrive under the root's
 // name.
-func TestColumns_ClaimsNoTopic(t *testing.T) {
+func TestColumns_ReservesNoTopic(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	if _, err := r.Columns("archive.events", []string{"id"}, []string{"id"}); err != nil {
 		t.Fatal(err)
@@ -201,15 +201,15 @@ func TestTopic_FollowsARenamedTable(t *testing.T) {
 	wantStop(t, routed("public.products", "archive.products"), "topic products would be shared by public.products and archive.products, but tables can share a topic only if both table rules name the topic explicitly")
 }
 
-func TestBeginRun_DropsEarlierClaims(t *testing.T) {
+func TestBeginRun_FreesTopicsClaimedInEarlierRun(t *testing.T) {
 	r := router(t, route.Rule{Match: "shop.items"}, route.Rule{Match: "*.*"})
 	for _, table := range []string{"shop.orders", "archive.orders"} {
 		// The table was renamed while another node was the leader.
 		r.BeginRun(func() []string { return []string{table} })
-		if err := r.Claim(table); err != nil {
+		if err := r.ClaimTopic(table); err != nil {
 			t.Errorf("got %v, want %s to have its topic", err, table)
 		}
 	}
-	wantStop(t, r.Claim("shop.orders"), "topic orders would be shared by archive.orders and shop.orders, but tables can share a topic only if both table rules name the topic explicitly")
-	wantStop(t, r.Claim("archive.items"), "topic items would be shared by shop.items and archive.items, but tables can share a topic only if both table rules name the topic explicitly")
+	wantStop(t, r.ClaimTopic("shop.orders"), "topic orders would be shared by archive.orders and shop.orders, but tables can share a topic only if both table rules name the topic explicitly")
+	wantStop(t, r.ClaimTopic("archive.items"), "topic items would be shared by shop.items and archive.items, but tables can share a topic only if both table rules name the topic explicitly")
 }

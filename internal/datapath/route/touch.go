@@ -45,9 +45,9 @@ func (t *Touch) sourceColumns() []string {
 	return slices.Compact(names)
 }
 
-// TouchProblem returns what is wrong with a touch of one of the rules, and the fix. Both are "" for
-// a valid touch.
-func TouchProblem(rules []Rule, t Touch) (what, fix string) {
+// ValidateTouchesEntry returns what is wrong with a touch of one of the rules, and the fix. Both
+// are "" for a valid touch.
+func ValidateTouchesEntry(rules []Rule, t Touch) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
 		return fmt.Sprintf("%q is not the name of a table", t.Table), "write the table name as schema.table, as in public.products: {id: product_id}"
@@ -80,7 +80,7 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 		return fmt.Sprintf("the rule for %s sets tombstones: true", t.Table),
 			"remove tombstones: true from that rule, because a message that the touches setting sends after a tombstone " +
 				"would bring the deleted key back"
-	case slices.Contains(r.Touched(t.Table), t.Table):
+	case slices.Contains(r.RelatedTables(t.Table), t.Table):
 		return fmt.Sprintf("the touches settings form a cycle that leads from %s back to %[1]s", t.Table), "remove one of the touches " +
 			"entries in the cycle"
 	}
@@ -108,9 +108,9 @@ func findQuotedColumnRef(where string) string {
 	return ""
 }
 
-// Touched returns the tables whose rows a change to table republishes through the touches setting,
-// directly or indirectly.
-func (r *Router) Touched(table string) []string {
+// RelatedTables returns the tables whose rows a change to table republishes through the touches
+// setting, directly or indirectly.
+func (r *Router) RelatedTables(table string) []string {
 	var all []string
 	for next := []string{table}; len(next) > 0; next = next[1:] {
 		rule := r.findRule(next[0])
@@ -126,8 +126,8 @@ func (r *Router) Touched(table string) []string {
 	return all
 }
 
-// Touching implements source.ReferenceSelector.
-func (r *Router) Touching(table string) []string {
+// ReferenceColumns implements source.ReferenceSelector.
+func (r *Router) ReferenceColumns(table string) []string {
 	return r.columnsOfTouches(table, (*Touch).sourceColumns)
 }
 
@@ -151,9 +151,9 @@ func (r *Router) columnsOfTouches(table string, columnsOf func(*Touch) []string)
 	return slices.Compact(names)
 }
 
-// TouchConditions returns the where conditions with which rules touch a table. Each $column is
+// RelatedRowConditions returns the where conditions with which rules touch a table. Each $column is
 // replaced by NULL, so that 'kafkasync check' can run them.
-func (r *Router) TouchConditions(table string) []string {
+func (r *Router) RelatedRowConditions(table string) []string {
 	var all []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
@@ -165,20 +165,20 @@ func (r *Router) TouchConditions(table string) []string {
 	return all
 }
 
-// Unpublished reports whether the table has no messages of its own, and is captured only to
+// HasNoOwnMessages reports whether the table has no messages of its own, and is captured only to
 // republish related rows of other tables.
-func (r *Router) Unpublished(table string) bool {
+func (r *Router) HasNoOwnMessages(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Unpublished
 }
 
-// HasTouches reports whether any rule has a touches setting.
-func (r *Router) HasTouches() bool {
+// HasTouchesSetting reports whether any rule has a touches setting.
+func (r *Router) HasTouchesSetting() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
 }
 
-// isTouched reports whether the touches setting of any rule names the table.
-func (r *Router) isTouched(table string) bool {
+// isRelatedTable reports whether the touches setting of any rule names the table.
+func (r *Router) isRelatedTable(table string) bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool {
 		return slices.ContainsFunc(rule.Touches, func(t Touch) bool { return t.Table == table })
 	})
@@ -187,12 +187,12 @@ func (r *Router) isTouched(table string) bool {
 // RepublishesRows reports whether unchanged rows of a table are republished, because of a refresh
 // or touches setting.
 func (r *Router) RepublishesRows(table string) bool {
-	return r.Refresh(table) > 0 || r.isTouched(table)
+	return r.Refresh(table) > 0 || r.isRelatedTable(table)
 }
 
-// TablesInTouches returns the tables that are involved in touches: all touched tables, the touching
-// tables that a rule names without wildcards, and the touching tables among those given.
-func (r *Router) TablesInTouches(tables []string) []string {
+// TablesInTouchesSettings returns the tables that are involved in touches: all touched tables, the
+// touching tables that a rule names without wildcards, and the touching tables among those given.
+func (r *Router) TablesInTouchesSettings(tables []string) []string {
 	var related []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
@@ -203,7 +203,7 @@ func (r *Router) TablesInTouches(tables []string) []string {
 		}
 	}
 	for _, table := range tables {
-		if len(r.Touching(table)) > 0 {
+		if len(r.ReferenceColumns(table)) > 0 {
 			related = append(related, table)
 		}
 	}
@@ -211,10 +211,10 @@ func (r *Router) TablesInTouches(tables []string) []string {
 	return slices.Compact(related)
 }
 
-// CheckTouches checks the touches of all rules against the current table definitions. It returns
-// nil if no rule has touches.
-func (r *Router) CheckTouches(described map[string]source.Description) []kafkasync.Finding {
-	if !r.HasTouches() {
+// CheckTouchesSettings checks the touches of all rules against the current table definitions. It
+// returns nil if no rule has touches.
+func (r *Router) CheckTouchesSettings(described map[string]source.Description) []kafkasync.Finding {
+	if !r.HasTouchesSetting() {
 		return nil
 	}
 	var found []kafkasync.Finding
@@ -239,7 +239,7 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 				continue
 			}
 			if own, known := described[rule.match.name()]; known && t.Where == "" {
-				if why, fix := r.whyTouchNeedsQuery(t, own, parent); why != "" {
+				if why, fix := r.whyRelatedRowNeedsQuery(t, own, parent); why != "" {
 					report(kafkasync.SeverityOK, why+", so kafkasync must query the database for the related rows, "+
 						"which takes up to a second", fix,
 						"a change to %s also publishes the related rows of %s (touches)", rule.match.name(), t.Table)
@@ -253,9 +253,9 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 	return found
 }
 
-// whyTouchNeedsQuery returns why the message of a touched row cannot be built from the changed row
-// alone, and the fix. Both are "" if it can.
-func (r *Router) whyTouchNeedsQuery(t *Touch, own, parent source.Description) (why, fix string) {
+// whyRelatedRowNeedsQuery returns why the message of a touched row cannot be built from the changed
+// row alone, and the fix. Both are "" if it can.
+func (r *Router) whyRelatedRowNeedsQuery(t *Touch, own, parent source.Description) (why, fix string) {
 	key, payload, err := r.findRule(t.Table).chooseKeyAndPayload(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
 		return "", "" // the check T03 reports this

@@ -45,8 +45,8 @@ func (r *Router) Describe(tables map[string]source.Description) { r.described.St
 // happens during the query.
 func (r *Router) TakeSchemaChanged() bool { return r.outdated.Swap(false) }
 
-// AppendTouched appends only the messages of the changed row's related rows (see Touch).
-func (r *Router) AppendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+// AppendRelatedRows appends only the messages of the changed row's related rows (see Touch).
+func (r *Router) AppendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	p, err := buf.planFor(r, c.Table)
 	if err != nil {
 		return dst, err
@@ -59,7 +59,7 @@ func (r *Router) AppendTouched(dst []kafkasync.Message, buf *Buffer, c *source.C
 
 func (p *plan) appendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if described := p.router.described.Load(); p.touches == nil || p.touches.described != described {
-		p.touches = p.planTouches(described)
+		p.touches = p.planRelatedRows(described)
 	}
 	before := len(dst)
 	var err error
@@ -148,8 +148,8 @@ func (t *touch) addQuery(buf *Buffer, row, rest []source.Value, through bool) {
 	}
 }
 
-// planTouches applies the touches of the plan's rule to its table.
-func (p *plan) planTouches(described *map[string]source.Description) *touchPlan {
+// planRelatedRows applies the touches of the plan's rule to its table.
+func (p *plan) planRelatedRows(described *map[string]source.Description) *touchPlan {
 	result := &touchPlan{described: described}
 	var tables map[string]source.Description
 	if described != nil {
@@ -190,7 +190,7 @@ func (p *plan) planMessageWithoutQuery(t *touch, given *Touch, described map[str
 	if err != nil {
 		return // as above
 	}
-	if why, _ := p.router.whyTouchNeedsQuery(given, own, parent); why != "" {
+	if why, _ := p.router.whyRelatedRowNeedsQuery(given, own, parent); why != "" {
 		return
 	}
 	table := &source.Table{Name: t.table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: parent.PrimaryKey}

@@ -77,17 +77,17 @@ func (l *TouchQueries) Merge(other *TouchQueries) {
 // Empty reports whether the set is empty.
 func (l *TouchQueries) Empty() bool { return len(l.conditions) == 0 }
 
-// CombineTouchQueries returns the queries for a set, sorted, with the conditions for each table
-// combined by OR. If all rows of a table are selected, so are all rows of the tables that it
+// CombineRelatedRowQueries returns the queries for a set, sorted, with the conditions for each
+// table combined by OR. If all rows of a table are selected, so are all rows of the tables that it
 // touches, so that touches need not be followed row by row.
-func (r *Router) CombineTouchQueries(l *TouchQueries) []TouchQuery {
+func (r *Router) CombineRelatedRowQueries(l *TouchQueries) []TouchQuery {
 	whole := map[string]bool{}
 	for at, c := range l.conditions {
 		if c.texts != nil {
 			continue
 		}
 		whole[at.table] = whole[at.table] || !at.through
-		for _, table := range r.Touched(at.table) {
+		for _, table := range r.RelatedTables(at.table) {
 			whole[table] = true
 		}
 	}

@@ -44,7 +44,7 @@ func touchedBy(t *testing.T, r *route.Router, changes ...*source.Change) []strin
 			}
 		}
 	}
-	for _, l := range r.CombineTouchQueries(&buf.TouchQueries) {
+	for _, l := range r.CombineRelatedRowQueries(&buf.TouchQueries) {
 		through := ""
 		if l.Through {
 			through = " (through)"
@@ -270,18 +270,18 @@ func TestRelatedRowQueries_CollapseToAllRowsAtTheLimit(t *testing.T) {
 	for i := range 500 {
 		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
 	}
-	if got := r.CombineTouchQueries(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
+	if got := r.CombineRelatedRowQueries(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
 		t.Errorf("got %+v, want one condition of 250 parts", got)
 	}
 	for i := range 1000 {
 		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
 	}
-	if got := r.CombineTouchQueries(&all); len(got) != 1 || got[0].Where != "" {
+	if got := r.CombineRelatedRowQueries(&all); len(got) != 1 || got[0].Where != "" {
 		t.Errorf("got %+v, want all rows", got)
 	}
 }
 
-func TestTouchProblem_RejectsInvalidTouches(t *testing.T) {
+func TestValidateTouchesEntry_RejectsInvalidEntries(t *testing.T) {
 	variants := route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}
 	for want, rules := range map[string][]route.Rule{
 		"no table rule captures public.products":                                  {variants},
@@ -294,7 +294,7 @@ func TestTouchProblem_RejectsInvalidTouches(t *testing.T) {
 		"the where condition contains the unsupported quoting $$":                 {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = $$ $kind $$"}}}},
 		"the where condition contains a comment":                                  {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "true -- all"}}}},
 	} {
-		if what, fix := route.TouchProblem(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
+		if what, fix := route.ValidateTouchesEntry(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
 			t.Errorf("got %q with the fix %q, want %q", what, fix, want)
 		}
 	}
@@ -308,7 +308,7 @@ func TestRelatedRows_TopicConflictDoesNotStopThePipeline(t *testing.T) {
 			r := router(t, route.Rule{Match: "*.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "*.*"})
 			r.Describe(map[string]source.Description{"public.products": described("id", "id:bigint"), "public.variants": described("id", "id:bigint", "product_id:bigint")})
 			if claimed {
-				if err := r.Claim("shop.products"); err != nil {
+				if err := r.ClaimTopic("shop.products"); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -316,7 +316,7 @@ func TestRelatedRows_TopicConflictDoesNotStopThePipeline(t *testing.T) {
 			if want := []string{`public.products: ("id" = 7)`}; claimed && !slices.Equal(got, want) {
 				t.Errorf("got %q, want %q", got, want)
 			}
-			if err := r.Claim("shop.products"); err != nil {
+			if err := r.ClaimTopic("shop.products"); err != nil {
 				t.Errorf("got %v, want the other table to have the topic", err)
 			}
 		})
@@ -356,7 +356,7 @@ func TestRelatedRows_RequirementsAreReportedToCheck(t *testing.T) {
 	if got, want := r.ComparedColumns("public.categories"), []string{"name"}; !slices.Equal(got, want) {
 		t.Errorf("got the compared columns %q, want %q", got, want)
 	}
-	if got, want := r.TouchConditions("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {
+	if got, want := r.RelatedRowConditions("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {
 		t.Errorf("got the conditions %q, want %q", got, want)
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Wanted returns the schema and table name of each capturing rule, and of each store's root table.
-// A part with wildcards is returned as "".
-func (r *Router) Wanted() (wanted [][2]string) {
+// CapturedTableNames returns the schema and table name of each capturing rule, and of each store's
+// root table. A part with wildcards is returned as "".
+func (r *Router) CapturedTableNames() (wanted [][2]string) {
 	plain := func(part string) string {
 		if strings.ContainsAny(part, "*?") {
 			return ""

@@ -140,7 +140,7 @@ func TestWriter_DecimalKeepsValuesOfMigratedColumn(t *testing.T) {
 	}
 }
 
-func TestConflicts_NamesTablesThatCannotShareSchema(t *testing.T) {
+func TestFindSubjectConflicts_NamesTablesThatCannotShareSchema(t *testing.T) {
 	for _, tt := range []struct {
 		first, second []source.Type
 		bare          bool

@@ -115,7 +115,7 @@ func (k *Kafka) configure() error {
 		"group.initial.rebalance.delay.ms":                 "0",
 		"log.cleaner.dedupe.buffer.size":                   "16777216",
 	}
-	k.addFronts(settings)
+	k.addProxyListeners(settings)
 	maps.Copy(settings, k.cfg.Settings)
 	var conf strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
@@ -127,9 +127,9 @@ func (k *Kafka) configure() error {
 	return nil
 }
 
-// addFronts adds a listener for each front, because the server advertises one address for each
-// listener.
-func (k *Kafka) addFronts(settings map[string]string) {
+// addProxyListeners adds a listener for each front, because the server advertises one address for
+// each listener.
+func (k *Kafka) addProxyListeners(settings map[string]string) {
 	if len(k.cfg.Fronts) == 0 {
 		return
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // The server runs as a different user than the installer.
-func TestFromConda_IsWorldReadableDespiteUmask(t *testing.T) {
+func TestInstallFromConda_IsWorldReadableDespiteUmask(t *testing.T) {
 	programs, dir := t.TempDir(), filepath.Join(t.TempDir(), "postgresql-16")
 	const micromamba = `#!/bin/sh
 umask 077

@@ -40,8 +40,8 @@ type sharedAddress struct {
 	Port int
 }
 
-// StartShare listens for requests for these servers until Close.
-func StartShare(ctx context.Context, components ...Component) (*Share, error) {
+// StartServerSharing listens for requests for these servers until Close.
+func StartServerSharing(ctx context.Context, components ...Component) (*Share, error) {
 	s := &Share{servers: map[Component]*sharedServer{}}
 	for _, c := range components {
 		if c != ComponentKafka && c != ComponentOpenSearch && c != ComponentRegistry {
@@ -57,7 +57,7 @@ func StartShare(ctx context.Context, components ...Component) (*Share, error) {
 	s.url = "http://" + listener.Addr().String()
 	s.http = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// not the request's context: others wait for the same start
-		s.answer(ctx, w, Component(strings.TrimPrefix(r.URL.Path, "/")))
+		s.handleServerRequest(ctx, w, Component(strings.TrimPrefix(r.URL.Path, "/")))
 	})}
 	go func() { _ = s.http.Serve(listener) }() // ends with Close
 	return s, nil
@@ -66,7 +66,7 @@ func StartShare(ctx context.Context, components ...Component) (*Share, error) {
 // URL returns the value for ShareVariable.
 func (s *Share) URL() string { return s.url }
 
-func (s *Share) answer(ctx context.Context, w http.ResponseWriter, c Component) {
+func (s *Share) handleServerRequest(ctx context.Context, w http.ResponseWriter, c Component) {
 	server, ok := s.servers[c]
 	if !ok {
 		w.WriteHeader(http.StatusNotFound)

@@ -9,7 +9,7 @@ import (
 
 func TestSharedKafka_StartsOnceAndStopsWithShare(t *testing.T) {
 	install(t, devstack.ComponentKafka)
-	share, err := devstack.StartShare(t.Context(), devstack.ComponentKafka)
+	share, err := devstack.StartServerSharing(t.Context(), devstack.ComponentKafka)
 	if err != nil {
 		t.Fatal(err)
 	}

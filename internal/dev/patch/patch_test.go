@@ -67,7 +67,7 @@ func TestApply_MatchesUniqueWholeLines(t *testing.T) {
 }
 
 // The program is built with a file that exists only in the patch.
-func TestBreaks_BuildsWithPatchedFiles(t *testing.T) {
+func TestOverlay_BuildsWithPatchedFiles(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "new.patch")
 	const text = "--- /dev/null\n+++ b/internal/dev/patch/new_test.go\n@@ -0,0 +1,5 @@\n" +
 		"+package patch\n+\n+import \"testing\"\n+\n+func TestPlanted(t *testing.T) { t.Error(\"planted\") }\n"

@@ -52,7 +52,7 @@ func setShort(t *testing.T, short bool) {
 	t.Cleanup(func() { set(before) })
 }
 
-func TestSelects_RejectsUnknownTier(t *testing.T) {
+func TestIsTierSelected_RejectsUnknownTier(t *testing.T) {
 	for _, list := range []string{"outages", "smoke, outage", "smoke,"} {
 		if _, err := isTierSelected(list, Smoke); err == nil {
 			t.Errorf("%q: got no error, want one", list)

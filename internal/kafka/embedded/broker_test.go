@@ -108,7 +108,7 @@ func TestRun_EndsOnDiskError(t *testing.T) {
 	}
 }
 
-func TestTrim_FailsTheBrokerIfAStalledGroupsMessagesAreUnreadable(t *testing.T) {
+func TestDeleteExpired_FailsBrokerIfUnconsumedMessagesAreUnreadable(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	produce(t, b)
@@ -141,7 +141,7 @@ func TestTrim_FailsTheBrokerIfAStalledGroupsMessagesAreUnreadable(t *testing.T) 
 	}
 }
 
-func TestTrim_FreesDiskSpace(t *testing.T) {
+func TestDeleteExpired_FreesDiskSpace(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	produce(t, b)

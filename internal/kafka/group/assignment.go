@@ -338,7 +338,7 @@ func (a *Assignment[P]) CheckProgress(at rdkafka.Position, end int64, reads bool
 	if a.stalls[at.Key()] = s; s.polls < a.work.Surveys {
 		return nil
 	}
-	if a.member.Fetched(at.Topic, at.Partition) >= end { // the broker answers, but without records
+	if a.member.FetchedEndOffset(at.Topic, at.Partition) >= end { // the broker answers, but without records
 		if s.polls == a.work.Surveys {
 			a.log.Warn("a broker has returned no records for a partition; waiting longer, in case the broker is reading from tiered storage",
 				"topic", at.Topic, "partition", at.Partition, "offset", at.Offset, "end", end)

@@ -21,11 +21,11 @@ type silentMember struct {
 	silent bool
 }
 
-func (m *silentMember) Survey(ctx context.Context, topics []string) ([]group.Partition, error) {
+func (m *silentMember) FetchOffsets(ctx context.Context, topics []string) ([]group.Partition, error) {
 	if m.silent {
 		return nil, context.DeadlineExceeded
 	}
-	return m.Member.Survey(ctx, topics)
+	return m.Member.FetchOffsets(ctx, topics)
 }
 
 func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
@@ -33,7 +33,7 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 		k := grouptest.New()
 		k.Create("t", 2, false)
 		g := k.Group("g")
-		g.TakeAway(rdkafka.KeyOf("t", 1), false)
+		g.AssignToExternalMember(rdkafka.KeyOf("t", 1), false)
 		m := &silentMember{g.Join(2, func(string) error { return nil }), true}
 		defer m.Close()
 		if err := m.Subscribe([]string{"t"}); err != nil {
@@ -74,7 +74,7 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 			}
 		}
 		turn(time.Minute)
-		g.GiveBack(rdkafka.KeyOf("t", 1))
+		g.ReturnFromExternalMember(rdkafka.KeyOf("t", 1))
 		turn(time.Minute)
 		if len(a.Partitions) > 0 || shown == nil {
 			t.Fatalf("got %v and the error %v, want none before Kafka answers, and why", a.Partitions, shown)

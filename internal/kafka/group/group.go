@@ -83,11 +83,11 @@ type Header struct{ Name, Value []byte }
 
 // Offsets asks the brokers for the offsets of partitions.
 type Offsets interface {
-	// Survey returns every partition of the topics that exist.
-	Survey(ctx context.Context, topics []string) ([]Partition, error)
-	// At returns the offset of the partition's first record whose timestamp is not before t, or the
-	// partition's end.
-	At(ctx context.Context, topic string, partition int32, t time.Time) (int64, error)
+	// FetchOffsets returns every partition of the topics that exist.
+	FetchOffsets(ctx context.Context, topics []string) ([]Partition, error)
+	// OffsetAtTime returns the offset of the partition's first record whose timestamp is not before
+	// t, or the partition's end.
+	OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error)
 }
 
 // Client is a Member that can also diagnose stalled partitions.
@@ -97,9 +97,9 @@ type Client interface {
 	// ExtendFetchWait raises the fetch wait for some minutes, so that brokers have time to read
 	// from tiered storage.
 	ExtendFetchWait()
-	// Fetched returns a partition's end offset as of the last fetch, or -1 if it was never fetched.
-	// Any goroutine may call it.
-	Fetched(topic string, partition int32) int64
+	// FetchedEndOffset returns a partition's end offset as of the last fetch, or -1 if it was never
+	// fetched. Any goroutine may call it.
+	FetchedEndOffset(topic string, partition int32) int64
 }
 
 // Claims finds partitions that no other member owns. Any goroutine may use it.
@@ -119,7 +119,7 @@ func FetchOffsetsOf(ctx context.Context, o Offsets, positions []rdkafka.Position
 	for _, p := range positions {
 		topics[p.Topic] = true
 	}
-	if all, err = o.Survey(ctx, slices.Sorted(maps.Keys(topics))); err != nil {
+	if all, err = o.FetchOffsets(ctx, slices.Sorted(maps.Keys(topics))); err != nil {
 		return nil, nil, err
 	}
 	index := make(map[rdkafka.PartitionKey]int, len(all))

@@ -39,13 +39,13 @@ type Pool struct {
 	groups shared[*rdkafka.GroupAdmin]
 	ends   endsBatcher
 
-	groupRequests  gate // for the client in groups
-	memberRequests gate // see queuedCommits
+	groupRequests  requestLimiter // for the client in groups
+	memberRequests requestLimiter // see queuedCommits
 }
 
 // NewPool returns a Pool without open clients.
 func NewPool() *Pool {
-	return &Pool{groupRequests: make(gate, maxRequests), memberRequests: make(gate, maxRequests)}
+	return &Pool{groupRequests: make(requestLimiter, maxRequests), memberRequests: make(requestLimiter, maxRequests)}
 }
 
 // Admin returns the PoolAdmin of a group. All calls on one Pool must have the same brokers and
@@ -54,11 +54,12 @@ func (p *Pool) Admin(brokers []string, group string, s Settings) *PoolAdmin {
 	return &PoolAdmin{pool: p, brokers: brokers, group: group, settings: s}
 }
 
-// gate limits concurrent requests. Each request blocks an OS thread, and Go never ends idle threads.
-type gate chan struct{}
+// requestLimiter limits concurrent requests. Each request blocks an OS thread, and Go never ends
+// idle threads.
+type requestLimiter chan struct{}
 
-// enter waits for a request's turn, or until ctx ends. The caller calls done after the request.
-func (g gate) enter(ctx context.Context) (done func()) {
+// acquire waits for a request's turn, or until ctx ends. The caller calls done after the request.
+func (g requestLimiter) acquire(ctx context.Context) (done func()) {
 	select {
 	case g <- struct{}{}:
 		release := sync.OnceFunc(func() { <-g })
@@ -82,17 +83,17 @@ type PoolAdmin struct {
 }
 
 func (a *PoolAdmin) withTopics(request func(*rdkafka.Admin) error) error {
-	return a.pool.topics.use(request, func() (*rdkafka.Admin, error) {
+	return a.pool.topics.withClient(request, func() (*rdkafka.Admin, error) {
 		return rdkafka.NewAdmin("kafkasync", a.brokers, a.settings.User, a.settings.Token)
 	})
 }
 
 func (a *PoolAdmin) withGroups(ctx context.Context, request func(*rdkafka.GroupAdmin) error) error {
-	defer a.pool.groupRequests.enter(ctx)()
+	defer a.pool.groupRequests.acquire(ctx)()
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	return a.pool.groups.use(request, func() (*rdkafka.GroupAdmin, error) {
+	return a.pool.groups.withClient(request, func() (*rdkafka.GroupAdmin, error) {
 		return rdkafka.NewGroupAdmin(a.settings.properties(a.brokers, a.group), a.settings.Token)
 	})
 }
@@ -129,7 +130,7 @@ func (a *PoolAdmin) ListOffsets(
 func (a *PoolAdmin) Committed(ctx context.Context, positions []rdkafka.Position, _ time.Duration) ([]rdkafka.Position, error) {
 	var committed map[rdkafka.PartitionKey]rdkafka.Position
 	err := a.withGroups(ctx, func(admin *rdkafka.GroupAdmin) (err error) {
-		committed, err = admin.Commits(ctx, a.group)
+		committed, err = admin.CommittedWithMetadata(ctx, a.group)
 		return err
 	})
 	// Some brokers return ErrGroupIDNotFound for a group without commits.
@@ -166,14 +167,14 @@ func (a *PoolAdmin) Close() {}
 // queuedCommits makes a member's own requests for its committed offsets wait at a requestLimiter.
 // The members that have shared a call of EndOffsets all send this request at the same time.
 type queuedCommits struct {
-	gate   gate
+	gate   requestLimiter
 	member rdkafka.CommitReader
 }
 
 func (q queuedCommits) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
 	queueing, cancel := context.WithTimeout(ctx, maxQueueTime)
 	defer cancel()
-	defer q.gate.enter(queueing)()
+	defer q.gate.acquire(queueing)()
 	return q.member.Committed(ctx, positions, limit)
 }
 
@@ -192,10 +193,10 @@ type sharedClient[C any] struct {
 	expiry *time.Timer // set while the current client has no users
 }
 
-// use calls request with the current client, which it opens if necessary. After a transient error,
-// later calls get a new client. Only a new client reads renewed certificates, and is certain to
-// find brokers that have moved.
-func (s *shared[C]) use(request func(C) error, open func() (C, error)) error {
+// withClient calls request with the current client, which it opens if necessary. After a transient
+// error, later calls get a new client. Only a new client reads renewed certificates, and is certain
+// to find brokers that have moved.
+func (s *shared[C]) withClient(request func(C) error, open func() (C, error)) error {
 	c, err := s.acquire(open)
 	if err != nil {
 		return err

@@ -10,12 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Ends implements rdkafka.EndsReader. Concurrent calls on the Pool share their requests. A broker
-// handles the requests of a connection one at a time, so hundreds of groups would otherwise queue
-// until they time out.
-func (a *PoolAdmin) Ends(ctx context.Context, topics []string) ([]Partition, error) {
-	return a.pool.ends.get(ctx, topics, func(ctx context.Context, topics []string) ([]Partition, error) {
-		return (&rdkafka.Offsets{Admin: a, KeepLeaderless: true}).FetchEnds(ctx, topics)
+// EndOffsets implements rdkafka.EndsReader. Concurrent calls on the Pool share their requests. A
+// broker handles the requests of a connection one at a time, so hundreds of groups would otherwise
+// queue until they time out.
+func (a *PoolAdmin) EndOffsets(ctx context.Context, topics []string) ([]Partition, error) {
+	return a.pool.ends.fetchEndOffsets(ctx, topics, func(ctx context.Context, topics []string) ([]Partition, error) {
+		return (&rdkafka.Offsets{Admin: a, KeepLeaderless: true}).FetchEndOffsets(ctx, topics)
 	})
 }
 
@@ -38,10 +38,10 @@ type endsBatch struct {
 	err   error
 }
 
-// get returns the partitions of topics, from a fetch that starts after the call.
-func (e *endsBatcher) get(ctx context.Context, topics []string, fetch fetchEnds) ([]Partition, error) {
+// fetchEndOffsets returns the partitions of topics, from a fetch that starts after the call.
+func (e *endsBatcher) fetchEndOffsets(ctx context.Context, topics []string, fetch fetchEnds) ([]Partition, error) {
 	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
-	b := e.add(ctx, topics, fetch)
+	b := e.addToNextBatch(ctx, topics, fetch)
 	select {
 	case <-b.done:
 	case <-ctx.Done():
@@ -61,8 +61,8 @@ func (e *endsBatcher) get(ctx context.Context, topics []string, fetch fetchEnds)
 	return found, nil
 }
 
-// add adds topics to the next batch, and returns that batch.
-func (e *endsBatcher) add(ctx context.Context, topics []string, fetch fetchEnds) *endsBatch {
+// addToNextBatch adds topics to the next batch, and returns that batch.
+func (e *endsBatcher) addToNextBatch(ctx context.Context, topics []string, fetch fetchEnds) *endsBatch {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.next == nil {
@@ -80,7 +80,7 @@ func (e *endsBatcher) add(ctx context.Context, topics []string, fetch fetchEnds)
 
 // run fetches batches until no caller is waiting.
 func (e *endsBatcher) run(ctx context.Context, fetch fetchEnds) {
-	for b := e.take(); b != nil; b = e.take() {
+	for b := e.takeNextBatch(); b != nil; b = e.takeNextBatch() {
 		var all []Partition
 		all, b.err = fetch(ctx, slices.Sorted(maps.Keys(b.topics)))
 		for _, p := range all {
@@ -90,7 +90,7 @@ func (e *endsBatcher) run(ctx context.Context, fetch fetchEnds) {
 	}
 }
 
-func (e *endsBatcher) take() (b *endsBatch) {
+func (e *endsBatcher) takeNextBatch() (b *endsBatch) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	b, e.next, e.running = e.next, nil, e.next != nil

@@ -28,19 +28,19 @@ func (s *slowEnds) fetch(ctx context.Context, topics []string) (found []Partitio
 	return found, ctx.Err()
 }
 
-func TestEnds_SharesOnlyFetchesThatStartLater(t *testing.T) {
+func TestEndOffsets_CallerSharesOnlyFetchThatStartsAfterItsCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var e endsBatcher
 		var broker slowEnds
 		var callers sync.WaitGroup
 		first, cancel := context.WithCancel(t.Context())
-		callers.Go(func() { _, _ = e.get(first, []string{"a"}, broker.fetch) })
+		callers.Go(func() { _, _ = e.fetchEndOffsets(first, []string{"a"}, broker.fetch) })
 		synctest.Wait()
 		cancel() // must not fail the fetches of the other callers
 		broker.end.Store(7)
 		for _, topic := range []string{"a", "a", "b", "c"} {
 			callers.Go(func() {
-				got, err := e.get(t.Context(), []string{topic}, broker.fetch)
+				got, err := e.fetchEndOffsets(t.Context(), []string{topic}, broker.fetch)
 				if want := []Partition{{Topic: topic, End: 7}}; err != nil || !slices.Equal(got, want) {
 					t.Errorf("got %+v (%v), want %+v", got, err, want)
 				}
@@ -52,14 +52,14 @@ func TestEnds_SharesOnlyFetchesThatStartLater(t *testing.T) {
 	})
 }
 
-func TestEnds_ErrorOfOneTopicFailsOnlyItsCaller(t *testing.T) {
+func TestEndOffsets_ErrorOfOneTopicFailsOnlyItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var e endsBatcher
 		var broker slowEnds
 		var callers sync.WaitGroup
 		for _, topic := range []string{"first", "allowed", "forbidden"} {
 			callers.Go(func() {
-				_, err := e.get(t.Context(), []string{topic}, broker.fetch)
+				_, err := e.fetchEndOffsets(t.Context(), []string{topic}, broker.fetch)
 				if rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed) != (topic == "forbidden") {
 					t.Errorf("topic %s: got %v, want an error only for the forbidden topic", topic, err)
 				}

@@ -17,7 +17,7 @@ func (c *closable) Close() { c.closed.Store(true) }
 
 // useOnce returns the client that s provides for a request that ends with err.
 func useOnce(s *shared[*closable], err error) (used *closable) {
-	_ = s.use(func(c *closable) error {
+	_ = s.withClient(func(c *closable) error {
 		used = c
 		return err
 	}, func() (*closable, error) { return &closable{}, nil })
@@ -58,7 +58,7 @@ func TestPool_ClosesClientOnlyWhenUnused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s shared[*closable]
 		first := useOnce(&s, nil)
-		_ = s.use(func(*closable) error {
+		_ = s.withClient(func(*closable) error {
 			<-time.After(2 * poolLinger)
 			if useOnce(&s, context.DeadlineExceeded); first.closed.Load() {
 				t.Error("got a closed client during a request, want it open")
@@ -76,11 +76,11 @@ func TestPool_ClosesClientOnlyWhenUnused(t *testing.T) {
 	})
 }
 
-func TestGate_StuckRequestsDoNotBlockOthers(t *testing.T) {
+func TestRequestLimiter_StuckRequestsDoNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, began := make(gate, maxRequests), time.Now()
+		g, began := make(requestLimiter, maxRequests), time.Now()
 		for range maxRequests + 1 {
-			g.enter(t.Context()) // never done
+			g.acquire(t.Context()) // never done
 		}
 		if got := time.Since(began); got != slowRequest {
 			t.Errorf("got a wait of %s, want %s", got, slowRequest)

@@ -242,9 +242,9 @@ func (c *Consumer) SetFetchPace(wait, backoff time.Duration) error {
 		setProperty(conf, "fetch.queue.backoff.ms", strconv.FormatInt(backoff.Milliseconds(), 10)))
 }
 
-// Fetched returns a partition's end offset as of the last fetch, or -1 if it was never fetched. It
-// sends no request.
-func (c *Consumer) Fetched(topic string, partition int32) int64 {
+// FetchedEndOffset returns a partition's end offset as of the last fetch, or -1 if it was never
+// fetched. It sends no request.
+func (c *Consumer) FetchedEndOffset(topic string, partition int32) int64 {
 	name := C.CString(topic)
 	defer C.free(unsafe.Pointer(name))
 	var low, high C.int64_t

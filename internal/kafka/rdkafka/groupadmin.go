@@ -128,7 +128,7 @@ func parseListing(result *C.rd_kafka_event_t) ([]GroupListing, error) {
 
 // Committed returns all offsets that a group has committed.
 func (a *GroupAdmin) Committed(ctx context.Context, group string) (map[PartitionKey]int64, error) {
-	commits, err := a.Commits(ctx, group)
+	commits, err := a.CommittedWithMetadata(ctx, group)
 	if err != nil {
 		return nil, err
 	}
@@ -139,8 +139,8 @@ func (a *GroupAdmin) Committed(ctx context.Context, group string) (map[Partition
 	return offsets, nil
 }
 
-// Commits is like Committed, but includes the metadata.
-func (a *GroupAdmin) Commits(ctx context.Context, group string) (map[PartitionKey]Position, error) {
+// CommittedWithMetadata is like Committed, but includes the metadata.
+func (a *GroupAdmin) CommittedWithMetadata(ctx context.Context, group string) (map[PartitionKey]Position, error) {
 	return askCoordinator(ctx, a, group, adminRequest[map[PartitionKey]Position]{
 		send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
 			name := C.CString(group)

@@ -38,9 +38,10 @@ type TopicAdmin interface {
 	ListOffsets(context.Context, map[ck.TopicPartition]ck.OffsetSpec, ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error)
 }
 
-// EndsReader is a TopicAdmin with a cheaper equivalent of Offsets.FetchEnds with KeepLeaderless.
+// EndsReader is a TopicAdmin with a cheaper equivalent of Offsets.FetchEndOffsets with
+// KeepLeaderless.
 type EndsReader interface {
-	Ends(ctx context.Context, topics []string) ([]PartitionOffsets, error)
+	EndOffsets(ctx context.Context, topics []string) ([]PartitionOffsets, error)
 }
 
 // CommitReader fetches the committed offsets of a group, as Consumer.Committed does.
@@ -118,14 +119,14 @@ func withResponseTimeout(ctx context.Context, err *error) (limited context.Conte
 	}
 }
 
-// Survey returns the partitions of the topics that exist, in any order, with all fields set. It
-// reads the end offsets first, so records written meanwhile are not included.
-func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
+// FetchOffsets returns the partitions of the topics that exist, in any order, with all fields set.
+// It reads the end offsets first, so records written meanwhile are not included.
+func (o *Offsets) FetchOffsets(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
-	fetch := o.FetchEnds
+	fetch := o.FetchEndOffsets
 	if reader, ok := o.Admin.(EndsReader); ok && o.KeepLeaderless {
-		fetch = reader.Ends
+		fetch = reader.EndOffsets
 	}
 	partitions, err := fetch(ctx, topics)
 	if err != nil || len(partitions) == 0 {
@@ -134,8 +135,8 @@ func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []PartitionOff
 	return partitions, o.Refresh(ctx, partitions)
 }
 
-// FetchEnds is FetchOffsets without the committed offsets.
-func (o *Offsets) FetchEnds(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
+// FetchEndOffsets is FetchOffsets without the committed offsets.
+func (o *Offsets) FetchEndOffsets(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	partitions, err := o.Partitions(ctx, topics)
@@ -293,9 +294,9 @@ func timeUntilDeadline(ctx context.Context) time.Duration {
 	return responseTimeout
 }
 
-// At returns the offset of the first record with a timestamp of t or later, or the partition's end
-// if there is none.
-func (o *Offsets) At(ctx context.Context, topic string, partition int32, t time.Time) (_ int64, err error) {
+// OffsetAtTime returns the offset of the first record with a timestamp of t or later, or the
+// partition's end if there is none.
+func (o *Offsets) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (_ int64, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	one := []PartitionOffsets{{Topic: topic, Number: partition}}

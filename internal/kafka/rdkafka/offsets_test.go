@@ -85,7 +85,7 @@ func TestAdminConfig_BacksOffBetweenReconnects(t *testing.T) {
 			return err
 		}},
 		{"which offset a time has", func(ctx context.Context) error {
-			_, err := o.At(ctx, "products", 0, time.Now())
+			_, err := o.OffsetAtTime(ctx, "products", 0, time.Now())
 			return err
 		}},
 	}
@@ -171,11 +171,11 @@ func TestOffsets_CanReturnLeaderlessPartitions(t *testing.T) {
 		admin, _ := counted(t, cluster.ListenAddrs())
 		o := &rdkafka.Offsets{Admin: admin, Consumer: join(t, cluster.ListenAddrs()[0], nil)}
 		devfake.RemoveLeaders(t, cluster, "products", lost...)
-		if found, err := o.Survey(t.Context(), []string{"products"}); err == nil || !rdkafka.IsTransient(err) {
+		if found, err := o.FetchOffsets(t.Context(), []string{"products"}); err == nil || !rdkafka.IsTransient(err) {
 			t.Errorf("partitions %d without a leader: got %+v, error %v, want an error that passes", lost, found, err)
 		}
 		o.KeepLeaderless = true
-		found, err := o.Survey(t.Context(), []string{"products"})
+		found, err := o.FetchOffsets(t.Context(), []string{"products"})
 		if err != nil || len(found) != 2 {
 			t.Fatalf("partitions %d without a leader: got %+v, error %v, want both partitions", lost, found, err)
 		}

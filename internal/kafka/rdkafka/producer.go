@@ -107,10 +107,10 @@ func (t *Topic) SetEndOffsets(ends []int64) {
 	}
 }
 
-// Ends returns the offset after each partition's last acknowledged record, or 0 if there is none.
-// Once a later record gets a lower offset, the entry is the complement of that offset.
+// AckedEndOffsets returns the offset after each partition's last acknowledged record, or 0 if there
+// is none. Once a later record gets a lower offset, the entry is the complement of that offset.
 // AckedEndOffsets may run concurrently with all methods but Close.
-func (t *Topic) Ends() (ends []int64) {
+func (t *Topic) AckedEndOffsets() (ends []int64) {
 	for {
 		end := int64(C.ks_end(t.handle, C.int32_t(len(ends))))
 		if end == math.MinInt64 {
@@ -120,10 +120,10 @@ func (t *Topic) Ends() (ends []int64) {
 	}
 }
 
-// MergeEnd raises a partition's end offset to that of another producer's handle of the topic, or
-// copies that handle's record that the log was truncated. It must not run concurrently with
+// MergeEndOffset raises a partition's end offset to that of another producer's handle of the topic,
+// or copies that handle's record that the log was truncated. It must not run concurrently with
 // Produce.
-func (t *Topic) MergeEnd(from *Topic, partition int32) {
+func (t *Topic) MergeEndOffset(from *Topic, partition int32) {
 	C.ks_merge_end(t.handle, from.handle, C.int32_t(partition))
 }
 

@@ -36,7 +36,7 @@ func topic(t *testing.T, p *rdkafka.Producer) *rdkafka.Topic {
 }
 
 // Without this test, a wrong declaration would compile and then read the wrong memory.
-func TestDeclarations_MatchLibrdkafka(t *testing.T) {
+func TestCDeclarations_MatchLibrdkafka(t *testing.T) {
 	bundled := output(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/confluentinc/confluent-kafka-go/v2")
 	real := filepath.Join(bundled, "kafka", "librdkafka_vendor", "rdkafka.h")
 	cc := strings.Fields(output(t, "go", "env", "CC"))
@@ -94,7 +94,7 @@ func broker(t *testing.T, partitions int32) *kfake.Cluster {
 	return cluster
 }
 
-func TestReport_ReturnsCostsWithAcknowledgements(t *testing.T) {
+func TestDeliveryReport_ReturnsMemoryCostOfAcknowledgedRecords(t *testing.T) {
 	cluster := broker(t, 3)
 	p := open(t, map[string]string{"bootstrap.servers": strings.Join(cluster.ListenAddrs(), ",")})
 	products := topic(t, p)

@@ -71,7 +71,7 @@ func TestKafkaToken_ExpiresNoLaterThanCredentials(t *testing.T) {
 	}
 }
 
-func TestSignSearch_CoversPathQueryAndBody(t *testing.T) {
+func TestSignOpenSearchRequest_CoversPathQueryAndBody(t *testing.T) {
 	a, s := account(t, time.Hour), awsiam.New(devaws.Region)
 	server := httptest.NewServer(a.OpenSearch(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer server.Close()

@@ -20,7 +20,7 @@ func TestSizeAndSeconds_Format(t *testing.T) {
 	}
 }
 
-func TestTimeUntilDue_SaysNothingOnlyWithoutWaitingMessages(t *testing.T) {
+func TestTimeUntilDue_IsEmptyOnlyIfNoMessageIsWaiting(t *testing.T) {
 	for waiting, want := range map[int64]string{-1: "not known yet", 0: "nothing", 1: "not known yet"} {
 		if got := human.TimeUntilDue(waiting, nil, time.Now()); got != want {
 			t.Errorf("%d waiting: got %q, want %q", waiting, got, want)

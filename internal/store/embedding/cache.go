@@ -16,11 +16,11 @@ type cache struct {
 	mu           sync.Mutex
 	fresh, stale map[string][]byte
 	size         int // of fresh
-	inFlight     map[string]flight
+	inFlight     map[string]inFlightText
 }
 
-// flight is a text that some write is embedding. Its results may be read once done is closed.
-type flight struct {
+// inFlightText is a text that some write is embedding. Its results may be read once done is closed.
+type inFlightText struct {
 	*text
 	done <-chan struct{}
 }
@@ -38,25 +38,25 @@ func (c *cache) getLocked(source string) []byte {
 	return c.stale[source]
 }
 
-// claim returns the in-flight text that has t's content. If own is set, that is t itself: the
+// claimText returns the in-flight text that has t's content. If own is set, that is t itself: the
 // caller embeds it, calls storeResults, and closes done.
-func (c *cache) claim(t *text, done <-chan struct{}) (f flight, own bool) {
+func (c *cache) claimText(t *text, done <-chan struct{}) (f inFlightText, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.values = c.getLocked(t.source); t.values != nil {
-		return flight{t, done}, false
+		return inFlightText{t, done}, false
 	}
 	if f, ok := c.inFlight[t.source]; ok {
 		return f, false
 	}
 	if c.inFlight == nil {
-		c.inFlight = map[string]flight{}
+		c.inFlight = map[string]inFlightText{}
 	}
-	c.inFlight[t.source] = flight{t, done}
-	return flight{t, done}, true
+	c.inFlight[t.source] = inFlightText{t, done}
+	return inFlightText{t, done}, true
 }
 
-func (c *cache) finish(texts []*text) {
+func (c *cache) storeResults(texts []*text) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, t := range texts {

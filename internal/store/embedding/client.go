@@ -67,18 +67,18 @@ func (e *statusError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("status %d: %s", e.status, e.message), ": ")
 }
 
-// statusOf returns 0 unless err is a statusError.
-func statusOf(err error) (status int, retryAfter time.Duration) {
+// httpStatusOf returns 0 unless err is a statusError.
+func httpStatusOf(err error) (status int, retryAfter time.Duration) {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		return e.status, e.retryAfter
 	}
 	return 0, 0
 }
 
-// mayBlameText reports whether one text of a request can have caused err. llama.cpp answers a text
-// that is too long with 500.
-func mayBlameText(err error) bool {
-	status, _ := statusOf(err)
+// mayBeCausedByText reports whether one text of a request can have caused err. llama.cpp answers a
+// text that is too long with 500.
+func mayBeCausedByText(err error) bool {
+	status, _ := httpStatusOf(err)
 	return slices.Contains([]int{
 		http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity, http.StatusInternalServerError,
 	}, status)
@@ -146,13 +146,13 @@ func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
 		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("reading the response: %w", err))
 	}
 	if response.StatusCode != http.StatusOK {
-		return nil, &statusError{response.StatusCode, c.messageOf(response.StatusCode, body), retryAfter(response.Header)}
+		return nil, &statusError{response.StatusCode, c.errorMessage(response.StatusCode, body), retryAfter(response.Header)}
 	}
 	return body, nil
 }
 
-// messageOf returns the message of an error response, without the API key.
-func (c *client) messageOf(status int, body []byte) string {
+// errorMessage returns the message of an error response, without the API key.
+func (c *client) errorMessage(status int, body []byte) string {
 	if status == http.StatusUnauthorized || status == http.StatusForbidden { // may quote part of it
 		return ""
 	}
@@ -164,7 +164,7 @@ func (c *client) messageOf(status int, body []byte) string {
 	if c.cfg.APIKey != "" {
 		message = strings.ReplaceAll(message, c.cfg.APIKey, "***")
 	}
-	return fmt.Sprintf("%q", cut(strings.TrimSpace(message), maxMessageBytes))
+	return fmt.Sprintf("%q", truncateUTF8(strings.TrimSpace(message), maxMessageBytes))
 }
 
 func retryAfter(header http.Header) time.Duration {
@@ -178,14 +178,14 @@ func retryAfter(header http.Header) time.Duration {
 	return 0
 }
 
-// explain adds the provider's address and a fix to the error of a request.
-func (c *client) explain(err error) error {
+// wrapWithFix adds the provider's address and a fix to the error of a request.
+func (c *client) wrapWithFix(err error) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the embedding provider at %s fails for the field %s", c.endpoint.Host, c.cfg.To), Err: err,
 		Risk: "new and changed texts wait for their vectors; deletes and other fields still arrive",
 		Fix:  "wait if the provider has an outage; otherwise check url, model and dimensions under embed",
 	}
-	switch status, _ := statusOf(err); {
+	switch status, _ := httpStatusOf(err); {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		fault.Fix = "correct api_key under embed"
 	case status == http.StatusTooManyRequests:
@@ -222,9 +222,9 @@ func (f *floats) UnmarshalJSON(text []byte) error {
 // bytesPerValue is about the size of one dimension in JSON.
 const bytesPerValue = 13
 
-// encode returns a vector as a JSON array. Every number has a fraction or an exponent, so that a
-// search engine does not map the field as an integer.
-func encode(vector []float32) []byte {
+// encodeVector returns a vector as a JSON array. Every number has a fraction or an exponent, so
+// that a search engine does not map the field as an integer.
+func encodeVector(vector []float32) []byte {
 	out := append(make([]byte, 0, bytesPerValue*len(vector)), '[')
 	for _, value := range vector {
 		if out = strconv.AppendFloat(out, float64(value), 'g', -1, 32); value == float32(int32(value)) && math.Abs(float64(value)) < 1e6 {

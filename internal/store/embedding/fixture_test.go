@@ -128,7 +128,7 @@ func (f *fixture) Vectors(_ context.Context, fill string, ids, _ []string) (map[
 	return found, nil
 }
 
-func (f *fixture) Pending(_ context.Context, fill string, _ int) (ids []string, total int64, err error) {
+func (f *fixture) ListPending(_ context.Context, fill string, _ int) (ids []string, total int64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, d := range f.fills[fill] {
@@ -172,17 +172,17 @@ func (f *fixture) stored(id int) store.Document {
 	return f.fills[f.record.Newest().Name][strconv.Itoa(id)]
 }
 
-func (f *fixture) pending() int {
-	ids, _, _ := f.Pending(f.t.Context(), f.Answer().Record.Newest().Name, 0)
+func (f *fixture) countPending() int {
+	ids, _, _ := f.ListPending(f.t.Context(), f.Answer().Record.Newest().Name, 0)
 	return len(ids)
 }
 
-// finish does what a store does until no vector is pending.
-func (f *fixture) finish(docs []store.Document) {
+// embedAllPending does what a store does until no vector is pending.
+func (f *fixture) embedAllPending(docs []store.Document) {
 	f.t.Helper()
-	for began := time.Now(); f.pending() > 0; wait.For(f.t.Context(), 5*time.Second) {
+	for began := time.Now(); f.countPending() > 0; wait.For(f.t.Context(), 5*time.Second) {
 		if time.Since(began) > 48*time.Hour {
-			f.t.Fatalf("got %d pending vectors, want none", f.pending())
+			f.t.Fatalf("got %d pending vectors, want none", f.countPending())
 		}
 		if f.step.Maintain(f.t.Context(), f) == nil {
 			f.write(docs...)
@@ -199,8 +199,8 @@ func (f *fixture) wantVector(d store.Document, text string) {
 	}
 }
 
-// wantCurrent checks that the target has the documents with the vectors of their texts.
-func (f *fixture) wantCurrent(docs ...store.Document) {
+// wantCurrentVectors checks that the target has the documents with the vectors of their texts.
+func (f *fixture) wantCurrentVectors(docs ...store.Document) {
 	f.t.Helper()
 	for _, d := range docs {
 		var row struct {
@@ -216,7 +216,7 @@ func (f *fixture) wantCurrent(docs ...store.Document) {
 	}
 }
 
-func (f *fixture) wantPaid(after string, want int) {
+func (f *fixture) wantEmbeddedCount(after string, want int) {
 	f.t.Helper()
 	if got, _ := f.provider.TakeCounts(); got != want {
 		f.t.Errorf("after %s: got %d texts embedded, want %d", after, got, want)

@@ -39,15 +39,15 @@ type limits struct {
 	outage     error // if set, only the probe is sent, until it succeeds
 }
 
-// perMinute returns this process's share of tokens_per_minute; 0 if there is no limit.
-func (l *limits) perMinute(leader store.Leader) float64 {
+// tokensPerMinuteShare returns this process's share of tokens_per_minute; 0 if there is no limit.
+func (l *limits) tokensPerMinuteShare(leader store.Leader) float64 {
 	return float64(l.cfg.TokensPerMinute) / float64(max(leader.Answer().Processes, 1))
 }
 
-// requestTokens returns how many tokens one request may have.
-func (l *limits) requestTokens(leader store.Leader) int64 {
+// tokenLimitPerRequest returns how many tokens one request may have.
+func (l *limits) tokenLimitPerRequest(leader store.Leader) int64 {
 	tokens := int64(maxRequestTokens)
-	for _, limit := range []float64{l.perMinute(leader), float64(l.cfg.TokensPerDay)} {
+	for _, limit := range []float64{l.tokensPerMinuteShare(leader), float64(l.cfg.TokensPerDay)} {
 		if limit > 0 {
 			tokens = min(tokens, int64(limit/requestsPerMinute))
 		}
@@ -55,9 +55,9 @@ func (l *limits) requestTokens(leader store.Leader) int64 {
 	return tokens
 }
 
-// admit waits for a request's turn, and charges its tokens. It returns false if the provider is
-// unavailable, or if the turn comes after the deadline.
-func (l *limits) admit(ctx context.Context, leader store.Leader, tokens int64, edit bool, deadline time.Time) bool {
+// awaitRateLimit waits for a request's turn, and charges its tokens. It returns false if the
+// provider is unavailable, or if the turn comes after the deadline.
+func (l *limits) awaitRateLimit(ctx context.Context, leader store.Leader, tokens int64, edit bool, deadline time.Time) bool {
 	for {
 		l.mu.Lock()
 		now, turn := time.Now(), l.paidUntil
@@ -67,7 +67,7 @@ func (l *limits) admit(ctx context.Context, leader store.Leader, tokens int64, e
 		if turn.Before(l.pausedTo) {
 			turn = l.pausedTo
 		}
-		refused := l.blockedLocked(leader) != nil || turn.After(deadline) || now.After(deadline)
+		refused := l.whyBlockedLocked(leader) != nil || turn.After(deadline) || now.After(deadline)
 		admitted := !refused && !turn.After(now)
 		if admitted {
 			l.chargeLocked(leader, tokens)
@@ -88,7 +88,7 @@ func (l *limits) charge(leader store.Leader, tokens int64) {
 
 func (l *limits) chargeLocked(leader store.Leader, tokens int64) {
 	l.unreported += tokens
-	if rate := l.perMinute(leader); rate > 0 {
+	if rate := l.tokensPerMinuteShare(leader); rate > 0 {
 		if now := time.Now(); l.paidUntil.Before(now) {
 			l.paidUntil = now
 		}
@@ -96,9 +96,9 @@ func (l *limits) chargeLocked(leader store.Leader, tokens int64) {
 	}
 }
 
-// report stores the spent tokens in Raft, so that the daily limit covers all processes and survives
-// a restart.
-func (l *limits) report(ctx context.Context, leader store.Leader) error {
+// reportSpentTokens stores the spent tokens in Raft, so that the daily limit covers all processes
+// and survives a restart.
+func (l *limits) reportSpentTokens(ctx context.Context, leader store.Leader) error {
 	l.mu.Lock()
 	tokens := l.unreported
 	l.mu.Unlock()
@@ -114,14 +114,14 @@ func (l *limits) report(ctx context.Context, leader store.Leader) error {
 	return nil
 }
 
-// blocked returns why no text can be embedded now, or nil.
-func (l *limits) blocked(leader store.Leader) error {
+// whyBlocked returns why no text can be embedded now, or nil.
+func (l *limits) whyBlocked(leader store.Leader) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.blockedLocked(leader)
+	return l.whyBlockedLocked(leader)
 }
 
-func (l *limits) blockedLocked(leader store.Leader) error {
+func (l *limits) whyBlockedLocked(leader store.Leader) error {
 	answer, spent := leader.Answer(), l.unreported
 	if state := &answer.Record.Embedding; state.Day == record.DayOf(answer.Now) {
 		spent += state.Spent[l.cfg.To]
@@ -137,8 +137,8 @@ func (l *limits) blockedLocked(leader store.Leader) error {
 	}
 }
 
-// pause delays all requests after a failure, and returns the end of the delay.
-func (l *limits) pause(retryAfter time.Duration) time.Time {
+// delayRequests delays all requests after a failure, and returns the end of the delay.
+func (l *limits) delayRequests(retryAfter time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()

@@ -20,42 +20,44 @@ import (
 // part is a chunk of one write's documents, whose vectors are in memory together.
 type part struct {
 	step    *Step
-	call    call
+	call    writeContext
 	fill    string
 	embeds  []record.Embed
 	docs    []store.Document
 	refused map[string]error
 
-	missing []gap
+	missing []missingVector
 }
 
-// gap is a vector of a document that has not been computed for the current text yet. Meanwhile the
-// vector holds the previous values, if any.
-type gap struct {
+// missingVector is a vector of a document that has not been computed for the current text yet.
+// Meanwhile the vector holds the previous values, if any.
+type missingVector struct {
 	doc   *store.Document
 	embed int // index into part.embeds and Document.Vectors
 	text  *text
 }
 
-func (g gap) vector() *store.Vector { return &g.doc.Vectors[g.embed] }
+func (g missingVector) vector() *store.Vector { return &g.doc.Vectors[g.embed] }
 
-func (g gap) fill(values []byte) { g.vector().Values, g.vector().Source = values, g.text.source }
+func (g missingVector) setValues(values []byte) {
+	g.vector().Values, g.vector().Source = values, g.text.source
+}
 
 // write adds the vectors, and writes the documents, which were loaded at the time loaded.
 func (p *part) write(ctx context.Context, loaded time.Time) error {
-	p.findGaps()
-	if err := p.reuse(ctx, p.fill); err != nil {
+	p.findMissingVectors()
+	if err := p.reuseStoredVectors(ctx, p.fill); err != nil {
 		return err
 	}
 	known := &p.call.leader.Answer().Record
 	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == p.fill && !served.Lost() &&
 		served.Definition.Place == next.Definition.Place {
-		if err := p.reuse(ctx, served.Name); err != nil && !errors.Is(err, store.ErrLost) {
+		if err := p.reuseStoredVectors(ctx, served.Name); err != nil && !errors.Is(err, store.ErrLost) {
 			return err
 		}
 	}
 	for i := range p.embeds {
-		p.embed(ctx, i)
+		p.embedField(ctx, i)
 	}
 	if err := context.Cause(ctx); err != nil {
 		return err
@@ -69,21 +71,21 @@ func (p *part) write(ctx context.Context, loaded time.Time) error {
 	return err
 }
 
-// findGaps extracts the texts, and takes their vectors from the cache where it can.
-func (p *part) findGaps() {
+// findMissingVectors extracts the texts, and takes their vectors from the cache where it can.
+func (p *part) findMissingVectors() {
 	for i := range p.docs {
 		doc := &p.docs[i]
 		if doc.Body == nil {
 			continue
 		}
 		doc.Vectors = make([]store.Vector, len(p.embeds))
-		for n, t := range textsOf(doc.Body, p.embeds) {
+		for n, t := range extractTexts(doc.Body, p.embeds) {
 			if doc.Vectors[n].Field = p.embeds[n].To; t == nil {
 				continue
 			}
-			g := gap{doc, n, t}
+			g := missingVector{doc, n, t}
 			if values := p.step.cache.get(t.source); values != nil {
-				g.fill(values)
+				g.setValues(values)
 				p.step.counts.reused.Add(1)
 			} else {
 				p.missing = append(p.missing, g)
@@ -92,8 +94,9 @@ func (p *part) findGaps() {
 	}
 }
 
-// reuse copies the missing vectors that the target already stores under the given fill.
-func (p *part) reuse(ctx context.Context, fill string) error {
+// reuseStoredVectors copies the missing vectors that the target already stores under the given
+// fill.
+func (p *part) reuseStoredVectors(ctx context.Context, fill string) error {
 	if len(p.missing) == 0 {
 		return nil
 	}
@@ -108,10 +111,10 @@ func (p *part) reuse(ctx context.Context, fill string) error {
 	if err != nil {
 		return fmt.Errorf("reading the stored vectors: %w", err)
 	}
-	p.missing = slices.DeleteFunc(p.missing, func(g gap) bool {
+	p.missing = slices.DeleteFunc(p.missing, func(g missingVector) bool {
 		for _, v := range stored[g.doc.ID] {
 			if v.Source == g.text.source {
-				g.fill(v.Values)
+				g.setValues(v.Values)
 				p.step.counts.reused.Add(1)
 				return true
 			}
@@ -124,21 +127,21 @@ func (p *part) reuse(ctx context.Context, fill string) error {
 	return nil
 }
 
-// embed asks the provider for the missing vectors of one field.
-func (p *part) embed(ctx context.Context, embed int) {
-	gaps := slices.DeleteFunc(slices.Clone(p.missing), func(g gap) bool { return g.embed != embed })
-	flights, done := make([]flight, len(gaps)), make(chan struct{})
+// embedField asks the provider for the missing vectors of one field.
+func (p *part) embedField(ctx context.Context, embed int) {
+	gaps := slices.DeleteFunc(slices.Clone(p.missing), func(g missingVector) bool { return g.embed != embed })
+	flights, done := make([]inFlightText, len(gaps)), make(chan struct{})
 	var own []*text
 	for i, g := range gaps {
 		var isOwn bool
-		if flights[i], isOwn = p.step.cache.claim(g.text, done); isOwn {
+		if flights[i], isOwn = p.step.cache.claimText(g.text, done); isOwn {
 			own = append(own, g.text)
 		}
 	}
 	if provider := p.step.providerOf(p.embeds[embed]); provider != nil {
 		provider.embed(ctx, p.call, own)
 	}
-	p.step.cache.finish(own)
+	p.step.cache.storeResults(own)
 	close(done) // before waiting for other writes, which may be waiting for this one
 	for i, g := range gaps {
 		select {
@@ -148,7 +151,7 @@ func (p *part) embed(ctx context.Context, embed int) {
 		}
 		switch result := flights[i].text; {
 		case result.values != nil:
-			if g.fill(result.values); !slices.Contains(own, g.text) {
+			if g.setValues(result.values); !slices.Contains(own, g.text) {
 				p.step.counts.reused.Add(1)
 			}
 		case result.refusal != nil:
@@ -160,9 +163,9 @@ func (p *part) embed(ctx context.Context, embed int) {
 	}
 }
 
-// textsOf returns a document's text for each embed; nil where the text is NULL or blank. A value
-// other than a string is embedded as JSON.
-func textsOf(body []byte, embeds []record.Embed) []*text {
+// extractTexts returns a document's text for each embed; nil where the text is NULL or blank. A
+// value other than a string is embedded as JSON.
+func extractTexts(body []byte, embeds []record.Embed) []*text {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // a body is an object, or nil
 	texts := make([]*text, len(embeds))
@@ -171,8 +174,8 @@ func textsOf(body []byte, embeds []record.Embed) []*text {
 		if json.Unmarshal(fields[e.From], &whole) != nil {
 			whole = string(fields[e.From])
 		}
-		if content := cut(whole, e.MaxBytes); strings.TrimSpace(content) != "" {
-			texts[i] = &text{source: sourceOf(e, content), content: content, wasCut: len(content) < len(whole)}
+		if content := truncateUTF8(whole, e.MaxBytes); strings.TrimSpace(content) != "" {
+			texts[i] = &text{source: vectorSourceHash(e, content), content: content, wasCut: len(content) < len(whole)}
 		}
 	}
 	return texts
@@ -180,20 +183,20 @@ func textsOf(body []byte, embeds []record.Embed) []*text {
 
 // TextOf returns the text that a document sends to the provider, and whether it was cut.
 func TextOf(body []byte, e record.Embed) (content string, wasCut bool) {
-	if t := textsOf(body, []record.Embed{e})[0]; t != nil {
+	if t := extractTexts(body, []record.Embed{e})[0]; t != nil {
 		return t.content, t.wasCut
 	}
 	return "", false
 }
 
-// sourceOf returns store.Vector.Source, which begins with the model's hash.
-func sourceOf(e record.Embed, content string) string {
+// vectorSourceHash returns store.Vector.Source, which begins with the model's hash.
+func vectorSourceHash(e record.Embed, content string) string {
 	hash := sha256.Sum256([]byte(content))
 	return e.Model + hex.EncodeToString(hash[:16])
 }
 
-// cut returns at most limit bytes of s, and splits no character.
-func cut(s string, limit int) string {
+// truncateUTF8 returns at most limit bytes of s, and splits no character.
+func truncateUTF8(s string, limit int) string {
 	if len(s) <= limit {
 		return s
 	}

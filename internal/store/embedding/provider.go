@@ -62,18 +62,18 @@ type text struct {
 	refusal error
 }
 
-// call is the context of one write.
-type call struct {
+// writeContext is the context of one write.
+type writeContext struct {
 	leader   store.Leader
 	edit     bool      // the write is small, and has priority over large writes
 	deadline time.Time // no request starts later
 }
 
 // embed sets the results of texts, in as many requests as the limits require.
-func (p *provider) embed(ctx context.Context, c call, texts []*text) {
+func (p *provider) embed(ctx context.Context, c writeContext, texts []*text) {
 	for len(texts) > 0 {
 		n, tokens := 1, EstimateTokens(texts[0].content)
-		for limit := p.limits.requestTokens(c.leader); n < min(len(texts), int(p.batchSize.Load())); n++ {
+		for limit := p.limits.tokenLimitPerRequest(c.leader); n < min(len(texts), int(p.batchSize.Load())); n++ {
 			if tokens += EstimateTokens(texts[n].content); tokens > limit {
 				break
 			}
@@ -85,9 +85,9 @@ func (p *provider) embed(ctx context.Context, c call, texts []*text) {
 
 // embedBatch sends texts in one request. If the request fails while the probe alone succeeds, it
 // halves the batch to find the text that the provider refuses.
-func (p *provider) embedBatch(ctx context.Context, c call, texts []*text) {
+func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text) {
 	for attempt := 1; ; attempt++ {
-		err := p.request(ctx, c, texts)
+		err := p.sendWithinLimits(ctx, c, texts)
 		if err == nil {
 			p.limits.resetBackoff()
 			if size := p.batchSize.Load(); len(texts) == int(size) {
@@ -96,13 +96,13 @@ func (p *provider) embedBatch(ctx context.Context, c call, texts []*text) {
 			return
 		}
 		outage := err
-		if mayBlameText(err) {
-			outage = p.request(ctx, c, nil)
+		if mayBeCausedByText(err) {
+			outage = p.sendWithinLimits(ctx, c, nil)
 		}
-		switch status, _ := statusOf(err); {
+		switch status, _ := httpStatusOf(err); {
 		case errors.Is(outage, errNoTurn) || ctx.Err() != nil:
 		case outage != nil:
-			p.fail(outage)
+			p.recordOutage(outage)
 			if status == 0 {
 				p.batchSize.Store(min(p.batchSize.Load(), int64(len(texts)+1)/2))
 			}
@@ -118,28 +118,28 @@ func (p *provider) embedBatch(ctx context.Context, c call, texts []*text) {
 	}
 }
 
-// fail starts or prolongs an outage.
-func (p *provider) fail(err error) {
-	_, retryAfter := statusOf(err)
-	p.limits.pause(retryAfter)
-	p.limits.setOutage(p.client.explain(err))
+// recordOutage starts or prolongs an outage.
+func (p *provider) recordOutage(err error) {
+	_, retryAfter := httpStatusOf(err)
+	p.limits.delayRequests(retryAfter)
+	p.limits.setOutage(p.client.wrapWithFix(err))
 }
 
-// request sends texts when their turn has come, and repeats them after status 429.
-func (p *provider) request(ctx context.Context, c call, texts []*text) error {
+// sendWithinLimits sends texts when their turn has come, and repeats them after status 429.
+func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts []*text) error {
 	tokens := EstimateTokens(Probe)
 	for _, t := range texts {
 		tokens += EstimateTokens(t.content)
 	}
-	release, ok := acquire(ctx, p.slots, p.editSlot, c.edit)
+	release, ok := acquireToken(ctx, p.slots, p.editSlot, c.edit)
 	if !ok {
 		return errNoTurn
 	}
 	defer release()
-	for p.limits.admit(ctx, c.leader, tokens, c.edit, c.deadline) {
+	for p.limits.awaitRateLimit(ctx, c.leader, tokens, c.edit, c.deadline) {
 		err := p.send(ctx, c.leader, texts, tokens)
-		status, retryAfter := statusOf(err)
-		if status != http.StatusTooManyRequests || p.limits.pause(retryAfter).After(c.deadline) {
+		status, retryAfter := httpStatusOf(err)
+		if status != http.StatusTooManyRequests || p.limits.delayRequests(retryAfter).After(c.deadline) {
 			return err
 		}
 	}
@@ -153,7 +153,7 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 		input = append(input, t.content)
 	}
 	vectors, tokens, err := p.client.embed(ctx, input)
-	if status, _ := statusOf(err); status != 0 { // after other errors, the provider may still bill
+	if status, _ := httpStatusOf(err); status != 0 { // after other errors, the provider may still bill
 		p.limits.charge(leader, -estimate)
 	}
 	if err != nil {
@@ -167,7 +167,7 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 	}
 	p.dimensions.Store(int64(len(vectors[0])))
 	for i, t := range texts {
-		if t.values = encode(vectors[i+1]); t.wasCut {
+		if t.values = encodeVector(vectors[i+1]); t.wasCut {
 			p.counts.cut.Add(1)
 		}
 	}
@@ -175,20 +175,22 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 	return nil
 }
 
-// maintain ends an outage once the probe succeeds, and returns why the provider is unavailable.
-func (p *provider) maintain(ctx context.Context, leader store.Leader) error {
+// probeAndReport ends an outage once the probe succeeds, and returns why the provider is
+// unavailable.
+func (p *provider) probeAndReport(ctx context.Context, leader store.Leader) error {
 	if p.limits.probeDue() {
 		if err := p.send(ctx, leader, nil, 0); err != nil {
-			p.fail(err)
+			p.recordOutage(err)
 		} else {
 			p.limits.setOutage(nil)
 		}
 	}
-	return cmp.Or(p.limits.report(ctx, leader), p.limits.blocked(leader))
+	return cmp.Or(p.limits.reportSpentTokens(ctx, leader), p.limits.whyBlocked(leader))
 }
 
-// acquire takes a token from a semaphore. A small write (edit) may take the extra token instead.
-func acquire(ctx context.Context, tokens, extra chan struct{}, edit bool) (release func(), ok bool) {
+// acquireToken takes a token from a semaphore. A small write (edit) may take the extra token
+// instead.
+func acquireToken(ctx context.Context, tokens, extra chan struct{}, edit bool) (release func(), ok bool) {
 	if !edit {
 		extra = nil
 	}

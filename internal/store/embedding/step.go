@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// patience is how long a write may keep starting provider requests. With requestTimeout, it
-	// stays below maxAge.
-	patience = 20 * time.Second
+	// requestWindow is how long a write may keep starting provider requests. With requestTimeout,
+	// it stays below maxAge.
+	requestWindow = 20 * time.Second
 	// maxAge is the longest allowed time between loading and writing a document, as in the store.
 	maxAge = time.Minute
 	// editDocuments is the size of the largest write that counts as an edit, which has priority.
@@ -77,7 +77,7 @@ func (s *Step) providerOf(e record.Embed) (found *provider) {
 func (s *Step) Available(leader store.Leader, embeds []record.Embed) bool {
 	return !slices.ContainsFunc(embeds, func(e record.Embed) bool {
 		p := s.providerOf(e)
-		return p == nil || p.limits.blocked(leader) != nil
+		return p == nil || p.limits.whyBlocked(leader) != nil
 	})
 }
 
@@ -88,7 +88,7 @@ func (s *Step) Maintain(ctx context.Context, leader store.Leader) (err error) {
 	}
 	defer s.maintaining.Store(false)
 	for _, p := range s.providers {
-		err = cmp.Or(err, p.maintain(ctx, leader))
+		err = cmp.Or(err, p.probeAndReport(ctx, leader))
 	}
 	return err
 }
@@ -104,7 +104,7 @@ func (s *Step) Counts() record.EmbedCounts {
 // billed their texts.
 func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
 	began := time.Now()
-	c := call{leader: leader, edit: len(docs) <= editDocuments, deadline: began.Add(patience)}
+	c := writeContext{leader: leader, edit: len(docs) <= editDocuments, deadline: began.Add(requestWindow)}
 	var (
 		running  sync.WaitGroup
 		mu       sync.Mutex
@@ -112,7 +112,7 @@ func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embe
 	)
 	refused := map[string]error{}
 	for len(docs) > 0 {
-		release, ok := acquire(ctx, s.parts, s.editPart, c.edit)
+		release, ok := acquireToken(ctx, s.parts, s.editPart, c.edit)
 		if !ok {
 			break
 		}
@@ -153,20 +153,20 @@ func (s *Step) partSize(embeds []record.Embed) int {
 	return int(max(min(batch, partBytes/(bytesPerValue*dimensions)), 1))
 }
 
-// Try adds vectors to a sample document, with one request to each provider. A document
+// EmbedSample adds vectors to a sample document, with one request to each provider. A document
 // without a text gets the probe's vector.
-func (s *Step) Try(ctx context.Context, doc *store.Document) error {
+func (s *Step) EmbedSample(ctx context.Context, doc *store.Document) error {
 	for _, p := range s.providers {
 		e, input := p.client.cfg.Embed(), []string{Probe}
-		if texts := textsOf(doc.Body, []record.Embed{e}); texts[0] != nil {
+		if texts := extractTexts(doc.Body, []record.Embed{e}); texts[0] != nil {
 			input = append(input, texts[0].content)
 		}
 		vectors, _, err := p.client.embed(ctx, input)
 		if err != nil {
-			return fmt.Errorf("embedding a sample text: %w", p.client.explain(err))
+			return fmt.Errorf("embedding a sample text: %w", p.client.wrapWithFix(err))
 		}
 		last := len(input) - 1
-		doc.Vectors = append(doc.Vectors, store.Vector{Field: e.To, Values: encode(vectors[last]), Source: sourceOf(e, input[last])})
+		doc.Vectors = append(doc.Vectors, store.Vector{Field: e.To, Values: encodeVector(vectors[last]), Source: vectorSourceHash(e, input[last])})
 	}
 	return nil
 }

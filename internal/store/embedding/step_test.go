@@ -17,13 +17,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func simulate(t *testing.T, cfg Config, test func(*testing.T, *fixture)) {
+func withFixture(t *testing.T, cfg Config, test func(*testing.T, *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { test(t, newFixture(t, cfg)) })
 }
 
-func TestWrite_PaysForEachTextOnce(t *testing.T) {
-	simulate(t, Config{}, func(t *testing.T, f *fixture) {
+func TestWrite_SendsEachTextToProviderOnce(t *testing.T) {
+	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 		f.provider.Fail(devembed.Reordered)
 		docs := documents(500, "cup", 1)
 		f.writeErr = errors.New("the target is down")
@@ -32,18 +32,18 @@ func TestWrite_PaysForEachTextOnce(t *testing.T) {
 		}
 		f.writeErr = nil
 		f.write(docs...)
-		f.wantPaid("a retried load", 500)
-		f.wantCurrent(docs...)
+		f.wantEmbeddedCount("a retried load", 500)
+		f.wantCurrentVectors(docs...)
 
 		f.restart()
 		docs = documents(500, "cup", 2)
 		f.write(docs...)
-		f.wantPaid("a restart and new prices", 0)
-		f.wantCurrent(docs...)
+		f.wantEmbeddedCount("a restart and new prices", 0)
+		f.wantCurrentVectors(docs...)
 
 		served := f.reindex()
 		f.write(docs...)
-		f.wantPaid("a rebuild", 0)
+		f.wantEmbeddedCount("a rebuild", 0)
 
 		f.latency = func(int) time.Duration { return time.Second }
 		copy(docs, documents(5, "mug", 2))
@@ -51,8 +51,8 @@ func TestWrite_PaysForEachTextOnce(t *testing.T) {
 		both.Go(func() { f.writeTo(served, docs...) })
 		f.write(docs...)
 		both.Wait()
-		f.wantPaid("a change of 1% in both fills", 5)
-		f.wantCurrent(docs...)
+		f.wantEmbeddedCount("a change of 1% in both fills", 5)
+		f.wantCurrentVectors(docs...)
 		if got, want := f.step.Counts(), (record.EmbedCounts{Tokens: 54, Embedded: 5, Reused: 1495}); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
@@ -60,22 +60,22 @@ func TestWrite_PaysForEachTextOnce(t *testing.T) {
 }
 
 func TestWrite_CutsLongTextsAndSkipsEmptyOnes(t *testing.T) {
-	simulate(t, Config{MaxBytes: 16}, func(t *testing.T, f *fixture) {
+	withFixture(t, Config{MaxBytes: 16}, func(t *testing.T, f *fixture) {
 		f.write(document(0, "was here", 1))
 		f.write(document(0, " ", 1), document(1, "茶茶茶茶茶茶", 1), document(2, "茶茶茶茶茶杯", 1),
 			store.Document{ID: "3", Body: []byte(`{"text":null}`)}, store.Document{ID: "4", Body: []byte(`{"text":["a", 1]}`)})
-		f.wantPaid("equal, empty and other texts", 3)
+		f.wantEmbeddedCount("equal, empty and other texts", 3)
 		f.wantVector(f.stored(1), "茶茶茶茶茶")
 		f.wantVector(f.stored(2), "茶茶茶茶茶")
 		f.wantVector(f.stored(4), `["a", 1]`)
-		if f.stored(0).Vectors[0].Values != nil || f.stored(3).Vectors[0].Values != nil || f.pending() > 0 || f.step.Counts().Cut != 1 {
+		if f.stored(0).Vectors[0].Values != nil || f.stored(3).Vectors[0].Values != nil || f.countPending() > 0 || f.step.Counts().Cut != 1 {
 			t.Errorf("got %+v, %+v and %+v, want no vectors, and one cut text", f.stored(0), f.stored(3), f.step.Counts())
 		}
 	})
 }
 
 func TestWrite_RefusedTextBlocksNoOther(t *testing.T) {
-	simulate(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 		docs := documents(100, "cup", 1)
 		f.write(docs[37])
 		docs[37] = document(37, devembed.Poison, 2)
@@ -86,8 +86,8 @@ func TestWrite_RefusedTextBlocksNoOther(t *testing.T) {
 		if got.Vectors[0].Values != nil || string(got.Body) != string(docs[37].Body) || got.StoredHash() == store.Hash(got.Body) {
 			t.Errorf("got %+v, want the new price, no vector, and a hash that differs", got)
 		}
-		f.wantCurrent(slices.Delete(docs, 37, 38)...)
-		f.wantPaid("one refusal", 100)
+		f.wantCurrentVectors(slices.Delete(docs, 37, 38)...)
+		f.wantEmbeddedCount("one refusal", 100)
 	})
 }
 
@@ -97,13 +97,13 @@ func TestWrite_OutageDelaysOnlyVectors(t *testing.T) {
 		devembed.Short: "vectors for", devembed.WrongDimensions: "another model", devembed.OtherModel: "another model",
 	} {
 		t.Run(string(fault), func(t *testing.T) {
-			simulate(t, Config{}, func(t *testing.T, f *fixture) {
+			withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 				f.write(documents(300, "cup", 1)...)
 				f.restart()
 				f.provider.Fail(fault)
 				docs, began := documents(400, "mug", 2), time.Now()
-				if refused := f.write(docs...); len(refused) > 0 || f.pending() != 400 || time.Since(began) > requestTimeout {
-					t.Fatalf("got %d refused and %d pending after %s, want all pending within 30s", len(refused), f.pending(), time.Since(began))
+				if refused := f.write(docs...); len(refused) > 0 || f.countPending() != 400 || time.Since(began) > requestTimeout {
+					t.Fatalf("got %d refused and %d pending after %s, want all pending within 30s", len(refused), f.countPending(), time.Since(began))
 				}
 				f.wantVector(f.stored(7), fmt.Sprintf("%-30s%10d", "cup", 7))
 				if err := f.step.Maintain(t.Context(), f); !strings.Contains(fmt.Sprint(err), want) {
@@ -118,16 +118,16 @@ func TestWrite_OutageDelaysOnlyVectors(t *testing.T) {
 				}
 
 				f.provider.Fail(devembed.None)
-				f.finish(docs)
-				f.wantCurrent(docs...)
-				f.wantPaid("the outage", 400)
+				f.embedAllPending(docs)
+				f.wantCurrentVectors(docs...)
+				f.wantEmbeddedCount("the outage", 400)
 			})
 		})
 	}
 }
 
 func TestWrite_HonorsRetryAfter(t *testing.T) {
-	simulate(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 		f.provider.Fail(devembed.RateLimited)
 		time.AfterFunc(time.Second, func() { f.provider.Fail(devembed.None) })
 		began := time.Now()
@@ -135,7 +135,7 @@ func TestWrite_HonorsRetryAfter(t *testing.T) {
 		if _, requests := f.provider.TakeCounts(); requests != 2 || time.Since(began) != devembed.RetryAfter*time.Second {
 			t.Errorf("got %d requests in %s, want 2 in %d s", requests, time.Since(began), devembed.RetryAfter)
 		}
-		f.wantCurrent(document(1, "cup", 1))
+		f.wantCurrentVectors(document(1, "cup", 1))
 		for value, want := range map[string]time.Duration{
 			"1.5": 1500 * time.Millisecond, "1e99": time.Hour, "NaN": 0, "": 0, time.Now().Add(time.Minute).UTC().Format(http.TimeFormat): time.Minute,
 		} {
@@ -147,23 +147,23 @@ func TestWrite_HonorsRetryAfter(t *testing.T) {
 }
 
 func TestWrite_ShrinksBatchesForSlowProvider(t *testing.T) {
-	simulate(t, Config{}, func(_ *testing.T, f *fixture) {
+	withFixture(t, Config{}, func(_ *testing.T, f *fixture) {
 		f.latency = func(texts int) time.Duration { return time.Duration(texts) * time.Second }
 		docs := documents(300, "cup", 1)
 		f.write(docs...)
-		f.finish(docs)
-		f.wantCurrent(docs...)
+		f.embedAllPending(docs)
+		f.wantCurrentVectors(docs...)
 	})
 }
 
-func TestWrite_SharesRateLimitAndPutsEditsFirst(t *testing.T) {
-	simulate(t, Config{TokensPerMinute: 8000}, func(t *testing.T, f *fixture) {
+func TestWrite_SharesRateLimitAndPrioritizesSmallWrites(t *testing.T) {
+	withFixture(t, Config{TokensPerMinute: 8000}, func(t *testing.T, f *fixture) {
 		f.processes = 2
 		docs, began := documents(1000, "cup", 1), time.Now()
 		var bulk sync.WaitGroup
 		bulk.Go(func() {
 			f.write(docs...)
-			f.finish(docs)
+			f.embedAllPending(docs)
 		})
 		wait.For(t.Context(), 10*time.Second)
 		edit := document(2000, "an edit", 1)
@@ -171,7 +171,7 @@ func TestWrite_SharesRateLimitAndPutsEditsFirst(t *testing.T) {
 			t.Errorf("got the edit after %s, want no wait", time.Since(began)-10*time.Second)
 		}
 		bulk.Wait()
-		f.wantCurrent(append(docs, edit)...)
+		f.wantCurrentVectors(append(docs, edit)...)
 		if rate := float64(f.step.Counts().Tokens) / time.Since(began).Minutes(); rate > 4000 || rate < 3000 {
 			t.Errorf("got %.0f tokens per minute, want almost half of 8,000", rate)
 		}
@@ -179,7 +179,7 @@ func TestWrite_SharesRateLimitAndPutsEditsFirst(t *testing.T) {
 }
 
 func TestWrite_DailyLimitSurvivesRestart(t *testing.T) {
-	simulate(t, Config{TokensPerDay: 2000}, func(t *testing.T, f *fixture) {
+	withFixture(t, Config{TokensPerDay: 2000}, func(t *testing.T, f *fixture) {
 		docs := documents(300, "cup", 1)
 		for range 2 {
 			f.write(docs...)
@@ -188,25 +188,25 @@ func TestWrite_DailyLimitSurvivesRestart(t *testing.T) {
 			}
 			f.restart()
 		}
-		if texts, _ := f.provider.TakeCounts(); texts < 180 || texts > 210 || f.pending() != 300-texts {
-			t.Errorf("got %d texts of 10 tokens and %d pending, want about 200 and the rest", texts, f.pending())
+		if texts, _ := f.provider.TakeCounts(); texts < 180 || texts > 210 || f.countPending() != 300-texts {
+			t.Errorf("got %d texts of 10 tokens and %d pending, want about 200 and the rest", texts, f.countPending())
 		}
 		wait.For(t.Context(), 24*time.Hour)
-		f.finish(docs)
-		f.wantCurrent(docs...)
+		f.embedAllPending(docs)
+		f.wantCurrentVectors(docs...)
 	})
 }
 
 func TestWrite_NeverMixesModels(t *testing.T) {
-	simulate(t, Config{}, func(t *testing.T, f *fixture) {
+	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 		f.write(document(1, "cup", 1), document(2, "pot", 1))
 		f.cfg.Model = "large"
 		served := f.reindex()
 		docs := []store.Document{document(1, "mug", 2), document(2, "pot", 2)}
 		f.write(docs...)
-		f.wantCurrent(docs...)
+		f.wantCurrentVectors(docs...)
 		f.writeTo(served, docs...)
-		f.wantPaid("a new model", 4)
+		f.wantEmbeddedCount("a new model", 4)
 		f.cfg.Model = "small"
 		f.wantVector(f.fills[served.Name]["1"], "cup")
 		f.wantVector(f.fills[served.Name]["2"], "pot")
@@ -217,7 +217,7 @@ func TestWrite_NeverMixesModels(t *testing.T) {
 }
 
 func TestWrite_BoundsVectorsInMemory(t *testing.T) {
-	simulate(t, Config{Dimensions: 3072, BatchSize: 2048}, func(t *testing.T, f *fixture) {
+	withFixture(t, Config{Dimensions: 3072, BatchSize: 2048}, func(t *testing.T, f *fixture) {
 		f.provider.Dimensions = 3072
 		f.write(documents(120, "cup", 1)...)
 		if f.largest > partBytes || f.largest < partBytes/2 {
@@ -225,7 +225,7 @@ func TestWrite_BoundsVectorsInMemory(t *testing.T) {
 		}
 		var c cache
 		for i := range 100 {
-			c.finish([]*text{{source: fmt.Sprint(i), values: make([]byte, 0, 1<<20)}})
+			c.storeResults([]*text{{source: fmt.Sprint(i), values: make([]byte, 0, 1<<20)}})
 		}
 		if n := len(c.fresh) + len(c.stale); n > 2*cacheBytes>>20 || c.get("85") == nil {
 			t.Errorf("got %d MiB in the cache, want the last 16 to 32", n)
@@ -234,7 +234,7 @@ func TestWrite_BoundsVectorsInMemory(t *testing.T) {
 }
 
 func TestWrite_RefusesStaleDocuments(t *testing.T) {
-	simulate(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
+	withFixture(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
 		f.step.parts <- struct{}{}
 		time.AfterFunc(2*maxAge, func() { <-f.step.parts })
 		if _, err := f.step.Write(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(20, "cup", 1)); err == nil || len(f.fills) > 0 {
@@ -243,17 +243,17 @@ func TestWrite_RefusesStaleDocuments(t *testing.T) {
 	})
 }
 
-func TestTry_ExplainsFailuresWithoutSecrets(t *testing.T) {
+func TestEmbedSample_ExplainsFailuresWithoutSecrets(t *testing.T) {
 	for want, change := range map[string]func(*fixture){
 		"correct api_key":                  func(f *fixture) { f.provider.APIKey = "another" },
 		"no such route, with the key ***":  func(f *fixture) { f.cfg.URL = "http://user:" + apiKey + "@provider/v2?key=" + apiKey },
 		"with 32 dimensions instead of 64": func(f *fixture) { f.cfg.Dimensions = 64 },
 		"no response":                      func(f *fixture) { f.cfg.URL += "?key=" + apiKey; f.provider.Fail(devembed.Silent) },
 	} {
-		simulate(t, Config{}, func(t *testing.T, f *fixture) {
+		withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 			change(f)
 			f.restart()
-			err := f.step.Try(t.Context(), &store.Document{})
+			err := f.step.EmbedSample(t.Context(), &store.Document{})
 			if got := fmt.Sprintf("%v %+v %#v", err, f.cfg, f.cfg); !strings.Contains(got, want) || strings.Contains(got, apiKey) {
 				t.Errorf("got %s, want %q and no key", got, want)
 			}
@@ -261,10 +261,10 @@ func TestTry_ExplainsFailuresWithoutSecrets(t *testing.T) {
 	}
 }
 
-func TestEncode_KeepsFractions(t *testing.T) {
+func TestEncodeVector_FormatsEveryNumberAsFloat(t *testing.T) {
 	var got floats
-	if err := got.UnmarshalJSON([]byte(`[0, -1, 0.25, 1e-9, 2000000]`)); err != nil || string(encode(got)) != "[0.0,-1.0,0.25,1e-09,2e+06]" {
-		t.Errorf("got %s and %v", encode(got), err)
+	if err := got.UnmarshalJSON([]byte(`[0, -1, 0.25, 1e-9, 2000000]`)); err != nil || string(encodeVector(got)) != "[0.0,-1.0,0.25,1e-09,2e+06]" {
+		t.Errorf("got %s and %v", encodeVector(got), err)
 	}
 	if err := got.UnmarshalJSON([]byte(`"AADAfw=="`)); err == nil {
 		t.Error("got no error for NaN")
@@ -272,8 +272,8 @@ func TestEncode_KeepsFractions(t *testing.T) {
 }
 
 // A change of these values would make every installation pay for all of its texts again.
-func TestSource_IsFrozen(t *testing.T) {
-	if got := sourceOf(Config{Model: "text-embedding-3-small"}.Embed(), Probe); got != "79277a9870c7e5b0222016f76f18a16c3fc2310a" {
+func TestVectorSourceHash_IsStableAcrossReleases(t *testing.T) {
+	if got := vectorSourceHash(Config{Model: "text-embedding-3-small"}.Embed(), Probe); got != "79277a9870c7e5b0222016f76f18a16c3fc2310a" {
 		t.Errorf("got %s", got)
 	}
 }

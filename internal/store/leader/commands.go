@@ -45,7 +45,7 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 	}
 	command := &storeCommand{o, s, known, live}
 	do := map[string]func(context.Context) (api.Result, error){
-		"rebuild": command.rebuild, "verify": command.verify, "retry": command.retry, "adopt": command.adopt, "drop": command.drop,
+		"rebuild": command.rebuild, "verify": command.verify, "retry": command.retryRejected, "adopt": command.adopt, "drop": command.drop,
 	}[o.Do]
 	if do == nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown store command %q", o.Do), "", "use rebuild, verify, retry, adopt or drop")
@@ -53,16 +53,16 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 	return do(ctx)
 }
 
-// commit applies edit to the record, unless the command is a dry run, and returns text as the
-// result.
-func (o *storeCommand) commit(ctx context.Context, text string, edit func(*record.Record)) (api.Result, error) {
+// applyUnlessDryRun applies edit to the record, unless the command is a dry run, and returns text
+// as the result.
+func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit func(*record.Record)) (api.Result, error) {
 	if o.DryRun {
 		return api.Result{Text: text}, nil
 	}
 	if len(o.live) == 0 && o.Do != "drop" {
 		text += " No process is running the store: the command takes effect once 'kafkasync stores' runs."
 	}
-	_, err := o.leader.change(ctx, o.Store, edit)
+	_, err := o.leader.updateRecord(ctx, o.Store, edit)
 	return api.Result{Done: err == nil, Text: text}, err
 }
 
@@ -73,7 +73,7 @@ func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	} else if d.InPlace {
 		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
 	}
-	return o.commit(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
+	return o.applyUnlessDryRun(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
 		newest := r.Newest()
 		newest.Outdated = record.Ordered
 		r.EnsureFill(newest.Definition, time.Now())
@@ -90,17 +90,17 @@ func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
 			"complete; 'kafkasync store list' shows the progress")
 	}
 	id := 0
-	result, err := o.commit(ctx, fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' "+
+	result, err := o.applyUnlessDryRun(ctx, fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' "+
 		"shows the result.", o.Store), func(r *record.Record) {
-		id = r.Verify(o.Repair, time.Now().UTC().Truncate(time.Millisecond)).ID
+		id = r.StartVerification(o.Repair, time.Now().UTC().Truncate(time.Millisecond)).ID
 	})
 	result.Verification = id
 	return result, err
 }
 
-// retry makes the rejected documents due for a retry. If a fill has more than it lists, retry
-// clears the list, which triggers resendRejected.
-func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
+// retryRejected makes the rejected documents due for a retry. If a fill has more than it lists,
+// retry clears the list, which triggers resendRejected.
+func (o *storeCommand) retryRejected(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, f := range o.known.Fills() {
 		switch {
@@ -111,7 +111,7 @@ func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
 			text = fmt.Sprintf("The rejected documents of store %s are being retried. 'kafkasync store list' shows any that are still rejected.", o.Store)
 		}
 	}
-	return o.commit(ctx, text, func(r *record.Record) {
+	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
 		for _, f := range r.Fills() {
 			if f.Retried = (time.Time{}); f.MoreRefused {
 				f.Refused = nil
@@ -128,13 +128,13 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	}
 	if at := slices.IndexFunc(o.live, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
 		text := fmt.Sprintf("Store %s is being reindexed with the new query. Documents that the new query does not return will be deleted.", o.Store)
-		return o.commit(ctx, text, func(r *record.Record) { r.Adopted = o.live[at].Definition.Hash })
+		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Adopted = o.live[at].Definition.Hash })
 	}
 	text := fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
-	f, served, held := o.known.Newest(), o.known.Served, o.leader.holdOf(o.Store, &o.known) != nil
+	f, served, held := o.known.Newest(), o.known.Served, o.leader.pendingConfirmation(o.Store, &o.known) != nil
 	switch {
-	case !held && served != nil && served.Passes.Held() > 0:
-		return o.commit(ctx, text, func(r *record.Record) { r.AdoptPasses(time.Now().UTC().Truncate(time.Millisecond)) })
+	case !held && served != nil && served.Passes.WithheldDeletes() > 0:
+		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveWithheldDeletes(time.Now().UTC().Truncate(time.Millisecond)) })
 	case served != nil && served.Resending && (f == served || held && !served.Adopt && served.Stage == record.Filling):
 		f = served
 	case f == served || f.Definition.InPlace && !held:
@@ -144,15 +144,16 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 		text = fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, regardless of how many documents it has. "+
 			"If an existing index has the same name as the store's alias (the index setting), that index is deleted.", o.Store)
 	}
-	return o.commit(ctx, text, func(r *record.Record) {
+	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
 		if same := r.Fill(f.Name); same != nil {
 			same.Adopt = true
 		}
 	})
 }
 
-// holdOf returns the error of a fill that waits for 'store adopt'; nil if no fill does.
-func (s *Leader) holdOf(name string, known *record.Record) *kafkasync.Fault {
+// pendingConfirmation returns the error of a fill that waits for 'store adopt'; nil if no fill
+// does.
+func (s *Leader) pendingConfirmation(name string, known *record.Record) *kafkasync.Fault {
 	h, live := s.stateOf(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,7 +190,7 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 	}
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
 		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.Newest().Definition.Place)
-	return o.commit(ctx, text, func(r *record.Record) { *r = record.Record{} })
+	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { *r = record.Record{} })
 }
 
 // cleanUpFills cancels the backfills of fills and deletes their consumer groups. Failures are only

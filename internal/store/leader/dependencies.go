@@ -29,8 +29,9 @@ type decodedRecords struct {
 	byText map[string]*record.Record
 }
 
-// of returns the decoded records, by store. An invalid record is empty; the status shows its error.
-func (d *decodedRecords) of(texts map[string]string) map[string]*record.Record {
+// decodeAll returns the decoded records, by store. An invalid record is empty; the status shows its
+// error.
+func (d *decodedRecords) decodeAll(texts map[string]string) map[string]*record.Record {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	byName, byText := make(map[string]*record.Record, len(texts)), make(map[string]*record.Record, len(texts))
@@ -48,13 +49,13 @@ func (d *decodedRecords) of(texts map[string]string) map[string]*record.Record {
 
 // Fills returns the active fills of a pipeline, sorted by store. Their traces are read-only.
 func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
-	records := s.decoded.of(s.records.Stores())
+	records := s.decoded.decodeAll(s.records.Stores())
 	for _, name := range slices.Sorted(maps.Keys(records)) {
 		known := records[name]
 		for _, f := range known.Fills() {
 			if f.Definition.Pipeline == pipeline {
 				all = append(all, dependency.Fill{
-					Store: name, Name: f.Name, Group: record.Group(s.cfg.Name, name, f.Name), Table: f.Definition.Table, Started: f.Started(), Trace: f.Trace,
+					Store: name, Name: f.Name, Group: record.GroupName(s.cfg.Name, name, f.Name), Table: f.Definition.Table, Started: f.Started(), Trace: f.Trace,
 				})
 			}
 		}
@@ -64,8 +65,8 @@ func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
 
 // Targets returns the tables of a pipeline's database that the configured stores write.
 func (s *Leader) Targets(pipeline string) []string {
-	cfg := config.Config{Pipelines: s.cfg.Pipelines, Stores: s.configured().Stores} // a reload has only stores
-	return cfg.TargetsIn(pipeline)
+	cfg := config.Config{Pipelines: s.cfg.Pipelines, Stores: s.currentConfig().Stores} // a reload has only stores
+	return cfg.TargetTablesIn(pipeline)
 }
 
 // Changed returns a channel that is closed when this node has changed the record of a store.
@@ -77,7 +78,7 @@ func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string
 	h, _ := s.stateOf(f.Store, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	_, err := s.change(ctx, f.Store, func(known *record.Record) {
+	_, err := s.updateRecord(ctx, f.Store, func(known *record.Record) {
 		if same := known.Fill(f.Name); same != nil {
 			same.RequestPass(why, after)
 		}
@@ -85,10 +86,10 @@ func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string
 	return err
 }
 
-// gateDependencies removes the dependencies from an event while any node is too old to track them.
-// If such a node became leader, it would also wait for table rules for the tables that only stores
-// need. Meanwhile a new fill relies on regular passes.
-func (s *Leader) gateDependencies(ctx context.Context, name string, e *record.Event) {
+// dropTraceIfNodesOutdated removes the dependencies from an event while any node is too old to
+// track them. If such a node became leader, it would also wait for table rules for the tables that
+// only stores need. Meanwhile a new fill relies on regular passes.
+func (s *Leader) dropTraceIfNodesOutdated(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
 	}
@@ -105,12 +106,12 @@ func (s *Leader) gateDependencies(ctx context.Context, name string, e *record.Ev
 	}
 }
 
-// follow records which dependencies the running pipeline tracks.
-func (s *Leader) follow(name string, known *record.Record) {
+// recordTrackedDependencies records which dependencies the running pipeline tracks.
+func (s *Leader) recordTrackedDependencies(name string, known *record.Record) {
 	for _, f := range known.Fills() {
 		if m := s.pipelines.Find(f.Definition.Pipeline); m != nil && f.Trace != nil {
-			if followed, _ := m.Dependencies.TrackedDependencies(record.Group(s.cfg.Name, name, f.Name)); record.SameTrace(followed, f.Trace) {
-				f.Follow(dependency.WhyContinuousPasses(f.Trace, s.tablesOf(f, m)))
+			if followed, _ := m.Dependencies.TrackedDependencies(record.GroupName(s.cfg.Name, name, f.Name)); record.SameTrace(followed, f.Trace) {
+				f.MarkDependenciesTracked(dependency.WhyReconcileContinuously(f.Trace, s.classifyTables(f, m)))
 			}
 		}
 	}
@@ -123,7 +124,7 @@ func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Repor
 	if f.Trace == nil {
 		return r.Derives && f.Passes.Regular == ""
 	}
-	followed, since := m.Dependencies.TrackedDependencies(record.Group(s.cfg.Name, name, f.Name))
+	followed, since := m.Dependencies.TrackedDependencies(record.GroupName(s.cfg.Name, name, f.Name))
 	if !record.SameTrace(followed, f.Trace) || f.Followed == "" {
 		return true
 	}
@@ -132,13 +133,13 @@ func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Repor
 	joining := joins(f.Definition.Table) || slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
 	// The record must show that a table is captured before the fill starts, or
 	// MarkDependenciesTracked would request a reconciliation pass for the table.
-	outdated := f.Passes.Regular != dependency.WhyContinuousPasses(f.Trace, s.tablesOf(f, m))
+	outdated := f.Passes.Regular != dependency.WhyReconcileContinuously(f.Trace, s.classifyTables(f, m))
 	return (joining || outdated) && time.Since(since) < coverTimeout
 }
 
-// tablesOf returns, for each table of a traced fill, how its changes reach the documents.
-func (s *Leader) tablesOf(f *record.Fill, m *supervisor.Pipeline) []dependency.Table {
-	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.Uncovered()
+// classifyTables returns, for each table of a traced fill, how its changes reach the documents.
+func (s *Leader) classifyTables(f *record.Fill, m *supervisor.Pipeline) []dependency.Table {
+	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.CaptureProblems()
 	return dependency.ClassifyTables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
 		switch {
 		case slices.Contains(covered, table):

@@ -31,7 +31,7 @@ func (p *withPeer) AskNode(context.Context, string, []byte) ([]byte, error) {
 	return json.Marshal(cluster.SelfReport{Level: p.level})
 }
 
-func TestFill_WaitsForDependenciesUnlessNodeIsTooOld(t *testing.T) {
+func TestInitialLoad_WaitsForDependenciesUnlessNodeIsTooOld(t *testing.T) {
 	w := newLeaderFixture(t)
 	peer, shop := &withPeer{w.records, raftstate.PausesSince}, &w.pipelines[0]
 	w.records = peer
@@ -51,7 +51,7 @@ func TestFill_WaitsForDependenciesUnlessNodeIsTooOld(t *testing.T) {
 	if f = w.sendReport(r).Record.Next; f.Trace == nil || f.Followed != "" || !w.awaitsDependencies("search", f, &r, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", f)
 	}
-	if fills := w.Fills("shop"); len(fills) != 1 || fills[0].Group != record.Group("k", "search", f.Name) || len(w.Fills("other")) > 0 {
+	if fills := w.Fills("shop"); len(fills) != 1 || fills[0].Group != record.GroupName("k", "search", f.Name) || len(w.Fills("other")) > 0 {
 		t.Fatalf("got the fills %+v, want that of the store, for its pipeline alone", fills)
 	}
 	if err := w.RequestPass(t.Context(), &w.Fills("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
@@ -61,8 +61,8 @@ func TestFill_WaitsForDependenciesUnlessNodeIsTooOld(t *testing.T) {
 
 func TestStatus_WarnsOfUntrackedDependencies(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.newest("1", "query")
-	w.edit(func(r *record.Record) { r.Served, r.Next = r.Next, nil })
+	w.reportQuery("1", "query")
+	w.editRecord(func(r *record.Record) { r.Served, r.Next = r.Next, nil })
 	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true})
 	w.expectFault("does not track the joined tables of the store's query yet")
 }

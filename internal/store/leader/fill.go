@@ -28,20 +28,21 @@ type driver struct {
 	pipeline *supervisor.Pipeline
 }
 
-// drive runs all steps, and returns the first error. A failing step does not block the next step.
-func (d *driver) drive(ctx context.Context) error {
+// runSteps runs all steps, and returns the first error. A failing step does not block the next
+// step.
+func (d *driver) runSteps(ctx context.Context) error {
 	err := d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline)
 	for _, f := range d.known.Fills() {
 		if f.Definition.Pipeline == d.pipeline.Name {
-			err = cmp.Or(err, d.resendRejected(ctx, f), d.advance(ctx, d.known.Fill(f.Name)))
+			err = cmp.Or(err, d.resendRejected(ctx, f), d.advanceLoad(ctx, d.known.Fill(f.Name)))
 		}
 	}
-	return cmp.Or(err, d.reconcile(ctx))
+	return cmp.Or(err, d.reconcileByResending(ctx))
 }
 
-// edit changes a fill in the stored record.
-func (d *driver) edit(ctx context.Context, fill string, edit func(*record.Record, *record.Fill)) error {
-	changed, err := d.change(ctx, d.name, func(stored *record.Record) {
+// updateFill changes a fill in the stored record.
+func (d *driver) updateFill(ctx context.Context, fill string, edit func(*record.Record, *record.Fill)) error {
+	changed, err := d.updateRecord(ctx, d.name, func(stored *record.Record) {
 		if f := stored.Fill(fill); f != nil {
 			edit(stored, f)
 		}
@@ -52,14 +53,14 @@ func (d *driver) edit(ctx context.Context, fill string, edit func(*record.Record
 	return err
 }
 
-// advance moves a loading fill from the stage Created toward the stage Sent.
-func (d *driver) advance(ctx context.Context, f *record.Fill) error {
+// advanceLoad moves a loading fill from the stage Created toward the stage Sent.
+func (d *driver) advanceLoad(ctx context.Context, f *record.Fill) error {
 	switch {
 	case f != d.known.Next && !f.Resending:
 	case f.Stage == record.Created && !d.awaitsDependencies(d.name, f, d.report, d.pipeline):
-		return d.begin(ctx, f)
+		return d.startLoad(ctx, f)
 	case f.Stage == record.Filling:
-		return d.finish(ctx, f)
+		return d.finishBackfill(ctx, f)
 	}
 	return nil
 }
@@ -71,9 +72,9 @@ const (
 	maxStarting = 16
 )
 
-// begin sets the offsets of a fill's consumer group, and then starts the backfill. In the opposite
-// order, the messages in between would be lost.
-func (d *driver) begin(ctx context.Context, f *record.Fill) error {
+// startLoad sets the offsets of a fill's consumer group, and then starts the backfill. In the
+// opposite order, the messages in between would be lost.
+func (d *driver) startLoad(ctx context.Context, f *record.Fill) error {
 	m, table := d.pipeline, f.Definition.Table
 	view := m.Backfills.View()
 	if !slices.Contains(cluster.TableNames(view.Covered), table) {
@@ -91,18 +92,18 @@ func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	if f.Resending {
-		return d.rejoin(ctx, f)
+		return d.resumeOnNewBroker(ctx, f)
 	}
-	group, topic := record.Group(d.cfg.Name, d.name, f.Name), f.Definition.Topic
+	group, topic := record.GroupName(d.cfg.Name, d.name, f.Name), f.Definition.Topic
 	// At its first start, a pipeline publishes an initial snapshot. If the topic still has all of
 	// its messages, a second backfill would only make the store load each row twice.
-	if snapshotPending(m, &view, table) && !f.ReadsChildren() && !startedOnPreviousBroker(d.known, &view, table) {
+	if snapshotPending(m, &view, table) && !f.ReadsInheritingTables() && !startedOnPreviousBroker(d.known, &view, table) {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil {
 			return err
 		}
-		if !expired(lags) {
-			return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Stage = record.Filling })
+		if !firstMessagesExpired(lags) {
+			return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Stage = record.Filling })
 		}
 	}
 	if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
@@ -112,11 +113,11 @@ func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 	if err := d.cancelBackfills(ctx, d.name, []string{f.Name}, m); err != nil {
 		return err
 	}
-	return d.resend(ctx, f, (*record.Fill).Resend)
+	return d.resendAllRows(ctx, f, (*record.Fill).RecordResend)
 }
 
-// finish moves a fill to the stage Sent once Kafka has all of its rows.
-func (d *driver) finish(ctx context.Context, f *record.Fill) error {
+// finishBackfill moves a fill to the stage Sent once Kafka has all of its rows.
+func (d *driver) finishBackfill(ctx context.Context, f *record.Fill) error {
 	view, table, id := d.pipeline.Backfills.View(), f.Definition.Table, f.Backfill
 	if id == 0 { // the fill relies on the pipeline's initial snapshot, unless that has ended early
 		at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
@@ -129,20 +130,20 @@ func (d *driver) finish(ctx context.Context, f *record.Fill) error {
 			id = view.Backfills[at].ID
 		}
 	}
-	b, err := d.awaitResend(ctx, f, id, (*record.Fill).Resend)
+	b, err := d.awaitResend(ctx, f, id, (*record.Fill).RecordResend)
 	if b == nil {
 		return err
 	}
-	if ok, err := d.maySweep(f, b.Rows); !ok {
+	if ok, err := d.mayPurgeStaleDocuments(f, b.Rows); !ok {
 		return err
 	}
-	return d.edit(ctx, f.Name, func(r *record.Record, f *record.Fill) { f.Stage, r.Rows = record.Sent, b.Rows })
+	return d.updateFill(ctx, f.Name, func(r *record.Record, f *record.Fill) { f.Stage, r.Rows = record.Sent, b.Rows })
 }
 
-// maySweep asks the delete guard whether a fill with the given number of rows may delete all other
-// documents that applications read. The baseline is the target's size if that is known, so a store
-// that has applied a TRUNCATE never waits.
-func (d *driver) maySweep(f *record.Fill, rows int64) (bool, error) {
+// mayPurgeStaleDocuments asks the delete guard whether a fill with the given number of rows may
+// delete all other documents that applications read. The baseline is the target's size if that is
+// known, so a store that has applied a TRUNCATE never waits.
+func (d *driver) mayPurgeStaleDocuments(f *record.Fill, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
 	p, runs := d.report.Fills[f.Name]
 	counted := runs && p.Documents >= 0
@@ -154,10 +155,10 @@ func (d *driver) maySweep(f *record.Fill, rows int64) (bool, error) {
 	case counted:
 		had = min(had, p.Documents)
 	}
-	if f.Adopt || d.cfg.Ephemeral || !record.Withholds(had, rows, minimum) {
+	if f.Adopt || d.cfg.Ephemeral || !record.WouldDeleteMost(had, rows, minimum) {
 		return true, nil
 	}
-	return false, record.NewHold(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
+	return false, record.NewDeleteGuardError(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
 		f.Definition.Table, human.WithCommas(had), human.WithCommas(rows)))
 }
 

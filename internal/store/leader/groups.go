@@ -43,10 +43,10 @@ func (k KafkaGroups) Delete(ctx context.Context, name string) error {
 	return nil
 }
 
-// removeGroup deletes the consumer group of a retired fill, and reports whether it has succeeded or
-// given up. Kafka rejects the deletion while the group has members, and always if the ACL is
-// missing.
-func (s *Leader) removeGroup(ctx context.Context, h *storeState, name, fill string) bool {
+// tryDeleteRetiredGroup deletes the consumer group of a retired fill, and reports whether it has
+// succeeded or given up. Kafka rejects the deletion while the group has members, and always if the
+// ACL is missing.
+func (s *Leader) tryDeleteRetiredGroup(ctx context.Context, h *storeState, name, fill string) bool {
 	const tries = 60
 	err := s.deleteGroup(ctx, name, fill)
 	if h.groupDeleteAttempts[fill]++; err != nil && h.groupDeleteAttempts[fill] < tries {
@@ -63,5 +63,5 @@ func (s *Leader) removeGroup(ctx context.Context, h *storeState, name, fill stri
 func (s *Leader) deleteGroup(ctx context.Context, name, fill string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return s.groups.Delete(ctx, record.Group(s.cfg.Name, name, fill))
+	return s.groups.Delete(ctx, record.GroupName(s.cfg.Name, name, fill))
 }

@@ -128,7 +128,7 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 		}
 		// Another process may be in charge now, and an idle process would not ask.
 		if len(h.reports) > 0 && (!known || before.Ready != latest.Ready || before.Definition.Hash != latest.Definition.Hash) {
-			s.announceLocked(h)
+			s.wakeLongPollsLocked(h)
 		}
 		h.reports[latest.Process] = receivedReport{*latest, time.Now(), time.Now()}
 	}
@@ -158,9 +158,9 @@ func decodeRecord(text string) (r record.Record, err error) {
 	return r, nil
 }
 
-// change applies edit to a store's record, and returns the result. edit may be called twice. The
-// caller holds storeState.recordMu.
-func (s *Leader) change(ctx context.Context, name string, edit func(*record.Record)) (r record.Record, err error) {
+// updateRecord applies edit to a store's record, and returns the result. edit may be called twice.
+// The caller holds storeState.recordMu.
+func (s *Leader) updateRecord(ctx context.Context, name string, edit func(*record.Record)) (r record.Record, err error) {
 	edited := func(text string) (string, error) {
 		if r, err = decodeRecord(text); err != nil {
 			return "", err
@@ -179,7 +179,7 @@ func (s *Leader) change(ctx context.Context, name string, edit func(*record.Reco
 	}
 	err = s.records.ChangeStore(ctx, name, edited)
 	s.changed.Broadcast() // also after an error: the change may have been stored
-	s.announce(name)
+	s.wakeLongPolls(name)
 	return r, cluster.RefusalIfNoLeader(err)
 }
 
@@ -197,7 +197,7 @@ func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, err
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return api.Result{}, err
 	}
-	answer, err := s.answer(ctx, o.Store, &r, m)
+	answer, err := s.answerReport(ctx, o.Store, &r, m)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -210,21 +210,21 @@ func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, err
 	return result, err
 }
 
-func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
+func (s *Leader) answerReport(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
 	h, live := s.stateOf(name, r)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true, Processes: len(live)}
 	if e := r.Event; e != nil && e.Removed {
-		e.Removed = s.removeGroup(ctx, h, name, e.Fill)
+		e.Removed = s.tryDeleteRetiredGroup(ctx, h, name, e.Fill)
 	}
-	s.gateDependencies(ctx, name, r.Event)
+	s.dropTraceIfNodesOutdated(ctx, name, r.Event)
 	// During a deployment, processes with the old and the new config file would keep replacing each
 	// other's fills. A new leader therefore waits for reports from all processes, unless there is
 	// no fill to replace.
 	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Store(name) == "")
 	var err error
-	answer.Record, err = s.change(ctx, name, func(known *record.Record) {
+	answer.Record, err = s.updateRecord(ctx, name, func(known *record.Record) {
 		s.useBroker(known)
 		if r.Event != nil {
 			known.Apply(r.Event, answer.Now)
@@ -240,21 +240,21 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 		if r.Verifiable {
 			known.VerifyIfDue(answer.Now)
 		}
-		s.follow(name, known)
+		s.recordTrackedDependencies(name, known)
 	})
 	if err != nil {
 		return answer, err
 	}
-	answer.InCharge = inCharge(live, &answer.Record) == r.Process
+	answer.InCharge = processInCharge(live, &answer.Record) == r.Process
 	if answer.InCharge {
-		lastError := (&driver{s, name, &answer.Record, r, m}).drive(ctx)
+		lastError := (&driver{s, name, &answer.Record, r, m}).runSteps(ctx)
 		s.mu.Lock()
 		h.lastError = lastError
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
 	answer.News, answer.CatchUp, answer.Analyze = h.news, h.waits.catchUp, h.waits.analyze
-	if answer.Hurry = h.waits.hurry(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
+	if answer.Hurry = h.waits.unthrottledPassID(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		h.waits.traced = time.Now()
 	}
 	s.mu.Unlock()
@@ -267,9 +267,9 @@ func configsDiffer(live []record.Report) bool {
 	return slices.ContainsFunc(live, func(r record.Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
 }
 
-// inCharge selects the process that runs the singleton tasks. It prefers a process that has the
-// newest fill's definition, then one that is ready, then the first by name.
-func inCharge(live []record.Report, known *record.Record) string {
+// processInCharge selects the process that runs the singleton tasks. It prefers a process that has
+// the newest fill's definition, then one that is ready, then the first by name.
+func processInCharge(live []record.Report, known *record.Record) string {
 	rank := func(r record.Report) (n int) {
 		if newest := known.Newest(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
 			n += 2

@@ -38,14 +38,14 @@ type leaderFixture struct {
 
 func newLeaderFixture(t *testing.T) *leaderFixture {
 	w := &leaderFixture{t: t, dir: t.TempDir()}
-	w.lead()
+	w.startLeader()
 	t.Cleanup(func() { w.stop() })
 	w.since = time.Now().Add(-time.Minute)
 	return w
 }
 
-// lead starts the node, which has no reports yet.
-func (w *leaderFixture) lead() {
+// startLeader starts the node, which has no reports yet.
+func (w *leaderFixture) startLeader() {
 	quiet := slog.New(slog.DiscardHandler)
 	raft, err := raftstate.New(raftstate.Config{ID: "a", Dir: w.dir, Logger: quiet})
 	if err != nil {
@@ -60,7 +60,7 @@ func (w *leaderFixture) lead() {
 			w.t.Error(err)
 		}
 	})
-	if err := raft.Hold(ctx, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.Declare(ctx) }); err != nil {
+	if err := raft.HoldLease(ctx, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.MarkSetupStarted(ctx) }); err != nil {
 		w.t.Fatal(err)
 	}
 	devtest.Until(w.t, 20*time.Second, "the node to be ready", func() bool { return raft.Ready() == nil })
@@ -87,21 +87,21 @@ func (w *leaderFixture) sendReport(r record.Report) record.Answer {
 	return answer
 }
 
-// newest returns the query of the newest fill after a report of a process that is ready.
-func (w *leaderFixture) newest(process, query string) string {
+// reportQuery returns the query of the newest fill after a report of a process that is ready.
+func (w *leaderFixture) reportQuery(process, query string) string {
 	w.t.Helper()
 	answer := w.sendReport(record.Report{Process: process, Definition: definitionWith(query), Ready: true})
 	return answer.Record.Newest().Definition.Hash
 }
 
-func (w *leaderFixture) edit(change func(*record.Record)) {
+func (w *leaderFixture) editRecord(change func(*record.Record)) {
 	w.t.Helper()
-	if _, err := w.change(w.t.Context(), "search", change); err != nil {
+	if _, err := w.updateRecord(w.t.Context(), "search", change); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *leaderFixture) shown(consumers ...api.Consumer) api.Store {
+func (w *leaderFixture) storeStatus(consumers ...api.Consumer) api.Store {
 	status := api.Status{Consumers: consumers}
 	w.AddTo(&status)
 	return status.Stores[0]
@@ -109,7 +109,7 @@ func (w *leaderFixture) shown(consumers ...api.Consumer) api.Store {
 
 func (w *leaderFixture) expectFault(want string) {
 	w.t.Helper()
-	if got := w.shown(); !strings.Contains(fmt.Sprint(got.State, health.ProblemsOf(&got)), want) {
+	if got := w.storeStatus(); !strings.Contains(fmt.Sprint(got.State, health.ProblemsOf(&got)), want) {
 		w.t.Errorf("got %s %v, want %q", got.State, health.ProblemsOf(&got), want)
 	}
 }
@@ -120,15 +120,15 @@ func TestReport_AppliesNewQueryOnceAllProcessesAgree(t *testing.T) {
 	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.Newest() != nil {
 		t.Errorf("got %+v, want no fill of a query that does not work", got.Record)
 	}
-	steps := []string{w.newest("1", "old"), w.newest("2", "new"), w.newest("1", "old")}
+	steps := []string{w.reportQuery("1", "old"), w.reportQuery("2", "new"), w.reportQuery("1", "old")}
 	w.expectFault("different config files")
-	steps = append(steps, w.newest("1", "new"))
+	steps = append(steps, w.reportQuery("1", "new"))
 
 	w.stop()
-	w.lead()
+	w.startLeader()
 	w.expectFault("starting[]")
 	// The outdated process reports first.
-	steps = append(steps, w.newest("3", "old"), w.newest("2", "new"))
+	steps = append(steps, w.reportQuery("3", "old"), w.reportQuery("2", "new"))
 	if got, want := fmt.Sprint(steps), "[old old old new new new]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -140,9 +140,9 @@ func TestReport_AppliesNewQueryOnceAllProcessesAgree(t *testing.T) {
 	}
 }
 
-func TestInCharge_PrefersReadyProcess(t *testing.T) {
+func TestProcessInCharge_PrefersReadyProcess(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.newest("2", "query")
+	w.reportQuery("2", "query")
 	if w.sendReport(record.Report{Process: "1", Definition: definitionWith("query")}).InCharge {
 		t.Error("got the process in charge that is not ready, want the other")
 	}
@@ -153,7 +153,7 @@ func TestInCharge_PrefersReadyProcess(t *testing.T) {
 
 func TestStatus_IncludesPipelineLag(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.newest("1", "old")
+	w.reportQuery("1", "old")
 	for state, want := range map[string]string{"streaming": "filling 40", "stopped": "waiting 40", "waiting": "waiting 40"} {
 		status := api.Status{Pipelines: []api.Pipeline{{Name: "other", State: "stopped", LagSeconds: 90}, {Name: "shop", State: state, LagSeconds: 40}}}
 		w.AddTo(&status)
@@ -163,7 +163,7 @@ func TestStatus_IncludesPipelineLag(t *testing.T) {
 	}
 }
 
-func TestStatus_HidesGroupsOfOldFills(t *testing.T) {
+func TestStatus_HidesConsumerGroupsOfOldReindexes(t *testing.T) {
 	w := newLeaderFixture(t)
 	status := api.Status{Consumers: []api.Consumer{{Group: "k-store-search-20261121-103000"}, {Group: "k-store-search-by-hand"}}}
 	w.AddTo(&status)
@@ -174,10 +174,10 @@ func TestStatus_HidesGroupsOfOldFills(t *testing.T) {
 
 func TestReport_SkipsRaftWriteIfUnchanged(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.newest("1", "old")
+	w.reportQuery("1", "old")
 	before := w.raft.Status().Applied
 	for range 50 {
-		w.newest("1", "old")
+		w.reportQuery("1", "old")
 	}
 	if got := w.raft.Status().Applied - before; got > 10 { // Raft has entries of its own
 		t.Errorf("got %d entries in the Raft log for 50 reports, want none", got)
@@ -187,8 +187,8 @@ func TestReport_SkipsRaftWriteIfUnchanged(t *testing.T) {
 // startFill starts a new fill, and returns its backfill.
 func (w *leaderFixture) startFill(query string) backfill.Backfill {
 	w.t.Helper()
-	w.newest("1", query)
-	w.edit(func(r *record.Record) { r.Next.Stage, r.Next.Backfill = record.Filling, 999 })
+	w.reportQuery("1", query)
+	w.editRecord(func(r *record.Record) { r.Next.Stage, r.Next.Backfill = record.Filling, 999 })
 	next := w.sendReport(record.Report{Process: "1", Definition: definitionWith(query)}).Record.Next
 	all := w.pipelines[0].Backfills.View().Backfills
 	if last := all[len(all)-1]; last.ID == next.Backfill && last.For == "k-store-search-"+next.Name {
@@ -227,28 +227,28 @@ func TestStatus_ExplainsStalledBackfill(t *testing.T) {
 	w.expectFault("filling[]")
 }
 
-func TestCancelBackfills_CancelsBackfillOfReplacedFill(t *testing.T) {
+func TestCancelBackfills_CancelsBackfillOfSupersededReindex(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.startFill("old")
-	w.newest("1", "new")
+	w.reportQuery("1", "new")
 	if got := w.pipelines[0].Backfills.View().Backfills[0].State; got != backfill.Canceled {
 		t.Errorf("got a backfill that is %s, want it canceled", got)
 	}
 }
 
-// startRefill returns the backfill of a cache that was loaded with 1,000 rows and then lost
-// documents.
-func (w *leaderFixture) startRefill() backfill.Backfill {
+// startReloadAfterLoss returns the backfill of a cache that was loaded with 1,000 rows and then
+// lost documents.
+func (w *leaderFixture) startReloadAfterLoss() backfill.Backfill {
 	w.t.Helper()
 	b := w.startFill("redis")
 	w.setBackfillState(&b, "redis", backfill.Done, 1000, nil)
-	w.edit(func(r *record.Record) { r.Next.Outdated = "it was away for too long" })
+	w.editRecord(func(r *record.Record) { r.Next.Outdated = "it was away for too long" })
 	return w.startFill("redis")
 }
 
-func TestDeleteGuard_HoldsRefillFromEmptiedTable(t *testing.T) {
+func TestDeleteGuard_BlocksReloadFromEmptiedTable(t *testing.T) {
 	w := newLeaderFixture(t)
-	b := w.startRefill()
+	b := w.startReloadAfterLoss()
 	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Filling {
 		t.Errorf("got the stage %s, want that the sweep waits", got)
 	}
@@ -262,9 +262,9 @@ func TestDeleteGuard_HoldsRefillFromEmptiedTable(t *testing.T) {
 	}
 }
 
-func TestAdopt_LiftsTheHoldOfAReindexInPlace(t *testing.T) {
+func TestAdopt_OverridesDeleteGuardForInPlaceReindex(t *testing.T) {
 	w := newLeaderFixture(t)
-	b, adopt := w.startRefill(), api.SteerStore{Store: "search", Do: "adopt"}
+	b, adopt := w.startReloadAfterLoss(), api.SteerStore{Store: "search", Do: "adopt"}
 	if _, err := w.Steer(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while no hold is displayed")
 	}
@@ -278,9 +278,9 @@ func TestAdopt_LiftsTheHoldOfAReindexInPlace(t *testing.T) {
 	}
 }
 
-func TestDeleteGuard_AllowsRefillOfAlreadyShrunkCache(t *testing.T) {
+func TestDeleteGuard_AllowsReloadOfAlreadyShrunkCache(t *testing.T) {
 	w := newLeaderFixture(t)
-	b := w.startRefill()
+	b := w.startReloadAfterLoss()
 	w.setBackfillState(&b, "redis", backfill.Done, 300, nil)
 	next := w.sendReport(record.Report{Process: "1", Definition: definitionWith("redis")}).Record.Next.Name
 	for _, c := range []struct {
@@ -297,17 +297,17 @@ func TestDeleteGuard_AllowsRefillOfAlreadyShrunkCache(t *testing.T) {
 
 func TestStatus_ReportsStaleStore(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.newest("1", "old")
+	w.reportQuery("1", "old")
 	served := ""
-	w.edit(func(r *record.Record) {
+	w.editRecord(func(r *record.Record) {
 		served = r.Next.Name
 		r.Apply(&record.Event{Fill: served, Served: true}, time.Now())
 	})
 	w.expectFault("following[]")
-	if got := w.shown(api.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300}); got.BehindSeconds != 300 {
+	if got := w.storeStatus(api.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300}); got.BehindSeconds != 300 {
 		t.Errorf("got %v seconds behind, want those for which its group has stood still", got.BehindSeconds)
 	}
-	w.newest("2", "new") // differing config files do not block a repair
+	w.reportQuery("2", "new") // differing config files do not block a repair
 	answer := w.sendReport(record.Report{Process: "1", Definition: definitionWith("old"), Event: &record.Event{Fill: served, Outdated: "it was deleted"}})
 	if next := answer.Record.Next; next == nil || next.Definition.Hash != "old" {
 		t.Errorf("got the next fill %+v, want one of the same query", next)
@@ -315,7 +315,7 @@ func TestStatus_ReportsStaleStore(t *testing.T) {
 	w.expectFault("it was deleted, so search results are incomplete")
 }
 
-func TestPulses_SumsWritesOfAllProcesses(t *testing.T) {
+func TestChartSamples_SumWritesOfAllProcesses(t *testing.T) {
 	w := newLeaderFixture(t)
 	for _, r := range []record.Report{
 		{Process: "1", Written: 500}, // written before this node became leader
@@ -336,7 +336,7 @@ func TestPulses_SumsWritesOfAllProcesses(t *testing.T) {
 
 func TestStatus_ShowsFixOfStoppedPipeline(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.newest("1", "old")
+	w.reportQuery("1", "old")
 	const fix = "kafkasync recover shop --new-slot"
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "stopped", LastError: api.LastErrorOf(&kafkasync.Fault{What: "no slot", Fix: fix})}}}
 	if w.AddTo(&status); status.Stores[0].AsFault().Fix != fix {

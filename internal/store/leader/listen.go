@@ -47,12 +47,12 @@ func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.
 	timeout := time.NewTimer(wait.Aligned(record.ReportEvery))
 	defer timeout.Stop()
 	announced := s.announced.Next()
-	answer := record.Bulletin{News: s.renew(o), Positions: map[string]source.Position{}}
+	answer := record.Bulletin{News: s.renewReports(o), Positions: map[string]source.Position{}}
 	for waiting := true; waiting && len(answer.News) == 0; {
 		select {
 		case <-announced:
 			announced = s.announced.Next()
-			answer.News = s.renew(o)
+			answer.News = s.renewReports(o)
 		case <-timeout.C:
 			waiting = false
 		case <-ctx.Done():
@@ -66,9 +66,9 @@ func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.
 	return result, err
 }
 
-// renew counts a long poll as a sign of life for the process's reports, and returns
+// renewReports counts a long poll as a sign of life for the process's reports, and returns
 // record.Bulletin.News.
-func (s *Leader) renew(o api.ListenStores) map[string]int64 {
+func (s *Leader) renewReports(o api.ListenStores) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	differing, now := map[string]int64{}, time.Now()
@@ -94,20 +94,20 @@ func (s *Leader) expireReports(h *storeState) {
 	for process, r := range h.reports {
 		if time.Since(r.at) > record.ProcessTimeout {
 			delete(h.reports, process)
-			s.announceLocked(h) // another process may be in charge now
+			s.wakeLongPollsLocked(h) // another process may be in charge now
 		}
 	}
 }
 
-// announce wakes the long polls for a store.
-func (s *Leader) announce(name string) {
+// wakeLongPolls wakes the long polls for a store.
+func (s *Leader) wakeLongPolls(name string) {
 	h, _ := s.stateOf(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.announceLocked(h)
+	s.wakeLongPollsLocked(h)
 }
 
-func (s *Leader) announceLocked(h *storeState) {
+func (s *Leader) wakeLongPollsLocked(h *storeState) {
 	h.news++
 	h.announced.Broadcast()
 	s.announced.Broadcast()

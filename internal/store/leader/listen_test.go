@@ -15,16 +15,16 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// leading is the part of a leader's Raft state that Listen uses.
-type leading struct{ Records }
+// leaderRecords is the part of a leader's Raft state that Listen uses.
+type leaderRecords struct{ Records }
 
-func (leading) Status() raftstate.Status {
+func (leaderRecords) Status() raftstate.Status {
 	return raftstate.Status{ID: "a", Leader: "a"}
 }
 
 func TestListen_ReturnsOnChangeOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(&config.Config{}, leading{}, nil, nil, slog.New(slog.DiscardHandler))
+		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
 		h, _ := s.stateOf("search", nil)
 		news := h.news
 		takes := func(what string, o api.ListenStore, want time.Duration) {
@@ -38,18 +38,18 @@ func TestListen_ReturnsOnChangeOrTimeout(t *testing.T) {
 		// The timeout is aligned to the report interval.
 		takes("a long timeout", api.ListenStore{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond)
 		takes("the news of a former leader", api.ListenStore{Store: "search", News: news - 1, Timeout: time.Second}, 0)
-		time.AfterFunc(time.Millisecond, func() { s.announce("other") })
-		time.AfterFunc(2*time.Millisecond, func() { s.announce("search") })
+		time.AfterFunc(time.Millisecond, func() { s.wakeLongPolls("other") })
+		time.AfterFunc(2*time.Millisecond, func() { s.wakeLongPolls("search") })
 		takes("news", api.ListenStore{Store: "search", News: news, Timeout: time.Second}, 2*time.Millisecond)
 		takes("news before the call", api.ListenStore{Store: "search", News: news, Timeout: time.Second}, 0)
 	})
 }
 
-func (leading) Ready() error { return nil }
+func (leaderRecords) Ready() error { return nil }
 
-func TestListenAll_RenewsReportsAndAnnouncesProcesses(t *testing.T) {
+func TestListenAll_KeepsReportsAliveAndWakesOnProcessChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(&config.Config{}, leading{}, nil, nil, slog.New(slog.DiscardHandler))
+		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
 		s.stateOf("search", &record.Report{Process: "dead"})
 		h, _ := s.stateOf("search", &record.Report{Process: "idle"})
 		known := map[string]int64{"search": h.news, "unreported": 0}
@@ -74,7 +74,7 @@ func TestListenAll_RenewsReportsAndAnnouncesProcesses(t *testing.T) {
 		if _, live := s.stateOf("search", nil); len(live) != 1 || live[0].Process != "idle" {
 			t.Errorf("got the processes %+v, want only the one that polls", live)
 		}
-		time.AfterFunc(time.Millisecond, func() { s.announce("other") })
+		time.AfterFunc(time.Millisecond, func() { s.wakeLongPolls("other") })
 		time.AfterFunc(time.Second, func() { s.stateOf("search", &record.Report{Process: "new"}) })
 		listen("a process joins", time.Second)
 		if news := listen("the own report is too old", 8*time.Second); news != 0 {

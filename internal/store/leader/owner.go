@@ -30,8 +30,8 @@ const (
 	anyPlace    = "*"
 )
 
-// installation returns the installation's id, which the first call creates.
-func (s *Leader) installation(ctx context.Context) (string, error) {
+// installationID returns the installation's id, which the first call creates.
+func (s *Leader) installationID(ctx context.Context) (string, error) {
 	if id := s.records.Ownership(installationKey); id != "" {
 		return id, nil
 	}
@@ -53,7 +53,7 @@ func (s *Leader) allowTakeover(ctx context.Context, name, place string) error {
 		return nil
 	}
 	err := s.records.ChangeOwnership(ctx, takeoverKey+name, func(string) string { return place })
-	s.announce(name)
+	s.wakeLongPolls(name)
 	return cluster.RefusalIfNoLeader(err)
 }
 
@@ -65,7 +65,7 @@ func (s *Leader) addOwner(ctx context.Context, name string, answer *record.Answe
 		}
 	}
 	answer.Ephemeral, answer.TakeOver = s.cfg.Ephemeral, s.mayTakeOver(name, &answer.Record)
-	answer.Installation, err = s.installation(ctx)
+	answer.Installation, err = s.installationID(ctx)
 	return err
 }
 
@@ -73,7 +73,7 @@ func (s *Leader) addOwner(ctx context.Context, name string, answer *record.Answe
 // After 'recover --adopt-slot', the former owner is this installation before it lost its state.
 func (s *Leader) AdoptTargets(ctx context.Context, pipeline string) error {
 	places := map[string]string{}
-	for _, one := range s.configured().Stores {
+	for _, one := range s.currentConfig().Stores {
 		if one.Pipeline == pipeline {
 			places[one.Name] = anyPlace // no process may have reported yet
 		}

@@ -7,19 +7,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestInstallation_OutlivesTheRecordAndARestart(t *testing.T) {
+func TestInstallationID_SurvivesStoreDropAndRestart(t *testing.T) {
 	w := newLeaderFixture(t)
 	report := record.Report{Process: "1", Definition: definitionWith("q"), Ready: true}
 	id := w.sendReport(report).Installation
-	w.edit(func(r *record.Record) { *r = record.Record{} })
+	w.editRecord(func(r *record.Record) { *r = record.Record{} })
 	w.stop()
-	w.lead()
+	w.startLeader()
 	if got, other := w.sendReport(report).Installation, newLeaderFixture(t).sendReport(report).Installation; got != id || other == id {
 		t.Errorf("got %q after %q, and %q elsewhere, want one id for each installation", got, id, other)
 	}
 }
 
-func TestTakeover_IsAllowedOnceAndLiftsNothingElse(t *testing.T) {
+func TestTakeover_IsAllowedOnceAndKeepsDeleteGuard(t *testing.T) {
 	for name, allow := range map[string]func(*leaderFixture, record.Report) error{
 		"store adopt": func(w *leaderFixture, r record.Report) error {
 			w.sendReport(r)
@@ -43,7 +43,7 @@ func TestTakeover_IsAllowedOnceAndLiftsNothingElse(t *testing.T) {
 		}
 		report.Event = &record.Event{Fill: answer.Record.Next.Name, Served: true}
 		w.sendReport(report)
-		w.edit(func(r *record.Record) { r.Served.Outdated = record.Ordered })
+		w.editRecord(func(r *record.Record) { r.Served.Outdated = record.Ordered })
 		if answer = w.sendReport(report); answer.TakeOver || answer.Record.Next == nil {
 			t.Errorf("%s: got %+v, want a reindex that may take nothing over", name, answer)
 		}

@@ -15,19 +15,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// resend sends all rows to one fill, using a backfill addressed to the fill's consumer group. A
-// reindex, too many rejected documents, and the pass or repair of an HTTP store all use this
-// function. recordBackfill stores the backfill's ID in the fill.
-func (d *driver) resend(ctx context.Context, f *record.Fill, recordBackfill func(*record.Fill, uint64)) error {
+// resendAllRows sends all rows to one fill, using a backfill addressed to the fill's consumer
+// group. A reindex, too many rejected documents, and the pass or repair of an HTTP store all use
+// this function. recordBackfill stores the backfill's ID in the fill.
+func (d *driver) resendAllRows(ctx context.Context, f *record.Fill, recordBackfill func(*record.Fill, uint64)) error {
 	if err := d.pipeline.Backfills.RequireReady(ctx); err != nil {
 		return err
 	}
-	request := api.StartBackfill{For: record.Group(d.cfg.Name, d.name, f.Name)}
+	request := api.StartBackfill{For: record.GroupName(d.cfg.Name, d.name, f.Name)}
 	started, err := d.pipeline.Backfills.Start(ctx, []string{f.Definition.Table}, request)
 	if err != nil {
 		return err
 	}
-	return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { recordBackfill(f, started[0].ID) })
+	return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { recordBackfill(f, started[0].ID) })
 }
 
 // awaitResend returns the backfill if it is done, an error if it is stuck, and nil while it runs.
@@ -37,7 +37,7 @@ func (d *driver) awaitResend(ctx context.Context, f *record.Fill, id uint64, rec
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
 	if at < 0 {
-		return nil, d.resend(ctx, f, recordBackfill)
+		return nil, d.resendAllRows(ctx, f, recordBackfill)
 	}
 	b, fix := &all[at], "kafkasync store rebuild "+d.name
 	switch {
@@ -61,7 +61,7 @@ func (d *driver) resendRejected(ctx context.Context, f *record.Fill) error {
 		return nil
 	}
 	loading := f == d.known.Next
-	return d.resend(ctx, f, func(f *record.Fill, id uint64) {
+	return d.resendAllRows(ctx, f, func(f *record.Fill, id uint64) {
 		f.MoreRefused, f.Backfill = false, id
 		f.Swept = f.Sweep // the sweep after these rows replaces a postponed sweep
 		if loading {
@@ -74,7 +74,7 @@ func (d *driver) resendRejected(ctx context.Context, f *record.Fill) error {
 // slow down the current fill's backfill.
 func (s *Leader) cancelBackfills(ctx context.Context, name string, fills []string, m *supervisor.Pipeline) error {
 	for _, b := range m.Backfills.View().Backfills {
-		obsolete := slices.ContainsFunc(fills, func(fill string) bool { return b.For == record.Group(s.cfg.Name, name, fill) })
+		obsolete := slices.ContainsFunc(fills, func(fill string) bool { return b.For == record.GroupName(s.cfg.Name, name, fill) })
 		if !obsolete || b.State != backfill.Running && b.State != backfill.Paused {
 			continue
 		}
@@ -99,8 +99,9 @@ const (
 	caughtUp = 2 * time.Second
 )
 
-// reconcile runs the passes of a target that cannot be read back: each pass resends all rows.
-func (d *driver) reconcile(ctx context.Context) error {
+// reconcileByResending runs the passes of a target that cannot be read back: each pass resends all
+// rows.
+func (d *driver) reconcileByResending(ctx context.Context) error {
 	f, r := d.known.Served, d.report
 	if f == nil || f.Resending || r.Verifiable || f.Definition.Queue || f.Definition.Hash != r.Definition.Hash {
 		return nil
@@ -112,21 +113,21 @@ func (d *driver) reconcile(ctx context.Context) error {
 		}
 		// Store the pass first, because a stored pass postpones the purge (sweep) that follows its
 		// backfill.
-		return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Passes.Apply(event, now) })
+		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Passes.Apply(event, now) })
 	}
 	b, err := d.awaitResend(ctx, f, f.Passes.Current.Backfill, func(f *record.Fill, id uint64) {
 		if f.Passes.Current != nil {
 			f.Passes.Current.Backfill = id
 		}
 	})
-	if _, live := d.stateOf(d.name, nil); b == nil || progressOf(f.Name, d.known, live).Behind >= caughtUp {
+	if _, live := d.stateOf(d.name, nil); b == nil || mergeProgress(f.Name, d.known, live).Behind >= caughtUp {
 		return err
 	}
 	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
-	if !d.cfg.Ephemeral && record.Withholds(d.known.Rows, b.Rows, record.MinGuarded) {
+	if !d.cfg.Ephemeral && record.WouldDeleteMost(d.known.Rows, b.Rows, record.MinGuarded) {
 		event.Progress.Held = d.known.Rows - b.Rows
 	}
-	return d.edit(ctx, f.Name, func(stored *record.Record, f *record.Fill) {
+	return d.updateFill(ctx, f.Name, func(stored *record.Record, f *record.Fill) {
 		if f.Passes.Apply(event, now); event.Progress.Held == 0 {
 			stored.Rows = b.Rows
 		}
@@ -138,7 +139,7 @@ func (d *driver) reconcile(ctx context.Context) error {
 func resendDue(f *record.Fill, runShared float64, now time.Time) bool {
 	p := &f.Passes
 	// A new pass would postpone the purge (sweep) that the last pass has left pending.
-	if !p.Due(now) || f.Sweep > f.Swept && p.Held() == 0 {
+	if !p.Due(now) || f.Sweep > f.Swept && p.WithheldDeletes() == 0 {
 		return false
 	}
 	ended, pause := f.Began(), time.Duration(0) // the fill itself has sent every document

@@ -17,32 +17,32 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 		r.Fills[w.sendReport(r).Record.Served.Name] = record.Progress{Behind: behind, Documents: -1}
 		return w.sendReport(r).Record.Served
 	}
-	w.newest("1", "http")
-	w.edit(func(r *record.Record) {
+	w.reportQuery("1", "http")
+	w.editRecord(func(r *record.Record) {
 		r.Served, r.Next, r.Rows = r.Next, nil, 1000
 		r.Served.Passes.Regular = "now()"
 	})
 	if f := report(0); f.Passes.Current != nil {
 		t.Fatalf("got %+v, want no regular pass within an hour of the fill", f.Passes)
 	}
-	w.edit(func(r *record.Record) { r.Served.RequestPass("public.tags has changed", source.Commit{}) })
+	w.editRecord(func(r *record.Record) { r.Served.RequestPass("public.tags has changed", source.Commit{}) })
 	f, backfills := report(time.Minute), w.pipelines[0].Backfills
 	b := backfills.View().Backfills[0]
-	if b.ID != f.Passes.Current.Backfill || b.For != record.Group("k", "search", f.Name) || !f.Passes.HoldsSweep() {
+	if b.ID != f.Passes.Current.Backfill || b.For != record.GroupName("k", "search", f.Name) || !f.Passes.BlocksSweep() {
 		t.Fatalf("got %+v for %+v, want a backfill for this fill alone, whose sweep waits", b, f.Passes.Current)
 	}
 	b.State, b.Rows = backfill.Done, 3
 	if _, err := backfills.Save(t.Context(), b, nil); err != nil {
 		t.Fatal(err)
 	}
-	if f = report(0); f.Passes.Held() != 997 || !f.Passes.HoldsSweep() {
+	if f = report(0); f.Passes.WithheldDeletes() != 997 || !f.Passes.BlocksSweep() {
 		t.Errorf("got %+v, want that an emptied table holds the sweep", f.Passes.Last)
 	}
 	w.expectFault("kafkasync store adopt search")
 	if _, err := w.Steer(t.Context(), api.SteerStore{Store: "search", Do: "adopt"}); err != nil {
 		t.Fatal(err)
 	}
-	if f = report(0); f.Passes.HoldsSweep() {
+	if f = report(0); f.Passes.BlocksSweep() {
 		t.Errorf("got %+v after adopt, want the sweep released", f.Passes.Last)
 	}
 }
@@ -65,7 +65,7 @@ func TestResendDue_RespectsTimeShare(t *testing.T) {
 
 func TestAdopt_AllowsQueryThatShrinksTargetInPlace(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.newest("1", "redis")
+	w.reportQuery("1", "redis")
 	adopt := api.SteerStore{Store: "search", Do: "adopt"}
 	if _, err := w.Steer(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while nothing waits")

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestUseBroker_ResetsFillsToCreated(t *testing.T) {
+func TestNewBroker_ResetsLoadStageToCreated(t *testing.T) {
 	known := record.Record{
 		Served: &record.Fill{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
 		Next:   &record.Fill{Name: "2", Stage: record.Filling, Backfill: 5},
@@ -32,7 +32,7 @@ func TestUseBroker_ResetsFillsToCreated(t *testing.T) {
 	}
 }
 
-func TestMaySweep_GuardsResend(t *testing.T) {
+func TestDeleteGuard_AppliesToResendAfterRestart(t *testing.T) {
 	for name, tt := range map[string]struct {
 		rows         int64
 		sweeps, asks bool
@@ -41,13 +41,13 @@ func TestMaySweep_GuardsResend(t *testing.T) {
 		"half of the rows":                {500, true, false},
 	} {
 		known, report := &record.Record{Rows: 1000, Served: &record.Fill{Name: "1", Resending: true}}, &record.Report{}
-		if sweeps, err := (&driver{Leader: &Leader{cfg: &config.Config{}}, known: known, report: report}).maySweep(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
+		if sweeps, err := (&driver{Leader: &Leader{cfg: &config.Config{}}, known: known, report: report}).mayPurgeStaleDocuments(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
 			t.Errorf("%s: got %t, %v, want %t, and an operator: %t", name, sweeps, err, tt.sweeps, tt.asks)
 		}
 	}
 }
 
-func TestFill_IgnoresSnapshotSentToPreviousBroker(t *testing.T) {
+func TestInitialLoad_IgnoresSnapshotSentToPreviousBroker(t *testing.T) {
 	start := time.Now()
 	for began, want := range map[time.Duration]bool{-time.Second: true, time.Second: false} {
 		view := &backfill.View{Backfills: []backfill.Backfill{

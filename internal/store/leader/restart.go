@@ -24,19 +24,19 @@ import (
 // UseBroker makes all records refer to the node's new embedded broker, which clears their
 // record.CleanStop. It must return before a pipeline acquires its lease, or no store resumes.
 func (s *Leader) UseBroker(ctx context.Context) error {
-	return s.eachStore(func(name string) error { return s.changeLocked(ctx, name, s.useBroker) })
+	return s.forEachStore(func(name string) error { return s.lockAndUpdateRecord(ctx, name, s.useBroker) })
 }
 
 func (s *Leader) useBroker(known *record.Record) {
-	known.UseBroker(s.cfg.BrokerID, s.started, s.epochOf)
+	known.UseBroker(s.cfg.BrokerID, s.started, s.pipelineEpoch)
 }
 
-func (s *Leader) epochOf(pipeline string) uint64 {
+func (s *Leader) pipelineEpoch(pipeline string) uint64 {
 	return cluster.PipelineState(s.records, pipeline).Epoch
 }
 
-// eachStore calls do for all stores concurrently, so that Raft batches their writes.
-func (s *Leader) eachStore(do func(name string) error) error {
+// forEachStore calls do for all stores concurrently, so that Raft batches their writes.
+func (s *Leader) forEachStore(do func(name string) error) error {
 	records := s.records.Stores()
 	var running sync.WaitGroup
 	errs := make([]error, len(records))
@@ -50,23 +50,23 @@ func (s *Leader) eachStore(do func(name string) error) error {
 	return errors.Join(errs...)
 }
 
-// changeLocked is updateRecord for a caller that does not hold storeState.recordMu.
-func (s *Leader) changeLocked(ctx context.Context, name string, edit func(*record.Record)) error {
+// lockAndUpdateRecord is updateRecord for a caller that does not hold storeState.recordMu.
+func (s *Leader) lockAndUpdateRecord(ctx context.Context, name string, edit func(*record.Record)) error {
 	h, _ := s.stateOf(name, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	_, err := s.change(ctx, name, edit)
+	_, err := s.updateRecord(ctx, name, edit)
 	return err
 }
 
-// rejoin sets the offsets of the served fill's group on a new broker, and resumes or repairs the
-// fill.
-func (d *driver) rejoin(ctx context.Context, f *record.Fill) error {
+// resumeOnNewBroker sets the offsets of the served fill's group on a new broker, and resumes or
+// repairs the fill.
+func (d *driver) resumeOnNewBroker(ctx context.Context, f *record.Fill) error {
 	// Only a process that runs the fill can tell whether its target can be read back.
 	if d.report.Definition.Place != f.Definition.Place {
 		return nil
 	}
-	group, topic := record.Group(d.cfg.Name, d.name, f.Name), f.Definition.Topic
+	group, topic := record.GroupName(d.cfg.Name, d.name, f.Name), f.Definition.Topic
 	// The pipeline has already published the changes of the downtime. A pass would find them too,
 	// but its delete guard would withhold a mass delete that the WAL or binlog confirms.
 	replays := d.cfg.BrokerID != "" && (f.Resuming || d.report.Verifiable)
@@ -75,10 +75,10 @@ func (d *driver) rejoin(ctx context.Context, f *record.Fill) error {
 		if err != nil {
 			return err
 		}
-		replays = !expired(lags)
+		replays = !firstMessagesExpired(lags)
 	}
 	if replays && f.Resuming {
-		return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Resume() })
+		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Resume() })
 	}
 	if !replays {
 		if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
@@ -89,29 +89,29 @@ func (d *driver) rejoin(ctx context.Context, f *record.Fill) error {
 		return err
 	}
 	if d.report.Verifiable {
-		return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Repair() })
+		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.RequestRepairPass() })
 	}
-	return d.resend(ctx, f, (*record.Fill).Resend)
+	return d.resendAllRows(ctx, f, (*record.Fill).RecordResend)
 }
 
-// expired reports whether a topic has lost its first messages.
-func expired(lags []consumer.PartitionLag) bool {
+// firstMessagesExpired reports whether a topic has lost its first messages.
+func firstMessagesExpired(lags []consumer.PartitionLag) bool {
 	return slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 })
 }
 
 // StoppedBroker is the embedded broker after the pipelines and the delayers have stopped.
 type StoppedBroker interface {
-	// Delayed reports whether a topic has delay messages that were not sent.
-	Delayed(topic string) bool
+	// HasPendingDelays reports whether a topic has delay messages that were not sent.
+	HasPendingDelays(topic string) bool
 	// Err returns an error if the broker may have lost messages that it has acknowledged.
 	Err() error
 }
 
-// Drain waits until the stores have handled all messages, and records a record.CleanStop for each
-// store that has, so that the next start resumes it. Nothing may publish any more.
-func (s *Leader) Drain(ctx context.Context, broker StoppedBroker) {
-	_ = s.eachStore(func(name string) error { // it returns only nil
-		if err := s.drain(ctx, name, broker); err != nil {
+// DrainStores waits until the stores have handled all messages, and records a record.CleanStop for
+// each store that has, so that the next start resumes it. Nothing may publish any more.
+func (s *Leader) DrainStores(ctx context.Context, broker StoppedBroker) {
+	_ = s.forEachStore(func(name string) error { // it returns only nil
+		if err := s.drainStore(ctx, name, broker); err != nil {
 			s.log.WarnContext(ctx, "the store has not applied all changes, so the next start reconciles all of its documents",
 				"store", name, "err", err)
 		}
@@ -119,7 +119,7 @@ func (s *Leader) Drain(ctx context.Context, broker StoppedBroker) {
 	})
 }
 
-func (s *Leader) drain(ctx context.Context, name string, broker StoppedBroker) error {
+func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBroker) error {
 	known, err := decodeRecord(s.records.Store(name))
 	f := known.Served
 	if err != nil || f == nil || !s.inConfig(name) { // an initial load restarts anyway
@@ -129,9 +129,9 @@ func (s *Leader) drain(ctx context.Context, name string, broker StoppedBroker) e
 	if len(live) == 0 || f.Resending || known.Broker != s.cfg.BrokerID {
 		return errors.New("the store is not following its table yet")
 	}
-	stop := record.CleanStop{Epoch: s.epochOf(f.Definition.Pipeline), Delayed: broker.Delayed(f.Definition.Topic)}
+	stop := record.CleanStop{Epoch: s.pipelineEpoch(f.Definition.Pipeline), Delayed: broker.HasPendingDelays(f.Definition.Topic)}
 	if stop.Delayed && !live[0].Verifiable { // its pass would resend all rows
-		if s.loadsEarly(f) {
+		if s.mayLoadBeforeCommitVisible(f) {
 			return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
 		}
 		stop.Delayed = false
@@ -145,21 +145,21 @@ func (s *Leader) drain(ctx context.Context, name string, broker StoppedBroker) e
 	if err != nil {
 		return fmt.Errorf("applying the remaining messages: %w", err)
 	}
-	return s.changeLocked(ctx, name, func(stored *record.Record) {
+	return s.lockAndUpdateRecord(ctx, name, func(stored *record.Record) {
 		if served := stored.Served; served != nil && served.Name == f.Name {
 			served.CleanStop = &stop
 		}
 	})
 }
 
-// loadsEarly reports whether a fill may load a row before its change is visible, so that only the
-// delay message repairs the document. The query that finds related rows (touches) does not wait for
-// the commit to become visible.
-func (s *Leader) loadsEarly(f *record.Fill) bool {
+// mayLoadBeforeCommitVisible reports whether a fill may load a row before its change is visible, so
+// that only the delay message repairs the document. The query that finds related rows (touches)
+// does not wait for the commit to become visible.
+func (s *Leader) mayLoadBeforeCommitVisible(f *record.Fill) bool {
 	m := s.pipelines.Find(f.Definition.Pipeline)
-	if m == nil || m.Router.HasTouches() && m.Router.RepublishesRows(f.Definition.Table) {
+	if m == nil || m.Router.HasTouchesSetting() && m.Router.RepublishesRows(f.Definition.Table) {
 		return true
 	}
 	db, ok := m.Source.(source.EarlyLoader)
-	return ok && db.LoadsEarly(cluster.PipelineState(s.records, m.Name).Position)
+	return ok && db.MayLoadBeforeVisible(cluster.PipelineState(s.records, m.Name).Position)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestUseBroker_ResumesOnlyWithCurrentMark(t *testing.T) {
+func TestNewBroker_ResumesOnlyAfterCleanStopInCurrentEpoch(t *testing.T) {
 	for name, tt := range map[string]struct {
 		broker        string
 		stop          *record.CleanStop
@@ -28,20 +28,20 @@ func TestUseBroker_ResumesOnlyWithCurrentMark(t *testing.T) {
 	}
 }
 
-func TestRepair_NeedsPassFromTheStart(t *testing.T) {
+func TestRepair_RestartsRunningReconciliation(t *testing.T) {
 	now := time.Now()
 	f := &record.Fill{Resending: true, Retried: now, Passes: record.Passes{Last: &record.Pass{ID: 1, Ended: now}}}
 	f.Passes.Apply(&record.PassEvent{ID: 2}, now)
 	end := &record.PassEvent{ID: 2, Began: now, Progress: &record.PassProgress{}, Ended: true}
-	f.Repair()
-	if f.Passes.Apply(end, now); complete(f) || !f.Passes.Due(now) || !f.Retried.IsZero() {
+	f.RequestRepairPass()
+	if f.Passes.Apply(end, now); isFullyLoaded(f) || !f.Passes.Due(now) || !f.Retried.IsZero() {
 		t.Fatalf("got %+v, want a new pass and a retry of the rejected documents to be due", f)
 	}
 	f.Passes.Apply(&record.PassEvent{ID: 2}, now)
-	if f.Passes.Current.Background() {
+	if f.Passes.Current.IsBackground() {
 		t.Error("got a background pass, whose repairs would count as drift")
 	}
-	if f.Passes.Apply(end, now); !complete(f) {
+	if f.Passes.Apply(end, now); !isFullyLoaded(f) {
 		t.Errorf("got %+v, want that the pass ends the repair", f)
 	}
 }

@@ -22,11 +22,11 @@ func (s *Leader) SetStores(stores []config.Store) {
 	s.reloadedAt = time.Now()
 }
 
-// configured returns the config whose Stores and StoresProblem are in effect.
-func (s *Leader) configured() *config.Config { return cmp.Or(s.reloaded.Load(), s.cfg) }
+// currentConfig returns the config whose Stores and StoresProblem are in effect.
+func (s *Leader) currentConfig() *config.Config { return cmp.Or(s.reloaded.Load(), s.cfg) }
 
 func (s *Leader) inConfig(name string) bool {
-	return slices.ContainsFunc(s.configured().Stores, func(one config.Store) bool { return one.Name == name })
+	return slices.ContainsFunc(s.currentConfig().Stores, func(one config.Store) bool { return one.Name == name })
 }
 
 // AddTo adds the configured stores, and those that only have a record, to the leader's status. It
@@ -36,10 +36,10 @@ func (s *Leader) AddTo(status *api.Status) {
 	for name := range records {
 		shown[name] = api.Store{Name: name}
 	}
-	for _, one := range s.configured().Stores {
+	for _, one := range s.currentConfig().Stores {
 		shown[one.Name] = api.Store{Name: one.Name, Kind: one.Target.Kind, Pipeline: one.Pipeline, Table: one.Table}
 	}
-	if s.configured().StoresProblem != nil && len(shown) == 0 {
+	if s.currentConfig().StoresProblem != nil && len(shown) == 0 {
 		shown[""] = api.Store{}
 	}
 	for _, name := range slices.Sorted(maps.Keys(shown)) {
@@ -51,14 +51,14 @@ func (s *Leader) AddTo(status *api.Status) {
 		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
 			// A process knows only the age of the messages that it is handling, and a process that
 			// cannot reach a node reports nothing.
-			if known.Served != nil && c.Group == record.Group(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
+			if known.Served != nil && c.Group == record.GroupName(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
 				one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
 			}
-			return record.IsGroup(c.Group, s.cfg.Name, name)
+			return record.IsStoreGroup(c.Group, s.cfg.Name, name)
 		})
 		s.addTableStatus(&one, &known)
 		if next := known.Next; next != nil {
-			one.Filling.Total = totalOf(status.Backfills, next)
+			one.Filling.Total = estimateTotalRows(status.Backfills, next)
 		}
 		status.Stores = append(status.Stores, one)
 	}
@@ -84,8 +84,8 @@ func addPipelineStatus(one *api.Store, pipelines []api.Pipeline) {
 	}
 }
 
-// totalOf estimates the number of rows of a fill; -1 if unknown.
-func totalOf(all []api.Backfill, f *record.Fill) int64 {
+// estimateTotalRows estimates the number of rows of a fill; -1 if unknown.
+func estimateTotalRows(all []api.Backfill, f *record.Fill) int64 {
 	for i := range all {
 		b := &all[i]
 		if b.ID == f.Backfill || f.Backfill == 0 && b.Why == "gap" && b.Pipeline == f.Definition.Pipeline && b.Table == f.Definition.Table {
@@ -106,7 +106,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	lastError := cmp.Or(decodeErr, h.lastError)
 	embedded := h.embedded
 	s.mu.Unlock()
-	one.Embeddings = embeddingsOf(embedded, known, live)
+	one.Embeddings = embeddingStatus(embedded, known, live)
 	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
 	addFillStatus(one, known, live)
 	for i := range live {
@@ -116,7 +116,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 		one.Warnings = live[0].Warnings
 	}
 	warnIfUntracked(one, known, live)
-	lastError = cmp.Or(lastError, staleness(one.Name, known))
+	lastError = cmp.Or(lastError, whyStale(one.Name, known))
 	switch {
 	case len(live) > 0 && configsDiffer(live):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
@@ -124,7 +124,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 			Fix:  "send SIGHUP to every 'kafkasync stores' process that still uses the old config file",
 		})
 	case len(live) > 0:
-	case s.configured().StoresProblem != nil:
+	case s.currentConfig().StoresProblem != nil:
 		lastError = &kafkasync.Fault{What: "the stores section of the config file has an error", Fix: "kafkasync check # shows the error"}
 	case !s.allProcessesKnown():
 		one.State = api.StoreStarting
@@ -143,8 +143,8 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	}
 }
 
-// staleness returns why the documents that applications see are stale, or nil.
-func staleness(name string, known *record.Record) error {
+// whyStale returns why the documents that applications see are stale, or nil.
+func whyStale(name string, known *record.Record) error {
 	newest, served := known.Newest(), known.Served
 	switch {
 	case newest != nil && newest.Lost():
@@ -173,7 +173,7 @@ func addFillStatus(one *api.Store, known *record.Record, live []record.Report) {
 		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
 	}
 	for _, f := range known.Fills() {
-		p := progressOf(f.Name, known, live)
+		p := mergeProgress(f.Name, known, live)
 		// What the applications see, or will see first.
 		if f == known.Served || known.Served == nil {
 			one.Documents, one.Target, one.Fill = p.Documents, f.Definition.Place, f.Name
@@ -202,14 +202,14 @@ func addFillStatus(one *api.Store, known *record.Record, live []record.Report) {
 	}
 }
 
-// progressOf merges the processes' reports about a fill.
-func progressOf(fill string, known *record.Record, live []record.Report) record.Progress {
+// mergeProgress merges the processes' reports about a fill.
+func mergeProgress(fill string, known *record.Record, live []record.Report) record.Progress {
 	all := record.Progress{Documents: -1}
 	for i := range live {
 		p, has := live[i].Fills[fill]
 		all.Behind = max(all.Behind, p.Behind)
 		// A process that is no longer in charge reports stale counts.
-		if has && live[i].Process == inCharge(live, known) {
+		if has && live[i].Process == processInCharge(live, known) {
 			all.Documents, all.Checked, all.PendingVectors = p.Documents, p.Checked, p.PendingVectors
 		}
 	}

@@ -6,23 +6,23 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// embeddingsOf returns the status of a store's vectors; nil if it has none.
-func embeddingsOf(counts record.EmbedCounts, known *record.Record, live []record.Report) *api.Embeddings {
+// embeddingStatus returns the status of a store's vectors; nil if it has none.
+func embeddingStatus(counts record.EmbedCounts, known *record.Record, live []record.Report) *api.Embeddings {
 	if newest := known.Newest(); newest == nil || len(newest.Definition.Embeds) == 0 {
 		return nil
 	}
 	status := &api.Embeddings{EmbedCounts: counts}
 	for _, f := range known.Fills() {
-		status.Pending += progressOf(f.Name, known, live).PendingVectors
+		status.Pending += mergeProgress(f.Name, known, live).PendingVectors
 	}
 	return status
 }
 
-// pendingVectors describes the vectors that the served fill still lacks, if any, for the exceptions
-// that 'store wait' lists.
-func (w *waiter) pendingVectors(known *record.Record) []string {
+// describePendingVectors describes the vectors that the served fill still lacks, if any, for the
+// exceptions that 'store wait' lists.
+func (w *waiter) describePendingVectors(known *record.Record) []string {
 	_, live := w.stateOf(w.name, nil)
-	if n := progressOf(known.Served.Name, known, live).PendingVectors; n > 0 {
+	if n := mergeProgress(known.Served.Name, known, live).PendingVectors; n > 0 {
 		return []string{"the pending vectors of " + human.Count(int(n), "document")}
 	}
 	return nil

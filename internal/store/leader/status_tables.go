@@ -22,7 +22,7 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 		return
 	}
 	d := delays{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.Behind(), fill: f, now: time.Now()}
-	for i, t := range s.tablesOf(f, m) {
+	for i, t := range s.classifyTables(f, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		if t.Reason != "" {
 			shown.Mode = api.TableReconciled

@@ -46,7 +46,7 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) 
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
 	h, _ := s.stateOf(o.Store, nil)
-	w := &waiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.Waited())}
+	w := &waiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.WaitedDuration())}
 	deadline := time.Now().Add(timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -58,7 +58,7 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) 
 		return w.result()
 	// A dial can fail with the deadline before the context reports it.
 	case !time.Now().Before(deadline) && ctx.Err() == nil:
-		return api.Result{}, w.timedOut((timeout + o.Waited()).Round(min(timeout, time.Second)))
+		return api.Result{}, w.timeoutError((timeout + o.WaitedDuration()).Round(min(timeout, time.Second)))
 	}
 	return api.Result{}, err
 }
@@ -87,19 +87,19 @@ func (w *waiter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = w.runShared(ctx, &w.state.published, w.called, func() error { return w.awaitMessages(ctx, m) })
+	err = w.runSharedPhase(ctx, &w.state.published, w.called, func() error { return w.awaitMessages(ctx, m) })
 	if err == nil {
 		err = w.awaitPass(ctx, m)
 	}
 	if err != nil {
 		return err
 	}
-	return w.runShared(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
+	return w.runSharedPhase(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
 }
 
-// runShared runs a phase, unless another wait has completed a run that started later than after.
-// last is the start of the phase's last complete run.
-func (w *waiter) runShared(ctx context.Context, last *time.Time, after time.Time, phase func() error) error {
+// runSharedPhase runs a phase, unless another wait has completed a run that started later than
+// after. last is the start of the phase's last complete run.
+func (w *waiter) runSharedPhase(ctx context.Context, last *time.Time, after time.Time, phase func() error) error {
 	covered := func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -127,8 +127,8 @@ func (w *waiter) runShared(ctx context.Context, last *time.Time, after time.Time
 	return nil
 }
 
-// until polls done with the store's record. step describes the wait for a timeout error.
-func (w *waiter) until(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
+// pollUntil polls done with the store's record. step describes the wait for a timeout error.
+func (w *waiter) pollUntil(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
 	w.mu.Lock()
 	w.step, w.state.step = step, step
 	w.mu.Unlock()
@@ -139,29 +139,29 @@ func (w *waiter) until(ctx context.Context, step string, done func(*record.Recor
 			text = now
 			known, err = decodeRecord(text)
 		}
-		if err := cmp.Or(err, cluster.RequireLeader(w.records), w.blocked(&known)); err != nil {
+		if err := cmp.Or(err, cluster.RequireLeader(w.records), w.checkNeedsOperator(&known)); err != nil {
 			return false, err
 		}
-		if f := known.Served; w.served != nil && (!complete(f) || f.Name != w.served.Name) {
+		if f := known.Served; w.served != nil && (!isFullyLoaded(f) || f.Name != w.served.Name) {
 			return false, errReplaced
 		}
 		return done(&known)
 	})
 }
 
-func complete(f *record.Fill) bool {
+func isFullyLoaded(f *record.Fill) bool {
 	return f != nil && f.Stage == record.Sent && !f.Lost() && !f.Resending && !f.Passes.Repair
 }
 
-// blocked returns an error if the store cannot catch up without an operator.
-func (w *waiter) blocked(known *record.Record) error {
-	if hold := w.holdOf(w.name, known); hold != nil {
-		return w.needsOperator(hold.What, hold.Fix)
+// checkNeedsOperator returns an error if the store cannot catch up without an operator.
+func (w *waiter) checkNeedsOperator(known *record.Record) error {
+	if hold := w.pendingConfirmation(w.name, known); hold != nil {
+		return w.needsOperatorError(hold.What, hold.Fix)
 	}
 	if m := w.pipelineOf(known); m != nil {
 		if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Paused || now.State == pipeline.Stopped {
 			fault := pipelineFault(&now)
-			return w.needsOperator(fault.What, fault.Fix)
+			return w.needsOperatorError(fault.What, fault.Fix)
 		}
 	}
 	return nil
@@ -172,7 +172,7 @@ func (w *waiter) pipelineOf(known *record.Record) *supervisor.Pipeline {
 	if f := known.Newest(); f != nil {
 		return w.pipelines.Find(f.Definition.Pipeline)
 	}
-	for _, one := range w.configured().Stores {
+	for _, one := range w.currentConfig().Stores {
 		if one.Name == w.name {
 			return w.pipelines.Find(one.Pipeline)
 		}
@@ -189,7 +189,7 @@ func pipelineFault(now *pipeline.Snapshot) *kafkasync.Fault {
 	return fault
 }
 
-func (w *waiter) needsOperator(what, fix string) error {
+func (w *waiter) needsOperatorError(what, fix string) error {
 	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
 }
 
@@ -208,7 +208,7 @@ func (w *waiter) result() (api.Result, error) {
 		}
 		result.Except = append(result.Except, fmt.Sprintf("rejected documents, such as %q", ids))
 	}
-	result.Except = append(result.Except, w.pendingVectors(&known)...)
+	result.Except = append(result.Except, w.describePendingVectors(&known)...)
 	if w.skipped != "" {
 		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+w.skipped)
 	}
@@ -224,7 +224,7 @@ func (w *waiter) result() (api.Result, error) {
 	return result, nil
 }
 
-func (w *waiter) timedOut(timeout time.Duration) error {
+func (w *waiter) timeoutError(timeout time.Duration) error {
 	known, err := decodeRecord(w.records.Store(w.name))
 	shown := api.Store{Name: w.name}
 	w.addStoreStatus(&shown, &known, err)

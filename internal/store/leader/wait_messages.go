@@ -25,10 +25,10 @@ const maxTouchDepth = 5
 // the processes' definition.
 func (w *waiter) awaitLoaded(ctx context.Context) error {
 	w.served = nil
-	return w.until(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
+	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
 		_, live := w.stateOf(w.name, nil)
 		ready := w.records.Ready() == nil
-		if !ready || !complete(known.Served) || known.Next != nil || len(live) == 0 || w.reloading(&live[0]) ||
+		if !ready || !isFullyLoaded(known.Served) || known.Next != nil || len(live) == 0 || w.mayBeReloading(&live[0]) ||
 			configsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash {
 			return false, nil
 		}
@@ -37,9 +37,9 @@ func (w *waiter) awaitLoaded(ctx context.Context) error {
 	})
 }
 
-// reloading reports whether a process may be about to load the config file that the node has just
-// accepted. A process on another machine may never be reloaded, so this applies only briefly.
-func (w *waiter) reloading(r *record.Report) bool {
+// mayBeReloading reports whether a process may be about to load the config file that the node has
+// just accepted. A process on another machine may never be reloaded, so this applies only briefly.
+func (w *waiter) mayBeReloading(r *record.Report) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return r.Started.Before(w.reloadedAt) && time.Since(w.reloadedAt) < record.ProcessTimeout
@@ -54,7 +54,7 @@ func (w *waiter) awaitMessages(ctx context.Context, m *supervisor.Pipeline) erro
 		defer w.mu.Unlock()
 		w.state.analyze = 0
 	}()
-	if err := w.published(ctx, m); err != nil {
+	if err := w.awaitPublished(ctx, m); err != nil {
 		return err
 	}
 	if err := w.awaitAnalysis(ctx, token); err != nil {
@@ -71,45 +71,46 @@ func (w *waiter) issueToken(field *int64) int64 {
 	token := w.state.token
 	*field = token
 	w.mu.Unlock()
-	w.announce(w.name)
+	w.wakeLongPolls(w.name)
 	return token
 }
 
 // awaitAnalysis waits until the record has the query's current dependencies, and any DDL has
 // requested its pass. The analysis is needed because no WAL record announces a replaced view.
 func (w *waiter) awaitAnalysis(ctx context.Context, token int64) error {
-	err := w.until(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
-		r := w.reportInCharge(known)
+	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
+		r := w.reportOfProcessInCharge(known)
 		return r != nil && (r.Analyzed == nil || *r.Analyzed == token), nil
 	})
 	if err != nil {
 		return err
 	}
-	return w.until(ctx, "the pipeline to track the tables that the query reads now", func(known *record.Record) (bool, error) {
-		if !known.Served.Unfollowed() {
+	return w.pollUntil(ctx, "the pipeline to track the tables that the query reads now", func(known *record.Record) (bool, error) {
+		if !known.Served.HasUntrackedChange() {
 			return true, nil
 		}
-		return false, w.edit(ctx, func(*record.Fill) {})
+		return false, w.updateServedFill(ctx, func(*record.Fill) {})
 	})
 }
 
-// reportInCharge returns nil if no process runs the store.
-func (w *waiter) reportInCharge(known *record.Record) *record.Report {
+// reportOfProcessInCharge returns nil if no process runs the store.
+func (w *waiter) reportOfProcessInCharge(known *record.Record) *record.Report {
 	_, live := w.stateOf(w.name, nil)
 	if len(live) == 0 {
 		return nil
 	}
-	process := inCharge(live, known)
+	process := processInCharge(live, known)
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
-// edit changes the served fill, after bringing its dependencies up to date as a report does.
-func (w *waiter) edit(ctx context.Context, edit func(*record.Fill)) error {
+// updateServedFill changes the served fill, after bringing its dependencies up to date as a report
+// does.
+func (w *waiter) updateServedFill(ctx context.Context, edit func(*record.Fill)) error {
 	h, _ := w.stateOf(w.name, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	_, err := w.change(ctx, w.name, func(known *record.Record) {
-		w.follow(w.name, known)
+	_, err := w.updateRecord(ctx, w.name, func(known *record.Record) {
+		w.recordTrackedDependencies(w.name, known)
 		if f := known.Fill(w.served.Name); f != nil {
 			edit(f)
 		}
@@ -117,20 +118,21 @@ func (w *waiter) edit(ctx context.Context, edit func(*record.Fill)) error {
 	return err
 }
 
-// published waits until the pipeline's checkpoint is past the current end of the WAL or binlog.
-func (w *waiter) published(ctx context.Context, m *supervisor.Pipeline) error {
+// awaitPublished waits until the pipeline's checkpoint is past the current end of the WAL or
+// binlog.
+func (w *waiter) awaitPublished(ctx context.Context, m *supervisor.Pipeline) error {
 	marker, ok := m.Source.(source.Bookmarker)
 	if !ok {
 		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
 	}
 	var passed func(source.Position) bool
-	return w.until(ctx, "pipeline "+m.Name+" to publish the latest changes", func(*record.Record) (_ bool, err error) {
+	return w.pollUntil(ctx, "pipeline "+m.Name+" to publish the latest changes", func(*record.Record) (_ bool, err error) {
 		if m.Status.Snapshot(time.Now()).State != pipeline.Streaming {
 			return false, nil
 		}
 		checkpoint := cluster.PipelineState(w.records, m.Name).Position
 		if passed == nil {
-			if passed, err = marker.Bookmark(ctx, checkpoint); err != nil {
+			if passed, err = marker.MarkLogEnd(ctx, checkpoint); err != nil {
 				return false, fmt.Errorf("querying the current WAL or binlog position: %w", err)
 			}
 		}
@@ -150,7 +152,7 @@ func (w *waiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tab
 		if len(listed) == 0 {
 			break
 		}
-		err := w.until(ctx, "the query that finds the rows affected by changes to related tables", func(*record.Record) (bool, error) {
+		err := w.pollUntil(ctx, "the query that finds the rows affected by changes to related tables", func(*record.Record) (bool, error) {
 			return !slices.ContainsFunc(m.Backfills.View().Backfills, func(b backfill.Backfill) bool {
 				return open(b) && slices.ContainsFunc(listed, func(l backfill.Backfill) bool { return l.ID == b.ID })
 			}), nil
@@ -159,14 +161,14 @@ func (w *waiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tab
 			return err
 		}
 	}
-	return w.until(ctx, "the backfill that resends the missed changes of "+table, func(*record.Record) (bool, error) {
+	return w.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(*record.Record) (bool, error) {
 		closed := true
 		for _, g := range m.Backfills.View().Gaps {
 			switch {
 			case g.Table != table || g.Cause == source.Existing:
 				// The fill has sent the existing rows.
 			case !m.Backfills.Mode.BackfillsGap(g):
-				return false, w.needsOperator(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
+				return false, w.needsOperatorError(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
 			default:
 				closed = false
 			}
@@ -179,16 +181,16 @@ func (w *waiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tab
 // processes, because only they can reach the target.
 func (w *waiter) makeSearchable(ctx context.Context) error {
 	for before, after := int64(0), int64(-1); before != after; {
-		err := w.until(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
+		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
 			f := known.Served
 			before = f.Sweep
-			return f.Sweep == f.Swept || f.Passes.HoldsSweep() && f.Definition.InPlace && !w.request.Strict, nil
+			return f.Sweep == f.Swept || f.Passes.BlocksSweep() && f.Definition.InPlace && !w.request.Strict, nil
 		})
 		if err != nil {
 			return err
 		}
 		token := w.issueToken(&w.state.catchUp)
-		err = w.until(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
+		err = w.pollUntil(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
 			_, live := w.stateOf(w.name, nil)
 			return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp == token }), nil
 		})

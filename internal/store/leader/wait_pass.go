@@ -30,9 +30,9 @@ type neededPass struct {
 	covers time.Time // the pass applies everything that was committed before this time
 }
 
-// hurry returns the ID of the last pass that must run unthrottled: see record.Answer.Hurry. The
-// caller holds Leader.mu.
-func (w *waits) hurry(served *record.Fill) int {
+// unthrottledPassID returns the ID of the last pass that must run unthrottled: see
+// record.Answer.Hurry. The caller holds Leader.mu.
+func (w *waits) unthrottledPassID(served *record.Fill) int {
 	if last := len(w.neededPasses) - 1; last >= 0 && served != nil && w.neededPasses[last].fill == served.Name {
 		return w.neededPasses[last].pass
 	}
@@ -45,9 +45,9 @@ func (w *waiter) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
 		return nil
 	}
 	var id int
-	return w.until(ctx, "a reconciliation pass", func(known *record.Record) (_ bool, err error) {
+	return w.pollUntil(ctx, "a reconciliation pass", func(known *record.Record) (_ bool, err error) {
 		f := known.Served
-		if v := known.Verification; f.Passes.Held() > 0 && v.Runs() && v.Repair && !v.Automatic {
+		if v := known.Verification; f.Passes.WithheldDeletes() > 0 && v.IsRunning() && v.Repair && !v.Automatic {
 			return false, nil // an operator has confirmed the deletes
 		}
 		if id = cmp.Or(id, w.alreadyRequestedPass()); id == 0 {
@@ -63,9 +63,9 @@ func (w *waiter) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
 		} else if f.Passes.NextID() <= id {
 			return false, nil
 		}
-		if n := f.Passes.Held(); n > 0 {
-			hold := record.NewHold(w.name, "the query no longer returns "+human.Count(int(n), "document"))
-			return false, w.needsOperator(hold.What, hold.Fix)
+		if n := f.Passes.WithheldDeletes(); n > 0 {
+			hold := record.NewDeleteGuardError(w.name, "the query no longer returns "+human.Count(int(n), "document"))
+			return false, w.needsOperatorError(hold.What, hold.Fix)
 		}
 		return true, nil
 	})
@@ -80,22 +80,22 @@ func (w *waiter) passReason(f *record.Fill, m *supervisor.Pipeline) (why string,
 	switch poller, polls := m.Source.(source.CoveragePoller); {
 	case f.Passes.Regular != "":
 		return f.Passes.Regular, true
-	case f.Passes.Held() > 0: // the rows may be back
+	case f.Passes.WithheldDeletes() > 0: // the rows may be back
 		return "the delete guard is withholding deletes", true
-	case f.Distrusted(time.Now()):
+	case f.RepairedDriftRecently(time.Now()):
 		return "the store has drifted recently", true
 	case polls && poller.CoverageReadAt().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case f.Trace != nil && dependency.WhyContinuousPasses(f.Trace, w.tablesOf(f, m)) != "":
+	case f.Trace != nil && dependency.WhyReconcileContinuously(f.Trace, w.classifyTables(f, m)) != "":
 		// The record does not show this yet.
 		return "a table that the query reads is not captured", true
 	}
-	return f.Passes.Pending(), false
+	return f.Passes.PendingReason(), false
 }
 
 // passIsQuick reports whether a pass is short enough for a non-strict wait to include.
 func (w *waiter) passIsQuick(known *record.Record) bool {
-	r, f := w.reportInCharge(known), known.Served
+	r, f := w.reportOfProcessInCharge(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
 	}
@@ -123,16 +123,16 @@ func (w *waiter) alreadyRequestedPass() int {
 func (w *waiter) requestPass(ctx context.Context, always bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
-	err = w.edit(ctx, func(f *record.Fill) {
+	err = w.updateServedFill(ctx, func(f *record.Fill) {
 		w.mu.Lock()
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
-			hurried = w.state.hurry(f)
+			hurried = w.state.unthrottledPassID(f)
 		}
 		covers = w.state.published
 		w.mu.Unlock()
 		p := &f.Passes
 		// A throttled pass may be pausing for minutes. A pass that is a backfill cannot be aborted.
-		if r := w.reportInCharge(&record.Record{Served: f}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
+		if r := w.reportOfProcessInCharge(&record.Record{Served: f}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
 			p.Abort()
 		}
 		if always || p.Current == nil && p.Requested == nil {
@@ -149,7 +149,7 @@ func (w *waiter) requestPass(ctx context.Context, always bool) (id int, err erro
 		return 0, err
 	}
 	w.setNeededPass(neededPass{fill: w.served.Name, pass: id, covers: covers})
-	w.announce(w.name)
+	w.wakeLongPolls(w.name)
 	return id, nil
 }
 

@@ -35,8 +35,8 @@ func TestWait_ExplainsFailure(t *testing.T) {
 func TestWait_SuggestsCommandThatClosesGap(t *testing.T) {
 	w := newLeaderFixture(t)
 	const table = "public.products"
-	err := w.raft.Hold(t.Context(), "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		return l.Cover(ctx, []source.Coverage{{Table: table, ID: "1"}}, []source.Gap{{Table: table, To: "p1", Cause: "a lost slot"}})
+	err := w.raft.HoldLease(t.Context(), "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return l.SaveCapturedTables(ctx, []source.Coverage{{Table: table, ID: "1"}}, []source.Gap{{Table: table, To: "p1", Cause: "a lost slot"}})
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -48,10 +48,10 @@ func TestWait_SuggestsCommandThatClosesGap(t *testing.T) {
 	}
 }
 
-func TestWait_SharesALaterOneAndNamesWhatItDoesNotCover(t *testing.T) {
+func TestWait_ReusesResultOfLaterWaitAndListsExceptions(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.newest("1", "query")
-	w.edit(func(r *record.Record) {
+	w.reportQuery("1", "query")
+	w.editRecord(func(r *record.Record) {
 		r.Served, r.Next = r.Next, nil
 		r.Served.Stage, r.Served.Refused, r.Served.Passes.Regular = record.Sent, []record.Refusal{{ID: "7"}}, "now()"
 	})
@@ -65,14 +65,14 @@ func TestWait_SharesALaterOneAndNamesWhatItDoesNotCover(t *testing.T) {
 	if err != nil || len(got.Except) != 2 || !strings.Contains(got.Text, `"7"`) || !strings.Contains(got.Text, "now()") {
 		t.Errorf("got %+v, %v, want the refused document and the untraced changes named", got, err)
 	}
-	w.edit(func(r *record.Record) { r.Served.Passes.Regular = "" })
+	w.editRecord(func(r *record.Record) { r.Served.Passes.Regular = "" })
 	_, err = w.Wait(t.Context(), api.WaitStore{Store: "search", Strict: true})
 	if refusal, ok := errors.AsType[*api.Refusal](err); !ok || refusal.Code != api.Conflict || !strings.Contains(err.Error(), `"7"`) {
 		t.Errorf("got %v from a strict wait, want a conflict that names the document", err)
 	}
 }
 
-func TestWait_IncludesOnlyAQuickPass(t *testing.T) {
+func TestWait_AwaitsReconciliationOnlyIfItIsQuick(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true, Analyzed: new(int64)})
 	for name, tt := range map[string]struct {
@@ -94,11 +94,11 @@ func TestWait_IncludesOnlyAQuickPass(t *testing.T) {
 	}
 }
 
-func TestWait_AbortsAThrottledPassOnce(t *testing.T) {
+func TestWait_AbortsThrottledReconciliationOnce(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.newest("1", "query")
+	w.reportQuery("1", "query")
 	startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.PassEvent{ID: 1}, time.Now()) }
-	w.edit(func(r *record.Record) {
+	w.editRecord(func(r *record.Record) {
 		r.Served, r.Next = r.Next, nil
 		r.Served.Stage = record.Sent
 		r.Served.RequestPass("a table was altered", source.Commit{})
@@ -113,6 +113,6 @@ func TestWait_AbortsAThrottledPassOnce(t *testing.T) {
 		if running := answer.Record.Served.Passes.Current != nil; err != nil || id != 1 || answer.Hurry != 1 || running != hurried {
 			t.Fatalf("hurried before: %t: got pass %d, hurry %d, running %t and %v", hurried, id, answer.Hurry, running, err)
 		}
-		w.edit(startPass)
+		w.editRecord(startPass)
 	}
 }

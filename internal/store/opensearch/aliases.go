@@ -28,7 +28,7 @@ type aliasPlan struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 }
 
-func (i *indexInfo) plan() aliasPlan {
+func (i *indexInfo) plannedAliases() aliasPlan {
 	var plan aliasPlan
 	// An index of an earlier release has none.
 	_ = json.Unmarshal(i.Mappings.Meta[aliasesKey], &plan)
@@ -66,7 +66,7 @@ func (x *Index) deferTemplateAliases(ctx context.Context, fill string) error {
 	if err != nil {
 		return err
 	}
-	plan := index.plan()
+	plan := index.plannedAliases()
 	if !plan.Unchecked { // Create was repeated, and the index may be served by now
 		return nil
 	}
@@ -92,9 +92,9 @@ func (x *Index) deferTemplateAliases(ctx context.Context, fill string) error {
 	return x.putMeta(ctx, index, aliasesKey, plan)
 }
 
-// served returns the indexes that the store's alias resolves to.
-func (x *Index) served(ctx context.Context) ([]*indexInfo, error) {
-	all, err := x.describe(ctx, x.alias)
+// indexesBehindAlias returns the indexes that the store's alias resolves to.
+func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
+	all, err := x.describeIndexes(ctx, x.alias)
 	if errors.Is(err, store.ErrLost) {
 		return nil, nil
 	}
@@ -110,11 +110,11 @@ func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
 	if err != nil {
 		return err
 	}
-	served, err := x.served(ctx)
+	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
-	wanted := own.plan().Aliases
+	wanted := own.plannedAliases().Aliases
 	var actions []aliasAction
 	for _, previous := range served {
 		if previous.name == own.name {
@@ -125,12 +125,12 @@ func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
 				return err
 			}
 		}
-		actions = append(actions, x.takeAliases(previous, wanted)...)
+		actions = append(actions, x.detachAliases(previous, wanted)...)
 	}
 	if err := x.Refresh(ctx, fill); err != nil {
 		return err
 	}
-	return x.updateAliases(ctx, append(x.missingAliases(own, wanted), actions...))
+	return x.updateAliases(ctx, append(x.addAliasActions(own, wanted), actions...))
 }
 
 // checkReplace returns an error if moving the alias away from an index needs an operator's consent.
@@ -156,11 +156,11 @@ func (x *Index) checkReplace(previous *indexInfo, own string) error {
 	}
 }
 
-// takeAliases returns the actions that remove the aliases from an index, and adds the manually
+// detachAliases returns the actions that remove the aliases from an index, and adds the manually
 // created aliases to wanted. An alias from a settings file or an index template is not inherited:
 // the new index has its own plan, from which the alias may have been removed.
-func (x *Index) takeAliases(previous *indexInfo, wanted aliases) (actions []aliasAction) {
-	planned := previous.plan().Aliases
+func (x *Index) detachAliases(previous *indexInfo, wanted aliases) (actions []aliasAction) {
+	planned := previous.plannedAliases().Aliases
 	for _, name := range slices.Sorted(maps.Keys(previous.Aliases)) {
 		if name == previous.name+writeSuffix {
 			continue
@@ -177,8 +177,8 @@ func (x *Index) takeAliases(previous *indexInfo, wanted aliases) (actions []alia
 	return actions
 }
 
-// missingAliases returns the actions that give an index the store's alias and the wanted ones.
-func (x *Index) missingAliases(index *indexInfo, wanted aliases) (actions []aliasAction) {
+// addAliasActions returns the actions that give an index the store's alias and the wanted ones.
+func (x *Index) addAliasActions(index *indexInfo, wanted aliases) (actions []aliasAction) {
 	all := aliases{x.alias: nil}
 	maps.Copy(all, wanted)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -196,19 +196,19 @@ func (x *Index) Watch(ctx context.Context, fill, next string) error {
 	// put the alias on two indexes.
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
-	served, err := x.served(ctx)
+	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
 	var own *indexInfo
 	for _, index := range served {
 		switch index.name {
-		case x.indexOf(fill):
+		case x.indexName(fill):
 			own = index
-		case x.indexOf(next): // Serve has run, but the record does not show it yet
+		case x.indexName(next): // Serve has run, but the record does not show it yet
 			return nil
 		default:
-			return x.aliasMovedError(index.name, x.indexOf(fill))
+			return x.aliasMovedError(index.name, x.indexName(fill))
 		}
 	}
 	if own == nil {
@@ -216,7 +216,7 @@ func (x *Index) Watch(ctx context.Context, fill, next string) error {
 			return err
 		}
 	}
-	if err := x.updateAliases(ctx, x.missingAliases(own, own.plan().Aliases)); err != nil {
+	if err := x.updateAliases(ctx, x.addAliasActions(own, own.plannedAliases().Aliases)); err != nil {
 		return fmt.Errorf("restoring the aliases of %s: %w", own.name, err)
 	}
 	return nil
@@ -239,12 +239,12 @@ func (x *Index) aliasMovedError(other, own string) error {
 
 // Remove implements store.Switch. It refuses to delete the served index.
 func (x *Index) Remove(ctx context.Context, fill string) error {
-	served, err := x.served(ctx)
+	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == x.indexOf(fill) }) {
-		return fmt.Errorf("the index %s cannot be deleted: the alias still points to it", x.indexOf(fill))
+	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == x.indexName(fill) }) {
+		return fmt.Errorf("the index %s cannot be deleted: the alias still points to it", x.indexName(fill))
 	}
-	return x.delete(ctx, fill)
+	return x.deleteIndex(ctx, fill)
 }

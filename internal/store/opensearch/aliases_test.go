@@ -8,9 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// hasAliases checks the aliases of a fill's index, without the store's name and without the write
-// alias.
-func (e indexFixture) hasAliases(t *testing.T, fill string, want ...string) {
+// requireAliases checks the aliases of a fill's index, without the store's name and without the
+// write alias.
+func (e indexFixture) requireAliases(t *testing.T, fill string, want ...string) {
 	t.Helper()
 	var got []string
 	for line := range strings.Lines(strings.ReplaceAll(e.rawRequest(t, "GET", "_cat/aliases/ALIAS*?h=index,alias&s=alias", ""), e.alias, "ALIAS")) {
@@ -25,11 +25,13 @@ func (e indexFixture) hasAliases(t *testing.T, fill string, want ...string) {
 
 func TestServe_MovesAllAliases(t *testing.T) {
 	e := open(t, "")
-	settings := func(text string) indexFixture { return e.typed(t, strings.ReplaceAll(text, "ALIAS", e.alias)) }
+	settings := func(text string) indexFixture {
+		return e.withTypedColumns(t, strings.ReplaceAll(text, "ALIAS", e.alias))
+	}
 	e.rawRequest(t, "PUT", "_index_template/ALIAS", `{"index_patterns": ["ALIAS-*"], "template": {"aliases": {"ALIAS": {}, "ALIAS_template": {}}}}`)
 	e = settings(`{"aliases": {"ALIAS_file": {"is_write_index": true}, "ALIAS_dropped": {}}}`)
-	e.fill(t, "1")
-	e.hasAliases(t, "1")
+	e.createFill(t, "1")
+	e.requireAliases(t, "1")
 	must(t, e.Serve(t.Context(), "1", false))
 	must(t, e.Create(t.Context(), "1", store.Owner{})) // by a process that was frozen
 	e.rawRequest(t, "PUT", "ALIAS-1/_alias/ALIAS_manual", `{"filter": {"ids": {"values": ["2"]}}}`)
@@ -37,28 +39,28 @@ func TestServe_MovesAllAliases(t *testing.T) {
 	e.rawRequest(t, "PUT", "ALIAS_other/_doc/1?refresh=true", `{}`)
 
 	e = settings(`{"aliases": {"ALIAS_file": {"is_write_index": true}}}`)
-	e.fill(t, "2")
+	e.createFill(t, "2")
 	e.rawRequest(t, "PUT", "ALIAS-2/_doc/filtered", `{}`)
-	must(t, e.Mark(t.Context(), "2", 0, 1))
-	e.hasAliases(t, "1", "ALIAS", "ALIAS_dropped", "ALIAS_file", "ALIAS_manual", "ALIAS_template")
-	e.hasAliases(t, "2")
+	must(t, e.CheckAndRaiseMark(t.Context(), "2", 0, 1))
+	e.requireAliases(t, "1", "ALIAS", "ALIAS_dropped", "ALIAS_file", "ALIAS_manual", "ALIAS_template")
+	e.requireAliases(t, "2")
 
 	must(t, e.Serve(t.Context(), "2", false))
-	e.hasAliases(t, "1")
-	e.hasAliases(t, "2", "ALIAS", "ALIAS_file", "ALIAS_manual", "ALIAS_template")
+	e.requireAliases(t, "1")
+	e.requireAliases(t, "2", "ALIAS", "ALIAS_file", "ALIAS_manual", "ALIAS_template")
 	e.requireCount(t, "ALIAS_manual", `{"match_all": {}}`, 1)
 	e.requireCount(t, "ALIAS_file", `{"match_all": {}}`, 3) // with the other index
 }
 
-func TestWatch_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
+func TestEnsureServed_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	e := open(t, "")
-	e = e.typed(t, `{"aliases": {"`+e.alias+`_all": {}}}`)
-	e.fill(t, "1")
+	e = e.withTypedColumns(t, `{"aliases": {"`+e.alias+`_all": {}}}`)
+	e.createFill(t, "1")
 	must(t, e.Serve(t.Context(), "1", false))
 	for _, alias := range []string{"ALIAS", "ALIAS_all"} {
 		e.rawRequest(t, "DELETE", "ALIAS-1/_alias/"+alias, "")
 		must(t, e.Watch(t.Context(), "1", ""))
-		e.hasAliases(t, "1", "ALIAS", "ALIAS_all")
+		e.requireAliases(t, "1", "ALIAS", "ALIAS_all")
 	}
 
 	e.rawRequest(t, "PUT", "ALIAS_old", `{"aliases": {"ALIAS": {}}}`)
@@ -70,8 +72,8 @@ func TestWatch_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	must(t, e.Watch(t.Context(), "1", ""))
 	e.requireHits(t, "1")
 
-	e.fill(t, "2")
+	e.createFill(t, "2")
 	must(t, e.Serve(t.Context(), "2", false))
 	must(t, e.Watch(t.Context(), "1", "2"))
-	e.hasAliases(t, "1")
+	e.requireAliases(t, "1")
 }

@@ -88,7 +88,7 @@ func newClient(cfg Config) (*client, error) {
 func (c *client) send(ctx context.Context, method, path string, body, result any) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errTimeout)
 	defer cancel()
-	request, err := c.request(ctx, method, path, body)
+	request, err := c.newRequest(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (c *client) send(ctx context.Context, method, path string, body, result any
 	return nil
 }
 
-func (c *client) request(ctx context.Context, method, path string, body any) (*http.Request, error) {
+func (c *client) newRequest(ctx context.Context, method, path string, body any) (*http.Request, error) {
 	text, encoded := body.([]byte)
 	if !encoded && body != nil {
 		var err error

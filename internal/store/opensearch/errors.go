@@ -42,8 +42,10 @@ func (c *cause) text() string {
 	return c.Reason + ": " + c.CausedBy.text()
 }
 
-// has reports whether the error or one of its causes is of this type.
-func (c *cause) has(kind string) bool { return c != nil && (c.Type == kind || c.CausedBy.has(kind)) }
+// hasType reports whether the error or one of its causes is of this type.
+func (c *cause) hasType(kind string) bool {
+	return c != nil && (c.Type == kind || c.CausedBy.hasType(kind))
+}
 
 // engineError is an error response of the engine.
 type engineError struct {
@@ -106,7 +108,7 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 		parsed.Error.Reason, _, _ = strings.Cut(parsed.Message, "\n")
 	}
 	f := &engineError{response.StatusCode, parsed.Error}
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: f, Fix: c.advice(f)}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: f, Fix: c.suggestFix(f)}
 	switch {
 	case f.cause.Type == indexNotFound:
 		return store.ErrLost
@@ -128,9 +130,9 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 // index and the block's id.
 var indexBlock = regexp.MustCompile(`^index \[(.+?)\] blocked by: \[FORBIDDEN/(5|7|8|9|12)/`)
 
-// advice returns what an operator can do about an error of a request or of a bulk item; "" if that
-// is not known.
-func (c *client) advice(f *engineError) string {
+// suggestFix returns what an operator can do about an error of a request or of a bulk item; "" if
+// that is not known.
+func (c *client) suggestFix(f *engineError) string {
 	index, block := cmp.Or(f.cause.Index, c.cfg.Index+"-*"), indexBlock.FindStringSubmatch(f.cause.Reason)
 	switch blocked := f.cause.Type == clusterBlock; {
 	case f.cause.Type == indexClosed, blocked && strings.Contains(f.cause.Reason, "index closed"):

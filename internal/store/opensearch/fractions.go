@@ -37,21 +37,21 @@ func (x *Index) CheckFractions(ctx context.Context, documents [][]byte) ([]kafka
 	if len(fields) == 0 {
 		return nil, nil
 	}
-	indexes, err := x.served(ctx)
+	indexes, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if at := slices.IndexFunc(indexes, (*indexInfo).isOurs); at >= 0 {
-		return truncated(indexes[at], "the index maps", fields), nil
+		return truncatedFractionWarnings(indexes[at], "the index maps", fields), nil
 	}
 	trial, err := x.probeMapping(ctx, fields)
 	if err != nil {
 		return nil, err
 	}
-	return truncated(trial, "the new index may map", fields), nil
+	return truncatedFractionWarnings(trial, "the new index may map", fields), nil
 }
 
-func truncated(index *indexInfo, subject string, fields map[string]numberSamples) (found []kafkasync.Finding) {
+func truncatedFractionWarnings(index *indexInfo, subject string, fields map[string]numberSamples) (found []kafkasync.Finding) {
 	for _, path := range slices.Sorted(maps.Keys(fields)) {
 		field := fieldInfo{Properties: index.Mappings.Properties}
 		for name := range strings.SplitSeq(path, ".") {
@@ -63,7 +63,7 @@ func truncated(index *indexInfo, subject string, fields map[string]numberSamples
 				What: fmt.Sprintf("%s the field %q as %s, but the field contains fractions, such as %.30s", subject, path, field.Type, fields[path].fraction),
 				Why:  "filters, sorting and aggregations ignore the fraction; inside JSON, the first value decides the type of an unmapped field",
 				Fix: fmt.Sprintf(`add %s: {"type": "double"} to mappings.properties in the settings file; `+
-					"if the node is running, run 'kafkasync reload'", quote(path)),
+					"if the node is running, run 'kafkasync reload'", quoteJSON(path)),
 			})
 		}
 	}
@@ -75,7 +75,7 @@ func truncated(index *indexInfo, subject string, fields map[string]numberSamples
 func fractionFields(documents [][]byte, columns []source.ResultColumn) map[string]numberSamples {
 	all := map[string]numberSamples{}
 	for _, body := range documents {
-		document, _ := objectOf(body) // nil where the query returns none
+		document, _ := decodeObject(body) // nil where the query returns none
 		for _, c := range columns {
 			if c.Type == source.TypeUnknown {
 				collectNumbers(all, c.Name, document[c.Name])
@@ -118,7 +118,7 @@ func (x *Index) probeMapping(ctx context.Context, fields map[string]numberSample
 	for path, n := range fields {
 		object, names := document, strings.Split(path, ".")
 		for _, name := range names[:len(names)-1] {
-			object = child(object, name)
+			object = childObject(object, name)
 		}
 		if object[names[len(names)-1]] = n.fraction; n.integer {
 			object[names[len(names)-1]] = 1
@@ -129,7 +129,7 @@ func (x *Index) probeMapping(ctx context.Context, fields map[string]numberSample
 		return nil, fmt.Errorf("encoding a sample document: %w", err)
 	}
 	fill := "trial-" + strings.ToLower(rand.Text()[:8])
-	defer func() { err = errors.Join(err, x.delete(context.WithoutCancel(ctx), fill)) }()
+	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), fill)) }()
 	if err := x.Create(ctx, fill, store.Owner{}); err != nil {
 		return nil, err
 	}

@@ -21,17 +21,17 @@ func TestCheckFractions_ReportsIntegerFieldsInsideJSON(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", when, got, want)
 		}
 	}
-	e := open(t, "").typed(t, "")
+	e := open(t, "").withTypedColumns(t, "")
 	reports(e, "before the first index", "data.kg", "data.sizes.cm")
 	if left := e.rawRequest(t, "GET", "ALIAS-*", ""); left != "{}" {
 		t.Errorf("got %s, want no temporary index left", left)
 	}
 	// This is the fix that the finding prints.
-	mapped := e.typed(t, `{"mappings": {"properties": {"data.kg": {"type": "double"}}}}`)
+	mapped := e.withTypedColumns(t, `{"mappings": {"properties": {"data.kg": {"type": "double"}}}}`)
 	reports(mapped, "with a mapping", "data.sizes.cm")
-	mapped.serve(t, "1", first, second)
+	mapped.createAndServe(t, "1", first, second)
 	reports(mapped, "in the live index", "data.sizes.cm")
 	mapped.requireCount(t, "ALIAS", `{"range": {"data.kg": {"gt": 2.2}}}`, 1)
-	e.serve(t, "2", second)
+	e.createAndServe(t, "2", second)
 	reports(e, "after a fraction came first")
 }

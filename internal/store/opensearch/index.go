@@ -50,18 +50,18 @@ func (x *Index) Target() store.Target {
 	return store.Target{Writer: x, Marker: x, Owners: x, Reader: x, Switch: x, Mapper: x}
 }
 
-// indexOf returns the name of a fill's index.
-func (x *Index) indexOf(fill string) string { return x.alias + "-" + fill }
+// indexName returns the name of a fill's index.
+func (x *Index) indexName(fill string) string { return x.alias + "-" + fill }
 
 const writeSuffix = "-write"
 
 // writeAlias returns the alias through which a fill is written. After the index was deleted, a
 // write to the index name would silently recreate the index with guessed settings.
-func (x *Index) writeAlias(fill string) string { return x.indexOf(fill) + writeSuffix }
+func (x *Index) writeAlias(fill string) string { return x.indexName(fill) + writeSuffix }
 
-func pathOf(name, rest string) string { return "/" + url.PathEscape(name) + rest }
+func indexPath(name, rest string) string { return "/" + url.PathEscape(name) + rest }
 
-func quote(text string) []byte {
+func quoteJSON(text string) []byte {
 	quoted, _ := json.Marshal(text) // never fails for a string
 	return quoted
 }
@@ -77,17 +77,17 @@ func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) erro
 	if err != nil {
 		return err
 	}
-	body := x.userBody()
-	mappings := child(body, "mappings")
-	addDerived(mappings, columns)
-	child(mappings, "properties")["kafkasync"] = x.ownMapping()
-	child(mappings, "_meta")["kafkasync"] = meta{}
-	child(mappings, "_meta")[ownerKey] = owner
+	body := x.settingsFileBody()
+	mappings := childObject(body, "mappings")
+	addDerivedTemplates(mappings, columns)
+	childObject(mappings, "properties")["kafkasync"] = x.metadataMapping()
+	childObject(mappings, "_meta")["kafkasync"] = meta{}
+	childObject(mappings, "_meta")[ownerKey] = owner
 	plan := aliasPlan{Aliases: aliases{}, Unchecked: true}
-	for name := range child(body, "aliases") {
-		plan.Aliases[name] = child(child(body, "aliases"), name)
+	for name := range childObject(body, "aliases") {
+		plan.Aliases[name] = childObject(childObject(body, "aliases"), name)
 	}
-	child(mappings, "_meta")[aliasesKey] = plan
+	childObject(mappings, "_meta")[aliasesKey] = plan
 	body["aliases"] = aliases{x.writeAlias(fill): {}}
 	switch err := x.createIndex(ctx, fill, body); {
 	case hasErrorType(err, "resource_already_exists_exception"):
@@ -109,14 +109,14 @@ func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) erro
 // from resurrecting the document. The engine's default is a minute.
 func (x *Index) createIndex(ctx context.Context, fill string, body map[string]any) error {
 	const gcDeletes = "index.gc_deletes"
-	path := pathOf(x.indexOf(fill), "")
+	path := indexPath(x.indexName(fill), "")
 	if !strings.Contains(string(x.settings), "gc_deletes") {
-		child(body, "settings")[gcDeletes] = "1h"
+		childObject(body, "settings")[gcDeletes] = "1h"
 		err := x.client.send(ctx, http.MethodPut, path, body, nil)
 		if statusOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), gcDeletes) {
 			return err
 		}
-		delete(child(body, "settings"), gcDeletes)
+		delete(childObject(body, "settings"), gcDeletes)
 	}
 	return x.client.send(ctx, http.MethodPut, path, body, nil)
 }
@@ -163,10 +163,10 @@ type fieldInfo struct {
 
 func (i *indexInfo) isOurs() bool { return i.Mappings.Meta["kafkasync"] != nil }
 
-// describe returns the indexes that a name resolves to, sorted by name.
-func (x *Index) describe(ctx context.Context, name string) ([]*indexInfo, error) {
+// describeIndexes returns the indexes that a name resolves to, sorted by name.
+func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo, error) {
 	var answer map[string]indexInfo
-	if err := x.client.send(ctx, http.MethodGet, pathOf(name, ""), nil, &answer); err != nil {
+	if err := x.client.send(ctx, http.MethodGet, indexPath(name, ""), nil, &answer); err != nil {
 		return nil, err
 	}
 	var all []*indexInfo
@@ -180,11 +180,11 @@ func (x *Index) describe(ctx context.Context, name string) ([]*indexInfo, error)
 
 // describeFill returns the index of a fill, or store.ErrLost.
 func (x *Index) describeFill(ctx context.Context, fill string) (*indexInfo, error) {
-	all, err := x.describe(ctx, x.indexOf(fill))
+	all, err := x.describeIndexes(ctx, x.indexName(fill))
 	if err != nil {
 		return nil, err
 	}
-	if len(all) != 1 || all[0].name != x.indexOf(fill) {
+	if len(all) != 1 || all[0].name != x.indexName(fill) {
 		return nil, store.ErrLost
 	}
 	return all[0], nil
@@ -198,11 +198,11 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 		all[other] = kept
 	}
 	all[key] = value
-	return x.client.send(ctx, http.MethodPut, pathOf(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
+	return x.client.send(ctx, http.MethodPut, indexPath(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
 }
 
-// Mark implements store.Marker.
-func (x *Index) Mark(ctx context.Context, fill string, least, next int64) error {
+// CheckAndRaiseMark implements store.Marker.
+func (x *Index) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
 	index, err := x.describeFill(ctx, fill)
@@ -219,27 +219,27 @@ func (x *Index) Mark(ctx context.Context, fill string, least, next int64) error 
 	return x.putMeta(ctx, index, "kafkasync", meta{next})
 }
 
-func (x *Index) delete(ctx context.Context, fill string) error {
-	err := x.client.send(ctx, http.MethodDelete, pathOf(x.indexOf(fill), ""), nil, nil)
+func (x *Index) deleteIndex(ctx context.Context, fill string) error {
+	err := x.client.send(ctx, http.MethodDelete, indexPath(x.indexName(fill), ""), nil, nil)
 	if errors.Is(err, store.ErrLost) {
 		return nil
 	}
 	return err
 }
 
-// Try implements store.Writer, using a temporary index.
-func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
+// TryWrite implements store.Writer, using a temporary index.
+func (x *Index) TryWrite(ctx context.Context, doc store.Document) (err error) {
 	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: u.Hostname() + " is Amazon OpenSearch Serverless, which has neither the scroll nor the refresh API",
 			Risk: "kafkasync could neither apply a TRUNCATE nor verify the store", Fix: "use an Amazon OpenSearch Service domain instead",
 		}
 	}
-	if _, err := x.served(ctx); err != nil || doc.Body == nil {
+	if _, err := x.indexesBehindAlias(ctx); err != nil || doc.Body == nil {
 		return err
 	}
 	fill := "trial-" + strings.ToLower(rand.Text()[:8])
-	defer func() { err = errors.Join(err, x.delete(context.WithoutCancel(ctx), fill)) }()
+	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), fill)) }()
 	if err := x.Create(ctx, fill, store.Owner{}); err != nil {
 		return err
 	}
@@ -253,5 +253,5 @@ func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
 	if err != nil {
 		return err
 	}
-	return x.tryVectors(ctx, fill, &doc)
+	return x.checkVectorsReadable(ctx, fill, &doc)
 }

@@ -34,11 +34,11 @@ type indexFixture struct {
 func open(t *testing.T, settings string) indexFixture {
 	t.Helper()
 	e := indexFixture{url: devtest.OpenSearch(t).URL(), alias: strings.ToLower(devtest.Topic(t))}
-	e.Index = indexAt(t, opensearch.Config{URL: e.url, Index: e.alias}, settings)
+	e.Index = newIndex(t, opensearch.Config{URL: e.url, Index: e.alias}, settings)
 	return e
 }
 
-func indexAt(t *testing.T, cfg opensearch.Config, settings string) *opensearch.Index {
+func newIndex(t *testing.T, cfg opensearch.Config, settings string) *opensearch.Index {
 	t.Helper()
 	if settings != "" {
 		cfg.Settings = filepath.Join(t.TempDir(), "settings.json")
@@ -81,8 +81,8 @@ func (e indexFixture) rawRequest(t *testing.T, method, path, body string) string
 	return string(answer)
 }
 
-// fill creates a fill with one document, whose ID is the name of the fill.
-func (e indexFixture) fill(t *testing.T, name string) {
+// createFill creates a fill with one document, whose ID is the name of the fill.
+func (e indexFixture) createFill(t *testing.T, name string) {
 	t.Helper()
 	must(t, e.Create(t.Context(), name, store.Owner{}))
 	refused, err := e.Write(t.Context(), name, []store.Document{doc(name)})
@@ -144,16 +144,16 @@ func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
 	}
 	must(t, e.Serve(t.Context(), "1", false))
 	e.requireHits(t, "1", "3")
-	requireContains(t, e.Try(t.Context(), cheap), "rejects the document 2", "price")
+	requireContains(t, e.TryWrite(t.Context(), cheap), "rejects the document 2", "price")
 	if left := e.rawRequest(t, "GET", "_cat/indices/ALIAS-trial*", ""); left != "" {
 		t.Errorf("got the index %s, want none left by a try", left)
 	}
 }
 
-func TestServe_MovesAliasOnlyToNewerFill(t *testing.T) {
+func TestServe_MovesAliasOnlyToNewerIndex(t *testing.T) {
 	e := open(t, "")
-	e.fill(t, "1")
-	e.fill(t, "2")
+	e.createFill(t, "1")
+	e.createFill(t, "2")
 	must(t, e.Serve(t.Context(), "1", false))
 	e.requireHits(t, "1")
 	requireContains(t, e.Remove(t.Context(), "1"), "the alias still points to")
@@ -174,7 +174,7 @@ func TestServe_ReplacesForeignIndexOnlyWithAdopt(t *testing.T) {
 			e := open(t, "")
 			e.rawRequest(t, "PUT", c.index, c.settings)
 			e.rawRequest(t, "PUT", c.index+"/_doc/theirs?refresh=true", "{}")
-			e.fill(t, "1")
+			e.createFill(t, "1")
 			requireContains(t, e.Serve(t.Context(), "1", false), "kafkasync did not create", "kafkasync store adopt search")
 			e.requireHits(t, "theirs")
 			must(t, e.Serve(t.Context(), "1", true))
@@ -188,7 +188,7 @@ func TestServe_ReplacesForeignIndexOnlyWithAdopt(t *testing.T) {
 
 func TestHashes_AreZeroForForeignDocuments(t *testing.T) {
 	e := open(t, `{"mappings": {"_meta": {"owner": "shop"}}}`)
-	e.fill(t, "1")
+	e.createFill(t, "1")
 	_, err := e.Write(t.Context(), "1", []store.Document{doc("edited")})
 	must(t, err)
 	e.rawRequest(t, "POST", "ALIAS-1/_update/edited", `{"doc": {"name": "kettle"}}`)
@@ -203,7 +203,7 @@ func TestHashes_AreZeroForForeignDocuments(t *testing.T) {
 	if want := fmt.Sprint(map[string]uint64{"1": store.Hash(doc("1").Body), "edited": 0, "added": 0}); err != nil || fmt.Sprint(got) != want {
 		t.Errorf("got %v and %v, want %s", got, err, want)
 	}
-	list, err := e.HashList(t.Context(), "1", ids)
+	list, err := e.ListHashes(t.Context(), "1", ids)
 	if slices.SortFunc(list, func(a, b store.Stored) int { return int(a.Version - b.Version) }); err != nil ||
 		!slices.Equal(list, []store.Stored{stored["added"], stored["1"], stored["edited"]}) {
 		t.Errorf("got %v and %v, want the same versions and hashes without their IDs", list, err)
@@ -211,7 +211,7 @@ func TestHashes_AreZeroForForeignDocuments(t *testing.T) {
 	if ids, _, err := e.List(t.Context(), "1", 5, ""); err != nil || !slices.Equal(ids, []string{"added"}) {
 		t.Errorf("got %q and %v as older than all of ours, want the one without a version", ids, err)
 	}
-	must(t, e.Mark(t.Context(), "1", 0, 1))
+	must(t, e.CheckAndRaiseMark(t.Context(), "1", 0, 1))
 	if mapping := e.rawRequest(t, "GET", "ALIAS-1/_mapping", ""); !strings.Contains(mapping, `"owner":"shop"`) {
 		t.Errorf("got %s, want the _meta of the settings beside the mark", mapping)
 	}
@@ -229,12 +229,12 @@ func TestHashes_WorkWithAnyIndexSettings(t *testing.T) {
 		if c.existing != "" {
 			e.rawRequest(t, "PUT", "ALIAS-1", c.existing)
 		}
-		e.fill(t, "1")
+		e.createFill(t, "1")
 		must(t, e.Serve(t.Context(), "1", false))
 		if got, err := e.Hashes(t.Context(), "1", []string{"1", "2"}); err != nil || len(got) != 1 || got["1"] != store.Hash(doc("1").Body) {
 			t.Errorf("an index %s: got %v and %v, want one hash", name, got, err)
 		}
-		if got, err := e.HashList(t.Context(), "1", []string{"1", "2"}); err != nil ||
+		if got, err := e.ListHashes(t.Context(), "1", []string{"1", "2"}); err != nil ||
 			len(got) > 0 && !slices.Equal(got, []store.Stored{{Version: 10, Hash: store.Hash(doc("1").Body)}}) {
 			t.Errorf("an index %s: got %v and %v, want one hash, or no list", name, got, err)
 		}
@@ -249,7 +249,7 @@ func TestWrite_BlockedIndexFailsWithoutRejectingDocuments(t *testing.T) {
 		"closed":      {"POST", "ALIAS-1/_close", ""},
 	} {
 		e := open(t, "")
-		e.fill(t, "1")
+		e.createFill(t, "1")
 		e.rawRequest(t, block[0], block[1], block[2])
 		refused, err := e.Write(t.Context(), "1", []store.Document{doc("2"), {ID: "1", Version: 11}})
 		if err == nil || errors.Is(err, store.ErrLost) || len(refused) > 0 {
@@ -260,7 +260,7 @@ func TestWrite_BlockedIndexFailsWithoutRejectingDocuments(t *testing.T) {
 			continue
 		}
 		e.applyFix(t, err)
-		e.fill(t, "1")
+		e.createFill(t, "1")
 	}
 }
 
@@ -268,7 +268,7 @@ func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
 	gone := store.Document{ID: "1", Version: 11}
 	for name, docs := range map[string][]store.Document{"a document": {doc("2")}, "a delete": {gone}, "both": {gone, doc("2")}} {
 		e := open(t, "")
-		e.fill(t, "1")
+		e.createFill(t, "1")
 		e.rawRequest(t, "DELETE", "ALIAS-1", "")
 		if _, err := e.Write(t.Context(), "1", docs); !errors.Is(err, store.ErrLost) {
 			t.Errorf("%s: got %v, want %v", name, err, store.ErrLost)
@@ -295,8 +295,8 @@ func TestSettings_ExplainsInvalidFile(t *testing.T) {
 }
 
 func TestSettings_IgnoresFormatting(t *testing.T) {
-	one := indexAt(t, opensearch.Config{}, `{"settings":{"a":1.0},"mappings":{"properties":{"on":{"type":"boolean"},"n":{"type":"long"}}}}`)
-	other := indexAt(t, opensearch.Config{}, "{\r\n\"mappings\": {\"properties\": {\"n\": {\"type\": \"long\"}, \"on\": {\"type\": \"boolean\"}}},\r\n\"settings\": {\"a\": 1.0}}\r\n")
+	one := newIndex(t, opensearch.Config{}, `{"settings":{"a":1.0},"mappings":{"properties":{"on":{"type":"boolean"},"n":{"type":"long"}}}}`)
+	other := newIndex(t, opensearch.Config{}, "{\r\n\"mappings\": {\"properties\": {\"n\": {\"type\": \"long\"}, \"on\": {\"type\": \"boolean\"}}},\r\n\"settings\": {\"a\": 1.0}}\r\n")
 	if one.Settings() != other.Settings() || !slices.Equal(one.Booleans(), []string{"on"}) {
 		t.Errorf("got %s and %s with the booleans %q, want the same, and on", one.Settings(), other.Settings(), one.Booleans())
 	}
@@ -322,7 +322,7 @@ func TestClient_CredentialsTLSAndLargeRequests(t *testing.T) {
 	docs[7] = store.Document{ID: "large", Version: 2, Body: fmt.Appendf(nil, `{"text":"%1000s"}`, "")}
 	write := func(cfg opensearch.Config) (map[string]error, error) {
 		cfg.URL, cfg.Index = server.URL, "products"
-		return indexAt(t, cfg, "").Write(context.Background(), "1", docs)
+		return newIndex(t, cfg, "").Write(context.Background(), "1", docs)
 	}
 	_, err := write(opensearch.Config{})
 	requireContains(t, err, "is not trusted", "set the store's ca to")

@@ -43,14 +43,14 @@ func fieldMapping(t source.Base) string {
 	}
 }
 
-// addDerived corrects the types that the engine would guess from a column's first value: long for
-// the price 10, float for 9.90, date for the text 2024-01-15, text for the date infinity. The
-// corrections are dynamic templates and come last, so the user's properties, dynamic templates and
-// "dynamic": false all take precedence, even those of an index template.
-func addDerived(mappings map[string]any, columns []source.ResultColumn) {
+// addDerivedTemplates corrects the types that the engine would guess from a column's first value:
+// long for the price 10, float for 9.90, date for the text 2024-01-15, text for the date infinity.
+// The corrections are dynamic templates and come last, so the user's properties, dynamic templates
+// and "dynamic": false all take precedence, even those of an index template.
+func addDerivedTemplates(mappings map[string]any, columns []source.ResultColumn) {
 	templates, _ := mappings["dynamic_templates"].([]any)
 	for _, c := range columns {
-		mapping, _ := objectOf([]byte(fieldMapping(c.Type))) // nil for a type without a mapping
+		mapping, _ := decodeObject([]byte(fieldMapping(c.Type))) // nil for a type without a mapping
 		template := map[string]any{"path_match": c.Name, "mapping": mapping}
 		switch kind := mapping["type"]; {
 		case strings.Contains(c.Name, "*"): // path_match has no way to escape it
@@ -70,8 +70,8 @@ func addDerived(mappings map[string]any, columns []source.ResultColumn) {
 	}
 }
 
-// isDerived reports whether an element of dynamic_templates is from addDerived.
-func isDerived(template any) bool {
+// isDerivedTemplate reports whether an element of dynamic_templates is from addDerivedTemplates.
+func isDerivedTemplate(template any) bool {
 	named, _ := template.(map[string]any)
 	for name := range named {
 		return strings.HasPrefix(name, derivedPrefix)
@@ -85,11 +85,11 @@ func StarterSettings(columns []source.ResultColumn, vectors ...VectorField) stri
 	settings := "{}"
 	for _, c := range columns {
 		if mapping := fieldMapping(c.Type); mapping != "" {
-			lines = append(lines, fmt.Sprintf("\n      %s: %s", quote(c.Name), mapping))
+			lines = append(lines, fmt.Sprintf("\n      %s: %s", quoteJSON(c.Name), mapping))
 		}
 	}
 	for _, v := range vectors {
-		if lines = append(lines, fmt.Sprintf("\n      %s: %s", quote(v.Name), v.mapping())); !v.Elasticsearch {
+		if lines = append(lines, fmt.Sprintf("\n      %s: %s", quoteJSON(v.Name), v.mapping())); !v.Elasticsearch {
 			settings = `{"index.knn": true}`
 		}
 	}
@@ -99,7 +99,7 @@ func StarterSettings(columns []source.ResultColumn, vectors ...VectorField) stri
 // CheckMapping implements store.Mapper. It looks at the index that searches use, if kafkasync has
 // created that index.
 func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
-	served, err := x.served(ctx)
+	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 		return nil, err
 	}
 	var found []kafkasync.Finding
-	inFile := child(child(x.userBody(), "mappings"), "properties")
+	inFile := childObject(childObject(x.settingsFileBody(), "mappings"), "properties")
 	for _, index := range served {
 		found = append(found, x.unsearchableVectors(index)...)
 		for _, c := range columns {
@@ -125,10 +125,10 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
 				f.What, f.Why = f.What+"but the column can contain fractional values", "filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9"
 				// The user has chosen the type, so a reindex would keep it.
-				if declared["type"] == mapped || index.hasDerived(c.Name) {
+				if declared["type"] == mapped || index.hasDerivedTemplate(c.Name) {
 					f.Fix = `map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`
 				}
-			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasDerived(c.Name):
+			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasDerivedTemplate(c.Name):
 				f.What, f.Why = f.What+"but the column is text", "a document is rejected if this field contains text that is not a date"
 			default:
 				continue
@@ -143,7 +143,7 @@ func isInteger(fieldType string) bool {
 	return slices.Contains([]string{"long", "integer", "short", "byte", "unsigned_long"}, fieldType)
 }
 
-// hasDerived reports whether the index was created with a derived template for the column.
-func (i *indexInfo) hasDerived(column string) bool {
+// hasDerivedTemplate reports whether the index was created with a derived template for the column.
+func (i *indexInfo) hasDerivedTemplate(column string) bool {
 	return slices.ContainsFunc(i.Mappings.Templates, func(named map[string]any) bool { return named[derivedPrefix+column] != nil })
 }

@@ -24,17 +24,17 @@ var columns = []source.ResultColumn{
 	{Name: "data"},
 }
 
-// typed returns the same alias, for a store whose query has typed columns.
-func (e indexFixture) typed(t *testing.T, settings string) indexFixture {
+// withTypedColumns returns the same alias, for a store whose query has typed columns.
+func (e indexFixture) withTypedColumns(t *testing.T, settings string) indexFixture {
 	t.Helper()
 	describe := func(context.Context) ([]source.ResultColumn, error) { return columns, nil }
-	e.Index = indexAt(t, opensearch.Config{URL: e.url, Index: e.alias, Columns: describe}, settings)
+	e.Index = newIndex(t, opensearch.Config{URL: e.url, Index: e.alias, Columns: describe}, settings)
 	return e
 }
 
-// serve creates and serves a fill, and returns the rejected documents. The documents are numbered
-// from 0.
-func (e indexFixture) serve(t *testing.T, fill string, bodies ...string) map[string]error {
+// createAndServe creates and serves a fill, and returns the rejected documents. The documents are
+// numbered from 0.
+func (e indexFixture) createAndServe(t *testing.T, fill string, bodies ...string) map[string]error {
 	t.Helper()
 	must(t, e.Create(t.Context(), fill, store.Owner{}))
 	var docs []store.Document
@@ -60,8 +60,8 @@ const (
 
 func TestMapping_UsesColumnTypeNotFirstValue(t *testing.T) {
 	for _, settings := range []string{"", opensearch.StarterSettings(columns)} {
-		e := open(t, "").typed(t, settings)
-		if refused := e.serve(t, "1", `{"day":"infinity"}`, misleading, ordinary); len(refused) != 1 || refused["0"] == nil {
+		e := open(t, "").withTypedColumns(t, settings)
+		if refused := e.createAndServe(t, "1", `{"day":"infinity"}`, misleading, ordinary); len(refused) != 1 || refused["0"] == nil {
 			t.Errorf("got the refusals %v, want only the date that the engine cannot hold", refused)
 		}
 		e.requireCount(t, "ALIAS", `{"range": {"price": {"gte": 9.5, "lte": 9.99}}}`, 1)
@@ -81,11 +81,11 @@ func TestMapping_UserMappingOverridesDerivedMapping(t *testing.T) {
 	for _, c := range []struct{ settings, template, want string }{
 		{property, "", "float"}, {dynamic, "", "float"}, {"", property, "float"}, {"", dynamic, "float"}, {`{"mappings": {"dynamic": false}}`, "", ""},
 	} {
-		e := open(t, "").typed(t, c.settings)
+		e := open(t, "").withTypedColumns(t, c.settings)
 		if c.template != "" {
 			e.rawRequest(t, "PUT", "_index_template/ALIAS", `{"index_patterns": ["ALIAS-*"], "template": `+c.template+`}`)
 		}
-		e.serve(t, "1", misleading)
+		e.createAndServe(t, "1", misleading)
 		got := regexp.MustCompile(`"type":"(\w+)"|$`).FindStringSubmatch(e.rawRequest(t, "GET", "ALIAS/_mapping/field/price", ""))[1]
 		if got != c.want {
 			t.Errorf("settings %s, template %s: got the type %q, want %q", c.settings, c.template, got, c.want)
@@ -103,17 +103,17 @@ func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
 		return all
 	}
 	earlier := open(t, "")
-	earlier.serve(t, "1", misleading)
-	e := earlier.typed(t, "")
+	earlier.createAndServe(t, "1", misleading)
+	e := earlier.withTypedColumns(t, "")
 	if got := warnings(e); !slices.Equal(got, []string{"price: kafkasync", "weight: kafkasync", "code: kafkasync"}) {
 		t.Errorf("got %q, want a rebuild advised for three fields", got)
 	}
-	e.serve(t, "2", misleading)
+	e.createAndServe(t, "2", misleading)
 	if got := warnings(e); got != nil {
 		t.Errorf("got %q after the rebuild, want no warning", got)
 	}
-	e = e.typed(t, `{"mappings": {"properties": {"price": {"type": "long"}, "code": {"type": "date"}}}}`)
-	e.serve(t, "3", misleading)
+	e = e.withTypedColumns(t, `{"mappings": {"properties": {"price": {"type": "long"}, "code": {"type": "date"}}}}`)
+	e.createAndServe(t, "3", misleading)
 	if got := warnings(e); !slices.Equal(got, []string{"price: map the f"}) {
 		t.Errorf("got %q, want only the price, with the advice to edit the settings file", got)
 	}
@@ -121,13 +121,13 @@ func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
 
 func TestSettings_AcceptsGetIndexResponse(t *testing.T) {
 	const settings = `{"settings": {"analysis": {"analyzer": {"default": {"tokenizer": "standard"}}}}, "mappings": {"properties": {"on": {"type": "boolean"}}}}`
-	original := open(t, "").typed(t, settings)
-	original.serve(t, "1", ordinary)
+	original := open(t, "").withTypedColumns(t, settings)
+	original.createAndServe(t, "1", ordinary)
 	original.rawRequest(t, "PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`)
 	for i, query := range []string{"", "?flat_settings=true"} {
-		e, fill := original.typed(t, original.rawRequest(t, "GET", "ALIAS-1"+query, "")), strconv.Itoa(i+2)
-		must(t, e.Try(t.Context(), doc("1")))
-		if refused := e.serve(t, fill, ordinary); len(refused) > 0 || !slices.Equal(e.Booleans(), []string{"on"}) {
+		e, fill := original.withTypedColumns(t, original.rawRequest(t, "GET", "ALIAS-1"+query, "")), strconv.Itoa(i+2)
+		must(t, e.TryWrite(t.Context(), doc("1")))
+		if refused := e.createAndServe(t, fill, ordinary); len(refused) > 0 || !slices.Equal(e.Booleans(), []string{"on"}) {
 			t.Errorf("got the refusals %v and the booleans %q, want none and on", refused, e.Booleans())
 		}
 		e.requireCount(t, "ALIAS", `{"match": {"code": "AB"}}`, 1)
@@ -142,7 +142,7 @@ func TestSettings_ExampleInManualWorks(t *testing.T) {
 	must(t, err)
 	e := open(t, "")
 	example := regexp.MustCompile("(?s)```json\n(.*?)```").FindSubmatch(page)[1]
-	e = e.typed(t, strings.ReplaceAll(string(example), `"catalog"`, `"`+e.alias+`_catalog"`))
-	e.serve(t, "1", `{"name":"Red Sofas"}`)
+	e = e.withTypedColumns(t, strings.ReplaceAll(string(example), `"catalog"`, `"`+e.alias+`_catalog"`))
+	e.createAndServe(t, "1", `{"name":"Red Sofas"}`)
 	e.requireCount(t, "ALIAS_catalog", `{"match": {"name": "couch"}}`, 1)
 }

@@ -25,17 +25,17 @@ func (i *indexInfo) owner() (owner store.Owner) {
 
 // Claims implements store.Owners.
 func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
-	served, err := x.served(ctx)
+	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
 	}
-	named, err := x.describe(ctx, x.indexOf("*"))
+	named, err := x.describeIndexes(ctx, x.indexName("*"))
 	if err != nil {
 		return nil, err
 	}
 	var claims []store.Claim
 	for i, index := range slices.Concat(served, named) {
-		c := store.Claim{Fill: strings.TrimPrefix(index.name, x.indexOf("")), Owner: index.owner(), Served: i < len(served)}
+		c := store.Claim{Fill: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
 		listed := slices.ContainsFunc(claims, func(other store.Claim) bool { return other.Fill == c.Fill })
 		if index.isOurs() && !listed && (c.Served || fillName.MatchString(c.Fill)) {
 			claims = append(claims, c)

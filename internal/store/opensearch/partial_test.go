@@ -16,13 +16,13 @@ func TestReads_RejectPartialResults(t *testing.T) {
 		// Unassigned shards need not count as failed.
 		`{"_shards":{"total":4,"successful":1,"failed":0}}`,
 	} {
-		x := scripted(t, anyURL, func(context.Context, string) (int, string) { return http.StatusOK, answer })
+		x := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) { return http.StatusOK, answer })
 		x.docValues.Store(&docValues{"1", true})
 		_, count := x.Count(t.Context(), "1")
 		_, _, list := x.List(t.Context(), "1", 5, "scroll")
 		_, hashes := x.Hashes(t.Context(), "1", []string{"7"})
 		for read, err := range map[string]error{"Count": count, "List": list, "Hashes": hashes} {
-			if !contains(err, "partial result") {
+			if !errorMatches(err, "partial result") {
 				t.Errorf("%s with the response %s: got %v, want an error", read, answer, err)
 			}
 		}
@@ -32,7 +32,7 @@ func TestReads_RejectPartialResults(t *testing.T) {
 func TestHashes_ReadsPrimariesWhereSupported(t *testing.T) {
 	for elasticsearch, want := range map[bool]int{false: 3, true: 1} {
 		onPrimary := 0
-		x := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+		x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 			if strings.Contains(request, "preference=_primary") {
 				if onPrimary++; elasticsearch {
 					return http.StatusBadRequest, `{"error":{"reason":"no Preference for [_primary]"}}`
@@ -52,8 +52,8 @@ func TestHashes_ReadsPrimariesWhereSupported(t *testing.T) {
 	}
 }
 
-func TestWrite_RejectsOnlyDocumentsThatARemoteModelRefusesAlone(t *testing.T) {
-	x := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+func TestWrite_RetriesRemoteModelRejectionsIndividually(t *testing.T) {
+	x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 		var items []string
 		for _, id := range []string{`"_id":"sound"`, `"_id":"long"`} {
 			if strings.Contains(request, id) {
@@ -69,7 +69,7 @@ func TestWrite_RejectsOnlyDocumentsThatARemoteModelRefusesAlone(t *testing.T) {
 	refused, err := x.Write(t.Context(), "1", []store.Document{
 		{ID: "sound", Version: 2, Body: []byte("{}")}, {ID: "long", Version: 2, Body: []byte("{}")},
 	})
-	if err != nil || len(refused) != 1 || !contains(refused["long"], "remote service") {
+	if err != nil || len(refused) != 1 || !errorMatches(refused["long"], "remote service") {
 		t.Errorf("got %v and the refusals %v, want only the long document refused", err, refused)
 	}
 }

@@ -27,7 +27,7 @@ const (
 
 // Refresh implements store.Refresher.
 func (x *Index) Refresh(ctx context.Context, fill string) error {
-	return x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), "/_refresh"), nil, nil)
+	return x.client.send(ctx, http.MethodPost, indexPath(x.indexName(fill), "/_refresh"), nil, nil)
 }
 
 // searchResult is the response to a search, a scroll or a count.
@@ -63,7 +63,7 @@ func (r *searchResult) requireComplete(index string) error {
 // replication a replica may lag behind a refresh. Elasticsearch, which has no segment replication,
 // rejects that preference. path has a query string.
 func (x *Index) search(ctx context.Context, fill, path string, body any, result *searchResult) (err error) {
-	path = pathOf(x.indexOf(fill), path)
+	path = indexPath(x.indexName(fill), path)
 	anyShard := x.anyShard.Load()
 	if !anyShard {
 		err = x.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
@@ -73,7 +73,7 @@ func (x *Index) search(ctx context.Context, fill, path string, body any, result 
 			x.anyShard.Store(true)
 		}
 	}
-	return cmp.Or(err, result.requireComplete(x.indexOf(fill)))
+	return cmp.Or(err, result.requireComplete(x.indexName(fill)))
 }
 
 type hit struct {
@@ -85,7 +85,7 @@ type hit struct {
 	} `json:"fields"`
 }
 
-func (h *hit) stored() store.Stored { return storedOf(h.Version, h.Fields.V[0], h.Fields.H[0]) }
+func (h *hit) metadata() store.Stored { return versionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0]) }
 
 // List implements store.Reader. It uses a scroll, the only way to page through a whole index that
 // both engines support.
@@ -96,7 +96,7 @@ func (x *Index) List(ctx context.Context, fill string, below int64, after string
 	} else {
 		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollKeepAlive, "scroll_id": after}, &result)
 		// A partial page would look like the last.
-		err = cmp.Or(err, result.requireComplete(x.indexOf(fill)))
+		err = cmp.Or(err, result.requireComplete(x.indexName(fill)))
 	}
 	if err != nil {
 		x.EndList(ctx, result.Scroll)
@@ -139,7 +139,7 @@ func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[stri
 	found, ok, err := x.searchDocValues(ctx, fill, ids, map[string]any{"_source": false})
 	hashes := make(map[string]uint64, len(ids))
 	for i := range found {
-		hashes[found[i].ID] = found[i].stored().Hash
+		hashes[found[i].ID] = found[i].metadata().Hash
 	}
 	if ok || err != nil {
 		return hashes, err
@@ -151,13 +151,13 @@ func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[stri
 	return hashes, err
 }
 
-// HashList implements store.HashLister. It omits _id, a stored field that costs the engine twice as
-// much to read as everything else.
-func (x *Index) HashList(ctx context.Context, fill string, ids []string) ([]store.Stored, error) {
+// ListHashes implements store.HashLister. It omits _id, a stored field that costs the engine twice
+// as much to read as everything else.
+func (x *Index) ListHashes(ctx context.Context, fill string, ids []string) ([]store.Stored, error) {
 	found, _, err := x.searchDocValues(ctx, fill, ids, map[string]any{"stored_fields": "_none_"})
 	stored := make([]store.Stored, len(found))
 	for i := range found {
-		stored[i] = found[i].stored()
+		stored[i] = found[i].metadata()
 	}
 	return stored, err
 }
@@ -183,9 +183,9 @@ func (x *Index) hasDocValues(ctx context.Context, fill string) (bool, error) {
 	return known.present, nil
 }
 
-// storedOf combines the engine's version of a document with the two values in its kafkasync field.
-// A write by another program raises the engine's version above the version in that field.
-func storedOf(version, ours int64, hash string) store.Stored {
+// versionAndHash combines the engine's version of a document with the two values in its kafkasync
+// field. A write by another program raises the engine's version above the version in that field.
+func versionAndHash(version, ours int64, hash string) store.Stored {
 	stored := store.Stored{Version: version}
 	if ours == version {
 		stored.Hash, _ = strconv.ParseUint(hash, hashBase, 64) // 0 if kafkasync did not write it
@@ -196,7 +196,7 @@ func storedOf(version, ours int64, hash string) store.Stored {
 // searchDocValues returns the versions and hashes of documents as of the last refresh. request says
 // which stored fields the engine loads. ok is false if the index does not support that search.
 func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, request map[string]any) (found []hit, ok bool, err error) {
-	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) }); len(ids) == 0 {
+	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) }); len(ids) == 0 {
 		return nil, true, nil
 	}
 	if present, err := x.hasDocValues(ctx, fill); err != nil || !present {
@@ -229,13 +229,13 @@ func (x *Index) Versions(ctx context.Context, fill string, ids []string) (map[st
 			} `json:"kafkasync"`
 		}
 		_ = json.Unmarshal(source, &fields) // a document of another program has no hash
-		stored[id] = storedOf(version, fields.Kafkasync.V, fields.Kafkasync.H)
+		stored[id] = versionAndHash(version, fields.Kafkasync.V, fields.Kafkasync.H)
 	})
 }
 
 // multiGet calls each for the documents that exist, and sees every acknowledged write.
 func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query string, each func(id string, version int64, source json.RawMessage)) error {
-	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) }); len(ids) == 0 {
+	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) }); len(ids) == 0 {
 		return nil
 	}
 	var answer struct {
@@ -247,7 +247,7 @@ func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query s
 			Source  json.RawMessage `json:"_source"`
 		} `json:"docs"`
 	}
-	if err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), "/_mget"+query), map[string]any{"ids": ids}, &answer); err != nil {
+	if err := x.client.send(ctx, http.MethodPost, indexPath(x.indexName(fill), "/_mget"+query), map[string]any{"ids": ids}, &answer); err != nil {
 		return err
 	}
 	for _, doc := range answer.Docs {
@@ -255,7 +255,7 @@ func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query s
 		case doc.Error.Type == indexNotFound:
 			return store.ErrLost
 		case doc.Error.Type != "":
-			return fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexOf(fill), doc.Error.text())
+			return fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexName(fill), doc.Error.text())
 		case doc.Found:
 			each(doc.ID, doc.Version, doc.Source)
 		}

@@ -41,7 +41,7 @@ func (s scriptedEngine) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-func scripted(t *testing.T, url string, s scriptedEngine) *Index {
+func newScriptedIndex(t *testing.T, url string, s scriptedEngine) *Index {
 	t.Helper()
 	x, err := New(Config{URL: url, Index: "p"}, "search")
 	if err != nil {
@@ -53,7 +53,7 @@ func scripted(t *testing.T, url string, s scriptedEngine) *Index {
 
 const anyURL = "http://search.example"
 
-func contains(err error, want string) bool {
+func errorMatches(err error, want string) bool {
 	return (err != nil) == (want != "") && strings.Contains(fmt.Sprint(err), want)
 }
 
@@ -81,14 +81,14 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 			item: `"delete":{"_id":"7","_index":"p-1-write","status":429,"error":{"type":"es_rejected_execution_exception"}}`, err: "overloaded",
 		},
 	} {
-		x := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+		x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 			if !strings.HasPrefix(request, "POST /p-1-write/_bulk") {
 				t.Errorf("%s: got the request %s, want only the bulk", name, request)
 			}
 			return http.StatusOK, `{"errors":true,"items":[{` + c.item + `}]}`
 		})
 		refused, err := x.Write(t.Context(), "1", []store.Document{{ID: "7", Version: 2}})
-		if !contains(err, c.err) || !contains(refused["7"], c.refused) {
+		if !errorMatches(err, c.err) || !errorMatches(refused["7"], c.refused) {
 			t.Errorf("%s: got %v and the refusals %v, want %q and %q", name, err, refused, c.err, c.refused)
 		}
 	}
@@ -98,7 +98,7 @@ func TestWrite_AdaptsBulkSizeToEngineSpeed(t *testing.T) {
 	for _, proxyTimeout := range []time.Duration{time.Hour, 30 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			perDocument, written, largest := 400*time.Millisecond, 0, 0
-			x := scripted(t, anyURL, func(ctx context.Context, request string) (int, string) {
+			x := newScriptedIndex(t, anyURL, func(ctx context.Context, request string) (int, string) {
 				n := strings.Count(request, `{"index"`)
 				takes := time.Duration(n) * perDocument
 				if !wait.For(ctx, min(takes, proxyTimeout)) || takes > proxyTimeout {
@@ -130,20 +130,20 @@ func TestWrite_AdaptsBulkSizeToEngineSpeed(t *testing.T) {
 
 func TestClient_DoesNotFollowRedirects(t *testing.T) {
 	requests := 0
-	err := scripted(t, anyURL, func(context.Context, string) (int, string) {
+	err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
 		if requests++; requests > 1 {
 			return http.StatusNotFound, `{"error":{"type":"index_not_found_exception"}}`
 		}
 		return http.StatusMovedPermanently, ""
 	}).Create(t.Context(), "1", store.Owner{})
-	if requests != 1 || !contains(err, "leads to https://search.example") || strings.Contains(err.Error(), "secret") {
+	if requests != 1 || !errorMatches(err, "leads to https://search.example") || strings.Contains(err.Error(), "secret") {
 		t.Errorf("got %v after %d requests, want the new host after one", err, requests)
 	}
 }
 
 func TestCreate_OmitsGCDeletesOnElasticServerless(t *testing.T) {
 	created := false
-	err := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+	err := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 		if strings.Contains(request, "gc_deletes") {
 			return http.StatusBadRequest, `{"error":{"reason":"Settings [index.gc_deletes] are not available when running in serverless mode"}}`
 		}
@@ -155,17 +155,17 @@ func TestCreate_OmitsGCDeletesOnElasticServerless(t *testing.T) {
 	}
 }
 
-func TestTry_RejectsOpenSearchServerlessWithoutRequest(t *testing.T) {
-	err := scripted(t, "https://abc.eu-west-1.aoss.amazonaws.com", func(context.Context, string) (int, string) {
+func TestTryWrite_RejectsOpenSearchServerlessWithoutRequest(t *testing.T) {
+	err := newScriptedIndex(t, "https://abc.eu-west-1.aoss.amazonaws.com", func(context.Context, string) (int, string) {
 		t.Error("got a request, want none")
 		return http.StatusForbidden, ""
-	}).Try(t.Context(), store.Document{})
-	if !contains(err, "OpenSearch Serverless") {
+	}).TryWrite(t.Context(), store.Document{})
+	if !errorMatches(err, "OpenSearch Serverless") {
 		t.Errorf("got %v, want that Serverless does not work", err)
 	}
 }
 
-func TestErrors_HaveFixForOtherDeployments(t *testing.T) {
+func TestCreate_SuggestsFixForPermissionAndDataStreamErrors(t *testing.T) {
 	for fix, c := range map[string]struct {
 		status int
 		reason string
@@ -173,10 +173,10 @@ func TestErrors_HaveFixForOtherDeployments(t *testing.T) {
 		"cluster_composite_ops and indices:data/read/scroll/clear": {http.StatusForbidden, "no permissions for [indices:data/write/bulk]"},
 		"change the store's index setting":                         {http.StatusBadRequest, "it matches with template [logs] that creates data streams only"},
 	} {
-		err := scripted(t, anyURL, func(context.Context, string) (int, string) {
+		err := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
 			return c.status, `{"error":{"reason":"` + c.reason + `"}}`
 		}).Create(t.Context(), "1", store.Owner{})
-		if !contains(err, fix) {
+		if !errorMatches(err, fix) {
 			t.Errorf("got %v, want %q", err, fix)
 		}
 	}
@@ -190,7 +190,7 @@ func TestList_PrefersPrimariesAndClearsScroll(t *testing.T) {
 	for _, failing := range []string{"/_bulk", "POST /_search/scroll"} {
 		for _, elasticsearch := range []bool{false, true} {
 			open, primary := 0, false
-			err := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+			err := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 				switch onPrimary := strings.Contains(request, "preference=_primary"); {
 				case strings.Contains(request, failing):
 					return http.StatusServiceUnavailable, ""
@@ -204,7 +204,7 @@ func TestList_PrefersPrimariesAndClearsScroll(t *testing.T) {
 				}
 				return http.StatusOK, `{"errors":false}`
 			}).DeleteOlder(t.Context(), "1", 5)
-			if !contains(err, "503") || open != 0 || primary == elasticsearch {
+			if !errorMatches(err, "503") || open != 0 || primary == elasticsearch {
 				t.Errorf("%s fails, Elasticsearch %t: got %v, %d open scrolls, primaries %t", failing, elasticsearch, err, open, primary)
 			}
 		}

@@ -40,7 +40,7 @@ func readSettings(cfg Config) ([]byte, error) {
 				"nodes (synonyms_path)",
 		}
 	}
-	settings, err := objectOf(text)
+	settings, err := decodeObject(text)
 	if err != nil {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: what + " are not a JSON object", Err: err,
@@ -50,9 +50,9 @@ func readSettings(cfg Config) ([]byte, error) {
 	return json.Marshal(settings)
 }
 
-// objectOf decodes a JSON object, and preserves its numbers exactly. It skips the byte order mark
-// that Windows editors add.
-func objectOf(text []byte) (map[string]any, error) {
+// decodeObject decodes a JSON object, and preserves its numbers exactly. It skips the byte order
+// mark that Windows editors add.
+func decodeObject(text []byte) (map[string]any, error) {
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	object, d := map[string]any{}, json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
@@ -69,8 +69,8 @@ func objectOf(text []byte) (map[string]any, error) {
 	return object, nil
 }
 
-// child returns the object under a key, and creates the object if it is missing.
-func child(of map[string]any, key string) map[string]any {
+// childObject returns the object under a key, and creates the object if it is missing.
+func childObject(of map[string]any, key string) map[string]any {
 	inner, ok := of[key].(map[string]any)
 	if !ok {
 		inner = map[string]any{}
@@ -83,34 +83,34 @@ func child(of map[string]any, key string) map[string]any {
 // contains nothing derived.
 func (x *Index) Settings() string { return string(x.settings) }
 
-// userBody returns a copy of the settings file as the body of a create index request. The file may
-// be the response to GET /index, which wraps the body in the name of the index, and includes what
-// the engine and kafkasync have added to that index.
-func (x *Index) userBody() map[string]any {
-	body, _ := objectOf(x.settings) // readSettings has validated it
+// settingsFileBody returns a copy of the settings file as the body of a create index request. The
+// file may be the response to GET /index, which wraps the body in the name of the index, and
+// includes what the engine and kafkasync have added to that index.
+func (x *Index) settingsFileBody() map[string]any {
+	body, _ := decodeObject(x.settings) // readSettings has validated it
 	for key, value := range body {
 		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isSection(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isSection) {
 			body = inner
-			delete(child(body, "aliases"), key+writeSuffix)
+			delete(childObject(body, "aliases"), key+writeSuffix)
 			break
 		}
 	}
-	dropGenerated(child(body, "settings"), "")
-	maps.DeleteFunc(child(body, "aliases"), func(name string, _ any) bool {
+	dropGeneratedSettings(childObject(body, "settings"), "")
+	maps.DeleteFunc(childObject(body, "aliases"), func(name string, _ any) bool {
 		return strings.HasPrefix(name, x.alias+"-") && strings.HasSuffix(name, writeSuffix)
 	})
-	mappings := child(body, "mappings")
+	mappings := childObject(body, "mappings")
 	if templates, ok := mappings["dynamic_templates"].([]any); ok {
-		mappings["dynamic_templates"] = slices.DeleteFunc(templates, isDerived)
+		mappings["dynamic_templates"] = slices.DeleteFunc(templates, isDerivedTemplate)
 	}
 	return body
 }
 
 func isSection(key string) bool { return key == "settings" || key == "mappings" || key == "aliases" }
 
-// dropGenerated removes the settings that describe one existing index. Keys may be nested or
-// dotted, with or without "index.".
-func dropGenerated(settings map[string]any, path string) {
+// dropGeneratedSettings removes the settings that describe one existing index. Keys may be nested
+// or dotted, with or without "index.".
+func dropGeneratedSettings(settings map[string]any, path string) {
 	generated := []string{
 		"uuid", "history.uuid", "creation_date", "creation_date_string", "provided_name", "version", "resize", "shrink", "blocks",
 		"verified_before_close", "verified_read_only", "routing.allocation.initial_recovery", "remote_store",
@@ -120,7 +120,7 @@ func dropGenerated(settings map[string]any, path string) {
 		if slices.ContainsFunc(generated, func(prefix string) bool { return strings.HasPrefix(name, prefix+".") }) {
 			delete(settings, key)
 		} else if inner, ok := value.(map[string]any); ok {
-			dropGenerated(inner, name)
+			dropGeneratedSettings(inner, name)
 		}
 	}
 }
@@ -128,7 +128,7 @@ func dropGenerated(settings map[string]any, path string) {
 // Booleans returns the fields that the settings file maps as boolean. MySQL and MariaDB return
 // booleans as numbers, which the engine rejects.
 func (x *Index) Booleans() (names []string) {
-	for name, field := range child(child(x.userBody(), "mappings"), "properties") {
+	for name, field := range childObject(childObject(x.settingsFileBody(), "mappings"), "properties") {
 		if field, ok := field.(map[string]any); ok && field["type"] == "boolean" {
 			names = append(names, name)
 		}

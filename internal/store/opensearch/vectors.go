@@ -26,9 +26,9 @@ func (v VectorField) mapping() string {
 	return fmt.Sprintf(`{"type": "knn_vector", "dimension": %d, "method": {"name": "hnsw", "engine": "lucene", "space_type": "cosinesimil"}}`, v.Dimensions)
 }
 
-// ownMapping returns the mapping of the field kafkasync. The engine's own _version cannot be
+// metadataMapping returns the mapping of the field kafkasync. The engine's own _version cannot be
 // searched, so v repeats it. e holds the source of each vector, and p marks pending vectors.
-func (x *Index) ownMapping() json.RawMessage {
+func (x *Index) metadataMapping() json.RawMessage {
 	fields := `"v": {"type": "long"}, "h": {"type": "keyword", "index": false}`
 	if len(x.client.cfg.Vectors) > 0 {
 		fields += `, "e": {"type": "object", "enabled": false}, "p": {"type": "boolean"}`
@@ -39,7 +39,7 @@ func (x *Index) ownMapping() json.RawMessage {
 // appendVectorState appends the keys e and p of the field kafkasync.
 func appendVectorState(body []byte, doc *store.Document) []byte {
 	if len(doc.Vectors) > 0 {
-		body = doc.AppendSources(append(body, `,"e":`...))
+		body = doc.AppendVectorSources(append(body, `,"e":`...))
 	}
 	if doc.VectorState == store.VectorsPending {
 		body = append(body, `,"p":true`...)
@@ -69,8 +69,8 @@ func (x *Index) Vectors(ctx context.Context, fill string, ids, fields []string) 
 	})
 }
 
-// Pending implements store.VectorReader.
-func (x *Index) Pending(ctx context.Context, fill string, limit int) (ids []string, total int64, err error) {
+// ListPending implements store.VectorReader.
+func (x *Index) ListPending(ctx context.Context, fill string, limit int) (ids []string, total int64, err error) {
 	var result searchResult
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)
 	if err := x.search(ctx, fill, "/_search?allow_partial_search_results=false", body, &result); err != nil {
@@ -82,8 +82,8 @@ func (x *Index) Pending(ctx context.Context, fill string, limit int) (ids []stri
 	return ids, result.Hits.Total.Value, nil
 }
 
-// tryVectors checks that the vectors of a written document can be read back.
-func (x *Index) tryVectors(ctx context.Context, fill string, doc *store.Document) error {
+// checkVectorsReadable checks that the vectors of a written document can be read back.
+func (x *Index) checkVectorsReadable(ctx context.Context, fill string, doc *store.Document) error {
 	for _, v := range doc.Vectors {
 		stored, err := x.Vectors(ctx, fill, []string{doc.ID}, []string{v.Field})
 		if err != nil {
@@ -104,7 +104,7 @@ const fixVectorMapping = "map the field as knn_vector (OpenSearch) or dense_vect
 // unmappedVectors returns a warning for each vector that the settings file does not map.
 func (x *Index) unmappedVectors() (found []kafkasync.Finding) {
 	for _, field := range x.client.cfg.Vectors {
-		if child(child(x.userBody(), "mappings"), "properties")[field] == nil {
+		if childObject(childObject(x.settingsFileBody(), "mappings"), "properties")[field] == nil {
 			found = append(found, kafkasync.Finding{
 				ID: "S16", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("the settings file does not map the vector %q", field),
 				Why: "vector searches may fail on this field, unless an index template maps it", Fix: fixVectorMapping,

@@ -12,7 +12,7 @@ import (
 
 func openWithVectors(t *testing.T, settings string) indexFixture {
 	e := open(t, "")
-	e.Index = indexAt(t, opensearch.Config{URL: e.url, Index: e.alias, Vectors: []string{storetest.VectorField}}, settings)
+	e.Index = newIndex(t, opensearch.Config{URL: e.url, Index: e.alias, Vectors: []string{storetest.VectorField}}, settings)
 	return e
 }
 
@@ -39,9 +39,9 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 	}
 }
 
-func TestTry_NeedsVectorsInSource(t *testing.T) {
+func TestTryWrite_FailsIfSourceFieldExcludesVectors(t *testing.T) {
 	e := openWithVectors(t, `{"mappings": {"_source": {"excludes": ["embedding"]}}}`)
 	doc := storetest.NamedDocument("1", 1)
 	doc.Vectors = []store.Vector{{Field: storetest.VectorField, Values: []byte("[0.5]"), Source: "a"}}
-	requireContains(t, e.Try(t.Context(), doc), "does not return the stored vector")
+	requireContains(t, e.TryWrite(t.Context(), doc), "does not return the stored vector")
 }

@@ -24,7 +24,7 @@ const (
 	maxBulkSize = 10_000
 )
 
-func isID(id string) bool { return id != "" && len(id) <= maxIDBytes }
+func isValidID(id string) bool { return id != "" && len(id) <= maxIDBytes }
 
 // Write implements store.Writer. The bulk size is halved after a timeout and doubled after a fast
 // request: an ingest pipeline that computes embeddings may index only a few documents a second.
@@ -33,7 +33,7 @@ func (x *Index) Write(ctx context.Context, fill string, docs []store.Document) (
 	for len(docs) > 0 {
 		limit, began := x.bulkSize.Load(), time.Now()
 		n := min(int64(len(docs)), limit)
-		switch err := x.write(ctx, fill, docs[:n], rejections); {
+		switch err := x.writeBulk(ctx, fill, docs[:n], rejections); {
 		case isTimeout(err):
 			x.bulkSize.CompareAndSwap(limit, max(n/2, 1))
 			// Let the store reload the documents, so that no retry writes a body that is several
@@ -49,8 +49,8 @@ func (x *Index) Write(ctx context.Context, fill string, docs []store.Document) (
 	return rejections, nil
 }
 
-// write sends one bulk request, and splits it if the engine rejects it as too large.
-func (x *Index) write(ctx context.Context, fill string, docs []store.Document, rejections map[string]error) error {
+// writeBulk sends one bulk request, and splits it if the engine rejects it as too large.
+func (x *Index) writeBulk(ctx context.Context, fill string, docs []store.Document, rejections map[string]error) error {
 	const overhead = 160 // bytes per document, besides its ID and its body
 	size := 0
 	for i := range docs {
@@ -62,7 +62,7 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 	body := make([]byte, 0, size)
 	for i := range docs {
 		switch doc := &docs[i]; {
-		case isID(doc.ID):
+		case isValidID(doc.ID):
 			body = appendDocument(body, doc)
 		case doc.Body != nil:
 			rejections[doc.ID] = fmt.Errorf("the document's id is %d bytes long, "+
@@ -72,9 +72,9 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 	if len(body) == 0 {
 		return nil
 	}
-	err := x.bulk(ctx, fill, body, rejections)
+	err := x.sendBulk(ctx, fill, body, rejections)
 	if err == nil && len(docs) > 1 {
-		return x.retryAlone(ctx, fill, docs, rejections)
+		return x.retryModelRejections(ctx, fill, docs, rejections)
 	}
 	if statusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
@@ -83,24 +83,25 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 		rejections[docs[0].ID] = fmt.Errorf("the document has %d bytes, which is too large for the search engine", len(docs[0].Body))
 		return nil
 	}
-	if err := x.write(ctx, fill, docs[:len(docs)/2], rejections); err != nil {
+	if err := x.writeBulk(ctx, fill, docs[:len(docs)/2], rejections); err != nil {
 		return err
 	}
-	return x.write(ctx, fill, docs[len(docs)/2:], rejections)
+	return x.writeBulk(ctx, fill, docs[len(docs)/2:], rejections)
 }
 
 // modelError is a rejection by a remote model. OpenSearch reports an overloaded model and a bad
 // text alike, with status 400 (opensearch-project/ml-commons issue 2249).
 type modelError struct{ error }
 
-// retryAlone resends each document that a remote model has rejected as part of a bulk request.
-func (x *Index) retryAlone(ctx context.Context, fill string, docs []store.Document, rejections map[string]error) error {
+// retryModelRejections resends each document that a remote model has rejected as part of a bulk
+// request.
+func (x *Index) retryModelRejections(ctx context.Context, fill string, docs []store.Document, rejections map[string]error) error {
 	for i := range docs {
 		if _, ok := errors.AsType[modelError](rejections[docs[i].ID]); !ok {
 			continue
 		}
 		delete(rejections, docs[i].ID)
-		if err := x.write(ctx, fill, docs[i:i+1], rejections); err != nil {
+		if err := x.writeBulk(ctx, fill, docs[i:i+1], rejections); err != nil {
 			return err
 		}
 	}
@@ -113,7 +114,7 @@ func appendDocument(body []byte, doc *store.Document) []byte {
 	if doc.Body == nil {
 		do = `{"delete":{"_id":`
 	}
-	body = append(append(append(body, do...), quote(doc.ID)...), `,"version_type":"external_gte","version":`...)
+	body = append(append(append(body, do...), quoteJSON(doc.ID)...), `,"version_type":"external_gte","version":`...)
 	body = append(strconv.AppendInt(body, doc.Version, 10), "}}\n"...)
 	if doc.Body == nil {
 		return body
@@ -137,12 +138,12 @@ type bulkItem struct {
 	Error  cause  `json:"error"`
 }
 
-// bulk sends one request, and adds the documents that the engine rejects to rejections.
-func (x *Index) bulk(ctx context.Context, fill string, body []byte, rejections map[string]error) error {
+// sendBulk sends one request, and adds the documents that the engine rejects to rejections.
+func (x *Index) sendBulk(ctx context.Context, fill string, body []byte, rejections map[string]error) error {
 	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.delete._index"
 	alias := x.writeAlias(fill)
 	var answer json.RawMessage
-	if err := x.client.send(ctx, http.MethodPost, pathOf(alias, bulk), body, &answer); err != nil {
+	if err := x.client.send(ctx, http.MethodPost, indexPath(alias, bulk), body, &answer); err != nil {
 		return err
 	}
 	// Fast path: decoding the items would take as long as building the documents.
@@ -162,10 +163,10 @@ func (x *Index) bulk(ctx context.Context, fill string, body []byte, rejections m
 			// index of that name for the tombstones. A failed item also names the alias, because
 			// Elasticsearch then echoes the name in the request.
 			if item.Index == alias && item.Error.Type == "" {
-				return cmp.Or(x.client.send(ctx, http.MethodDelete, pathOf(alias, ""), nil, nil), store.ErrLost)
+				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), store.ErrLost)
 			}
-			switch rejected := item.rejected(); {
-			case rejected && item.Error.has("status_exception"):
+			switch rejected := item.isDocumentRejected(); {
+			case rejected && item.Error.hasType("status_exception"):
 				rejections[item.ID] = modelError{errors.New(item.Error.text())}
 			case rejected:
 				rejections[item.ID] = errors.New(item.Error.text())
@@ -177,10 +178,10 @@ func (x *Index) bulk(ctx context.Context, fill string, body []byte, rejections m
 	return failed
 }
 
-// rejected reports whether the document itself is the reason for the error, so that a retry would
-// fail again.
-func (i *bulkItem) rejected() bool {
-	return i.Error.has("fail_processor_exception") || // status 500
+// isDocumentRejected reports whether the document itself is the reason for the error, so that a
+// retry would fail again.
+func (i *bulkItem) isDocumentRejected() bool {
+	return i.Error.hasType("fail_processor_exception") || // status 500
 		i.Status == http.StatusBadRequest && i.Error.Type != "" && i.Error.Type != indexClosed &&
 			// OpenSearch, for a model that is not deployed.
 			!strings.HasPrefix(i.Error.Reason, "Model not ready")
@@ -198,8 +199,8 @@ func (x *Index) itemError(fill string, item *bulkItem) error {
 	}
 	f := &engineError{item.Status, item.Error}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexOf(fill)), Err: f,
-		Fix: cmp.Or(x.client.advice(f), "see the engine's log; if the error is from an ingest pipeline or its model, "+
+		Class: kafkasync.Wait, What: fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexName(fill)), Err: f,
+		Fix: cmp.Or(x.client.suggestFix(f), "see the engine's log; if the error is from an ingest pipeline or its model, "+
 			"fix the ingest pipeline, or add on_failure to the ingest pipeline"),
 	}
 }

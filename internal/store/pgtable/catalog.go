@@ -82,15 +82,15 @@ func (t *target) newLayout(fill fillRow, table []column) *layout {
 		}
 	}
 	l.columns = slices.Concat(l.key, l.values)
-	l.function, l.functionSQL = t.writeFunction(l)
+	l.function, l.functionSQL = t.buildWriteFunction(l)
 	return l
 }
 
-// reload reads the fill and the table's columns.
-func (t *target) reload(ctx context.Context) (l *layout, err error) {
+// reloadLayout reads the fill and the table's columns.
+func (t *target) reloadLayout(ctx context.Context) (l *layout, err error) {
 	var table []column
 	var fill fillRow
-	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if table, err = t.readColumns(ctx, conn); err == nil {
 			fill, err = t.readFill(ctx, conn)
 		}
@@ -100,34 +100,34 @@ func (t *target) reload(ctx context.Context) (l *layout, err error) {
 	case err != nil:
 		return nil, err
 	case len(primaryKey(table)) == 0:
-		return nil, t.misfit(ctx, "the table does not exist, or has no primary key")
+		return nil, t.schemaMismatchError(ctx, "the table does not exist, or has no primary key")
 	case fill.Name == "":
-		return nil, t.lost()
+		return nil, t.dataLostError()
 	}
 	l = t.newLayout(fill, table)
 	t.layout.Store(l)
 	return l, nil
 }
 
-// cached returns the latest layout. CheckAndRaiseMark refreshes the layout every few seconds.
-func (t *target) cached(ctx context.Context) (*layout, error) {
+// cachedLayout returns the latest layout. CheckAndRaiseMark refreshes the layout every few seconds.
+func (t *target) cachedLayout(ctx context.Context) (*layout, error) {
 	if l := t.layout.Load(); l != nil {
 		return l, nil
 	}
-	return t.reload(ctx)
+	return t.reloadLayout(ctx)
 }
 
 // The SQL fragments below use the alias t for the table. The alias d is for documents, whose
 // columns c0, c1, ... correspond to layout.columns.
 
-func inTable(_ int, c column) string { return "t." + quoteName(c.Name) }
+func tableColumnRef(_ int, c column) string { return "t." + quoteName(c.Name) }
 
-func inDocument(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Unlimited) }
+func documentColumnRef(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Unlimited) }
 
-// keyText returns the expression for the key of the versions table. The server formats the text, so
-// that a row and a document ID give the same text.
-func (l *layout) keyText(ref func(int, column) string) string {
-	text := list(l.key, func(i int, c column) string {
+// keyTextSQL returns the expression for the key of the versions table. The server formats the text,
+// so that a row and a document ID give the same text.
+func (l *layout) keyTextSQL(ref func(int, column) string) string {
+	text := joinFormatted(l.key, func(i int, c column) string {
 		if l.kinds[i] == source.Float { // an ID has 0 for -0
 			return "(" + ref(i, c) + " + 0)::text"
 		}
@@ -139,33 +139,34 @@ func (l *layout) keyText(ref func(int, column) string) string {
 	return "(" + text + ` COLLATE "C")`
 }
 
-// sameKey returns the condition that joins t and d. It also compares the text, because the index
+// keyJoinSQL returns the condition that joins t and d. It also compares the text, because the index
 // may treat the keys of two documents as equal, such as A and a in a citext column.
-func (l *layout) sameKey() string {
+func (l *layout) keyJoinSQL() string {
 	var all strings.Builder
 	for i, c := range l.key {
-		fmt.Fprintf(&all, "%s::%s %s %s AND ", inTable(i, c), c.Unlimited, c.Equals, inDocument(i, c))
+		fmt.Fprintf(&all, "%s::%s %s %s AND ", tableColumnRef(i, c), c.Unlimited, c.Equals, documentColumnRef(i, c))
 	}
-	return all.String() + l.keyText(inTable) + " = " + l.keyText(inDocument)
+	return all.String() + l.keyTextSQL(tableColumnRef) + " = " + l.keyTextSQL(documentColumnRef)
 }
 
-// rowText returns the expression for the text of the written columns. Unlike =, a comparison of
+// rowTextSQL returns the expression for the text of the written columns. Unlike =, a comparison of
 // this text works for every type, and distinguishes 1.0 from 1.00.
-func (l *layout) rowText(ref func(int, column) string) string {
-	return "(ROW(" + list(l.columns, ref) + `)::text COLLATE "C")`
+func (l *layout) rowTextSQL(ref func(int, column) string) string {
+	return "(ROW(" + joinFormatted(l.columns, ref) + `)::text COLLATE "C")`
 }
 
-func (l *layout) digest(ref func(int, column) string) string {
-	return "hashtextextended(" + l.rowText(ref) + ", 0)"
+func (l *layout) rowDigestSQL(ref func(int, column) string) string {
+	return "hashtextextended(" + l.rowTextSQL(ref) + ", 0)"
 }
 
-// keyArrays returns the call that unnests the parameters from $first on, one for each key column.
-func (l *layout) keyArrays(first int) string {
-	return list(l.key, func(i int, _ column) string { return fmt.Sprintf("unnest($%d::text[])", first+i) })
+// unnestKeysSQL returns the call that unnests the parameters from $first on, one for each key
+// column.
+func (l *layout) unnestKeysSQL(first int) string {
+	return joinFormatted(l.key, func(i int, _ column) string { return fmt.Sprintf("unnest($%d::text[])", first+i) })
 }
 
-func aliases(columns []column) string {
-	return list(columns, func(i int, _ column) string { return fmt.Sprint("c", i) })
+func columnAliases(columns []column) string {
+	return joinFormatted(columns, func(i int, _ column) string { return fmt.Sprint("c", i) })
 }
 
 func shortHash(text string) string { return fmt.Sprintf("%08x", uint32(xxhash.Sum64String(text))) }

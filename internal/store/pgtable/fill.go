@@ -62,7 +62,7 @@ func (t *target) requireFill(fill, stored string) error {
 	case stored == fill:
 		return nil
 	case stored < fill: // newer fills have higher names
-		return t.lost()
+		return t.dataLostError()
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
@@ -72,21 +72,23 @@ func (t *target) requireFill(fill, stored string) error {
 	}
 }
 
-func (t *target) lost() error { return fmt.Errorf("checking %s: %w", t.fillTable(), store.ErrLost) }
+func (t *target) dataLostError() error {
+	return fmt.Errorf("checking %s: %w", t.fillTable(), store.ErrLost)
+}
 
 // Create implements store.Marker. The new fill inherits the rows of the previous fill, which can no
 // longer write.
 func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
 	const doing = "starting a reindex in"
-	l, err := t.fit(ctx)
+	l, err := t.checkSchema(ctx)
 	if err != nil {
-		return t.explain(doing, err)
+		return t.wrapWithFix(doing, err)
 	}
-	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		if err := t.createState(ctx, conn); err != nil {
+	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		if err := t.createStateTables(ctx, conn); err != nil {
 			return err
 		}
-		identity, err := t.identity(ctx, conn, l)
+		identity, err := t.tableFingerprint(ctx, conn, l)
 		if err != nil {
 			return err
 		}
@@ -96,21 +98,21 @@ func (t *target) Create(ctx context.Context, fill string, owner store.Owner) err
 		return err
 	})
 	if err == nil {
-		l, err = t.reload(ctx)
+		l, err = t.reloadLayout(ctx)
 	}
 	switch {
 	case err != nil:
 	case l.fill.Name == fill && l.fill.Owner.Conflicts(owner):
-		err = t.lost()
+		err = t.dataLostError()
 	default:
 		err = t.requireFill(fill, l.fill.Name)
 	}
-	return t.explain(doing, err)
+	return t.wrapWithFix(doing, err)
 }
 
-// createState creates the schema and the state tables if they are missing, and drops the functions
-// of earlier layouts. Write creates the function that it needs.
-func (t *target) createState(ctx context.Context, conn *pgx.Conn) error {
+// createStateTables creates the schema and the state tables if they are missing, and drops the
+// functions of earlier layouts. Write creates the function that it needs.
+func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 	// CREATE SCHEMA IF NOT EXISTS would need a privilege on the database even if the schema exists.
 	block := fmt.Sprintf(`DECLARE old regprocedure; BEGIN
 		PERFORM pg_advisory_xact_lock(%d);
@@ -126,27 +128,27 @@ func (t *target) createState(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// Mark implements store.Marker. When it raises the mark, it also forgets the keys that were deleted
-// over an hour ago; no write is delayed for that long.
-func (t *target) Mark(ctx context.Context, fill string, least, next int64) error {
-	l, err := t.reload(ctx)
+// CheckAndRaiseMark implements store.Marker. When it raises the mark, it also forgets the keys that
+// were deleted over an hour ago; no write is delayed for that long.
+func (t *target) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
+	l, err := t.reloadLayout(ctx)
 	if err == nil {
 		err = t.requireFill(fill, l.fill.Name)
 	}
 	switch {
 	case err != nil:
 	case l.fill.Mark < least:
-		err = t.lost()
+		err = t.dataLostError()
 	case l.fill.Mark < next:
 		err = t.exec(ctx, fmt.Sprintf(`WITH expired AS (DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 				SELECT ctid FROM %[1]s WHERE deleted < now() - interval '1 hour' LIMIT 200000 FOR UPDATE SKIP LOCKED)))
 			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`, t.versionsTable(), t.fillTable()), fill, least, next)
 	}
-	return t.explain("checking for lost writes in", err)
+	return t.wrapWithFix("checking for lost writes in", err)
 }
 
 func (t *target) exec(ctx context.Context, sql string, args ...any) error {
-	return t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	return t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, sql, args...)
 		return err
 	})
@@ -154,7 +156,7 @@ func (t *target) exec(ctx context.Context, sql string, args ...any) error {
 
 // Claims implements store.Owners.
 func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
-	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		// Check for rows before reading the fill, so that the rows of a fill that starts meanwhile
 		// are not mistaken for another program's.
 		var hasRows bool
@@ -167,7 +169,7 @@ func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 		}
 		return err
 	})
-	return claims, t.explain("reading the owner of", err)
+	return claims, t.wrapWithFix("reading the owner of", err)
 }
 
 // Claim implements store.Owners.
@@ -176,44 +178,44 @@ func (t *target) Claim(ctx context.Context, fill string, owner store.Owner) erro
 	if sqlState(err) == undefinedTable { // CheckAndRaiseMark reports the loss
 		return nil
 	}
-	return t.explain("recording the owner of", err)
+	return t.wrapWithFix("recording the owner of", err)
 }
 
-// identity returns a hash that changes when rows may have changed without a write of the store.
-// TRUNCATE and a restored dump give a table a new file. A failover or a point-in-time recovery can
-// lose writes that are newer than the mark, and gives the server a new start time.
-func (t *target) identity(ctx context.Context, conn *pgx.Conn, l *layout) (string, error) {
+// tableFingerprint returns a hash that changes when rows may have changed without a write of the
+// store. TRUNCATE and a restored dump give a table a new file. A failover or a point-in-time
+// recovery can lose writes that are newer than the mark, and gives the server a new start time.
+func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *layout) (string, error) {
 	var files string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),
 		ARRAY(SELECT pg_relation_filenode(relid) FROM pg_partition_tree($1::text) ORDER BY 1))`, t.table, t.versionsTable()).Scan(&files)
-	return shortHash(files + list(l.columns, func(_ int, c column) string { return quoteName(c.Name) + c.Type })), err
+	return shortHash(files + joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + c.Type })), err
 }
 
 // Watch implements store.Watcher.
 func (t *target) Watch(ctx context.Context, fill string, requestPass func(why string) error) error {
 	const doing = "checking for a TRUNCATE of"
-	l, err := t.reload(ctx)
+	l, err := t.reloadLayout(ctx)
 	if err != nil || l.fill.Name != fill { // CheckAndRaiseMark reports another fill
-		return t.explain(doing, err)
+		return t.wrapWithFix(doing, err)
 	}
 	var identity string
-	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
-		identity, err = t.identity(ctx, conn, l)
+	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		identity, err = t.tableFingerprint(ctx, conn, l)
 		return err
 	})
 	if err != nil || identity == l.fill.Identity {
-		return t.explain(doing, err)
+		return t.wrapWithFix(doing, err)
 	}
 	if err := requestPass("the target table was truncated, altered or restored, or its server has restarted"); err != nil {
 		return err
 	}
-	return t.explain(doing, t.exec(ctx, "UPDATE "+t.fillTable()+" SET identity = $2 WHERE name = $1", fill, identity))
+	return t.wrapWithFix(doing, t.exec(ctx, "UPDATE "+t.fillTable()+" SET identity = $2 WHERE name = $1", fill, identity))
 }
 
-// addFields makes the fill write the fields of body that are new, as when the query has a * and its
-// table has gained a column. The new layout changes the tableFingerprint, so a reconciliation pass
-// updates the other rows.
-func (t *target) addFields(ctx context.Context, l *layout, fill string, body []byte) (*layout, error) {
+// addNewFields makes the fill write the fields of body that are new, as when the query has a * and
+// its table has gained a column. The new layout changes the tableFingerprint, so a reconciliation
+// pass updates the other rows.
+func (t *target) addNewFields(ctx context.Context, l *layout, fill string, body []byte) (*layout, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // the server rejects a malformed document
 	for name := range fields {
@@ -227,14 +229,14 @@ func (t *target) addFields(ctx context.Context, l *layout, fill string, body []b
 			}
 		}
 		var err error
-		if l, err = t.reload(ctx); err == nil {
+		if l, err = t.reloadLayout(ctx); err == nil {
 			err = t.requireFill(fill, l.fill.Name)
 		}
 		if err != nil {
 			return nil, err
 		}
 		if findColumn(l.columns, name) == nil {
-			return nil, t.misfit(ctx, "the table has no column "+quoteName(name))
+			return nil, t.schemaMismatchError(ctx, "the table has no column "+quoteName(name))
 		}
 	}
 	return l, nil

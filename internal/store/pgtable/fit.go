@@ -16,32 +16,32 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Try implements store.Writer. It fails until the table fits the configured query, so the previous
-// query stays in use until the user has altered the table.
-func (t *target) Try(ctx context.Context, doc store.Document) error {
-	l, err := t.fit(ctx, doc.Vectors...)
+// TryWrite implements store.Writer. It fails until the table fits the configured query, so the
+// previous query stays in use until the user has altered the table.
+func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
+	l, err := t.checkSchema(ctx, doc.Vectors...)
 	if err != nil || doc.Body == nil {
-		return t.explain("checking", err)
+		return t.wrapWithFix("checking", err)
 	}
 	args, err := t.batchArgs(l, []store.Document{doc})
 	if err == nil {
-		err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 			tx, err := conn.Begin(ctx)
 			if err != nil {
 				return err
 			}
 			defer func() { _ = tx.Rollback(ctx) }() // closes the connection if it fails
-			_, err = tx.Exec(ctx, "WITH d AS ("+l.documents(1)+") "+t.upsert(l, ""), args...)
+			_, err = tx.Exec(ctx, "WITH d AS ("+l.documentRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
 			return err
 		})
 	}
-	return t.explain("writing the sample document "+doc.ID+" to", err)
+	return t.wrapWithFix("writing the sample document "+doc.ID+" to", err)
 }
 
-// misfit returns the error for a table that cannot hold a fill's documents. If the configured query
-// has the same problem, the error includes the SQL that fixes the problem.
-func (t *target) misfit(ctx context.Context, what string) error {
-	if _, err := t.fit(ctx); err != nil {
+// schemaMismatchError returns the error for a table that cannot hold a fill's documents. If the
+// configured query has the same problem, the error includes the SQL that fixes the problem.
+func (t *target) schemaMismatchError(ctx context.Context, what string) error {
+	if _, err := t.checkSchema(ctx); err != nil {
 		return err
 	}
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: record.FixReindexing}
@@ -50,24 +50,25 @@ func (t *target) misfit(ctx context.Context, what string) error {
 // problems collects what is wrong with the table, and the statements that fix it.
 type problems struct {
 	what, sql []string
-	// decide is set if a statement removes or converts something, so that the user must review it.
-	decide bool
+	// needsReview is set if a statement removes or converts something, so that the user must review
+	// it.
+	needsReview bool
 }
 
 func (p *problems) add(what, sql string, args ...any) {
 	p.what, p.sql = append(p.what, what), append(p.sql, fmt.Sprintf(sql, args...)+";")
 }
 
-// fit returns the layout for the configured query, or a Fault with the SQL that makes the table and
-// the privileges fit that query.
-func (t *target) fit(ctx context.Context, sample ...store.Vector) (l *layout, err error) {
+// checkSchema returns the layout for the configured query, or a Fault with the SQL that makes the
+// table and the privileges fit that query.
+func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (l *layout, err error) {
 	query, err := t.cfg.Columns(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("reading the columns of the query: %w", err)
 	}
 	var p problems
 	var database string
-	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		p = problems{}
 		a, err := t.readAccess(ctx, conn)
 		if err != nil {
@@ -80,7 +81,7 @@ func (t *target) fit(ctx context.Context, sample ...store.Vector) (l *layout, er
 		columns := slices.Concat(query, t.vectorColumns(sample))
 		switch {
 		case a.Kind == "":
-			t.checkMissing(&p, a, columns)
+			t.addCreateTableFix(&p, a, columns)
 		case a.Kind != "r" && a.Kind != "p":
 			return &kafkasync.Fault{Class: kafkasync.Wait, What: "it is not an ordinary table", Fix: "set the store's postgres.table to another name"}
 		case a.Usage: // names cannot be resolved otherwise
@@ -89,7 +90,7 @@ func (t *target) fit(ctx context.Context, sample ...store.Vector) (l *layout, er
 			}
 		}
 		t.checkPrivileges(&p, a)
-		t.needExtension(&p)
+		t.addVectorExtensionFix(&p)
 		return nil
 	})
 	if err != nil || len(p.what) == 0 {
@@ -99,7 +100,7 @@ func (t *target) fit(ctx context.Context, sample ...store.Vector) (l *layout, er
 		Class: kafkasync.Wait, What: strings.Join(p.what, "; "),
 		Fix: "run in the target's database " + quoteName(database) + ":\n" + strings.Join(p.sql, "\n"),
 	}
-	if p.decide {
+	if p.needsReview {
 		fault.Fix = "change the query; or review and " + fault.Fix
 	}
 	return nil, fault
@@ -161,18 +162,18 @@ var (
 	typeModifier = regexp.MustCompile(`\([^()"]*\)`)
 )
 
-func keyList(query []source.ResultColumn) string {
+func keyColumnList(query []source.ResultColumn) string {
 	key := slices.DeleteFunc(slices.Clone(query), func(c source.ResultColumn) bool { return c.KeyOrder == 0 })
 	slices.SortFunc(key, func(a, b source.ResultColumn) int { return a.KeyOrder - b.KeyOrder })
-	return list(key, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) })
+	return joinFormatted(key, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) })
 }
 
-func (t *target) checkMissing(p *problems, a access, query []source.ResultColumn) {
+func (t *target) addCreateTableFix(p *problems, a access, query []source.ResultColumn) {
 	if !a.HasSchema {
 		p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+quoteName(t.schema)+";")
 	}
 	p.add("the table does not exist", "CREATE TABLE %s (%s, PRIMARY KEY (%s))", t.table,
-		list(query, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) + " " + c.SQLType }), keyList(query))
+		joinFormatted(query, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) + " " + c.SQLType }), keyColumnList(query))
 }
 
 func (t *target) checkPrivileges(p *problems, a access) {
@@ -217,23 +218,23 @@ func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *problems, qu
 		case at < 0:
 		case c.Generated:
 			p.add("column "+name+" is generated, but the query returns the column", "%s DROP COLUMN %s, ADD COLUMN %[2]s %s", alter, name, query[at].SQLType)
-		case t.holdsVector(c, query[at].SQLType):
+		case t.canStoreVector(c, query[at].SQLType):
 		case slices.Contains(t.cfg.Vectors, c.Name) && c.Type != "text":
 			p.add(fmt.Sprintf("column %s has the type %s, but embed needs %s", name, c.Type, query[at].SQLType),
 				"%s ALTER COLUMN %s TYPE %s USING NULL", alter, name, query[at].SQLType)
-		case !holds(c, query[at].SQLType):
+		case !canStoreType(c, query[at].SQLType):
 			p.add(fmt.Sprintf("column %s has the type %s, but the query returns %s", name, c.Type, query[at].SQLType),
 				"%s ALTER COLUMN %s TYPE %s USING %[2]s::%[3]s", alter, name, query[at].SQLType)
 		}
 	}
-	err = t.checkConstraints(ctx, conn, p, list(primaryKey(table), func(_ int, c column) string { return quoteName(c.Name) }), keyList(query))
-	p.decide = len(p.sql) > harmless
+	err = t.checkConstraints(ctx, conn, p, joinFormatted(primaryKey(table), func(_ int, c column) string { return quoteName(c.Name) }), keyColumnList(query))
+	p.needsReview = len(p.sql) > harmless
 	return t.newLayout(fill, table), err
 }
 
-// holds reports whether a column stores the values of a type exactly, or else rejects them. Other
-// types could round a value without an error.
-func holds(c column, sqlType string) bool {
+// canStoreType reports whether a column stores the values of a type exactly, or else rejects them.
+// Other types could round a value without an error.
+func canStoreType(c column, sqlType string) bool {
 	have, want := schemaPrefix.ReplaceAllString(c.Type, ""), schemaPrefix.ReplaceAllString(sqlType, "")
 	unlimited := typeModifier.ReplaceAllString(want, "")
 	integers := []string{"smallint", "integer", "bigint", "numeric"}

@@ -78,12 +78,12 @@ func New(cfg Config, storeName string) (store.Target, error) {
 		return store.Target{}, errors.New("the table of the postgres target is invalid: expected SCHEMA.TABLE")
 	}
 	t.table = pgx.Identifier{t.schema, t.name}.Sanitize()
-	t.prefix, t.lockID = route.StatePrefix(t.schema, t.name), int64(xxhash.Sum64String(t.table)>>1)
+	t.prefix, t.lockID = route.StoreStateTablePrefix(t.schema, t.name), int64(xxhash.Sum64String(t.table)>>1)
 	var err error
 	t.connector, err = postgres.NewConnector(postgres.Config{URL: cfg.URL, Password: cfg.Password, AWSRegion: cfg.AWSRegion},
 		"kafkasync store "+storeName, map[string]string{
 			"search_path":                         "pg_catalog, pg_temp",
-			"default_transaction_isolation":       "read committed", // see writeFunction
+			"default_transaction_isolation":       "read committed", // see buildWriteFunction
 			"statement_timeout":                   "25s",
 			"lock_timeout":                        "10s",
 			"idle_in_transaction_session_timeout": "10s", // a frozen process must not keep its locks
@@ -116,13 +116,13 @@ func (t *target) takeIdle() *pgx.Conn {
 func (t *target) fillTable() string     { return t.prefix + "_fill" }
 func (t *target) versionsTable() string { return t.prefix + "_versions" }
 
-// use calls do with a connection. do must be idempotent, because it is called again if the server
-// has closed an idle connection.
-func (t *target) use(ctx context.Context, do func(context.Context, *pgx.Conn) error) error {
-	return t.useFor(ctx, timeout, do)
+// withConn calls do with a connection. do must be idempotent, because it is called again if the
+// server has closed an idle connection.
+func (t *target) withConn(ctx context.Context, do func(context.Context, *pgx.Conn) error) error {
+	return t.withConnTimeout(ctx, timeout, do)
 }
 
-func (t *target) useFor(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
+func (t *target) withConnTimeout(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
 	select {
 	case t.slots <- struct{}{}:
 	case <-ctx.Done():
@@ -166,8 +166,8 @@ const (
 	canceled          = "57014"
 )
 
-// explain wraps an error with the operation and a fix for the operator. It returns nil for nil.
-func (t *target) explain(doing string, err error) error {
+// wrapWithFix wraps an error with the operation and a fix for the operator. It returns nil for nil.
+func (t *target) wrapWithFix(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -192,8 +192,8 @@ func quoteText(text string) string {
 	return "E'" + strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(text) + "'"
 }
 
-// list formats each item, and joins the results with commas.
-func list[T any](items []T, format func(i int, item T) string) string {
+// joinFormatted formats each item, and joins the results with commas.
+func joinFormatted[T any](items []T, format func(i int, item T) string) string {
 	parts := make([]string, len(items))
 	for i, item := range items {
 		parts[i] = format(i, item)

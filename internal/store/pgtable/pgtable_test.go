@@ -53,7 +53,7 @@ func (d database) exec(sql string) {
 	}
 }
 
-func (d database) text(sql string) (text string) {
+func (d database) queryText(sql string) (text string) {
 	d.Helper()
 	if err := d.conn.QueryRow(d.Context(), "SELECT coalesce(("+sql+")::text, '')").Scan(&text); err != nil {
 		d.Fatalf("%s: %v", sql, err)
@@ -61,9 +61,9 @@ func (d database) text(sql string) (text string) {
 	return text
 }
 
-func (d database) require(sql, want string) {
+func (d database) requireResult(sql, want string) {
 	d.Helper()
-	if got := d.text(sql); got != want {
+	if got := d.queryText(sql); got != want {
 		d.Fatalf("%s: got %q, want %q", sql, got, want)
 	}
 }
@@ -71,14 +71,14 @@ func (d database) require(sql, want string) {
 // applyFix requires TryWrite to fail with the text what, and runs the SQL of its fix.
 func (d database) applyFix(target store.Target, what string) {
 	d.Helper()
-	err := target.Writer.Try(d.Context(), store.Document{})
+	err := target.Writer.TryWrite(d.Context(), store.Document{})
 	if err == nil || !strings.Contains(err.Error(), what) {
 		d.Fatalf("got %v, want an error with %q", err, what)
 	}
 	_, fault := kafkasync.FaultOf(err)
 	_, sql, _ := strings.Cut(fault.Fix, "\n")
 	d.exec(sql)
-	must(d.T, target.Writer.Try(d.Context(), store.Document{}))
+	must(d.T, target.Writer.TryWrite(d.Context(), store.Document{}))
 }
 
 // columns returns a Config.Columns for pairs of a name and a type. The first keys columns are the

@@ -38,23 +38,23 @@ const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.dige
 	LEFT JOIN LATERAL (SELECT * FROM %s s WHERE s.key = %s AND s.hash IS NOT NULL OFFSET 0) s ON true
 	WHERE t.digest IS NOT NULL OR s.version IS NOT NULL`
 
-// read calls each for the IDs that have a row or a version. each may be called twice for an ID.
-func (t *target) read(ctx context.Context, ids []string, withValues bool, each func(id string, l *layout, row storedRow)) error {
-	l, err := t.cached(ctx)
+// readRows calls each for the IDs that have a row or a version. each may be called twice for an ID.
+func (t *target) readRows(ctx context.Context, ids []string, withValues bool, each func(id string, l *layout, row storedRow)) error {
+	l, err := t.cachedLayout(ctx)
 	if err != nil {
-		return t.explain("reading", err)
+		return t.wrapWithFix("reading", err)
 	}
-	return t.explain("reading", t.isolate(ctx, l, withVersion(ids, 0), func(l *layout, docs []store.Document) error {
+	return t.wrapWithFix("reading", t.bisectOnBadRow(ctx, l, documentsAtVersion(ids, 0), func(l *layout, docs []store.Document) error {
 		keys, err := t.keyArgs(l, docs)
 		if err != nil {
 			return err
 		}
 		var texts string
 		if withValues {
-			texts = list(l.values, outputOf)
+			texts = joinFormatted(l.values, textOutputSQL)
 		}
-		sql := fmt.Sprintf(readSQL, l.keyArrays(1), aliases(l.key), l.digest(inTable), texts, t.table, l.sameKey(), t.versionsTable(), l.keyText(inDocument))
-		return t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		sql := fmt.Sprintf(readSQL, l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnRef), texts, t.table, l.keyJoinSQL(), t.versionsTable(), l.keyTextSQL(documentColumnRef))
+		return t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 			var n, hash int64
 			var row storedRow
 			rows, _ := conn.Query(ctx, sql, keys...) // rows has the error, too
@@ -68,15 +68,16 @@ func (t *target) read(ctx context.Context, ids []string, withValues bool, each f
 	}, func(store.Document, error) {})) // no row has an invalid key
 }
 
-// outputOf returns the expression for a column's text output, from which a cast to text can differ.
-func outputOf(i int, c column) string {
-	return fmt.Sprintf("CASE WHEN num_nulls(%s) = 0 THEN concat(%[1]s) END", inTable(i, c))
+// textOutputSQL returns the expression for a column's text output, from which a cast to text can
+// differ.
+func textOutputSQL(i int, c column) string {
+	return fmt.Sprintf("CASE WHEN num_nulls(%s) = 0 THEN concat(%[1]s) END", tableColumnRef(i, c))
 }
 
 // Versions implements store.VersionReader.
 func (t *target) Versions(ctx context.Context, _ string, ids []string) (map[string]store.Stored, error) {
 	all := make(map[string]store.Stored, len(ids))
-	return all, t.read(ctx, ids, false, func(id string, _ *layout, row storedRow) {
+	return all, t.readRows(ctx, ids, false, func(id string, _ *layout, row storedRow) {
 		if row.exists {
 			all[id] = row.Stored
 		}
@@ -95,7 +96,7 @@ func (t *target) Hashes(ctx context.Context, fill string, ids []string) (map[str
 
 // Get implements store.Getter. The bodies lack the key columns.
 func (t *target) Get(ctx context.Context, _ string, ids []string) (docs []store.Document, err error) {
-	err = t.read(ctx, ids, true, func(id string, l *layout, row storedRow) {
+	err = t.readRows(ctx, ids, true, func(id string, l *layout, row storedRow) {
 		doc := store.Document{ID: id, Version: row.Version}
 		if row.exists {
 			fields := make([]source.Field, len(row.values))
@@ -124,14 +125,14 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 	const doing = "listing the rows of"
 	from, err := strconv.ParseInt(cmp.Or(after, "0"), 10, 64)
 	if err != nil {
-		return nil, "", t.explain(doing, err)
+		return nil, "", t.wrapWithFix(doing, err)
 	}
-	l, err := t.cached(ctx)
+	l, err := t.cachedLayout(ctx)
 	if err != nil {
-		return nil, "", t.explain(doing, err)
+		return nil, "", t.wrapWithFix(doing, err)
 	}
-	sql, to := fmt.Sprintf(listSQL, list(l.key, outputOf), t.table, t.versionsTable(), l.keyText(inTable)), from+listBlocks
-	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	sql, to := fmt.Sprintf(listSQL, joinFormatted(l.key, textOutputSQL), t.table, t.versionsTable(), l.keyTextSQL(tableColumnRef)), from+listBlocks
+	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		var blocks int64
 		if err := conn.QueryRow(ctx, blocksSQL, t.table).Scan(&blocks); err != nil {
 			return err
@@ -150,7 +151,7 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 		})
 		return err
 	})
-	return ids, next, t.explain(doing, err)
+	return ids, next, t.wrapWithFix(doing, err)
 }
 
 // idOf returns the document ID for the text output of the key columns.
@@ -168,7 +169,7 @@ func (t *target) idOf(l *layout, key []string) (_ string, err error) {
 
 // Count implements store.Reader.
 func (t *target) Count(ctx context.Context, _ string) (n int64, err error) {
-	err = t.useFor(ctx, countTimeout, func(ctx context.Context, conn *pgx.Conn) error {
+	err = t.withConnTimeout(ctx, countTimeout, func(ctx context.Context, conn *pgx.Conn) error {
 		sql := fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT count(*) FROM %s", countTimeout.Milliseconds(), t.table)
 		results, err := conn.PgConn().Exec(ctx, sql).ReadAll()
 		if err == nil {
@@ -177,7 +178,7 @@ func (t *target) Count(ctx context.Context, _ string) (n int64, err error) {
 		return err
 	})
 	if sqlState(err) == undefinedTable {
-		err = t.misfit(ctx, "the table does not exist")
+		err = t.schemaMismatchError(ctx, "the table does not exist")
 	}
-	return n, t.explain("counting the rows of", err)
+	return n, t.wrapWithFix("counting the rows of", err)
 }

@@ -50,8 +50,9 @@ func (p products) write(docs ...store.Document) {
 	}
 }
 
-// requirePass checks whether DetectBulkChange requests a pass, and that it does so only once.
-func (p products) requirePass(want bool, after string) {
+// requirePassRequested checks whether DetectBulkChange requests a pass, and that it does so only
+// once.
+func (p products) requirePassRequested(want bool, after string) {
 	p.Helper()
 	for _, want := range []bool{want, false} {
 		got := false
@@ -68,10 +69,10 @@ func TestWrite_LeavesUnchangedRowsAndOtherColumnsAlone(t *testing.T) {
 	p.write(product("1", 1, "cup"), product("2", 1, "pot"))
 	p.exec("UPDATE products SET note = 'mine'")
 	const location = "SELECT ROW(xmin, ctid) FROM products WHERE id = 1"
-	before := p.text(location)
+	before := p.queryText(location)
 	p.write(product("1", 2, "cup"), product("2", 2, "pan"))
-	p.require(location, before)
-	p.require("SELECT p FROM products p WHERE id = 2", "(mine,2,pan,PAN)")
+	p.requireResult(location, before)
+	p.requireResult("SELECT p FROM products p WHERE id = 2", "(mine,2,pan,PAN)")
 	if hashes, err := p.Reader.Hashes(t.Context(), fill, []string{"1"}); err != nil || hashes["1"] != store.Hash(product("1", 2, "cup").Body) {
 		t.Errorf("got %v and %v, want that the user's column does not affect the hash", hashes, err)
 	}
@@ -87,11 +88,11 @@ func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 		!strings.Contains(rejected["2"].Error(), "too long") {
 		t.Errorf("got %v and %v, want four rejections with the server's reasons", rejected, err)
 	}
-	p.require(allProducts, "1 cup, 4 pot")
+	p.requireResult(allProducts, "1 cup, 4 pot")
 	if hashes, err := p.Reader.Hashes(t.Context(), fill, []string{"1", "2", "5000000000"}); err != nil || len(hashes) != 1 {
 		t.Errorf("got %v and %v, want the hash of row 1", hashes, err)
 	}
-	if err := p.Writer.Try(t.Context(), product("1", 1, "bad")); err == nil {
+	if err := p.Writer.TryWrite(t.Context(), product("1", 1, "bad")); err == nil {
 		t.Error("Try accepts a document that violates a constraint")
 	}
 	p.exec("ALTER TABLE products ALTER id TYPE bigint")
@@ -117,17 +118,17 @@ func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
 		}
 		group.Wait()
 	}
-	p.require("SELECT ROW(count(*), bool_and(id % 2 = 0 AND name = 'v3')) FROM products", fmt.Sprintf("(%d,t)", rounds*size/2))
+	p.requireResult("SELECT ROW(count(*), bool_and(id % 2 = 0 AND name = 'v3')) FROM products", fmt.Sprintf("(%d,t)", rounds*size/2))
 }
 
 func TestWrite_DeletesByExactKey(t *testing.T) {
 	p := newProducts(t, "CREATE EXTENSION citext; CREATE TABLE products (id citext PRIMARY KEY, name text)", "public.citext")
 	p.write(product("A", 1, "cup"))
 	p.write(product("a", 2, "cup"), product("A", 2, ""))
-	p.require(allProducts, "a cup")
+	p.requireResult(allProducts, "a cup")
 }
 
-func TestWrite_FollowsNewColumnOfQuery(t *testing.T) {
+func TestWrite_PicksUpColumnAddedToQuery(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"))
 	wider := store.Document{ID: "2", Version: 1, Body: []byte(`{"id":"2","name":"pot","price":"1.50"}`)}
@@ -136,8 +137,8 @@ func TestWrite_FollowsNewColumnOfQuery(t *testing.T) {
 	}
 	p.exec("ALTER TABLE products ADD price numeric")
 	p.write(wider)
-	p.require("SELECT price FROM products WHERE id = 2", "1.50")
-	p.requirePass(true, "a new column")
+	p.requireResult("SELECT price FROM products WHERE id = 2", "1.50")
+	p.requirePassRequested(true, "a new column")
 }
 
 func TestReader_RevealsManualChanges(t *testing.T) {
@@ -158,18 +159,18 @@ func TestReader_RevealsManualChanges(t *testing.T) {
 		t.Errorf("got %v and %v, want the deleted row without a body", docs, err)
 	}
 	p.write(product("2", 5, "pot"), product("3", 5, "pan"), product("4", 5, ""))
-	p.require(allProducts, "1 cup, 2 pot, 3 pan")
+	p.requireResult(allProducts, "1 cup, 2 pot, 3 pan")
 
-	p.requirePass(false, "edits")
+	p.requirePassRequested(false, "edits")
 	p.exec("TRUNCATE odd")
 	failed := errors.New("no leader")
 	if err := p.Watcher.Watch(t.Context(), fill, func(string) error { return failed }); !errors.Is(err, failed) {
 		t.Errorf("got %v, want the error of the request", err)
 	}
-	p.requirePass(true, "a TRUNCATE of a partition")
+	p.requirePassRequested(true, "a TRUNCATE of a partition")
 	p.exec("DROP TABLE products")
 	p.applyFix(p.Target, "the table does not exist")
-	p.requirePass(true, "a new table")
+	p.requirePassRequested(true, "a new table")
 
 	p.exec("DROP SCHEMA kafkasync CASCADE; INSERT INTO products VALUES (1, 'restored')")
 	if _, err := p.Writer.Write(t.Context(), fill, []store.Document{kept}); !errors.Is(err, store.ErrLost) {
@@ -180,16 +181,16 @@ func TestReader_RevealsManualChanges(t *testing.T) {
 	}
 }
 
-func TestMark_ForgetsOldDeletes(t *testing.T) {
+func TestCheckAndRaiseMark_PurgesOldTombstones(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"), product("2", 1, ""), product("3", 1, ""))
-	versions := route.StatePrefix("public", "products") + "_versions"
+	versions := route.StoreStateTablePrefix("public", "products") + "_versions"
 	p.exec("UPDATE " + versions + " SET deleted = deleted - interval '61 minutes' WHERE key < '3'")
-	must(t, p.Marker.Mark(t.Context(), fill, 0, 1))
-	p.require("SELECT array_agg(key ORDER BY key) FROM "+versions, "{1,3}")
+	must(t, p.Marker.CheckAndRaiseMark(t.Context(), fill, 0, 1))
+	p.requireResult("SELECT array_agg(key ORDER BY key) FROM "+versions, "{1,3}")
 }
 
-func TestTry_PrintsSQLThatMakesTableFit(t *testing.T) {
+func TestTryWrite_PrintsSQLThatFixesTableSchema(t *testing.T) {
 	db := newDatabase(t)
 	const fitting = "a int, b text, price numeric(10,2)"
 	for schema, what := range map[string]string{
@@ -213,14 +214,14 @@ func TestTry_PrintsSQLThatMakesTableFit(t *testing.T) {
 	must(t, open(t, pgtable.Config{
 		URL: db.url, Table: "public.t",
 		Columns: columns(1, "a", "integer", "b", "text", "c", "numeric(10,2)", "d", "smallint", "e", "text", "f", "public.absent[]"),
-	}).Writer.Try(t.Context(), store.Document{}))
+	}).Writer.TryWrite(t.Context(), store.Document{}))
 }
 
 // The role has only the printed grants. Its search_path begins with a schema whose functions and
 // operators fail, and the names and values contain everything that ends a quoted text.
-func TestTarget_KeepsNamesAsTextAndIgnoresSearchPath(t *testing.T) {
+func TestTarget_QuotesNamesAndIgnoresSearchPath(t *testing.T) {
 	db := newDatabase(t)
-	role := db.text("current_database()") + "_writer"
+	role := db.queryText("current_database()") + "_writer"
 	db.exec(fmt.Sprintf(`CREATE ROLE %[1]q LOGIN PASSWORD 'secret'; ALTER ROLE %[1]q SET search_path = trap, pg_catalog;
 		ALTER ROLE %[1]q SET default_transaction_isolation = serializable;
 		CREATE SCHEMA trap; GRANT USAGE ON SCHEMA trap TO PUBLIC;
@@ -240,13 +241,13 @@ func TestTarget_KeepsNamesAsTextAndIgnoresSearchPath(t *testing.T) {
 	doc := store.Document{ID: fmt.Sprintf(`[%q,"00ff"]`, odd), Version: 1, Body: fmt.Appendf(nil, `{%q:%[1]q,"f":%[1]q}`, odd)}
 	p.write(doc)
 	table := `"a.b"."` + strings.ReplaceAll(odd, `"`, `""`) + `"`
-	db.require("SELECT f || gone::text FROM "+table, odd+`\x00ff`)
+	db.requireResult("SELECT f || gone::text FROM "+table, odd+`\x00ff`)
 	if ids, _, err := p.Reader.List(t.Context(), fill, math.MaxInt64, ""); err != nil || !slices.Equal(ids, []string{doc.ID}) {
 		t.Errorf("got %q and %v, want %q", ids, err, doc.ID)
 	}
 	must(t, p.Writer.DeleteOlder(t.Context(), fill, 2))
-	db.require("SELECT count(*) FROM "+table, "0")
-	db.require("SELECT ROW(prosecdef, proconfig[1]) FROM pg_proc WHERE pronamespace = 'kafkasync'::regnamespace", `(f,"search_path=pg_catalog, pg_temp")`)
+	db.requireResult("SELECT count(*) FROM "+table, "0")
+	db.requireResult("SELECT ROW(prosecdef, proconfig[1]) FROM pg_proc WHERE pronamespace = 'kafkasync'::regnamespace", `(f,"search_path=pg_catalog, pg_temp")`)
 
 	db.exec(fmt.Sprintf("REVOKE DELETE ON %s FROM %q", table, role))
 	db.applyFix(p.Target, "lacks privileges")

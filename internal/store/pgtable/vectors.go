@@ -21,8 +21,8 @@ const (
 	pendingField = `"kafkasync pending"`
 )
 
-// withVectors returns a document's body with a field for each vector.
-func withVectors(d *store.Document) []byte {
+// bodyWithVectors returns a document's body with a field for each vector.
+func bodyWithVectors(d *store.Document) []byte {
 	if len(d.Vectors) == 0 {
 		return d.Body
 	}
@@ -37,13 +37,13 @@ func withVectors(d *store.Document) []byte {
 	return append(body, '}')
 }
 
-// bodyOf returns a document as the write function reads it.
-func bodyOf(d *store.Document) []byte {
-	body := withVectors(d)
+// encodeBody returns a document as the write function reads it.
+func encodeBody(d *store.Document) []byte {
+	body := bodyWithVectors(d)
 	if len(d.Vectors) == 0 {
 		return body
 	}
-	body = d.AppendSources(append(body[:len(body)-1], ","+sourcesField+":"...))
+	body = d.AppendVectorSources(append(body[:len(body)-1], ","+sourcesField+":"...))
 	if d.VectorState == store.VectorsPending {
 		body = append(body, ","+pendingField+":true"...)
 	}
@@ -63,14 +63,14 @@ func (t *target) vectorColumns(sample []store.Vector) (columns []source.ResultCo
 	return columns
 }
 
-// holdsVector reports whether a column is for embed, and has a type that stores its vectors.
-func (t *target) holdsVector(c column, sqlType string) bool {
+// canStoreVector reports whether a column is for embed, and has a type that stores its vectors.
+func (t *target) canStoreVector(c column, sqlType string) bool {
 	have := strings.Replace(schemaPrefix.ReplaceAllString(c.Type, ""), "halfvec", "vector", 1)
 	return slices.Contains(t.cfg.Vectors, c.Name) && (have == sqlType || have == "vector" || sqlType == "vector" && strings.HasPrefix(have, "vector("))
 }
 
-// needExtension puts CREATE EXTENSION before statements that use pgvector's type.
-func (t *target) needExtension(p *problems) {
+// addVectorExtensionFix puts CREATE EXTENSION before statements that use pgvector's type.
+func (t *target) addVectorExtensionFix(p *problems) {
 	if len(t.cfg.Vectors) > 0 && slices.ContainsFunc(p.sql, func(sql string) bool { return strings.Contains(sql, " vector") }) {
 		p.sql = slices.Insert(p.sql, 0, "CREATE EXTENSION IF NOT EXISTS vector;")
 	}
@@ -79,7 +79,7 @@ func (t *target) needExtension(p *problems) {
 // Vectors implements store.VectorReader. It skips rows that another program has changed.
 func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (map[string][]store.Vector, error) {
 	vectors := make(map[string][]store.Vector, len(ids))
-	return vectors, t.read(ctx, ids, true, func(id string, l *layout, row storedRow) {
+	return vectors, t.readRows(ctx, ids, true, func(id string, l *layout, row storedRow) {
 		var sources map[string]string
 		if vectors[id] = nil; row.Hash == 0 || json.Unmarshal(row.sources, &sources) != nil {
 			return
@@ -92,14 +92,14 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 	})
 }
 
-// Pending implements store.VectorReader.
-func (t *target) Pending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
+// ListPending implements store.VectorReader.
+func (t *target) ListPending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	sql := fmt.Sprintf("SELECT ARRAY(SELECT coalesce(id, key) FROM %s WHERE pending LIMIT $1), count(*) FROM %[1]s WHERE pending", t.versionsTable())
-	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, sql, limit).Scan(&ids, &total)
 	})
 	if sqlState(err) == undefinedTable {
-		err = t.lost()
+		err = t.dataLostError()
 	}
-	return ids, total, t.explain("listing the pending vectors of", err)
+	return ids, total, t.wrapWithFix("listing the pending vectors of", err)
 }

@@ -17,13 +17,13 @@ func TestVectors_AreKeptInAColumn(t *testing.T) {
 		URL: db.url, Table: "public.v", Columns: columns(1, "id", "text", "name", "text"), Vectors: []string{storetest.VectorField},
 	})
 	sample := store.Document{Vectors: []store.Vector{{Field: storetest.VectorField, Values: []byte("[1.0,2.0,3.0]")}}}
-	got := fmt.Sprint(target.Writer.Try(t.Context(), sample))
+	got := fmt.Sprint(target.Writer.TryWrite(t.Context(), sample))
 	if !strings.Contains(got, "CREATE EXTENSION IF NOT EXISTS vector;") || !strings.Contains(got, `"embedding" vector(3)`) {
 		t.Errorf("got %s, want the extension, and the column with its dimensions", got)
 	}
 	db.exec("CREATE TABLE v (id text PRIMARY KEY, name text, embedding text)")
 	storetest.RunVectors(t, target, storetest.NamedDocument)
-	db.require("SELECT string_agg(coalesce(embedding, 'none'), ' ' ORDER BY id) FROM v", "none [1.0,2.0,3.0] [3.0,2.0,1.0]")
+	db.requireResult("SELECT string_agg(coalesce(embedding, 'none'), ' ' ORDER BY id) FROM v", "none [1.0,2.0,3.0] [3.0,2.0,1.0]")
 
 	db.exec("UPDATE v SET embedding = '[0,0,0]' WHERE id = '4'")
 	vectors, err := target.Reader.(store.VectorReader).Vectors(t.Context(), fill, []string{"2", "4"}, []string{storetest.VectorField})

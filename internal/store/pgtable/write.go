@@ -45,15 +45,15 @@ BEGIN
 	RETURN f.name;
 END`
 
-// writeFunction returns the name and the definition of a layout's function. The name contains a
-// hash of the body, so processes with different layouts or releases never replace each other's
+// buildWriteFunction returns the name and the definition of a layout's function. The name contains
+// a hash of the body, so processes with different layouts or releases never replace each other's
 // function.
-func (t *target) writeFunction(l *layout) (name, definition string) {
+func (t *target) buildWriteFunction(l *layout) (name, definition string) {
 	body := strings.NewReplacer(
 		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.fillTable(), "{versions}", t.versionsTable(), "{table}", t.table,
-		"{documents}", l.documents(2), "{upsert}", t.upsert(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
-		"{digest}", l.digest(func(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Type) }),
-		"{keys}", l.keyArrays(6), "{aliases}", aliases(l.key), "{key}", l.keyText(inDocument), "{same}", l.sameKey(),
+		"{documents}", l.documentRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
+		"{digest}", l.rowDigestSQL(func(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Type) }),
+		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyTextSQL(documentColumnRef), "{same}", l.keyJoinSQL(),
 	).Replace(writeBody)
 	name = t.prefix + "_write_" + shortHash(body)
 	// A generic plan from the time when the table was empty would scan the table.
@@ -62,10 +62,10 @@ func (t *target) writeFunction(l *layout) (name, definition string) {
 		name, strings.Repeat(", text[]", len(l.key)), quoteText(body))
 }
 
-// documents returns the query that turns the parameters from $first on into typed rows: see
+// documentRowsSQL returns the query that turns the parameters from $first on into typed rows: see
 // batchArgs.
-func (l *layout) documents(first int) string {
-	typed := list(l.columns, func(i int, c column) string {
+func (l *layout) documentRowsSQL(first int) string {
+	typed := joinFormatted(l.columns, func(i int, c column) string {
 		if c.KeyOrder > 0 { // a delete has only the ID
 			return fmt.Sprintf("coalesce(d.field%d, d.c%[1]d)::%s AS c%[1]d", i, c.Unlimited)
 		}
@@ -74,18 +74,18 @@ func (l *layout) documents(first int) string {
 	return fmt.Sprintf(`SELECT d.id COLLATE "C" AS id, d.version, d.hash, d.sources, d.pending, %s AS key, %s
 		FROM ROWS FROM (unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), %s, json_to_recordset($%d::json) AS (%s, `+sourcesField+` text, `+pendingField+` boolean))
 		d (id, version, hash, %s, %s, sources, pending)`,
-		l.keyText(inDocument), typed, first, first+1, first+2, l.keyArrays(first+4), first+3,
-		list(l.columns, func(_ int, c column) string { return quoteName(c.Name) + " text" }),
-		aliases(l.key), list(l.columns, func(i int, _ column) string { return fmt.Sprint("field", i) }))
+		l.keyTextSQL(documentColumnRef), typed, first, first+1, first+2, l.unnestKeysSQL(first+4), first+3,
+		joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + " text" }),
+		columnAliases(l.key), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("field", i) }))
 }
 
-// upsert returns the statement that writes the rows of d. It does not update an unchanged row.
-func (t *target) upsert(l *layout, filter string) string {
+// upsertSQL returns the statement that writes the rows of d. It does not update an unchanged row.
+func (t *target) upsertSQL(l *layout, filter string) string {
 	name := func(_ int, c column) string { return quoteName(c.Name) }
 	excluded := func(_ int, c column) string { return "excluded." + quoteName(c.Name) }
 	return fmt.Sprintf("INSERT INTO %s AS t (%s) SELECT %s FROM d %s ON CONFLICT (%s) DO UPDATE SET (%[2]s) = ROW(%[6]s) WHERE %s <> %s",
-		t.table, list(l.columns, name), list(l.columns, func(i int, _ column) string { return fmt.Sprint("d.c", i) }), filter,
-		list(l.key, name), list(l.columns, excluded), l.rowText(inTable), l.rowText(excluded))
+		t.table, joinFormatted(l.columns, name), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("d.c", i) }), filter,
+		joinFormatted(l.key, name), joinFormatted(l.columns, excluded), l.rowTextSQL(tableColumnRef), l.rowTextSQL(excluded))
 }
 
 // badKeyError is the error for an ID that no row of the table can have.
@@ -134,7 +134,7 @@ func (t *target) batchArgs(l *layout, docs []store.Document) ([]any, error) {
 			bodies.WriteString("{}")
 			continue
 		}
-		bodies.Write(bodyOf(d))
+		bodies.Write(encodeBody(d))
 		hashes[i] = new(int64(d.StoredHash()))
 	}
 	bodies.WriteByte(']')
@@ -144,34 +144,34 @@ func (t *target) batchArgs(l *layout, docs []store.Document) ([]any, error) {
 
 // Write implements store.Writer.
 func (t *target) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
-	l, err := t.cached(ctx)
+	l, err := t.cachedLayout(ctx)
 	if err == nil && l.fill.Name != fill { // a new fill has other columns
-		l, err = t.reload(ctx)
+		l, err = t.reloadLayout(ctx)
 	}
 	if at := slices.IndexFunc(docs, func(d store.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
-		l, err = t.addFields(ctx, l, fill, withVectors(&docs[at]))
+		l, err = t.addNewFields(ctx, l, fill, bodyWithVectors(&docs[at]))
 	}
 	rejected := map[string]error{}
 	if err == nil {
-		err = t.isolate(ctx, l, docs, func(l *layout, docs []store.Document) error { return t.call(ctx, l, fill, docs) },
+		err = t.bisectOnBadRow(ctx, l, docs, func(l *layout, docs []store.Document) error { return t.callWriteFunction(ctx, l, fill, docs) },
 			func(d store.Document, why error) {
-				if d.Body != nil || !badValue(why) { // no row has an invalid key
-					rejected[d.ID] = reasonOf(why)
+				if d.Body != nil || !isBadValueError(why) { // no row has an invalid key
+					rejected[d.ID] = rejectionReason(why)
 				}
 			})
 	}
-	return rejected, t.explain("writing to", err)
+	return rejected, t.wrapWithFix("writing to", err)
 }
 
-// call writes documents in one transaction.
-func (t *target) call(ctx context.Context, l *layout, fill string, docs []store.Document) error {
+// callWriteFunction writes documents in one transaction.
+func (t *target) callWriteFunction(ctx context.Context, l *layout, fill string, docs []store.Document) error {
 	args, err := t.batchArgs(l, docs)
 	if err != nil {
 		return err
 	}
 	args = append([]any{fill}, args...)
-	sql := "SELECT " + l.function + "(" + list(args, func(i int, _ any) string { return fmt.Sprint("$", i+1) }) + ")"
-	return t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	sql := "SELECT " + l.function + "(" + joinFormatted(args, func(i int, _ any) string { return fmt.Sprint("$", i+1) }) + ")"
+	return t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		var stored string
 		err := conn.QueryRow(ctx, sql, args...).Scan(&stored)
 		if sqlState(err) == undefinedFunction {
@@ -186,30 +186,30 @@ func (t *target) call(ctx context.Context, l *layout, fill string, docs []store.
 	})
 }
 
-// isolate calls do for documents. One bad value fails the whole statement, so it then bisects the
-// documents, and calls reject for each that fails alone.
-func (t *target) isolate(ctx context.Context, l *layout, docs []store.Document, do func(*layout, []store.Document) error,
+// bisectOnBadRow calls do for documents. One bad value fails the whole statement, so it then
+// bisects the documents, and calls reject for each that fails alone.
+func (t *target) bisectOnBadRow(ctx context.Context, l *layout, docs []store.Document, do func(*layout, []store.Document) error,
 	reject func(store.Document, error),
 ) error {
 	if len(docs) == 0 {
 		return nil
 	}
 	err := do(l, docs)
-	if !badRow(err) && (sqlState(err) == "" || sqlState(err) == lockNotAvailable) {
+	if !isBadRowError(err) && (sqlState(err) == "" || sqlState(err) == lockNotAvailable) {
 		return err
 	}
-	if l, err = t.reload(ctx); err != nil { // the table may have been altered
+	if l, err = t.reloadLayout(ctx); err != nil { // the table may have been altered
 		return err
 	}
 	var bisect func(docs []store.Document) error
 	bisect = func(docs []store.Document) error {
 		switch err, half := do(l, docs), len(docs)/2; {
-		case half > 0 && (badRow(err) || sqlState(err) == canceled):
+		case half > 0 && (isBadRowError(err) || sqlState(err) == canceled):
 			if err := bisect(docs[:half]); err != nil {
 				return err
 			}
 			return bisect(docs[half:])
-		case badRow(err):
+		case isBadRowError(err):
 			reject(docs[0], err)
 			return nil
 		default:
@@ -219,21 +219,21 @@ func (t *target) isolate(ctx context.Context, l *layout, docs []store.Document, 
 	return bisect(docs)
 }
 
-func badValue(err error) bool {
+func isBadValueError(err error) bool {
 	return strings.HasPrefix(sqlState(err), "22") || errors.As(err, new(badKeyError))
 }
 
-// badRow reports whether one document can have caused an error. The SQLSTATEs mean, in order: two
-// IDs for one key, a constraint, a trigger's exception, a value that is too large for an index, and
-// the codes with which tsvector and extensions such as PostGIS reject their input.
-func badRow(err error) bool {
-	return badValue(err) || slices.ContainsFunc([]string{"21", "23", "P0", "54000", "42601", "XX000"}, func(class string) bool {
+// isBadRowError reports whether one document can have caused an error. The SQLSTATEs mean, in
+// order: two IDs for one key, a constraint, a trigger's exception, a value that is too large for an
+// index, and the codes with which tsvector and extensions such as PostGIS reject their input.
+func isBadRowError(err error) bool {
+	return isBadValueError(err) || slices.ContainsFunc([]string{"21", "23", "P0", "54000", "42601", "XX000"}, func(class string) bool {
 		return strings.HasPrefix(sqlState(err), class)
 	})
 }
 
-// reasonOf returns the server's message without its severity and SQLSTATE.
-func reasonOf(err error) error {
+// rejectionReason returns the server's message without its severity and SQLSTATE.
+func rejectionReason(err error) error {
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return errors.New(pg.Message)
 	}
@@ -243,7 +243,7 @@ func reasonOf(err error) error {
 // DeleteOlder implements store.Writer. It raises the minimum version of writes (floor) first, so
 // that no older write can land behind the listing.
 func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
-	l, err := t.reload(ctx)
+	l, err := t.reloadLayout(ctx)
 	if err == nil {
 		err = t.requireFill(fill, l.fill.Name)
 	}
@@ -252,16 +252,16 @@ func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) er
 			fill, version, t.lockID)
 	}
 	if err != nil {
-		return t.explain("deleting stale rows from", err)
+		return t.wrapWithFix("deleting stale rows from", err)
 	}
 	for after := ""; ; {
 		ids, next, err := t.List(ctx, fill, version, after)
 		if err != nil {
 			return err
 		}
-		rejected, err := t.Write(ctx, fill, withVersion(ids, version-1))
+		rejected, err := t.Write(ctx, fill, documentsAtVersion(ids, version-1))
 		for id, why := range rejected {
-			return t.explain("deleting the row "+id+" from", why)
+			return t.wrapWithFix("deleting the row "+id+" from", why)
 		}
 		if after = next; err != nil || next == "" {
 			return err
@@ -269,6 +269,6 @@ func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) er
 	}
 }
 
-func withVersion(ids []string, version int64) []store.Document {
+func documentsAtVersion(ids []string, version int64) []store.Document {
 	return slicesx.Map(ids, func(id string) store.Document { return store.Document{ID: id, Version: version} })
 }

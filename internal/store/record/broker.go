@@ -53,8 +53,9 @@ func (r *Record) UseBroker(id string, since time.Time, epoch func(pipeline strin
 // Resume ends Resending for a fill whose group starts at the broker's first offset.
 func (f *Fill) Resume() { f.Stage, f.Resending, f.Resuming = Sent, false, false }
 
-// Repair ends Resending for a fill that can be read back: a pass replaces the lost messages.
-func (f *Fill) Repair() {
+// RequestRepairPass ends Resending for a fill that can be read back: a pass replaces the lost
+// messages.
+func (f *Fill) RequestRepairPass() {
 	f.Resume()
 	if f.Passes.Current != nil { // it may have passed the rows of the lost messages
 		f.Passes.Abort()
@@ -63,9 +64,9 @@ func (f *Fill) Repair() {
 	f.Passes.Repair, f.Retried = true, time.Time{} // a pass skips the rejected documents
 }
 
-// Resend records the backfill that sends all rows to a fill. After a restart, that backfill and its
-// guard replace any reconciliation pass that runs as a backfill.
-func (f *Fill) Resend(backfill uint64) {
+// RecordResend records the backfill that sends all rows to a fill. After a restart, that backfill
+// and its guard replace any reconciliation pass that runs as a backfill.
+func (f *Fill) RecordResend(backfill uint64) {
 	f.Stage, f.Backfill, f.Resuming = Filling, backfill, false
 	if pass := f.Passes.Current; pass != nil && pass.Backfill != 0 {
 		f.Passes.Current = nil

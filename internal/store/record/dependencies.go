@@ -12,10 +12,10 @@ import (
 // Started reports whether processes may have loaded documents that the fill will not load again.
 func (f *Fill) Started() bool { return f.Stage != Planned && f.Stage != Created || f.Resuming }
 
-// Follow records that the running pipeline tracks the dependencies in f.Trace. regular is the new
-// value of Passes.Regular. Documents that were loaded under other dependencies may have missed
-// changes, so it requests a reconciliation pass for them.
-func (f *Fill) Follow(regular string) {
+// MarkDependenciesTracked records that the running pipeline tracks the dependencies in f.Trace.
+// regular is the new value of Passes.Regular. Documents that were loaded under other dependencies
+// may have missed changes, so it requests a reconciliation pass for them.
+func (f *Fill) MarkDependenciesTracked(regular string) {
 	fingerprint := cmp.Or(f.Trace.Fingerprint, "none")
 	switch {
 	case !f.Started():
@@ -23,7 +23,7 @@ func (f *Fill) Follow(regular string) {
 		f.RequestPass("kafkasync has started to track the tables that the query reads", source.Commit{})
 	case f.Followed != fingerprint:
 		f.RequestPass("a view, function, type or column that the query uses has changed", source.Commit{})
-	case f.altered():
+	case f.tablesAltered():
 		f.RequestPass("a table that the query reads was altered or replaced", source.Commit{})
 	case f.Passes.Regular != "" && regular == "":
 		f.RequestPass("all tables that the query reads are now captured", source.Commit{})
@@ -32,23 +32,24 @@ func (f *Fill) Follow(regular string) {
 	f.Identity = cmp.Or(f.Trace.Identity, f.Identity) // an older process reports none
 }
 
-// altered reports whether the trace shows DDL that can change documents since the last
+// tablesAltered reports whether the trace shows DDL that can change documents since the last
 // MarkDependenciesTracked. The first identity never counts as a change; otherwise an upgrade would
 // resend every HTTP store.
-func (f *Fill) altered() bool {
+func (f *Fill) tablesAltered() bool {
 	now := f.Trace.Identity
 	return f.Identity != "" && now != "" && now != f.Identity && !slices.Contains(f.Trace.Earlier, f.Identity)
 }
 
-// Unfollowed reports whether the stored trace has a change for which MarkDependenciesTracked has
-// not requested a pass yet. That method runs only after the pipeline has applied the trace.
-func (f *Fill) Unfollowed() bool {
-	return f.Trace != nil && (f.Followed != cmp.Or(f.Trace.Fingerprint, "none") || f.altered())
+// HasUntrackedChange reports whether the stored trace has a change for which
+// MarkDependenciesTracked has not requested a pass yet. That method runs only after the pipeline
+// has applied the trace.
+func (f *Fill) HasUntrackedChange() bool {
+	return f.Trace != nil && (f.Followed != cmp.Or(f.Trace.Fingerprint, "none") || f.tablesAltered())
 }
 
-// ReadsChildren reports whether the rows of inheriting tables have documents. Only the fill's own
-// backfills send these rows.
-func (f *Fill) ReadsChildren() bool { return f.Trace != nil && f.Trace.Children }
+// ReadsInheritingTables reports whether the rows of inheriting tables have documents. Only the
+// fill's own backfills send these rows.
+func (f *Fill) ReadsInheritingTables() bool { return f.Trace != nil && f.Trace.Children }
 
 // SameTrace reports whether two traces are equal, ignoring what depends on the tables' rows: the
 // estimates, and which partitions are empty.

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestFollow_RequestsOnePassWhenDependenciesChange(t *testing.T) {
+func TestDependencyChange_RequestsOneReconciliation(t *testing.T) {
 	f := &record.Fill{Stage: record.Created, Trace: &source.Trace{Fingerprint: "a"}}
 	for _, step := range []struct {
 		name, regular string
@@ -34,24 +34,24 @@ func TestFollow_RequestsOnePassWhenDependenciesChange(t *testing.T) {
 	} {
 		f.Passes.Requested = nil
 		step.edit()
-		if f.Follow(step.regular); (f.Passes.Requested != nil) != step.pass || f.Passes.Regular != step.regular {
+		if f.MarkDependenciesTracked(step.regular); (f.Passes.Requested != nil) != step.pass || f.Passes.Regular != step.regular {
 			t.Errorf("%s: got %+v, want a pass: %t, and regular passes for %q", step.name, f.Passes, step.pass, step.regular)
 		}
 	}
 }
 
-func TestFill_IsUnfollowedUntilThePassIsRequested(t *testing.T) {
+func TestDependencyChange_IsUntrackedUntilReconciliationIsRequested(t *testing.T) {
 	f := &record.Fill{Stage: record.Sent, Followed: "a", Identity: "1"}
 	for _, trace := range []*source.Trace{{Fingerprint: "a", Identity: "2"}, {Fingerprint: "b", Identity: "2"}} {
 		f.Trace = trace
-		before := f.Unfollowed()
-		if f.Follow(""); !before || f.Unfollowed() {
-			t.Errorf("%+v: got %t before Follow and %t after it, want true and false", trace, before, f.Unfollowed())
+		before := f.HasUntrackedChange()
+		if f.MarkDependenciesTracked(""); !before || f.HasUntrackedChange() {
+			t.Errorf("%+v: got %t before Follow and %t after it, want true and false", trace, before, f.HasUntrackedChange())
 		}
 	}
 }
 
-func TestSameTrace_ComparesTheIdentityButNotEarlierOnes(t *testing.T) {
+func TestSameTrace_ComparesOnlyCurrentTableIdentity(t *testing.T) {
 	stored := &source.Trace{Identity: "2", Earlier: []string{"1"}}
 	if !record.SameTrace(stored, &source.Trace{Identity: "2"}) || record.SameTrace(stored, &source.Trace{Identity: "3"}) {
 		t.Error("want that DDL changes a trace, and that the first row of a partition does not")

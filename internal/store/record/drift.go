@@ -27,19 +27,21 @@ const (
 	minBackgroundGap, maxBackgroundGap = time.Minute, 10 * time.Minute
 )
 
-// Drifting reports whether drift was found recently.
-func (f *Fill) Drifting(now time.Time) bool { return !f.cleanSince(f.Drift.Found, now) }
+// DriftedRecently reports whether drift was found recently.
+func (f *Fill) DriftedRecently(now time.Time) bool { return !f.isDriftFreeSince(f.Drift.Found, now) }
 
-// Distrusted reports whether passes run at the store's reconcile_share because of drift. More
-// passes would not help against drift that survives its repair.
-func (f *Fill) Distrusted(now time.Time) bool { return !f.cleanSince(f.Drift.Repaired, now) }
+// RepairedDriftRecently reports whether passes run at the store's reconcile_share because of drift.
+// More passes would not help against drift that survives its repair.
+func (f *Fill) RepairedDriftRecently(now time.Time) bool {
+	return !f.isDriftFreeSince(f.Drift.Repaired, now)
+}
 
-func (f *Fill) cleanSince(drift, now time.Time) bool {
+func (f *Fill) isDriftFreeSince(drift, now time.Time) bool {
 	return drift.IsZero() || now.Sub(drift) >= DriftFor && f.Passes.Last != nil && f.Passes.Last.Began.After(drift)
 }
 
-// BackgroundDue reports whether the served fill should start a background pass.
-func (r *Record) BackgroundDue(now time.Time) bool {
+// BackgroundPassDue reports whether the served fill should start a background pass.
+func (r *Record) BackgroundPassDue(now time.Time) bool {
 	f := r.Served
 	if r.Next != nil || f.Resending || f.Definition.Queue {
 		return false
@@ -48,7 +50,7 @@ func (r *Record) BackgroundDue(now time.Time) bool {
 	if last := f.Passes.Last; last != nil {
 		ended = last.Ended
 	}
-	if f.Distrusted(now) {
+	if f.RepairedDriftRecently(now) {
 		return now.Sub(ended) >= PassGap
 	}
 	clean := ended.Sub(cmp.Or(f.Drift.Found, f.Began()))

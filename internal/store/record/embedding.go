@@ -52,9 +52,9 @@ func (r *Record) usesModel(model string) bool {
 	})
 }
 
-// MixedField returns a field in which a fill with the definition d would overwrite the vectors of
-// another model while applications search them, or "".
-func (r *Record) MixedField(d *Definition) string {
+// FieldWithChangedModel returns a field in which a fill with the definition d would overwrite the
+// vectors of another model while applications search them, or "".
+func (r *Record) FieldWithChangedModel(d *Definition) string {
 	newest := r.Newest()
 	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {
 		return ""

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestMixedField_NeedsVectorsOfAnotherModelInPlace(t *testing.T) {
+func TestFieldWithChangedModel_ReportsOnlyInPlaceOverwrite(t *testing.T) {
 	old := record.Embed{To: "v", Model: "old"}
 	for name, c := range map[string]struct {
 		embeds          []record.Embed
@@ -25,7 +25,7 @@ func TestMixedField_NeedsVectorsOfAnotherModelInPlace(t *testing.T) {
 		if c.probed {
 			r.Apply(&record.Event{Embedding: &record.Embedding{Probes: map[string][]byte{"old": {1}}}}, time.Now())
 		}
-		if got := r.MixedField(&record.Definition{InPlace: c.inPlace, Embeds: c.embeds}); got != c.want {
+		if got := r.FieldWithChangedModel(&record.Definition{InPlace: c.inPlace, Embeds: c.embeds}); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

@@ -10,10 +10,10 @@ import (
 // ordinary use. A reindex is guarded at any size.
 const MinGuarded = 100
 
-// Withholds is the delete guard: it reports whether a store would shrink to less than half of the
-// documents that it had, which needs an operator's consent. A store that had fewer documents than
-// minimum is exempt.
-func Withholds(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
+// WouldDeleteMost is the delete guard: it reports whether a store would shrink to less than half of
+// the documents that it had, which needs an operator's consent. A store that had fewer documents
+// than minimum is exempt.
+func WouldDeleteMost(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
 
 // HoldError is the error of a store that waits for 'store adopt'.
 type HoldError struct{ *kafkasync.Fault }
@@ -21,9 +21,9 @@ type HoldError struct{ *kafkasync.Fault }
 // Unwrap returns the Fault.
 func (h HoldError) Unwrap() error { return h.Fault }
 
-// NewHold returns the delete guard's error. cause is a clause: "the query returns only 3
-// documents".
-func NewHold(store, cause string) HoldError {
+// NewDeleteGuardError returns the delete guard's error. cause is a clause: "the query returns only
+// 3 documents".
+func NewDeleteGuardError(store, cause string) HoldError {
 	return HoldError{&kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  cause + ", which would delete more than half of the store; the documents are not deleted yet",
@@ -45,32 +45,32 @@ type DeleteGuard struct {
 // only if both the deletes and the result cross the limit: a store of the last hour's orders
 // deletes many times its size in a day, and an application may delete most of a table.
 func (g *DeleteGuard) Allows(n, left int64) bool {
-	return !Withholds(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
+	return !WouldDeleteMost(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
 }
 
 // GuardAt returns the baseline for a scan of a target with the given number of documents. The
 // window does not expire while deletes are withheld.
 func (p *Passes) GuardAt(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
-	if now.Sub(g.Since) >= 24*time.Hour && p.Held() == 0 {
+	if now.Sub(g.Since) >= 24*time.Hour && p.WithheldDeletes() == 0 {
 		g = DeleteGuard{Since: now}
 	}
 	g.Peak = max(g.Peak, documents)
 	return g
 }
 
-// AdoptPasses approves the deletes that the served fill's passes are withholding.
-func (r *Record) AdoptPasses(now time.Time) {
+// ApproveWithheldDeletes approves the deletes that the served fill's passes are withholding.
+func (r *Record) ApproveWithheldDeletes(now time.Time) {
 	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // its sweep is waiting
 		r.Rows = p.Last.Checked
-		p.liftHold(now)
+		p.resetDeleteGuard(now)
 	} else {
-		r.Verify(true, now) // the hold is lifted when the verification ends
+		r.StartVerification(true, now) // the hold is lifted when the verification ends
 	}
 }
 
-// liftHold clears the withheld deletes of the passes, and starts a new baseline.
-func (p *Passes) liftHold(now time.Time) {
+// resetDeleteGuard clears the withheld deletes of the passes, and starts a new baseline.
+func (p *Passes) resetDeleteGuard(now time.Time) {
 	p.Guard = DeleteGuard{Since: now}
 	for _, one := range []*Pass{p.Last, p.Current} {
 		if one != nil {

@@ -103,7 +103,7 @@ func (f *Fill) RequestPass(why string, commit source.Commit) {
 	if f.Definition.Queue { // its consumers load the rows
 		return
 	}
-	if current := f.Passes.Current; current != nil && current.Background() { // it could take hours
+	if current := f.Passes.Current; current != nil && current.IsBackground() { // it could take hours
 		f.Passes.Abort()
 	}
 	if f.Passes.Requested != nil && commit.Pos == "" && commit.Xid == 0 {
@@ -112,19 +112,19 @@ func (f *Fill) RequestPass(why string, commit source.Commit) {
 	f.Passes.Requested = &Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
 }
 
-// Background reports whether the pass runs only to find drift.
-func (p *Pass) Background() bool { return p.Why == "" }
+// IsBackground reports whether the pass runs only to find drift.
+func (p *Pass) IsBackground() bool { return p.Why == "" }
 
 // Abort ends the current pass without a result. The next pass inherits its ID and its request.
 func (p *Passes) Abort() {
-	if p.Requested == nil && !p.Current.Background() {
+	if p.Requested == nil && !p.Current.IsBackground() {
 		p.Requested = &p.Current.Request
 	}
 	p.Current = nil
 }
 
-// Pending returns why a requested pass is running or due; "" if none is.
-func (p *Passes) Pending() string {
+// PendingReason returns why a requested pass is running or due; "" if none is.
+func (p *Passes) PendingReason() string {
 	switch {
 	case p.Requested != nil:
 		return p.Requested.Why
@@ -137,7 +137,7 @@ func (p *Passes) Pending() string {
 // Due reports whether a pass should start now. Passes repeat while deletes are held, because the
 // rows may come back.
 func (p *Passes) Due(now time.Time) bool {
-	wanted := p.Requested != nil || p.Regular != "" || p.Held() > 0
+	wanted := p.Requested != nil || p.Regular != "" || p.WithheldDeletes() > 0
 	return wanted && p.Current == nil && (p.Last == nil || p.Repair || now.Sub(p.Last.Ended) >= PassGap)
 }
 
@@ -149,8 +149,8 @@ func (p *Passes) NextID() int {
 	return p.Last.ID + 1
 }
 
-// Held returns how many deletes wait for an operator.
-func (p *Passes) Held() (n int64) {
+// WithheldDeletes returns how many deletes wait for an operator.
+func (p *Passes) WithheldDeletes() (n int64) {
 	for _, one := range []*Pass{p.Last, p.Current} {
 		if one != nil {
 			n = max(n, one.Held)
@@ -159,10 +159,10 @@ func (p *Passes) Held() (n int64) {
 	return n
 }
 
-// HoldsSweep reports whether the purge of stale documents (sweep) in a target that cannot be read
+// BlocksSweep reports whether the purge of stale documents (sweep) in a target that cannot be read
 // back has to wait: the table may have been emptied by mistake, and that is known only when the
 // pass's backfill has ended.
-func (p *Passes) HoldsSweep() bool { return p.Current != nil || p.Held() > 0 }
+func (p *Passes) BlocksSweep() bool { return p.Current != nil || p.WithheldDeletes() > 0 }
 
 // Apply updates the passes with an event. A duplicate event, or an event of another pass, has no
 // effect.
@@ -192,7 +192,7 @@ func (p *Passes) start(e *PassEvent, now time.Time) {
 	pass := &Pass{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
 	if p.Requested != nil {
 		pass.Request, pass.Rewrite = *p.Requested, true
-	} else if p.Regular == "" && p.Held() > 0 {
+	} else if p.Regular == "" && p.WithheldDeletes() > 0 {
 		pass.Why = "the delete guard is withholding deletes"
 	}
 	p.Current, p.Requested, p.Guard = pass, nil, p.GuardAt(now, e.Documents)

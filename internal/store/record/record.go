@@ -194,13 +194,13 @@ func (r *Record) Fill(name string) *Fill {
 	return nil
 }
 
-// Group returns the name of a fill's consumer group. cluster is the name in the config file.
-func Group(cluster, store, fill string) string { return cluster + "-store-" + store + "-" + fill }
+// GroupName returns the name of a fill's consumer group. cluster is the name in the config file.
+func GroupName(cluster, store, fill string) string { return cluster + "-store-" + store + "-" + fill }
 
-// IsGroup reports whether a consumer group belongs to any fill of a store, even one that the record
-// no longer lists.
-func IsGroup(group, cluster, store string) bool {
-	fill, found := strings.CutPrefix(group, Group(cluster, store, ""))
+// IsStoreGroup reports whether a consumer group belongs to any fill of a store, even one that the
+// record no longer lists.
+func IsStoreGroup(group, cluster, store string) bool {
+	fill, found := strings.CutPrefix(group, GroupName(cluster, store, ""))
 	_, err := time.Parse(nameLayout, fill)
 	return found && err == nil
 }
@@ -303,10 +303,10 @@ func (r *Record) Apply(e *Event, now time.Time) {
 			r.Verification = &Verification{ID: v.ID}
 		}
 	}
-	if v := r.Verification; v != nil && e.Verified != nil && e.Verified.ID == v.ID && v.Runs() {
+	if v := r.Verification; v != nil && e.Verified != nil && e.Verified.ID == v.ID && v.IsRunning() {
 		v.Counts, v.Ended = e.Verified.Counts, now
 		if v.Repair && !v.Automatic {
-			f.Passes.liftHold(now)
+			f.Passes.resetDeleteGuard(now)
 		}
 	}
 }

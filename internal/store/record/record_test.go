@@ -16,15 +16,15 @@ var (
 	one, two = record.Definition{Hash: "one"}, record.Definition{Hash: "two"}
 )
 
-// served returns a record whose first fill is complete.
-func served(d record.Definition) *record.Record {
+// servedRecord returns a record whose first fill is complete.
+func servedRecord(d record.Definition) *record.Record {
 	r := &record.Record{}
 	r.EnsureFill(d, noon)
 	r.Apply(&record.Event{Fill: r.Next.Name, Served: true}, noon)
 	return r
 }
 
-func fills(r *record.Record) string {
+func describeFills(r *record.Record) string {
 	name := func(f *record.Fill) string {
 		if f == nil {
 			return "none"
@@ -34,7 +34,7 @@ func fills(r *record.Record) string {
 	return fmt.Sprintf("served %s, next %s, %d former", name(r.Served), name(r.Next), len(r.Retired))
 }
 
-func TestEnsureFill_StartsFillOnlyWhenNeeded(t *testing.T) {
+func TestEnsureFill_StartsReindexOnlyWhenNeeded(t *testing.T) {
 	later := noon.Add(time.Hour)
 	inPlace := record.Definition{Hash: "two", InPlace: true}
 	for name, c := range map[string]struct {
@@ -60,15 +60,15 @@ func TestEnsureFill_StartsFillOnlyWhenNeeded(t *testing.T) {
 			r.EnsureFill(two, later)
 		}, "served 130000 two, next none, 0 former"},
 	} {
-		r := served(one)
-		if c.do(r); fills(r) != c.want {
-			t.Errorf("%s: got %s, want %s", name, fills(r), c.want)
+		r := servedRecord(one)
+		if c.do(r); describeFills(r) != c.want {
+			t.Errorf("%s: got %s, want %s", name, describeFills(r), c.want)
 		}
 	}
 }
 
 func TestEnsureFill_BacksOffAfterRepeatedDataLoss(t *testing.T) {
-	r, now := served(one), noon.Add(24*time.Hour)
+	r, now := servedRecord(one), noon.Add(24*time.Hour)
 	var pauses []time.Duration
 	for range 10 {
 		lost, at := r.Newest(), now
@@ -89,7 +89,7 @@ func TestEnsureFill_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 }
 
 func TestApply_IgnoresStaleEvent(t *testing.T) {
-	r := served(one)
+	r := servedRecord(one)
 	f := r.Served
 	f.Stage = record.Sent
 	r.Apply(&record.Event{Fill: f.Name, Mark: 5, Sweep: 70, Swept: 60}, noon)
@@ -100,7 +100,7 @@ func TestApply_IgnoresStaleEvent(t *testing.T) {
 }
 
 func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
-	r := served(one)
+	r := servedRecord(one)
 	f := r.Served
 	applyRejections := func(from, to int, why string) {
 		for id := from; id < to; id++ {
@@ -122,21 +122,21 @@ func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
 
 func TestVerifyIfDue_RunsWeekly(t *testing.T) {
 	const day = 24 * time.Hour
-	r := served(one)
+	r := servedRecord(one)
 	if r.VerifyIfDue(noon.Add(6 * day)); r.Verification != nil {
 		t.Fatalf("got %+v after six days, want none", r.Verification)
 	}
 	r.VerifyIfDue(noon.Add(7 * day))
-	if v := r.Verification; !v.Runs() || !v.Automatic || !v.Repair {
+	if v := r.Verification; !v.IsRunning() || !v.Automatic || !v.Repair {
 		t.Fatalf("got %+v, want one that repairs", v)
 	}
 	end := func(id int) {
 		r.Apply(&record.Event{Fill: r.Served.Name, Verified: &record.Verification{ID: id, Counts: record.Counts{Missing: int64(id)}}}, noon.Add(8*day))
 	}
-	requested := r.Verify(false, noon.Add(7*day)).ID
+	requested := r.StartVerification(false, noon.Add(7*day)).ID
 	end(requested - 1)
 	end(requested)
-	if r.VerifyIfDue(noon.Add(14 * day)); r.Verification.Runs() || r.Verification.Missing != int64(requested) {
+	if r.VerifyIfDue(noon.Add(14 * day)); r.Verification.IsRunning() || r.Verification.Missing != int64(requested) {
 		t.Errorf("got %+v, want the result of the ordered one, and no other within a week of it", r.Verification)
 	}
 }

@@ -167,11 +167,11 @@ type Bulletin struct {
 // hours.
 func (a *Answer) Idle() bool {
 	r, f := &a.Record, a.Record.Served
-	if f == nil || r.Next != nil || len(r.Retired) > 0 || r.Verification.Runs() {
+	if f == nil || r.Next != nil || len(r.Retired) > 0 || r.Verification.IsRunning() {
 		return false
 	}
 	p := &f.Passes
 	loaded := f.Stage == Sent && f.Sweep == f.Swept && !f.Resending && f.Outdated == "" && !f.MoreRefused
-	traced := f.Trace != nil && !f.Unfollowed() && p.Regular == "" && !f.Distrusted(a.Now)
-	return loaded && traced && p.Requested == nil && (p.Current == nil || p.Current.Background())
+	traced := f.Trace != nil && !f.HasUntrackedChange() && p.Regular == "" && !f.RepairedDriftRecently(a.Now)
+	return loaded && traced && p.Requested == nil && (p.Current == nil || p.Current.IsBackground())
 }

@@ -22,14 +22,14 @@ type Counts struct {
 	Examples  []string `json:"examples,omitempty"` // some IDs
 }
 
-// Wrong returns the number of differences.
-func (c *Counts) Wrong() int64 { return c.Missing + c.Different + c.Extra }
+// Differences returns the number of differences.
+func (c *Counts) Differences() int64 { return c.Missing + c.Different + c.Extra }
 
-// Runs reports whether a verification is in progress.
-func (v *Verification) Runs() bool { return v != nil && !v.Began.IsZero() && v.Ended.IsZero() }
+// IsRunning reports whether a verification is in progress.
+func (v *Verification) IsRunning() bool { return v != nil && !v.Began.IsZero() && v.Ended.IsZero() }
 
-// Verify starts a verification, replacing any that is in progress.
-func (r *Record) Verify(repair bool, now time.Time) *Verification {
+// StartVerification starts a verification, replacing any that is in progress.
+func (r *Record) StartVerification(repair bool, now time.Time) *Verification {
 	next := &Verification{ID: 1, Repair: repair, Began: now}
 	if r.Verification != nil {
 		next.ID += r.Verification.ID
@@ -44,7 +44,7 @@ const verifyInterval = 7 * 24 * time.Hour
 // VerifyIfDue starts an automatic verification once verifyInterval has passed since the last one. A
 // verification finds changes that have no message, as with a wrong touches setting.
 func (r *Record) VerifyIfDue(now time.Time) {
-	if r.Served == nil || r.Next != nil || r.Verification.Runs() {
+	if r.Served == nil || r.Next != nil || r.Verification.IsRunning() {
 		return
 	}
 	last := r.Served.Began()
@@ -52,6 +52,6 @@ func (r *Record) VerifyIfDue(now time.Time) {
 		last = v.Ended
 	}
 	if now.Sub(last) >= verifyInterval {
-		r.Verify(true, now).Automatic = true
+		r.StartVerification(true, now).Automatic = true
 	}
 }

@@ -56,7 +56,7 @@ end}
 	})
 }
 
-func TestTry_RejectsEvictionPolicyOfAnyName(t *testing.T) {
+func TestTryWrite_RejectsEvictionPolicyOfAnyName(t *testing.T) {
 	for policy, evicts := range map[string]bool{"eviction": true, "optimistic-volatile": true, "noeviction": false, "volatile-ttl": false, "": false} {
 		made := targetWithHook(t, func(cmd goredis.Cmder, run func() error) error {
 			if info, ok := cmd.(*goredis.InfoCmd); ok {
@@ -65,7 +65,7 @@ func TestTry_RejectsEvictionPolicyOfAnyName(t *testing.T) {
 			}
 			return run()
 		})
-		if err := made.Writer.Try(t.Context(), store.Document{}); (err != nil) != evicts || evicts && !strings.Contains(err.Error(), policy) {
+		if err := made.Writer.TryWrite(t.Context(), store.Document{}); (err != nil) != evicts || evicts && !strings.Contains(err.Error(), policy) {
 			t.Errorf("%q: got %v, want an error that names the policy: %t", policy, err, evicts)
 		}
 		if err := made.Writer.(*target).Close(); err != nil {

@@ -47,7 +47,7 @@ func (s *Server) Owners(key string) store.Owners { return owners{s.target, key} 
 func (o owners) Claims(ctx context.Context) ([]store.Claim, error) {
 	fields, err := o.target.client.HMGet(ctx, o.key, "name", "owner").Result()
 	if err != nil || fields[0] == nil {
-		return nil, o.target.explain("reading the owner of the keys in", err)
+		return nil, o.target.wrapWithFix("reading the owner of the keys in", err)
 	}
 	claim := store.Claim{Served: true}
 	claim.Fill, _ = fields[0].(string)
@@ -61,5 +61,5 @@ func (o owners) Claims(ctx context.Context) ([]store.Claim, error) {
 // Claim implements store.Owners.
 func (o owners) Claim(ctx context.Context, fill string, owner store.Owner) error {
 	err := o.target.client.Eval(ctx, claimScript, []string{o.key}, fill, OwnerField(fill, owner)).Err()
-	return o.target.explain("recording the owner of the keys in", err)
+	return o.target.wrapWithFix("recording the owner of the keys in", err)
 }

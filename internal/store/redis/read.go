@@ -21,20 +21,21 @@ const (
 // another program has changed has a different hash, not 0.
 func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	hashes := make(map[string]uint64, len(ids))
-	return hashes, t.read(ctx, ids, func(id string, body []byte, score any) {
+	return hashes, t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
 		switch {
 		case body == nil:
 		case score == nil:
 			hashes[id] = 0
 		default:
-			doc, _ := documentOf(body)
+			doc, _ := decodeValue(body)
 			hashes[id] = doc.StoredHash()
 		}
 	})
 }
 
-// read calls each with the value and the score of every ID. Either is nil if Redis has none.
-func (t *target) read(ctx context.Context, ids []string, each func(id string, body []byte, score any)) error {
+// readValuesAndScores calls each with the value and the score of every ID. Either is nil if Redis
+// has none.
+func (t *target) readValuesAndScores(ctx context.Context, ids []string, each func(id string, body []byte, score any)) error {
 	for some := range slices.Chunk(ids, readBatchSize) {
 		keys, members := make([]string, len(some)), []any{"ZMSCORE", t.versionsKey()}
 		for i, id := range some {
@@ -45,11 +46,11 @@ func (t *target) read(ctx context.Context, ids []string, each func(id string, bo
 		pipe := t.client.Pipeline()
 		bodies, scores := pipe.MGet(ctx, keys...), pipe.Do(ctx, members...)
 		if _, err := pipe.Exec(ctx); err != nil {
-			return t.explain("reading documents from", err)
+			return t.wrapWithFix("reading documents from", err)
 		}
 		versions, err := scores.Slice()
 		if err != nil {
-			return t.explain("reading document versions from", err)
+			return t.wrapWithFix("reading document versions from", err)
 		}
 		for i, id := range some {
 			var body []byte
@@ -70,16 +71,16 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 	if err != nil {
 		return nil, "", fmt.Errorf("listing the documents in Redis: %w", err)
 	}
-	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", score(below))).Result()
+	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", versionToScore(below))).Result()
 	if err != nil || left == 0 { // the usual case after a fill: skip the scan
-		return nil, "", t.explain("listing the documents in", err)
+		return nil, "", t.wrapWithFix("listing the documents in", err)
 	}
 	pairs, cursor, err := t.client.ZScan(ctx, t.versionsKey(), cursor, "", scanCount).Result()
 	if err != nil {
-		return nil, "", t.explain("listing the documents in", err)
+		return nil, "", t.wrapWithFix("listing the documents in", err)
 	}
 	for pair := range slices.Chunk(pairs, 2) { // an ID and its score
-		if stored, err := strconv.ParseFloat(pair[1], 64); err != nil || stored < float64(score(below)) {
+		if stored, err := strconv.ParseFloat(pair[1], 64); err != nil || stored < float64(versionToScore(below)) {
 			ids = append(ids, pair[0])
 		}
 	}
@@ -92,13 +93,13 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 // Count implements store.Reader.
 func (t *target) Count(ctx context.Context, _ string) (int64, error) {
 	n, err := t.client.ZCard(ctx, t.versionsKey()).Result()
-	return n, t.explain("counting the documents in", err)
+	return n, t.wrapWithFix("counting the documents in", err)
 }
 
 // Get implements store.Getter. A version without a value means that another program has deleted
 // the key.
 func (t *target) Get(ctx context.Context, _ string, ids []string) (docs []store.Document, err error) {
-	err = t.read(ctx, ids, func(id string, body []byte, score any) {
+	err = t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
 		text, _ := score.(string)
 		number, err := strconv.ParseFloat(text, 64)
 		if body != nil || err == nil {

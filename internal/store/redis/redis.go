@@ -68,7 +68,7 @@ func New(cfg Config) (store.Target, error) {
 	if cfg.Prefix == "" {
 		return store.Target{}, errors.New(`the redis target has no prefix: set a key prefix, such as "products:"`)
 	}
-	options, err := optionsOf(cfg)
+	options, err := clientOptions(cfg)
 	if err != nil {
 		return store.Target{}, err
 	}
@@ -77,7 +77,7 @@ func New(cfg Config) (store.Target, error) {
 	return store.Target{Writer: t, Marker: t, Owners: owners{t, t.fillKey()}, Reader: t}, nil
 }
 
-func optionsOf(cfg Config) (*goredis.Options, error) {
+func clientOptions(cfg Config) (*goredis.Options, error) {
 	// The parsers' errors are omitted, because they repeat the URL, which may contain a password.
 	u, err := url.Parse(cfg.URL)
 	var options *goredis.Options
@@ -116,15 +116,15 @@ func (t *target) Close() error {
 func (t *target) fillKey() string     { return t.prefix + reserved + "fill" }
 func (t *target) versionsKey() string { return t.prefix + reserved + "versions" }
 
-// Try implements store.Writer. Redis accepts any document, so it checks the key, the privileges,
-// and that Redis does not evict documents.
-func (t *target) Try(ctx context.Context, doc store.Document) error {
+// TryWrite implements store.Writer. Redis accepts any document, so it checks the key, the
+// privileges, and that Redis does not evict documents.
+func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	if err := checkID(doc.ID); err != nil {
 		return err
 	}
 	info, err := t.client.InfoMap(ctx).Result()
 	if err != nil {
-		return t.explain("reading the settings of", err)
+		return t.wrapWithFix("reading the settings of", err)
 	}
 	if info["Cluster"]["cluster_enabled"] == "1" {
 		return t.clusterError(nil)
@@ -139,7 +139,7 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 		}
 	}
 	keys := []string{t.prefix + reserved + "try", t.fillKey(), t.versionsKey()}
-	return t.explain("testing write access to", t.client.Eval(ctx, tryScript, keys).Err())
+	return t.wrapWithFix("testing write access to", t.client.Eval(ctx, tryScript, keys).Err())
 }
 
 // evictsDocuments reports whether a maxmemory-policy evicts keys without a TTL. It lists the safe
@@ -156,9 +156,9 @@ func checkID(id string) error {
 	return nil
 }
 
-// explain wraps a client error with the operation and a fix for the operator. It returns nil for
-// nil.
-func (t *target) explain(doing string, err error) error {
+// wrapWithFix wraps a client error with the operation and a fix for the operator. It returns nil
+// for nil.
+func (t *target) wrapWithFix(doing string, err error) error {
 	if err == nil {
 		return nil
 	}

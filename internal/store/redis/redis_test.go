@@ -83,7 +83,7 @@ func TestTarget_Conformance(t *testing.T) {
 func TestWrite_StoresPlainJSONAndExpiresOnlyTombstones(t *testing.T) {
 	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("1", 2), store.Document{ID: "2", Version: 2}))
-	must(t, target.Writer.Try(t.Context(), doc("3", 2)))
+	must(t, target.Writer.TryWrite(t.Context(), doc("3", 2)))
 	if got := client.Get(t.Context(), "p:1").Val(); got != `{"price":9.90}` {
 		t.Errorf("got %q, want the document as it was written", got)
 	}
@@ -137,31 +137,31 @@ func TestReader_DetectsForeignWritesAndKeepsForeignKeys(t *testing.T) {
 	}
 }
 
-func TestMark_DetectsRestoreOrFlush(t *testing.T) {
+func TestWatermark_DetectsRestoreOrFlush(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
-	must(t, target.Marker.Mark(ctx, fill, 0, 1))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, fill, 0, 1))
 	must(t, client.Save(ctx).Err())
-	must(t, target.Marker.Mark(ctx, fill, 1, 2))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, fill, 1, 2))
 	must(t, server.Kill())
 	if err := write(t, target, doc("1", 2)); err == nil || errors.Is(err, store.ErrLost) {
 		t.Fatalf("while it is away: got %v, want an error that is no loss", err)
 	}
 	must(t, server.Start(ctx))
-	if err := target.Marker.Mark(ctx, fill, 2, 3); !errors.Is(err, store.ErrLost) {
+	if err := target.Marker.CheckAndRaiseMark(ctx, fill, 2, 3); !errors.Is(err, store.ErrLost) {
 		t.Errorf("restored: got %v, want ErrLost", err)
 	}
-	must(t, target.Marker.Mark(ctx, fill, 1, 2))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, fill, 1, 2))
 
 	must(t, client.FlushAll(ctx).Err())
-	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteOlder(ctx, fill, 2), target.Marker.Mark(ctx, fill, 0, 1)} {
+	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteOlder(ctx, fill, 2), target.Marker.CheckAndRaiseMark(ctx, fill, 0, 1)} {
 		if !errors.Is(err, store.ErrLost) {
 			t.Errorf("flushed: got %v, want ErrLost", err)
 		}
 	}
 }
 
-func TestWriteCounter_DetectsLossBetweenMarks(t *testing.T) {
+func TestWriteCounter_DetectsLossBetweenWatermarkUpdates(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	restart := func() {
@@ -171,24 +171,24 @@ func TestWriteCounter_DetectsLossBetweenMarks(t *testing.T) {
 	must(t, write(t, target, doc("1", 2)))
 	must(t, client.Save(ctx).Err())
 	restart()
-	must(t, target.Marker.Mark(ctx, fill, 0, 0))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, fill, 0, 0))
 	must(t, write(t, target, doc("2", 2)))
 	restart()
-	for _, err := range []error{target.Marker.Mark(ctx, fill, 0, 0), write(t, target, doc("3", 2))} {
+	for _, err := range []error{target.Marker.CheckAndRaiseMark(ctx, fill, 0, 0), write(t, target, doc("3", 2))} {
 		if !errors.Is(err, store.ErrLost) {
 			t.Errorf("got %v, want ErrLost", err)
 		}
 	}
 	must(t, target.Marker.Create(ctx, fill+"0", store.Owner{}))
-	must(t, target.Marker.Mark(ctx, fill+"0", 0, 0))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, fill+"0", 0, 0))
 }
 
-func TestTry_ExplainsUnsuitableServer(t *testing.T) {
+func TestTryWrite_ExplainsUnsuitableServer(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	try := func(settings ...any) error {
 		must(t, client.Do(ctx, append([]any{"CONFIG", "SET"}, settings...)...).Err())
-		return target.Writer.Try(ctx, store.Document{})
+		return target.Writer.TryWrite(ctx, store.Document{})
 	}
 	must(t, try("maxmemory-policy", "allkeys-lru")) // without maxmemory, nothing is evicted
 	requireFix(t, try("maxmemory", "1gb"), "run CONFIG SET maxmemory-policy noeviction")
@@ -202,21 +202,21 @@ func TestTry_ExplainsUnsuitableServer(t *testing.T) {
 
 	host, port, _ := strings.Cut(devtest.Redis(t).Addr(), ":")
 	must(t, client.Do(ctx, "REPLICAOF", host, port).Err())
-	requireFix(t, target.Writer.Try(ctx, store.Document{}), "set the store's url to the address of the primary")
+	requireFix(t, target.Writer.TryWrite(ctx, store.Document{}), "set the store's url to the address of the primary")
 
 	must(t, server.Kill())
-	if err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.Try(ctx, store.Document{}); !kafkasync.Unreachable(err) {
+	if err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.TryWrite(ctx, store.Document{}); !kafkasync.Unreachable(err) {
 		t.Errorf("got %v, want that it cannot be reached", err)
 	}
 }
 
-func TestTry_RejectsRedisCluster(t *testing.T) {
+func TestTryWrite_RejectsRedisCluster(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{Cluster: true})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
-	requireFix(t, target.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
+	requireFix(t, target.Writer.TryWrite(t.Context(), store.Document{}), "use a Redis server without cluster mode")
 	requireFix(t, target.Marker.Create(t.Context(), fill, store.Owner{}), "use a Redis server without cluster mode")
 	withDatabase := open(t, redis.Config{URL: "redis://" + server.Addr() + "/3", Prefix: "p:"})
-	requireFix(t, withDatabase.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
+	requireFix(t, withDatabase.Writer.TryWrite(t.Context(), store.Document{}), "use a Redis server without cluster mode")
 }
 
 func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
@@ -224,7 +224,7 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 	client := clientOf(t, server)
 	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", "on", ">secret", "+select", "+info", "+eval", "~p:*").Err())
 	cfg := redis.Config{URL: "redis://sync@" + server.Addr() + "/3", Password: "secret", Prefix: "p:"}
-	err := open(t, cfg).Writer.Try(t.Context(), store.Document{})
+	err := open(t, cfg).Writer.TryWrite(t.Context(), store.Document{})
 	requireFix(t, err, "ACL SETUSER sync")
 	_, fault := kafkasync.FaultOf(err)
 	var command []any
@@ -258,7 +258,7 @@ func TestConnect_CredentialsAndTLS(t *testing.T) {
 		{"an unknown authority", server.URL(), "secret", "", "set the store's ca to"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			err := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca}).Writer.Try(t.Context(), store.Document{})
+			err := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca}).Writer.TryWrite(t.Context(), store.Document{})
 			if test.fix == "" {
 				must(t, err)
 			} else if requireFix(t, err, test.fix); strings.Contains(err.Error(), "secret") {

@@ -108,9 +108,9 @@ const (
 	tombstoneTTL = time.Hour
 )
 
-// score converts a version to its sorted-set score. Scores and Lua numbers are exact from -2^53 to
-// 2^53, and versions go up to 2^54.
-func score(version int64) int64 { return version - 1<<53 }
+// versionToScore converts a version to its sorted-set score. Scores and Lua numbers are exact from
+// -2^53 to 2^53, and versions go up to 2^54.
+func versionToScore(version int64) int64 { return version - 1<<53 }
 
 // writeCounter tracks the highest write count that Redis has returned to this process. It detects
 // small losses, which the mark misses because it is raised only once a minute.
@@ -120,8 +120,8 @@ type writeCounter struct {
 	number int64
 }
 
-// highest records a write count, and returns the fill's highest count.
-func (w *writeCounter) highest(fill string, number int64) int64 {
+// recordAndGetMax records a write count, and returns the fill's highest count.
+func (w *writeCounter) recordAndGetMax(fill string, number int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -134,12 +134,12 @@ func (w *writeCounter) highest(fill string, number int64) int64 {
 	return w.number
 }
 
-// run runs a script that begins with fillPrelude, and returns its integer result.
-func (t *target) run(ctx context.Context, doing, script, fill string, keys []string, args ...any) (int64, error) {
+// runScript runs a script that begins with fillPrelude, and returns its integer result.
+func (t *target) runScript(ctx context.Context, doing, script, fill string, keys []string, args ...any) (int64, error) {
 	keys = append([]string{t.fillKey(), t.versionsKey()}, keys...)
-	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{fill}, args, []any{t.writeCounter.highest(fill, 0)})...).Result()
+	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{fill}, args, []any{t.writeCounter.recordAndGetMax(fill, 0)})...).Result()
 	if err != nil {
-		return 0, t.explain(doing, err)
+		return 0, t.wrapWithFix(doing, err)
 	}
 	if n, ok := result.(int64); ok {
 		return n, nil
@@ -155,25 +155,25 @@ func (t *target) run(ctx context.Context, doing, script, fill string, keys []str
 				"give each store its own prefix, and run 'kafkasync store rebuild'",
 		}
 	}
-	return 0, t.lost()
+	return 0, t.dataLostError()
 }
 
-func (t *target) lost() error {
+func (t *target) dataLostError() error {
 	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrLost)
 }
 
 // Create implements store.Marker. The new fill inherits the documents of the previous fill, which
 // can no longer write.
 func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
-	_, err := t.run(ctx, "starting a reindex in", createScript, fill, nil, OwnerField(fill, owner))
+	_, err := t.runScript(ctx, "starting a reindex in", createScript, fill, nil, OwnerField(fill, owner))
 	return err
 }
 
-// Mark implements store.Marker.
-func (t *target) Mark(ctx context.Context, fill string, least, next int64) error {
-	found, err := t.run(ctx, "checking for lost writes in", markScript, fill, nil, least, next)
+// CheckAndRaiseMark implements store.Marker.
+func (t *target) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
+	found, err := t.runScript(ctx, "checking for lost writes in", markScript, fill, nil, least, next)
 	if err == nil && found == 0 {
-		return t.lost()
+		return t.dataLostError()
 	}
 	return err
 }
@@ -189,21 +189,21 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 			doc := docs[0]
 			if err := checkID(doc.ID); err == nil {
 				keys = append(keys, t.prefix+doc.ID, t.prefix+reserved+"deleted:"+doc.ID)
-				value, state := valueOf(&doc), byte('-')
+				value, state := encodeValue(&doc), byte('-')
 				if doc.VectorState == store.VectorsPending {
 					state = 'p'
 				}
-				args, states = append(args, doc.ID, score(doc.Version), value), append(states, state)
+				args, states = append(args, doc.ID, versionToScore(doc.Version), value), append(states, state)
 				size += len(value)
 			} else if doc.Body != nil {
 				rejected[doc.ID] = err
 			}
 		}
-		number, err := t.run(ctx, "writing documents to", writeScript, fill, append(keys, t.pendingKey()), append(args, states)...)
+		number, err := t.runScript(ctx, "writing documents to", writeScript, fill, append(keys, t.pendingKey()), append(args, states)...)
 		if err != nil {
 			return nil, err
 		}
-		t.writeCounter.highest(fill, number)
+		t.writeCounter.recordAndGetMax(fill, number)
 	}
 	return rejected, nil
 }
@@ -211,18 +211,18 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 // DeleteOlder implements store.Writer.
 func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
 	const doing = "deleting stale documents from"
-	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", score(version)), Count: maxDocuments}
+	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", versionToScore(version)), Count: maxDocuments}
 	for {
 		ids, err := t.client.ZRangeArgs(ctx, older).Result()
 		if err != nil {
-			return t.explain(doing, err)
+			return t.wrapWithFix(doing, err)
 		}
 		var keys []string
-		args := []any{score(version)}
+		args := []any{versionToScore(version)}
 		for _, id := range ids {
 			keys, args = append(keys, t.prefix+id), append(args, id)
 		}
-		if left, err := t.run(ctx, doing, deleteOlderScript, fill, keys, args...); err != nil || left == 0 {
+		if left, err := t.runScript(ctx, doing, deleteOlderScript, fill, keys, args...); err != nil || left == 0 {
 			return err
 		}
 	}

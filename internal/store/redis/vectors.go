@@ -22,23 +22,23 @@ const (
 
 func (t *target) pendingKey() string { return t.prefix + reserved + "pending" }
 
-// valueOf returns what is stored for a document.
-func valueOf(doc *store.Document) []byte {
+// encodeValue returns what is stored for a document.
+func encodeValue(doc *store.Document) []byte {
 	if len(doc.Vectors) == 0 || doc.Body == nil {
 		return doc.Body
 	}
 	length := len(doc.Body) - len("}")
 	value := doc.AppendVectors(append(slices.Clip(doc.Body[:length]), ','))
-	value = doc.AppendSources(append(value, `"kafkasync":{"e":`...))
+	value = doc.AppendVectorSources(append(value, `"kafkasync":{"e":`...))
 	if doc.VectorState == store.VectorsRefused {
 		value = append(value, refusedKey...)
 	}
 	return append(strconv.AppendInt(append(value, lengthKey...), int64(length), 10), "}}"...)
 }
 
-// documentOf is the inverse of valueOf. The vectors remain JSON: an object with their fields and
-// the field kafkasync, or nil if the value has none.
-func documentOf(value []byte) (doc store.Document, vectors []byte) {
+// decodeValue is the inverse of encodeValue. The vectors remain JSON: an object with their fields
+// and the field kafkasync, or nil if the value has none.
+func decodeValue(value []byte) (doc store.Document, vectors []byte) {
 	digits := bytes.TrimSuffix(value, []byte("}}"))
 	rest := bytes.TrimRight(digits, "0123456789")
 	head, marked := bytes.CutSuffix(rest, []byte(lengthKey))
@@ -59,12 +59,12 @@ func documentOf(value []byte) (doc store.Document, vectors []byte) {
 // Vectors implements store.VectorReader.
 func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (map[string][]store.Vector, error) {
 	vectors := make(map[string][]store.Vector, len(ids))
-	return vectors, t.read(ctx, ids, func(id string, value []byte, _ any) {
+	return vectors, t.readValuesAndScores(ctx, ids, func(id string, value []byte, _ any) {
 		var values map[string]json.RawMessage
 		var own struct {
 			E map[string]string `json:"e"`
 		}
-		if _, object := documentOf(value); json.Unmarshal(object, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
+		if _, object := decodeValue(value); json.Unmarshal(object, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
 			return
 		}
 		for _, field := range fields {
@@ -75,11 +75,11 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 	})
 }
 
-// Pending implements store.VectorReader.
-func (t *target) Pending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
+// ListPending implements store.VectorReader.
+func (t *target) ListPending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	total, err = t.client.SCard(ctx, t.pendingKey()).Result()
 	if err == nil && total > 0 && limit > 0 {
 		ids, err = t.client.SRandMemberN(ctx, t.pendingKey(), int64(limit)).Result()
 	}
-	return ids, total, t.explain("listing the pending vectors in", err)
+	return ids, total, t.wrapWithFix("listing the pending vectors in", err)
 }

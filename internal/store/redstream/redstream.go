@@ -71,7 +71,7 @@ func New(cfg Config) (store.Target, error) {
 	if cfg.Namespace != "" {
 		s.prefix = cfg.Namespace + ":" + s.prefix
 	}
-	s.names = cfg.names()
+	s.names = cfg.streamNames()
 	s.keys = []string{s.prefix + "kafkasync:fill:" + cfg.Stream}
 	for _, name := range s.names {
 		s.keys = append(s.keys, s.streamKey(name))
@@ -83,8 +83,8 @@ func New(cfg Config) (store.Target, error) {
 	return store.Target{Writer: s, Marker: s, Owners: s.server.Owners(s.keys[0]), Queue: s}, nil
 }
 
-// names returns the names of the streams, by shard.
-func (c *Config) names() []string {
+// streamNames returns the names of the streams, by shard.
+func (c *Config) streamNames() []string {
 	if c.Shards == 0 {
 		return []string{c.Stream}
 	}
@@ -108,10 +108,10 @@ func (s *streams) shardOf(id string) int {
 func (s *streams) streamKey(name string) string { return s.prefix + "stream:" + name }
 func (s *streams) truncatedKey() string         { return s.prefix + "kafkasync:truncated:" + s.cfg.Stream }
 
-// Try implements store.Writer. Redis accepts any entry.
-func (s *streams) Try(ctx context.Context, _ store.Document) error { return s.server.Try(ctx) }
+// TryWrite implements store.Writer. Redis accepts any entry.
+func (s *streams) TryWrite(ctx context.Context, _ store.Document) error { return s.server.Try(ctx) }
 
 // Close closes the connections.
 func (s *streams) Close() error {
-	return s.server.Explain("closing the connections to", s.server.Close())
+	return s.server.WrapWithFix("closing the connections to", s.server.Close())
 }

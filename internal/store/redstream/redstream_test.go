@@ -68,7 +68,7 @@ func (s *streamFixture) otherProcess() *streamFixture {
 	return &other
 }
 
-func (s *streamFixture) do(command ...any) {
+func (s *streamFixture) runCommand(command ...any) {
 	s.t.Helper()
 	must(s.t, s.client.Do(s.t.Context(), command...).Err())
 }
@@ -82,8 +82,8 @@ func (s *streamFixture) write(ids ...string) error {
 	return err
 }
 
-// has checks the fields of all entries of a stream.
-func (s *streamFixture) has(key string, ids ...string) {
+// requireEntries checks the fields of all entries of a stream.
+func (s *streamFixture) requireEntries(key string, ids ...string) {
 	s.t.Helper()
 	entries, err := s.client.XRange(s.t.Context(), key, "-", "+").Result()
 	must(s.t, err)
@@ -126,7 +126,7 @@ func requireContains(t *testing.T, got any, parts ...string) {
 	}
 }
 
-func isLost(t *testing.T, err error) {
+func requireErrLost(t *testing.T, err error) {
 	t.Helper()
 	if !errors.Is(err, store.ErrLost) {
 		t.Errorf("got %v, want the loss to be noticed", err)
@@ -135,25 +135,25 @@ func isLost(t *testing.T, err error) {
 
 func TestWrite_EntryHasOnlyPayloadField(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
-	s.has(products)
-	must(t, s.Writer.Try(t.Context(), store.Document{}))
+	s.requireEntries(products)
+	must(t, s.Writer.TryWrite(t.Context(), store.Document{}))
 	must(t, s.write("7", "3", "7"))
-	s.has(products, "7", "3", "7")
+	s.requireEntries(products, "7", "3", "7")
 }
 
 func TestWrite_ShardsAndNamespaceMatchGem(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{Namespace: "my_app", Shards: 3})
 	must(t, s.write("1", "2", "3", "4", "5", "42"))
 	// Ruby: Digest::SHA1.hexdigest(id.to_s)[0, 4].to_i(16) % 3
-	s.has("my_app:redstream:stream:products-0", "1")
-	s.has("my_app:redstream:stream:products-1", "4")
-	s.has("my_app:redstream:stream:products-2", "2", "3", "5", "42")
+	s.requireEntries("my_app:redstream:stream:products-0", "1")
+	s.requireEntries("my_app:redstream:stream:products-1", "4")
+	s.requireEntries("my_app:redstream:stream:products-2", "2", "3", "5", "42")
 
 	last := s.client.XRevRangeN(t.Context(), "my_app:redstream:stream:products-2", "+", "-", 1).Val()[0].ID
-	s.do("MSET", "my_app:redstream:offset:products-2:indexer", last, "my_app:redstream:offset:products-2:cacher", last)
+	s.runCommand("MSET", "my_app:redstream:offset:products-2:indexer", last, "my_app:redstream:offset:products-2:cacher", last)
 	s.trim()
-	s.has("my_app:redstream:stream:products-1", "4")
-	s.has("my_app:redstream:stream:products-2")
+	s.requireEntries("my_app:redstream:stream:products-1", "4")
+	s.requireEntries("my_app:redstream:stream:products-2")
 }
 
 func TestTrim_DeletesOnlyEntriesThatAllConsumersProcessed(t *testing.T) {
@@ -161,51 +161,51 @@ func TestTrim_DeletesOnlyEntriesThatAllConsumersProcessed(t *testing.T) {
 	var ids []string
 	for n := range 12 {
 		ids = append(ids, strconv.Itoa(n))
-		s.do("XADD", products, "1000-"+ids[n], "payload", `{"id":`+ids[n]+`}`)
+		s.runCommand("XADD", products, "1000-"+ids[n], "payload", `{"id":`+ids[n]+`}`)
 	}
-	s.do("SET", "redstream:offset:products:indexer", "1000-11")
+	s.runCommand("SET", "redstream:offset:products:indexer", "1000-11")
 	requireContains(t, s.trim(), "consumer cacher is more than 10 minutes behind", "the consumer has never read this stream")
-	s.has(products, ids...)
+	s.requireEntries(products, ids...)
 
 	// As a string, 1000-9 sorts after 1000-11.
-	s.do("SET", "redstream:offset:products:cacher", "1000-9")
+	s.runCommand("SET", "redstream:offset:products:cacher", "1000-9")
 	requireContains(t, s.trim(), "consumer cacher is more than 10 minutes behind")
-	s.has(products, "10", "11")
+	s.requireEntries(products, "10", "11")
 
-	s.do("SET", "redstream:offset:products:cacher", "1000-11")
+	s.runCommand("SET", "redstream:offset:products:cacher", "1000-11")
 	must(t, s.write("12"))
 	if got := s.trim(); got != "" {
 		t.Errorf("got %q, want no warning about an entry of this moment", got)
 	}
-	s.has(products, "12")
+	s.requireEntries(products, "12")
 }
 
 func TestWrite_FullStreamBlocksWithoutDuplicates(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{Shards: 3, MaxLength: 2})
 	must(t, s.write("2", "3"))
 	last := s.client.XRevRangeN(t.Context(), products+"-2", "+", "-", 1).Val()[0].ID
-	s.do("SET", "redstream:offset:products-2:indexer", last)
+	s.runCommand("SET", "redstream:offset:products-2:indexer", last)
 	err := s.write("1", "5")
 	if requireContains(t, err, "products-2 has reached max_length: 2 entries", "consumer cacher"); kafkasync.ClassOf(err) != kafkasync.Wait {
 		t.Errorf("got %v, want a wait", err)
 	}
-	s.has(products + "-0")
+	s.requireEntries(products + "-0")
 
-	s.do("SET", "redstream:offset:products-2:cacher", last)
-	s.do("CONFIG", "SET", "maxmemory", "1") // trimming must work while Redis is out of memory
+	s.runCommand("SET", "redstream:offset:products-2:cacher", last)
+	s.runCommand("CONFIG", "SET", "maxmemory", "1") // trimming must work while Redis is out of memory
 	s.trim()
 	requireContains(t, s.write("1", "5"), "raise maxmemory")
-	s.do("CONFIG", "SET", "maxmemory", "0")
+	s.runCommand("CONFIG", "SET", "maxmemory", "0")
 	must(t, s.write("1", "5"))
-	s.has(products+"-0", "1")
-	s.has(products+"-2", "5")
+	s.requireEntries(products+"-0", "1")
+	s.requireEntries(products+"-2", "5")
 }
 
 func TestLossCheck_DetectsSingleLostWrite(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
 	other := s.otherProcess()
 	must(t, s.write("1"))
-	s.do("SAVE")
+	s.runCommand("SAVE")
 	s.crash()
 	must(t, s.write("2")) // nothing was lost so far
 
@@ -213,34 +213,34 @@ func TestLossCheck_DetectsSingleLostWrite(t *testing.T) {
 	must(t, other.write("3")) // another process's writes do not hide the loss
 	must(t, other.write("4"))
 	_, err := s.Queue.Trim(t.Context(), fill)
-	isLost(t, err)
-	isLost(t, s.write("5"))
+	requireErrLost(t, err)
+	requireErrLost(t, s.write("5"))
 
 	must(t, other.Marker.Create(t.Context(), newer, store.Owner{}))
 	_, err = s.Writer.Write(t.Context(), newer, []store.Document{{ID: "6", Body: []byte(`{"id":6}`)}})
 	must(t, err)
 	requireContains(t, s.write("7"), "belongs to a newer reindex (fill "+newer)
 	requireContains(t, s.Marker.Create(t.Context(), fill, store.Owner{}), "belongs to a newer reindex (fill "+newer)
-	s.has(products, "1", "3", "4", "6")
+	s.requireEntries(products, "1", "3", "4", "6")
 }
 
 func TestLossCheck_DetectsLossInNewProcess(t *testing.T) {
 	for name, lose := range map[string]func(*streamFixture){
 		"an old snapshot":  (*streamFixture).crash,
-		"a deleted stream": func(s *streamFixture) { s.do("DEL", products+"-1") },
-		"FLUSHALL":         func(s *streamFixture) { s.do("FLUSHALL") },
+		"a deleted stream": func(s *streamFixture) { s.runCommand("DEL", products+"-1") },
+		"FLUSHALL":         func(s *streamFixture) { s.runCommand("FLUSHALL") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStreamFixture(t, redstream.Config{Shards: 2})
-			s.do("SAVE")
-			must(t, s.Marker.Mark(t.Context(), fill, 0, 1))
+			s.runCommand("SAVE")
+			must(t, s.Marker.CheckAndRaiseMark(t.Context(), fill, 0, 1))
 			must(t, s.Marker.Create(t.Context(), fill, store.Owner{})) // a repeat changes nothing
-			must(t, s.Marker.Mark(t.Context(), fill, 1, 1))
+			must(t, s.Marker.CheckAndRaiseMark(t.Context(), fill, 1, 1))
 			lose(s)
 			s = s.otherProcess()
-			isLost(t, s.Marker.Mark(t.Context(), fill, 1, 1))
+			requireErrLost(t, s.Marker.CheckAndRaiseMark(t.Context(), fill, 1, 1))
 			must(t, s.Marker.Create(t.Context(), newer, store.Owner{}))
-			must(t, s.Marker.Mark(t.Context(), newer, 0, 1))
+			must(t, s.Marker.CheckAndRaiseMark(t.Context(), newer, 0, 1))
 		})
 	}
 }
@@ -249,28 +249,28 @@ func TestTrim_WarnsOfTruncateAndGemTrimmer(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
 	must(t, s.write("1"))
 	must(t, s.Writer.DeleteOlder(t.Context(), fill, 9))
-	s.has(products, "1")
+	s.requireEntries(products, "1")
 	requireContains(t, s.otherProcess().trim(), "the store's table was truncated")
 	if ttl := s.client.TTL(t.Context(), "redstream:kafkasync:truncated:products").Val(); ttl <= 0 {
 		t.Errorf("got %s, want the warning to end", ttl)
 	}
-	s.do("SET", "redstream:lock:trimmer:products", "8f14e45f")
+	s.runCommand("SET", "redstream:lock:trimmer:products", "8f14e45f")
 	requireContains(t, s.trim(), "a Redstream::Trimmer is running")
 }
 
 func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
-	s.do("ACL", "SETUSER", "sync", "on", ">secret", "+info")
+	s.runCommand("ACL", "SETUSER", "sync", "on", ">secret", "+info")
 	s.cfg.URL, s.cfg.Password, s.cfg.Namespace = strings.Replace(s.cfg.URL, "//", "//sync@", 1), "secret", "app"
 	s = s.otherProcess()
-	_, fault := kafkasync.FaultOf(s.Writer.Try(t.Context(), store.Document{}))
+	_, fault := kafkasync.FaultOf(s.Writer.TryWrite(t.Context(), store.Document{}))
 	var command []any
 	for word := range strings.FieldsSeq(fault.Fix) {
 		command = append(command, word)
 	}
-	s.do(command...)
-	must(t, errors.Join(s.Writer.Try(t.Context(), store.Document{}), s.Marker.Create(t.Context(), fill, store.Owner{}), s.write("1"), s.Writer.DeleteOlder(t.Context(), fill, 9)))
-	s.do("MSET", "app:redstream:offset:products:indexer", "1-1", "app:redstream:offset:products:cacher", "1-1")
+	s.runCommand(command...)
+	must(t, errors.Join(s.Writer.TryWrite(t.Context(), store.Document{}), s.Marker.Create(t.Context(), fill, store.Owner{}), s.write("1"), s.Writer.DeleteOlder(t.Context(), fill, 9)))
+	s.runCommand("MSET", "app:redstream:offset:products:indexer", "1-1", "app:redstream:offset:products:cacher", "1-1")
 	s.trim()
-	s.has("app:"+products, "1")
+	s.requireEntries("app:"+products, "1")
 }

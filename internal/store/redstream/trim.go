@@ -43,8 +43,8 @@ type slowestConsumer struct {
 	done             entryID // its last processed entry; zero if there is none
 }
 
-// slowestOf returns the slowest consumer of each named stream.
-func (s *streams) slowestOf(ctx context.Context, names []string) ([]slowestConsumer, error) {
+// slowestConsumers returns the slowest consumer of each named stream.
+func (s *streams) slowestConsumers(ctx context.Context, names []string) ([]slowestConsumer, error) {
 	var keys []string
 	for _, name := range names {
 		for _, consumer := range s.cfg.Consumers {
@@ -53,7 +53,7 @@ func (s *streams) slowestOf(ctx context.Context, names []string) ([]slowestConsu
 	}
 	offsets, err := s.server.MGet(ctx, keys...).Result()
 	if err != nil {
-		return nil, s.server.Explain("reading the offsets of the consumers in", err)
+		return nil, s.server.WrapWithFix("reading the offsets of the consumers in", err)
 	}
 	all := make([]slowestConsumer, len(names))
 	for i, name := range names {
@@ -67,8 +67,8 @@ func (s *streams) slowestOf(ctx context.Context, names []string) ([]slowestConsu
 	return all, nil
 }
 
-// fix returns the advice for a consumer that blocks its stream.
-func (c slowestConsumer) fix() string {
+// suggestFix returns the advice for a consumer that blocks its stream.
+func (c slowestConsumer) suggestFix() string {
 	fix := fmt.Sprintf("start or speed up the Redstream::Consumer with name: %q and stream_name: %q; if the consumer is retired, "+
 		"remove it from the store's consumers list", c.consumer, c.stream)
 	if c.done == (entryID{}) {
@@ -78,9 +78,9 @@ func (c slowestConsumer) fix() string {
 	return fix
 }
 
-// fullError returns the error for a shard that has reached max_length.
-func (s *streams) fullError(ctx context.Context, shard int) error {
-	found, err := s.slowestOf(ctx, s.names[shard:shard+1])
+// streamFullError returns the error for a shard that has reached max_length.
+func (s *streams) streamFullError(ctx context.Context, shard int) error {
+	found, err := s.slowestConsumers(ctx, s.names[shard:shard+1])
 	if err != nil {
 		return err
 	}
@@ -88,17 +88,17 @@ func (s *streams) fullError(ctx context.Context, shard int) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the stream %s has reached max_length: %d entries are waiting for the consumer %s",
 			c.stream, s.cfg.MaxLength, c.consumer),
-		Risk: "new changes are held in Kafka, so the stream's other consumers are delayed too", Fix: c.fix(),
+		Risk: "new changes are held in Kafka, so the stream's other consumers are delayed too", Fix: c.suggestFix(),
 	}
 }
 
 // Trim implements store.Queue. A consumer without an offset has processed nothing, so all entries
 // are kept for that consumer.
 func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, error) {
-	if _, err := s.run(ctx, "looking for lost entries in", lossCheck+"return 0", fill); err != nil {
+	if _, err := s.runScript(ctx, "looking for lost entries in", lossCheck+"return 0", fill); err != nil {
 		return nil, err
 	}
-	all, err := s.slowestOf(ctx, s.names)
+	all, err := s.slowestConsumers(ctx, s.names)
 	if err != nil {
 		return nil, err
 	}
@@ -112,14 +112,14 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 	}
 	trimmers, truncated := pipe.Exists(ctx, locks...), pipe.Exists(ctx, s.truncatedKey())
 	if _, err := pipe.Exec(ctx); err != nil {
-		return nil, s.server.Explain("trimming the streams in", err)
+		return nil, s.server.WrapWithFix("trimming the streams in", err)
 	}
 	var warnings []kafkasync.Fault
-	if at := slices.IndexFunc(oldest, isLate); at >= 0 {
+	if at := slices.IndexFunc(oldest, isOldestEntryOverdue); at >= 0 {
 		warnings = append(warnings, kafkasync.Fault{
 			What: fmt.Sprintf("the consumer %s is more than %.0f minutes behind in the stream %s", all[at].consumer, lagWarningAfter.Minutes(), all[at].stream),
 			Risk: fmt.Sprintf("once the stream has %d entries, new changes are held in Kafka, so the stream's other consumers are delayed too",
-				s.cfg.MaxLength), Fix: all[at].fix(),
+				s.cfg.MaxLength), Fix: all[at].suggestFix(),
 		})
 	}
 	if trimmers.Val() > 0 {
@@ -139,8 +139,8 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 	return warnings, nil
 }
 
-// isLate reports whether the oldest entry of a stream has waited for too long.
-func isLate(oldest *goredis.XMessageSliceCmd) bool {
+// isOldestEntryOverdue reports whether the oldest entry of a stream has waited for too long.
+func isOldestEntryOverdue(oldest *goredis.XMessageSliceCmd) bool {
 	entries := oldest.Val()
 	return len(entries) > 0 && parseID(entries[0].ID).millisecond < uint64(time.Now().Add(-lagWarningAfter).UnixMilli())
 }

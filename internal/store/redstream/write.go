@@ -59,9 +59,9 @@ for i = 5, #ARGV, 2 do
 end
 return redis.call('HINCRBY', KEYS[1], ARGV[2], 1)`
 
-// run runs a script, and returns its integer result. A positive result is this process's write
-// count.
-func (s *streams) run(ctx context.Context, doing, script, fill string, args ...any) (int64, error) {
+// runScript runs a script, and returns its integer result. A positive result is this process's
+// write count.
+func (s *streams) runScript(ctx context.Context, doing, script, fill string, args ...any) (int64, error) {
 	select {
 	case s.turn <- struct{}{}:
 		defer func() { <-s.turn }()
@@ -74,7 +74,7 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 	}
 	result, err := s.server.Eval(ctx, script, s.keys, append([]any{fill, s.process, least}, args...)...).Result()
 	if err != nil {
-		return 0, s.server.Explain(doing, err)
+		return 0, s.server.WrapWithFix(doing, err)
 	}
 	if n, ok := result.(int64); ok {
 		if n > 0 {
@@ -98,13 +98,13 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 // Create implements store.Marker. Existing entries stay, and the previous fill can no longer
 // append.
 func (s *streams) Create(ctx context.Context, fill string, owner store.Owner) error {
-	_, err := s.run(ctx, "creating the streams in", createScript, fill, redis.OwnerField(fill, owner))
+	_, err := s.runScript(ctx, "creating the streams in", createScript, fill, redis.OwnerField(fill, owner))
 	return err
 }
 
-// Mark implements store.Marker.
-func (s *streams) Mark(ctx context.Context, fill string, least, next int64) error {
-	_, err := s.run(ctx, "checking for lost writes in", markScript, fill, least, next)
+// CheckAndRaiseMark implements store.Marker.
+func (s *streams) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
+	_, err := s.runScript(ctx, "checking for lost writes in", markScript, fill, least, next)
 	return err
 }
 
@@ -114,9 +114,9 @@ func (s *streams) Write(ctx context.Context, fill string, docs []store.Document)
 	for i := range docs {
 		args = append(args, s.shardOf(docs[i].ID), docs[i].Body)
 	}
-	n, err := s.run(ctx, "appending stream entries in", writeScript, fill, args...)
+	n, err := s.runScript(ctx, "appending stream entries in", writeScript, fill, args...)
 	if n < 0 {
-		return nil, s.fullError(ctx, int(-1-n))
+		return nil, s.streamFullError(ctx, int(-1-n))
 	}
 	return nil, err
 }
@@ -128,5 +128,5 @@ const truncateWarningFor = 24 * time.Hour
 // DeleteOlder implements store.Writer. No entry type can represent a truncate, so Trim warns the
 // operator instead.
 func (s *streams) DeleteOlder(ctx context.Context, _ string, _ int64) error {
-	return s.server.Explain("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncatedKey(), "", truncateWarningFor).Err())
+	return s.server.WrapWithFix("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncatedKey(), "", truncateWarningFor).Err())
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-func highestVersionStays(t *testing.T, f fill) {
+func testHighestVersionWins(t *testing.T, f fill) {
 	f.requireDocuments(t)
 	f.write(t)
 	f.write(t, doc("1", 2), doc("2", 2), doc("3", 2))
@@ -21,7 +21,7 @@ func highestVersionStays(t *testing.T, f fill) {
 	f.requireDocuments(t, doc("1", 2), doc("2", 3), again)
 }
 
-func deletedStaysDeleted(t *testing.T, f fill) {
+func testDeleteBlocksOlderWrites(t *testing.T, f fill) {
 	f.write(t, doc("deleted", 2), doc("newer than its delete", 4), doc("as old as its delete", 3))
 	f.write(t, deletion("deleted", 3), deletion("newer than its delete", 3), deletion("as old as its delete", 3), deletion("never there", 3))
 	f.write(t, deletion("never there", 1)) // must not lower the tombstone's version
@@ -32,7 +32,7 @@ func deletedStaysDeleted(t *testing.T, f fill) {
 	f.requireDocuments(t, doc("newer than its delete", 4), doc("deleted", 3), doc("never there", 4))
 }
 
-func versionsAreExact(t *testing.T, f fill) {
+func testVersionsAreExact(t *testing.T, f fill) {
 	const lowest, highest = 1 - base, 1<<54 - 1 - base
 	f.write(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest), doc("deleted", highest-2))
 	f.write(t, doc("high", highest-3), deletion("highest", highest-1), deletion("deleted", highest-1))
@@ -42,7 +42,7 @@ func versionsAreExact(t *testing.T, f fill) {
 	f.requireDocuments(t, doc("highest", highest))
 }
 
-func anyKeyIsKept(t *testing.T, f fill) {
+func testUnusualKeysAndBodies(t *testing.T, f fill) {
 	docs := []store.Document{
 		{ID: "empty", Version: base, Body: []byte(`{}`)},
 		{ID: "nested", Version: base, Body: []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`)},
@@ -55,7 +55,7 @@ func anyKeyIsKept(t *testing.T, f fill) {
 	f.requireDocuments(t, docs...)
 }
 
-func olderAreDeleted(t *testing.T, f fill) {
+func testDeleteOlder(t *testing.T, f fill) {
 	var all, kept []store.Document
 	for n := range 2400 { // more than a page or a batch of any target
 		all = append(all, doc(strconv.Itoa(n), int64(n%4)))
@@ -74,7 +74,7 @@ func olderAreDeleted(t *testing.T, f fill) {
 	f.requireDocuments(t, append(kept, doc("0", 2))...)
 }
 
-func sweepFindsAll(t *testing.T, f fill) {
+func testListDuringRewrites(t *testing.T, f fill) {
 	if f.Reader == nil {
 		return
 	}
@@ -102,7 +102,7 @@ func sweepFindsAll(t *testing.T, f fill) {
 	}
 }
 
-func concurrentWriters(t *testing.T, f fill) {
+func testConcurrentWriters(t *testing.T, f fill) {
 	const writers, versions = 4, 20
 	var group sync.WaitGroup
 	for first := range int64(writers) {
@@ -122,23 +122,23 @@ func concurrentWriters(t *testing.T, f fill) {
 	f.requireDocuments(t, doc("written last", versions-1))
 }
 
-func tryLeavesNothing(t *testing.T, f fill) {
+func testTryWriteLeavesNoData(t *testing.T, f fill) {
 	f.write(t, doc("1", 1))
 	for _, d := range []store.Document{{}, doc("1", 5), doc("2", 5)} {
-		must(t, f.Writer.Try(t.Context(), d))
+		must(t, f.Writer.TryWrite(t.Context(), d))
 	}
 	f.requireDocuments(t, doc("1", 1))
 	f.write(t, doc("1", 2), doc("2", 2)) // TryWrite must not leave a version behind
 	f.requireDocuments(t, doc("1", 2), doc("2", 2))
 }
 
-func markDetectsLoss(t *testing.T, f fill) {
+func testWatermarkDetectsLoss(t *testing.T, f fill) {
 	if f.Marker == nil {
 		return
 	}
 	mark := func(least, next int64) {
 		t.Helper()
-		must(t, f.Marker.Mark(t.Context(), f.name, least, next))
+		must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, least, next))
 	}
 	fill{f.Target, newer}.requireLost(t, 0, "a fill that was never created")
 	f.requireLost(t, 1, "a new fill, asked for the mark 1")
@@ -148,30 +148,30 @@ func markDetectsLoss(t *testing.T, f fill) {
 	f.requireLost(t, base+2, "a mark that is one too low, asked again")
 
 	f.write(t, doc("1", 1))
-	mark(0, base)               // a slow process does not lower the mark
-	create(t, f.Target, f.name) // nor does one that creates the fill again
+	mark(0, base)                   // a slow process does not lower the mark
+	createFill(t, f.Target, f.name) // nor does one that creates the fill again
 	mark(base+1, base+2)
 	f.requireDocuments(t, doc("1", 1))
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+10))
 	mark(base+2, base+3)
 }
 
-func olderFillDoesNotDisturb(t *testing.T, old fill) {
+func testOldFillCannotAffectNew(t *testing.T, old fill) {
 	if old.Marker == nil {
 		return
 	}
 	old.write(t, doc("1", 1), doc("2", 1))
-	must(t, old.Marker.Mark(t.Context(), old.name, 0, 7))
-	f := create(t, old.Target, newer)
+	must(t, old.Marker.CheckAndRaiseMark(t.Context(), old.name, 0, 7))
+	f := createFill(t, old.Target, newer)
 	f.requireLost(t, 7, "a newer fill, asked for the mark of the former one")
 	f.write(t, doc("1", 2))
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+2))
-	must(t, f.Marker.Mark(t.Context(), f.name, 0, 3))
+	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 0, 3))
 
 	// A process with the old config file keeps writing. If both fills share one location, it may
 	// get errors, but not ErrLost, which would start yet another fill.
 	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
-	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.Mark(t.Context(), old.name, 7, 8))
+	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.CheckAndRaiseMark(t.Context(), old.name, 7, 8))
 	if errors.Is(err, store.ErrLost) || err != nil && f.Switch != nil {
 		t.Fatalf("the former fill got %v", err)
 	}
@@ -193,5 +193,5 @@ func olderFillDoesNotDisturb(t *testing.T, old fill) {
 	}
 	old.requireLost(t, 0, "a removed fill")
 	f.requireDocuments(t, doc("1", 2))
-	must(t, f.Marker.Mark(t.Context(), f.name, 3, 4))
+	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 3, 4))
 }

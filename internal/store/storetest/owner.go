@@ -26,27 +26,27 @@ func (f fill) serve(t *testing.T, name string) {
 	}
 }
 
-// firstOwnerStays begins with a fill without an owner, as an earlier release creates it.
-func firstOwnerStays(t *testing.T, f fill) {
+// testFirstOwnerIsKept begins with a fill without an owner, as an earlier release creates it.
+func testFirstOwnerIsKept(t *testing.T, f fill) {
 	if f.Owners == nil {
 		return
 	}
 	first, second := store.Owner{Installation: "1", Store: "search"}, store.Owner{Installation: "2", Store: "search"}
 	f.serve(t, f.name)
 	f.requireOwner(t, f.name, store.Owner{})
-	must(t, f.Marker.Mark(t.Context(), f.name, 0, 7))
+	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 0, 7))
 	must(t, f.Owners.Claim(t.Context(), f.name, first))
 	must(t, f.Owners.Claim(t.Context(), f.name, second))
-	must(t, f.Marker.Mark(t.Context(), f.name, 7, 8))
+	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 7, 8))
 	must(t, f.Marker.Create(t.Context(), f.name, first))
 	if err := f.Marker.Create(t.Context(), f.name, second); !errors.Is(err, store.ErrLost) {
 		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrLost", err)
 	}
 	f.requireOwner(t, f.name, first)
-	must(t, f.Marker.Mark(t.Context(), f.name, 8, 9))
+	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 8, 9))
 }
 
-func newFillHasItsOwnOwner(t *testing.T, f fill) {
+func testOwnerIsNotInherited(t *testing.T, f fill) {
 	if f.Owners == nil {
 		return
 	}
@@ -59,7 +59,7 @@ func newFillHasItsOwnOwner(t *testing.T, f fill) {
 	}
 	f.serve(t, newer)
 	f.requireOwner(t, newer, owner)
-	create(t, f.Target, newest) // as an earlier release does
+	createFill(t, f.Target, newest) // as an earlier release does
 	f.serve(t, newest)
 	f.requireOwner(t, newest, store.Owner{})
 	must(t, f.Owners.Claim(t.Context(), newest, owner))

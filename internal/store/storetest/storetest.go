@@ -32,25 +32,25 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		name string
 		run  func(*testing.T, fill)
 	}{
-		{"the highest version stays", highestVersionStays},
-		{"a deleted document does not come back", deletedStaysDeleted},
-		{"versions are exact up to their limit", versionsAreExact},
-		{"any key and any document is kept", anyKeyIsKept},
-		{"older documents are deleted, however many", olderAreDeleted},
-		{"a sweep finds all older documents while it replaces them", sweepFindsAll},
-		{"writers at the same time leave the highest version", concurrentWriters},
-		{"a try leaves nothing behind", tryLeavesNothing},
-		{"the mark tells a loss", markDetectsLoss},
-		{"a former fill does not disturb a newer one", olderFillDoesNotDisturb},
-		{"a fill keeps its first owner", firstOwnerStays},
-		{"a new fill does not inherit the owner", newFillHasItsOwnOwner},
+		{"the highest version stays", testHighestVersionWins},
+		{"a deleted document does not come back", testDeleteBlocksOlderWrites},
+		{"versions are exact up to their limit", testVersionsAreExact},
+		{"any key and any document is kept", testUnusualKeysAndBodies},
+		{"older documents are deleted, however many", testDeleteOlder},
+		{"a sweep finds all older documents while it replaces them", testListDuringRewrites},
+		{"writers at the same time leave the highest version", testConcurrentWriters},
+		{"a try leaves nothing behind", testTryWriteLeavesNoData},
+		{"the mark tells a loss", testWatermarkDetectsLoss},
+		{"a former fill does not disturb a newer one", testOldFillCannotAffectNew},
+		{"a fill keeps its first owner", testFirstOwnerIsKept},
+		{"a new fill does not inherit the owner", testOwnerIsNotInherited},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			target := open(t)
 			if closer, ok := target.Writer.(io.Closer); ok {
 				t.Cleanup(func() { must(t, closer.Close()) })
 			}
-			test.run(t, create(t, target, older))
+			test.run(t, createFill(t, target, older))
 		})
 	}
 }
@@ -61,7 +61,7 @@ type fill struct {
 	name string
 }
 
-func create(t *testing.T, target store.Target, name string) fill {
+func createFill(t *testing.T, target store.Target, name string) fill {
 	t.Helper()
 	if target.Marker != nil {
 		must(t, target.Marker.Create(t.Context(), name, store.Owner{}))
@@ -153,7 +153,7 @@ func (f fill) list(t *testing.T, below int64, between func(ids []string)) []stri
 // requireLost checks that CheckAndRaiseMark returns ErrLost for the minimum watermark least.
 func (f fill) requireLost(t *testing.T, least int64, why string) {
 	t.Helper()
-	if err := f.Marker.Mark(t.Context(), f.name, least, least+1); !errors.Is(err, store.ErrLost) {
+	if err := f.Marker.CheckAndRaiseMark(t.Context(), f.name, least, least+1); !errors.Is(err, store.ErrLost) {
 		t.Fatalf("%s: got %v, want ErrLost", why, err)
 	}
 }

@@ -15,7 +15,7 @@ const VectorField = "embedding"
 // document for the IDs "1" to "4".
 func RunVectors(t *testing.T, target store.Target, document func(id string, version int64) store.Document) {
 	t.Helper()
-	f := create(t, target, older)
+	f := createFill(t, target, older)
 	with := func(id string, version int64, values string, state store.VectorState) store.Document {
 		d := document(id, base+version)
 		if d.Vectors, d.VectorState = []store.Vector{{Field: VectorField}}, state; values != "" {
@@ -27,7 +27,7 @@ func RunVectors(t *testing.T, target store.Target, document func(id string, vers
 		with("1", 2, "[0.5,-1.0,1e-09]", store.VectorsCurrent), with("2", 2, "[0.25,0.5,1.0]", store.VectorsPending),
 		with("3", 2, "", store.VectorsPending), with("4", 2, "", store.VectorsRefused),
 	}
-	must(t, f.Writer.Try(t.Context(), docs[0]))
+	must(t, f.Writer.TryWrite(t.Context(), docs[0]))
 	f.write(t, docs...)
 	f.requireVectors(t, docs, "2", "3")
 
@@ -45,11 +45,11 @@ func (f fill) requireVectors(t *testing.T, docs []store.Document, pending ...str
 		must(t, refresher.Refresh(t.Context(), f.name))
 	}
 	reader, all := f.Reader.(store.VectorReader), []string{"1", "2", "3", "4"}
-	ids, total, err := reader.Pending(t.Context(), f.name, 10)
+	ids, total, err := reader.ListPending(t.Context(), f.name, 10)
 	if slices.Sort(ids); err != nil || !slices.Equal(ids, pending) || total != int64(len(pending)) {
 		t.Fatalf("got the pending %q of %d and %v, want %q", ids, total, err, pending)
 	}
-	if ids, total, err := reader.Pending(t.Context(), f.name, 0); err != nil || len(ids) > 0 || total != int64(len(pending)) {
+	if ids, total, err := reader.ListPending(t.Context(), f.name, 0); err != nil || len(ids) > 0 || total != int64(len(pending)) {
 		t.Fatalf("got the pending %q of %d and %v, want only their number", ids, total, err)
 	}
 	hashes, err := f.Reader.Hashes(t.Context(), f.name, all)

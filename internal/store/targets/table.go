@@ -17,7 +17,7 @@ import (
 
 // All returns all kinds of targets.
 func All() []Kind {
-	return []Kind{searchEngine("opensearch"), searchEngine("elasticsearch"), postgresTable(), redisCache(), redstreamQueue(), httpReceiver()}
+	return []Kind{searchEngineKind("opensearch"), searchEngineKind("elasticsearch"), postgresKind(), redisKind(), redstreamKind(), httpKind()}
 }
 
 // urlKey returns the required key url, which has one of two schemes.
@@ -31,7 +31,7 @@ func urlKey(example, plain, secure string) Key {
 	}}
 }
 
-func searchEngine(name string) Kind {
+func searchEngineKind(name string) Kind {
 	return Kind{
 		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true,
 		Keys: []Key{
@@ -90,7 +90,7 @@ func checkRegion(path, name, quoted string) (what, fix string) {
 // StarterSchema is the schema of the table that init proposes for a postgres target.
 const StarterSchema = "search"
 
-func postgresTable() Kind {
+func postgresKind() Kind {
 	return Kind{
 		Name: "postgres", Purpose: "a table in a Postgres database",
 		Keys: []Key{
@@ -126,7 +126,7 @@ func checkTableName(path, name, quoted string) (what, fix string) {
 	return path + " cannot be " + quoted, tableFix
 }
 
-func redisCache() Kind {
+func redisKind() Kind {
 	return Kind{
 		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true,
 		Keys: []Key{
@@ -145,7 +145,7 @@ func redisCache() Kind {
 	}
 }
 
-func redstreamQueue() Kind {
+func redstreamKind() Kind {
 	return Kind{
 		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
@@ -179,7 +179,7 @@ consumers: [indexer]   # your Redstream::Consumer names; a stream entry is delet
 	}
 }
 
-func httpReceiver() Kind {
+func httpKind() Kind {
 	return Kind{
 		Name:        "http",
 		Purpose:     "an HTTP endpoint of your application",

@@ -120,7 +120,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 		Refused rejections `json:"refused"`
 	}
 	if len(bytes.TrimSpace(responseBody)) > 0 && json.Unmarshal(responseBody, &parsed) != nil {
-		return nil, r.protocolError(fmt.Sprintf("responds with an unexpected body: %q", shorten(string(responseBody), 100)))
+		return nil, r.protocolError(fmt.Sprintf("responds with an unexpected body: %q", oneLinePrefix(string(responseBody), 100)))
 	}
 	return parsed.Refused, nil
 }
@@ -141,7 +141,7 @@ func (r *rejections) UnmarshalJSON(text []byte) error {
 func statusError(status int, responseBody []byte) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the receiver responds with %d %s", status, http.StatusText(status))}
 	// The beginning of an HTML page says nothing useful.
-	if text := shorten(string(responseBody), 200); text != "" && text[0] != '<' {
+	if text := oneLinePrefix(string(responseBody), 200); text != "" && text[0] != '<' {
 		fault.What += ": " + text
 	}
 	switch {
@@ -175,7 +175,7 @@ func withoutURL(err error) error {
 	return err
 }
 
-// shorten returns the first characters of text, on one line.
-func shorten(text string, maxLength int) string {
+// oneLinePrefix returns the first characters of text, on one line.
+func oneLinePrefix(text string, maxLength int) string {
 	return strings.Join(strings.Fields(fmt.Sprintf("%.*s", maxLength, text)), " ")
 }

@@ -138,11 +138,11 @@ func TestRequests_MatchManual(t *testing.T) {
 	_, err = target.Writer.Write(t.Context(), fill, []store.Document{teapot, {ID: "43", Version: 3590516402000002}})
 	must(t, err)
 	must(t, target.Writer.DeleteOlder(t.Context(), fill, 3590516201743730))
-	must(t, target.Writer.Try(t.Context(), teapot))
+	must(t, target.Writer.TryWrite(t.Context(), teapot))
 	if got := []string{<-requests, <-requests, <-requests}; !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	must(t, target.Writer.Try(t.Context(), store.Document{}))
+	must(t, target.Writer.TryWrite(t.Context(), store.Document{}))
 	if got := <-requests; !strings.HasSuffix(got, `{"store":"search","try":[]}`) {
 		t.Errorf("got %s, want an empty try", got)
 	}
@@ -187,7 +187,7 @@ func TestWrite_InterpretsResponse(t *testing.T) {
 			if !says(err, test.err) || !says(rejected["1"], test.rejected) || rejected["2"] != nil {
 				t.Errorf("got the error %v and the refusals %v, want %q and %q", err, rejected, test.err, test.rejected)
 			}
-			if err := target.Writer.Try(t.Context(), doc("1", 1)); !says(err, test.err+test.rejected) {
+			if err := target.Writer.TryWrite(t.Context(), doc("1", 1)); !says(err, test.err+test.rejected) {
 				t.Errorf("a try: got %v, want %q", err, test.err+test.rejected)
 			}
 			if err := target.Writer.DeleteOlder(t.Context(), fill, 2); (err == nil) != (test.err+test.rejected == "") {
@@ -229,7 +229,7 @@ func TestPost_TLSAndUnreachableReceiver(t *testing.T) {
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	try := func(ca string) error {
-		return open(t, webhook.Config{URL: server.URL + "/?key=secret", CA: ca}).Writer.Try(t.Context(), store.Document{})
+		return open(t, webhook.Config{URL: server.URL + "/?key=secret", CA: ca}).Writer.TryWrite(t.Context(), store.Document{})
 	}
 	must(t, try(ca))
 	if err := try(""); err == nil || !strings.Contains(err.Error(), "with the CA certificate") {

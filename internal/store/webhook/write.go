@@ -98,8 +98,8 @@ func (r *receiver) DeleteOlder(ctx context.Context, fill string, version int64) 
 	return err
 }
 
-// Try implements store.Writer.
-func (r *receiver) Try(ctx context.Context, doc store.Document) error {
+// TryWrite implements store.Writer.
+func (r *receiver) TryWrite(ctx context.Context, doc store.Document) error {
 	entries := []entry{}
 	if doc.Body != nil {
 		e, err := entryOf(doc)
@@ -116,7 +116,7 @@ func (r *receiver) Try(ctx context.Context, doc store.Document) error {
 }
 
 func (r *receiver) rejectionError(reason string) error {
-	return fmt.Errorf("%s rejects the document: %s", r.host, shorten(reason, 1000))
+	return fmt.Errorf("%s rejects the document: %s", r.host, oneLinePrefix(reason, 1000))
 }
 
 // send encodes and sends a request, and returns the reasons for the documents that the receiver
@@ -135,7 +135,7 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 		// The receiver formats IDs differently, so the document that it meant to reject would count
 		// as stored.
 		if !slices.ContainsFunc(sent, func(e entry) bool { return e.ID == id }) {
-			return nil, r.protocolError(fmt.Sprintf("rejects the document %q, but the request contained no document with that id", shorten(id, 100)))
+			return nil, r.protocolError(fmt.Sprintf("rejects the document %q, but the request contained no document with that id", oneLinePrefix(id, 100)))
 		}
 	}
 	return reasons, err

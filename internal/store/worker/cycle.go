@@ -12,7 +12,7 @@ import (
 // checkCycle returns an error finding if the store's query reads the store's own target, directly
 // or through the targets of other stores. trace is that of the query.
 func (o *Store) checkCycle(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
-	path := o.pathTo(ctx, o.Name, trace, map[string]bool{})
+	path := o.findDependencyPath(ctx, o.Name, trace, map[string]bool{})
 	if path == nil {
 		return nil
 	}
@@ -24,12 +24,13 @@ func (o *Store) checkCycle(ctx context.Context, trace *source.Trace) []kafkasync
 	}}
 }
 
-// pathTo returns the targets through which the query reads the target of the store named goal, or
-// nil if there are none. A store whose query cannot be traced reports that error itself.
-func (o *Store) pathTo(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
+// findDependencyPath returns the targets through which the query reads the target of the store
+// named goal, or nil if there are none. A store whose query cannot be traced reports that error
+// itself.
+func (o *Store) findDependencyPath(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
 	for key := range o.set.open.Range {
 		writer, _ := key.(*Store)
-		table := writer.TargetIn(&o.pipeline)
+		table := writer.TargetTableIn(&o.pipeline)
 		if visited[writer.Name] || !slices.ContainsFunc(trace.Tables, func(d source.Dependency) bool { return d.Table == table }) {
 			continue
 		}
@@ -39,7 +40,7 @@ func (o *Store) pathTo(ctx context.Context, goal string, trace *source.Trace, vi
 			return step
 		}
 		if next, err := writer.Loader.Trace(ctx, source.Query{Table: writer.Table, SQL: writer.Query}); err == nil {
-			if rest := writer.pathTo(ctx, goal, next, visited); rest != nil {
+			if rest := writer.findDependencyPath(ctx, goal, next, visited); rest != nil {
 				return append(step, rest...)
 			}
 		}

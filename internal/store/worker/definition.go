@@ -17,9 +17,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// define opens the target, and builds the store's definition. The address and the credentials are
-// not part of the definition, because they change no document.
-func (o *Store) define(parts Parts) (err error) {
+// buildDefinition opens the target, and builds the store's definition. The address and the
+// credentials are not part of the definition, because they change no document.
+func (o *Store) buildDefinition(parts Parts) (err error) {
 	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query)}
 	if d.Topic, err = topicOf(o.Router, o.Table); err != nil {
 		return err
@@ -90,15 +90,15 @@ func (o *Store) CheckEmbedColumns(ctx context.Context) error {
 
 // Columns returns the columns of the store's query.
 func (o *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
-	return o.Loader.Columns(ctx, o.forTarget(source.Query{Table: o.Table, SQL: o.Query}))
+	return o.Loader.Columns(ctx, o.withTargetEncoding(source.Query{Table: o.Table, SQL: o.Query}))
 }
 
 // documentsOf returns the documents of a query, with the values that the store's target needs.
 func (o *Store) documentsOf(q source.Query) source.Documents {
-	return o.Loader.Documents(o.forTarget(q))
+	return o.Loader.Documents(o.withTargetEncoding(q))
 }
 
-func (o *Store) forTarget(q source.Query) source.Query {
+func (o *Store) withTargetEncoding(q source.Query) source.Query {
 	kind, _ := targets.Find(o.Store.Target.Kind)
 	q.Exact = kind.Exact
 	return q
@@ -108,7 +108,7 @@ func (o *Store) forTarget(q source.Query) source.Query {
 func topicOf(router *route.Router, table string) (string, error) {
 	topics, err := router.Topics([]string{table})
 	for _, t := range topics {
-		if slices.Contains(t.Tables, table) && !router.Unpublished(table) {
+		if slices.Contains(t.Tables, table) && !router.HasNoOwnMessages(table) {
 			return t.Name, nil
 		}
 	}

@@ -61,7 +61,7 @@ func (s *subscription) close() {
 func (l *listener) run(ctx context.Context) {
 	for node := *l.node; ctx.Err() == nil; {
 		bulletin, err := l.poll(ctx, &node)
-		if l.deliver(&bulletin, err != nil); err != nil { // the stores' reports show a lasting error
+		if l.deliverPollResult(&bulletin, err != nil); err != nil { // the stores' reports show a lasting error
 			wait.For(ctx, record.ReportEvery)
 		}
 	}
@@ -86,8 +86,8 @@ func (l *listener) poll(ctx context.Context, node *client.Client) (bulletin reco
 	return bulletin, nil
 }
 
-// deliver passes the result of a poll to the stores.
-func (l *listener) deliver(bulletin *record.Bulletin, failed bool) {
+// deliverPollResult passes the result of a poll to the stores.
+func (l *listener) deliverPollResult(bulletin *record.Bulletin, failed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name, s := range l.stores {
@@ -120,7 +120,7 @@ func (s *subscription) listen(ctx context.Context, news int64, timeout time.Dura
 			s.delivered = polled
 			return false, nil
 		case failed:
-			return false, s.listenAlone(ctx, news, timeout)
+			return false, s.pollSingleStore(ctx, news, timeout)
 		}
 		select {
 		case <-changed:
@@ -132,7 +132,7 @@ func (s *subscription) listen(ctx context.Context, news int64, timeout time.Dura
 	}
 }
 
-func (s *subscription) listenAlone(ctx context.Context, news int64, timeout time.Duration) error {
+func (s *subscription) pollSingleStore(ctx context.Context, news int64, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout+record.ReportEvery)
 	defer cancel()
 	_, err := s.node.Execute(ctx, "/api/stores/"+url.PathEscape(s.store.Name)+"/listen", api.ListenStore{News: news, Timeout: timeout})

@@ -128,7 +128,7 @@ func (o *Set) build(cfg *config.Config, entry config.Store, parts Parts, log *sl
 	}
 	one := &Store{Store: entry, Source: o.sources[p.Name], set: o}
 	one.Documents = one.documentsOf(source.Query{Table: one.Table, SQL: one.Query})
-	if err := one.define(parts); err != nil {
+	if err := one.buildDefinition(parts); err != nil {
 		return nil, err
 	}
 	o.open.Store(one, nil)
@@ -141,7 +141,7 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	if o.Definition.Queue { // a queue loads nothing
 		return nil, nil
 	}
-	if err := o.Prepare(ctx); err != nil {
+	if err := o.ValidateQuery(ctx); err != nil {
 		return nil, err
 	}
 	found, err := o.Findings(ctx)
@@ -153,8 +153,9 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	}), nil
 }
 
-// Prepare returns an error if the database rejects the query, or embed does not fit its columns.
-func (o *Store) Prepare(ctx context.Context) error {
+// ValidateQuery returns an error if the database rejects the query, or embed does not fit its
+// columns.
+func (o *Store) ValidateQuery(ctx context.Context) error {
 	err := o.Documents.Load(ctx, nil, nil)
 	if err == nil {
 		return o.CheckEmbedColumns(ctx)

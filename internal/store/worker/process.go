@@ -53,12 +53,12 @@ func (p *Process) Run(ctx context.Context) error {
 	defer r.stopExcept(nil)
 	var listening sync.WaitGroup
 	defer listening.Wait()
-	r.apply(ctx, p.cfg.Stores)
+	r.applyConfig(ctx, p.cfg.Stores)
 	listening.Go(func() { r.listener.run(ctx) })
 	for {
 		select {
 		case stores := <-p.reloads:
-			r.apply(ctx, stores)
+			r.applyConfig(ctx, stores)
 		case <-ctx.Done():
 			return nil
 		}

@@ -55,8 +55,9 @@ func settingsOf(entry config.Store) settings {
 	return s
 }
 
-// apply starts, stops and restarts the stores that differ from entries. The others keep running.
-func (r *runner) apply(ctx context.Context, entries []config.Store) {
+// applyConfig starts, stops and restarts the stores that differ from entries. The others keep
+// running.
+func (r *runner) applyConfig(ctx context.Context, entries []config.Store) {
 	var names []string
 	wanted := map[string]settings{}
 	for _, entry := range entries {
@@ -65,7 +66,7 @@ func (r *runner) apply(ctx context.Context, entries []config.Store) {
 	r.stopExcept(wanted)
 	for _, entry := range entries {
 		if one := r.running[entry.Name]; one != nil {
-			one.store.Reloaded(names)
+			one.store.NoteConfigReload(names)
 			continue
 		}
 		r.running[entry.Name] = r.start(ctx, entry, names)

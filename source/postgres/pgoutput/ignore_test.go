@@ -9,7 +9,7 @@ import (
 
 type ignoreNameSelector struct{ primaryKeySelector }
 
-func (ignoreNameSelector) Ignored(string, []string) []string {
+func (ignoreNameSelector) IgnoredColumns(string, []string) []string {
 	return []string{"name", "no_such_column"}
 }
 

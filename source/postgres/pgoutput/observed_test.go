@@ -16,9 +16,9 @@ type observingSelector struct{ primaryKeySelector }
 func (observingSelector) Columns(string, []string, []string) ([]string, error) {
 	return []string{"name"}, nil
 }
-func (observingSelector) Key(string, []string) []string                { return []string{"name"} }
-func (observingSelector) OnlyObserved(string) bool                     { return false }
-func (observingSelector) Observed(_ string, columns []string) []string { return columns }
+func (observingSelector) Key(string, []string) []string                           { return []string{"name"} }
+func (observingSelector) IsCapturedOnlyForStores(string) bool                     { return false }
+func (observingSelector) ColumnsReadByStores(_ string, columns []string) []string { return columns }
 
 func TestDecode_ColumnsReadOnlyByStoreQueriesAreOptional(t *testing.T) {
 	// The replica identity lacks the primary key, and the price is no float: a wanted column would

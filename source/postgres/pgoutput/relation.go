@@ -109,7 +109,7 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 			continue
 		}
 		rel.partitions, rel.logsKeys = append(rel.partitions, oid), false
-		if rel.table != nil && len(source.TouchColumns(d.Selector, rel.table.Name))+len(d.observedColumns(rel)) > 0 {
+		if rel.table != nil && len(source.ReferenceColumns(d.Selector, rel.table.Name))+len(d.observedColumns(rel)) > 0 {
 			// table.LacksOld and table.OldUnknown depend on the replica identity of each partition.
 			rel.resolved = false
 		}
@@ -145,7 +145,7 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 	if err != nil {
 		return fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
-	wanted, optional := source.AppendObservedColumns(d.Selector, name, wanted, columns)
+	wanted, optional := source.AppendColumnsReadByStores(d.Selector, name, wanted, columns)
 	rel.columns, rel.last = m.columns, -1
 	types := make([]source.Type, len(wanted))
 	for slot, want := range wanted {
@@ -161,7 +161,7 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 		rel.last = max(rel.last, i)
 	}
 	rel.ignored = ignoredMask(d.Selector, name, columns, primary)
-	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOldValues(rel, source.TouchColumns(d.Selector, name))}
+	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOldValues(rel, source.ReferenceColumns(d.Selector, name))}
 	rel.table.Optional = optional
 	rel.table.OldUnknown = slices.DeleteFunc(d.observedColumns(rel), func(column string) bool { return !d.lacksOldValues(rel, []string{column}) })
 	rel.resolved = true
@@ -171,7 +171,7 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 // observedColumns returns the columns of the relation's table that the queries of stores read. The
 // slice belongs to the caller.
 func (d *Decoder) observedColumns(rel *relation) []string {
-	return slices.Clone(source.ObservedColumns(d.Selector, rel.table.Name, rel.table.Columns))
+	return slices.Clone(source.ColumnsReadByStores(d.Selector, rel.table.Name, rel.table.Columns))
 }
 
 func (m *relationMessage) tableName() string { return source.FullName(m.schema, m.name) }

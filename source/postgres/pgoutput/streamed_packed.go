@@ -151,7 +151,7 @@ func (d *Decoder) predictLayout(m *relationMessage) *layout {
 		identity = d.Catalog.LastKey(m.oid, m.hasColumns)
 	}
 	wanted, err := d.Selector.Columns(m.tableName(), columns, identity)
-	wanted, _ = source.AppendObservedColumns(d.Selector, m.tableName(), wanted, columns)
+	wanted, _ = source.AppendColumnsReadByStores(d.Selector, m.tableName(), wanted, columns)
 	for i, name := range columns {
 		if err != nil || len(identity) == 0 || slices.Contains(wanted, name) {
 			keep[i] = 1

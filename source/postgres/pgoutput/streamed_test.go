@@ -122,7 +122,7 @@ func TestStreamed_ReplaysOnCommit(t *testing.T) {
 	}
 }
 
-func TestStreamed_MutationThatKeepsRolledBackRowsIsDetected(t *testing.T) {
+func TestSuite_DetectsPlantedBugThatKeepsRolledBackRows(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	patch.AssertTestsFail(t, "testdata/kept_savepoint.patch", []string{"."}, "TestStreamed_ReplaysOnCommit")
 }

@@ -91,7 +91,7 @@ func (n *Node) Start(t *testing.T) {
 		Siblings: func() supervisor.Pipelines { return n.Pipelines },
 	})
 	n.Raft = raft
-	n.Operator = &admin.Operator{Peers: raft, Membership: raft, Logger: quiet, Hold: raft.Hold, Pipelines: supervisor.Pipelines{{
+	n.Operator = &admin.Operator{Peers: raft, Membership: raft, Logger: quiet, Hold: raft.HoldLease, Pipelines: supervisor.Pipelines{{
 		Name: n.Name, Status: pipe.Status(), Source: n.Source, Router: &route.Router{}, Supervisor: s, Slotless: n.Slotless,
 		Backfills: &raftstore.Repository{Pipeline: n.Name, Mode: backfill.All, Raft: raft},
 		Captures:  func(string) bool { return n.Captured.Load() }, Mentions: func(string) bool { return n.Captured.Load() },
@@ -197,7 +197,7 @@ func (n *Node) Refused(t *testing.T, o api.Command) *api.Refusal {
 // idRouter turns each change into one message, whose key is the row's id.
 type idRouter struct{ pipeline.Router }
 
-func (idRouter) HasTouches() bool { return false }
+func (idRouter) HasTouchesSetting() bool { return false }
 
 func (idRouter) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	id, err := strconv.Atoi(string(c.New[0].Bytes))

@@ -25,61 +25,63 @@ type Source struct {
 	ReachError        func() error // the result of CheckReachable; may be nil
 }
 
-// Reach implements source.Server.
-func (l *Source) Reach(context.Context) error {
+// CheckReachable implements source.Server.
+func (l *Source) CheckReachable(context.Context) error {
 	if l.ReachError == nil {
 		return nil
 	}
 	return l.ReachError()
 }
 
-// Guard implements source.Server.
-func (l *Source) Guard(_ context.Context, at source.Position, _ time.Time) (source.RetainedLog, error) {
+// CheckLogRetained implements source.Server.
+func (l *Source) CheckLogRetained(_ context.Context, at source.Position, _ time.Time) (source.RetainedLog, error) {
 	if gone := l.GuardFault.Load(); gone != nil {
 		return source.RetainedLog{}, gone
 	}
 	return source.RetainedLog{Bytes: 4096, Data: "log behind " + string(at)}, nil
 }
 
-// KeepWritable implements source.Server.
-func (l *Source) KeepWritable(context.Context, source.Position) error {
+// UnpublishUnwritableTables implements source.Server.
+func (l *Source) UnpublishUnwritableTables(context.Context, source.Position) error {
 	l.KeepWritableCalls.Add(1)
 	return nil
 }
 
-// Uncovered implements source.Server.
-func (l *Source) Uncovered() map[string]error { return nil }
+// CaptureProblems implements source.Server.
+func (l *Source) CaptureProblems() map[string]error { return nil }
 
 // RetainedBytes implements source.Server.
 func (l *Source) RetainedBytes() int64 { return 4096 }
 
-// Withdraw implements source.Server.
-func (l *Source) Withdraw(table string) string { return "ALTER PUBLICATION p DROP TABLE " + table }
+// UnpublishTableSQL implements source.Server.
+func (l *Source) UnpublishTableSQL(table string) string {
+	return "ALTER PUBLICATION p DROP TABLE " + table
+}
 
 // RequireOwnSlot implements source.Server.
 func (l *Source) RequireOwnSlot(context.Context, source.Position) error { return l.ForeignSlot }
 
-// Outdated implements source.Server.
-func (l *Source) Outdated(context.Context) ([]string, error) { return l.OldSlots, nil }
+// DropOldSlotsSQL implements source.Server.
+func (l *Source) DropOldSlotsSQL(context.Context) ([]string, error) { return l.OldSlots, nil }
 
-// Dismantle implements source.Server.
-func (l *Source) Dismantle(ctx context.Context) ([]string, error) {
-	_, err := l.Memory.Dismantle(ctx)
+// DropServerObjects implements source.Server.
+func (l *Source) DropServerObjects(ctx context.Context) ([]string, error) {
+	_, err := l.Memory.DropServerObjects(ctx)
 	return l.Left, err
 }
 
-// HasSlotOf implements source.Server. It needs the positions of both pipelines.
-func (l *Source) HasSlotOf(_ string, at, own source.Position) bool {
+// UsesSlotOfPipeline implements source.Server. It needs the positions of both pipelines.
+func (l *Source) UsesSlotOfPipeline(_ string, at, own source.Position) bool {
 	return l.HasRemovedSlots && at != "" && own != ""
 }
 
-// DismantleRemoved implements source.Server. It finds only the slot of pipeline shop.
-func (l *Source) DismantleRemoved(_ context.Context, pipeline string, at source.Position, covered []source.Coverage) (bool, []string, error) {
+// DropObjectsOfPipeline implements source.Server. It finds only the slot of pipeline shop.
+func (l *Source) DropObjectsOfPipeline(_ context.Context, pipeline string, at source.Position, covered []source.Coverage) (bool, []string, error) {
 	return pipeline == "shop" && at != "" && len(covered) > 0, l.Left, nil
 }
 
-// Seek implements source.Server.
-func (l *Source) Seek(ctx context.Context, from, to source.Position) (bool, error) {
-	skips, err := l.Memory.Seek(ctx, from, to)
+// ValidateSeek implements source.Server.
+func (l *Source) ValidateSeek(ctx context.Context, from, to source.Position) (bool, error) {
+	skips, err := l.Memory.ValidateSeek(ctx, from, to)
 	return skips && !l.SeekSkipsNothing, err
 }

@@ -75,7 +75,7 @@ func TestEvaluate_MissingColumnIsOneProblem(t *testing.T) {
 	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
 	s := api.Status{Pipelines: []api.Pipeline{{
 		Name: "shop", State: "stopped", LastError: lastError("choosing the columns of t: "+what, "", fix),
-		Uncovered: []api.Uncovered{api.UncoveredOf("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
+		Uncovered: []api.Uncovered{api.NewUncoveredTable("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
 	}}}
 	if got := health.Evaluate(&s, time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
 		t.Errorf("got %+v, want one problem, with its fix once", got)

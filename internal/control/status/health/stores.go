@@ -29,7 +29,7 @@ func StoreActivities(s *api.Store) (all []Activity) {
 		all = append(all, a)
 	}
 	switch v := s.Verification; {
-	case v.Runs():
+	case v.IsRunning():
 		a := Activity{Text: "is being verified: " + human.Count(int(v.Checked), "document") + " so far", Share: -1}
 		if s.Documents > 0 {
 			a.Share = min(1, float64(v.Checked)/float64(s.Documents))
@@ -103,7 +103,7 @@ func verificationProblem(s *api.Store) Problem {
 	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted.",
 		api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
 	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: FormatVerification(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
-	if v := s.Verification; record.Withholds(v.Checked+v.Extra, v.Checked, 0) {
+	if v := s.Verification; record.WouldDeleteMost(v.Checked+v.Extra, v.Checked, 0) {
 		p.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + p.Fix
 	}
 	return p
@@ -113,17 +113,17 @@ func verificationProblem(s *api.Store) Problem {
 // Documents that the target rejected do not count, because a repair would not fix them.
 func HasUnrepairedDocuments(s *api.Store) bool {
 	v := s.Verification
-	if v == nil || v.Wrong() <= v.Repaired {
+	if v == nil || v.Differences() <= v.Repaired {
 		return false
 	}
-	return v.Wrong()-v.Repaired > int64(len(s.Refused)) || slices.ContainsFunc(v.Examples, func(id string) bool {
+	return v.Differences()-v.Repaired > int64(len(s.Refused)) || slices.ContainsFunc(v.Examples, func(id string) bool {
 		return !slices.ContainsFunc(s.Refused, func(r record.Refusal) bool { return r.ID == id })
 	})
 }
 
 // FormatVerification formats the result of a verification.
 func FormatVerification(c *record.Counts) string {
-	if c.Wrong() == 0 {
+	if c.Differences() == 0 {
 		return "it matches its query (" + human.Count(int(c.Checked), "document") + " checked)"
 	}
 	text := fmt.Sprintf("%s checked: %s missing, %s different, %s extra",

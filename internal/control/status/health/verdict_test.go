@@ -67,7 +67,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		},
 		{
 			"a table without a key", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.Uncovered{api.UncoveredOf("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
+				p.Uncovered = []api.Uncovered{api.NewUncoveredTable("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
 			})}, "Table public.notes of pipeline shop is not fully published: public.notes has no primary key | ALTER TABLE", 1, false,
 		},
 		{
@@ -78,18 +78,18 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		{
 			"several tables that lack the same", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.Uncovered = []api.Uncovered{
-					api.UncoveredOf("a", errors.New("it is published, and covered once a transaction has ended")),
-					api.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
-					api.UncoveredOf("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
+					api.NewUncoveredTable("a", errors.New("it is published, and covered once a transaction has ended")),
+					api.NewUncoveredTable("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
+					api.NewUncoveredTable("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
 				}
 			})}, "3 tables of pipeline shop are not fully published: for example: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
 		},
 		{
 			"tables that lack different things, and many of them", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.Uncovered{api.UncoveredOf("a", &kafkasync.Fault{What: "a is odd", Fix: "mend a; -- slow"})}
+				p.Uncovered = []api.Uncovered{api.NewUncoveredTable("a", &kafkasync.Fault{What: "a is odd", Fix: "mend a; -- slow"})}
 				for range 2 {
 					for i := range 21 {
-						p.Uncovered = append(p.Uncovered, api.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
+						p.Uncovered = append(p.Uncovered, api.NewUncoveredTable("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
 			})}, "43 tables of pipeline shop are not fully published: for example: a is odd | " +

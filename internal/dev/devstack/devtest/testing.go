@@ -103,8 +103,8 @@ func panicIfTestHangs(t testing.TB) {
 	t.Cleanup(func() { timer.Stop() })
 }
 
-// nearLimit reports whether panicIfTestHangs will end the process within a minute.
-func nearLimit(t testing.TB) bool {
+// isNearTestTimeout reports whether panicIfTestHangs will end the process within a minute.
+func isNearTestTimeout(t testing.TB) bool {
 	end, has := limited.Load(t)
 	return has && time.Until(end.(time.Time)) < time.Minute
 }

@@ -84,7 +84,7 @@ func TestTopic_IsValidAndUnique(t *testing.T) {
 }
 
 // The test runs itself in a child process, where it blocks forever.
-func TestLimit_NamesHungTest(t *testing.T) {
+func TestTimeout_NamesHungTest(t *testing.T) {
 	const child = "DEVTEST_HANGS"
 	devtest.Postgres(t)
 	if os.Getenv(child) != "" {
@@ -102,7 +102,7 @@ func TestLimit_NamesHungTest(t *testing.T) {
 	}
 }
 
-func TestEventually_ReportsProblemBeforeLimit(t *testing.T) {
+func TestEventually_ReportsProblemBeforeTestTimeout(t *testing.T) {
 	const child = "DEVTEST_WAITS"
 	devtest.Postgres(t)
 	if os.Getenv(child) != "" {

@@ -17,7 +17,7 @@ func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) 
 			return
 		}
 		waited := time.Since(began)
-		if waited > limit || nearLimit(t) {
+		if waited > limit || isNearTestTimeout(t) {
 			t.Fatalf("after %s: %s", waited.Round(time.Second), problem)
 		}
 		<-time.After(pollPause(waited))

@@ -27,7 +27,7 @@ func runShared(ctx context.Context, list string, line []string, out io.Writer) (
 	for name := range strings.SplitSeq(list, ",") {
 		components = append(components, devstack.Component(name))
 	}
-	share, err := devstack.StartShare(ctx, components...)
+	share, err := devstack.StartServerSharing(ctx, components...)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ type Group struct {
 	members    []*Member
 	owner      map[rdkafka.PartitionKey]*Member
 	revoking   map[rdkafka.PartitionKey]bool
-	external   map[rdkafka.PartitionKey]bool // owned by an external member: see TakeAway
+	external   map[rdkafka.PartitionKey]bool // owned by an external member: see AssignToExternalMember
 	committed  map[rdkafka.PartitionKey]rdkafka.Position
 }
 
@@ -73,9 +73,9 @@ func (g *Group) PartitionsPerMember() (counts []int) {
 	return counts
 }
 
-// TakeAway reassigns a partition to an external member. If lost is true, that member already owns
-// it, as after the current owner's session timeout.
-func (g *Group) TakeAway(at rdkafka.PartitionKey, lost bool) {
+// AssignToExternalMember reassigns a partition to an external member. If lost is true, that member
+// already owns it, as after the current owner's session timeout.
+func (g *Group) AssignToExternalMember(at rdkafka.PartitionKey, lost bool) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
 	g.external[at] = true
@@ -89,8 +89,9 @@ func (g *Group) TakeAway(at rdkafka.PartitionKey, lost bool) {
 	x.queueEvent(rdkafka.Revoked{Places: []rdkafka.Position{{Topic: at.Topic, Partition: at.Number}}, Lost: lost})
 }
 
-// GiveBack undoes TakeAway, provided that the previous owner has released the partition.
-func (g *Group) GiveBack(at rdkafka.PartitionKey) {
+// ReturnFromExternalMember undoes AssignToExternalMember, provided that the previous owner has
+// released the partition.
+func (g *Group) ReturnFromExternalMember(at rdkafka.PartitionKey) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
 	if g.owner[at] == nil {

@@ -49,8 +49,8 @@ func (g *Group) Join(size int, pass func(point string) error) *Member {
 	return x
 }
 
-// Change calls do while the simulation is locked.
-func (x *Member) Change(do func()) {
+// WithLock calls do while the simulation is locked.
+func (x *Member) WithLock(do func()) {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	do()
@@ -157,12 +157,12 @@ func (x *Member) Poll(limit time.Duration) (event any, err error) {
 	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
-	x.Change(x.noticeExpulsion)
+	x.WithLock(x.noticeExpulsion)
 	event = x.awaitEvent(timer.C)
 	if err := x.pass("Poll, after"); err != nil {
 		return nil, err
 	}
-	x.Change(x.heartbeat)
+	x.WithLock(x.heartbeat)
 	return event, nil
 }
 
@@ -217,7 +217,7 @@ func (x *Member) awaitEvent(limit <-chan time.Time) any {
 }
 
 // Wake implements group.Member.
-func (x *Member) Wake() { x.Change(func() { x.woken = true }) }
+func (x *Member) Wake() { x.WithLock(func() { x.woken = true }) }
 
 // Assign implements group.Holder.
 func (x *Member) Assign(positions []rdkafka.Position) (feeds []group.Feed, err error) {
@@ -274,7 +274,7 @@ func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 	if err := x.pass("Commit, before"); err != nil {
 		return err
 	}
-	x.Change(func() {
+	x.WithLock(func() {
 		x.heartbeat()
 		generation = x.generation
 	})
@@ -287,7 +287,7 @@ func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 	}
 	answer := func() {
 		err := x.commit(positions, generation)
-		x.Change(func() {
+		x.WithLock(func() {
 			if !x.Ignored {
 				x.queueEvent(rdkafka.Committed{Err: err})
 			}

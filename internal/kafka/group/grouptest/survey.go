@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Survey implements group.Offsets.
-func (x *Member) Survey(ctx context.Context, topics []string) (found []group.Partition, err error) {
+// FetchOffsets implements group.Offsets.
+func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []group.Partition, err error) {
 	if !x.roundTrip(ctx.Done()) {
 		return nil, context.Cause(ctx)
 	}
@@ -43,8 +43,8 @@ func (x *Member) Survey(ctx context.Context, topics []string) (found []group.Par
 	return found, err
 }
 
-// At implements group.Offsets.
-func (x *Member) At(ctx context.Context, topic string, partition int32, t time.Time) (at int64, err error) {
+// OffsetAtTime implements group.Offsets.
+func (x *Member) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (at int64, err error) {
 	if !x.roundTrip(ctx.Done()) {
 		return 0, context.Cause(ctx)
 	}
@@ -62,8 +62,8 @@ func (x *Member) At(ctx context.Context, topic string, partition int32, t time.T
 	return at, err
 }
 
-// Fetched implements group.Client.
-func (x *Member) Fetched(topic string, partition int32) int64 {
+// FetchedEndOffset implements group.Client.
+func (x *Member) FetchedEndOffset(topic string, partition int32) int64 {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	f, t := x.Feeds[rdkafka.KeyOf(topic, partition)], x.k.topics[topic]

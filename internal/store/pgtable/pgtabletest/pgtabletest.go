@@ -41,7 +41,7 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 	}, "types")
 	must(t, err)
 	defer func() { must(t, target.Writer.(io.Closer).Close()) }()
-	_, fault := kafkasync.FaultOf(target.Writer.Try(ctx, store.Document{}))
+	_, fault := kafkasync.FaultOf(target.Writer.TryWrite(ctx, store.Document{}))
 	_, sql, _ := strings.Cut(fault.Fix, "\n")
 	_, err = conn.Exec(ctx, sql)
 	must(t, err)
@@ -64,7 +64,7 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 		t.Errorf("%s: got the IDs %.100q, want %.100q", table, got, ids)
 	}
 	// Without versions, the rows look like those of another program, and their keys give the IDs.
-	_, err = conn.Exec(ctx, "TRUNCATE "+route.StatePrefix("copy", name)+"_versions")
+	_, err = conn.Exec(ctx, "TRUNCATE "+route.StoreStateTablePrefix("copy", name)+"_versions")
 	must(t, err)
 	must(t, target.Writer.DeleteOlder(ctx, fill, 2))
 	if got := list(t, target.Reader); len(got) > 0 {
