@@ -3,9 +3,9 @@
 // never overwrites a newer one.
 //
 // A fill is one generation of the documents: the initial load or a reindex. The leader keeps the
-// state of each fill in Raft (package record). A store process reports to the leader (see idle.go for
-// when), and runs the tasks (see fill.tasks) of each fill in the leader's answer. Tasks do not talk
-// to each other: a task reads the last answer, and sends a record.Event.
+// state of each fill in Raft (package record). A store process reports to the leader (see idle.go
+// for when), and runs the tasks (see fill.tasks) of each fill in the leader's answer. Tasks do not
+// talk to each other: a task reads the last answer, and sends a record.Event.
 //
 // A new fill is Record.Next, and moves through these states:
 //

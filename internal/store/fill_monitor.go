@@ -19,7 +19,8 @@ const (
 	checkCost, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
 	// markInterval is how often the watermark is raised. A restored backup is assumed to be older.
 	markInterval = time.Minute
-	// countPause is the minimum time between two counts of a table, as a multiple of their duration.
+	// countPause is the minimum time between two counts of a table, as a multiple of their
+	// duration.
 	countPause = 50
 )
 

@@ -10,7 +10,8 @@
 // A Sink has two goroutines. The caller's goroutine, inside Publish, owns the Sink and hands
 // records to librdkafka, several hundred per call. The watcher runs from Open to
 // Close and polls librdkafka for delivery reports, many in one call, errors and log
-// lines. They share only the window. Each additional producer (see lanes.go) has a watcher too.
+// lines. They share only the window. Each additional producer (see parallel_producers.go) has a
+// watcher too.
 package kafka
 
 import (

@@ -122,8 +122,9 @@ func TestLoad_RejectsOnlyTheBadKeyOrRow(t *testing.T) {
 
 func TestLoad_RejectsASlowRow(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
-		// Each sleep is shorter than 5 s. MySQL's SLEEP wakes every 5 s, which is also the statement
-		// timeout, and misses a timeout that fires while it is awake (Interruptible_wait::wait).
+		// Each sleep is shorter than 5 s. MySQL's SLEEP wakes every 5 s, which is also the
+		// statement timeout, and misses a timeout that fires while it is awake
+		// (Interruptible_wait::wait).
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2)",
 			"CREATE TABLE pauses (t int, seconds int)", "CREATE INDEX pauses_t ON pauses (t)",
 			"INSERT INTO pauses VALUES (1, 0)"+strings.Repeat(", (2, 3)", 20))

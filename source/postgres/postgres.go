@@ -12,10 +12,10 @@
 // the publication when they do fail. Values of unknown types are passed on in the server's text
 // format.
 //
-// Start reading at stream.go, which decodes the WAL with package pgoutput. head.go creates the
-// publication and the slot, open.go starts the stream, and timeline.go resumes after a failover or
-// a loss of WAL. coverage*.go decide which tables are captured, and coverage_skipped.go which rows
-// are skipped. monitor.go monitors the server, and read*.go read rows for backfills. check*.go
+// Start reading at stream.go, which decodes the WAL with package pgoutput. first_start.go creates
+// the publication and the slot, open.go starts the stream, and timeline.go resumes after a failover
+// or a loss of WAL. coverage*.go decide which tables are captured, and coverage_skipped.go which
+// rows are skipped. monitor.go monitors the server, and read*.go read rows for backfills. check*.go
 // implement kafkasync check with the same conditions as a run; provider.go adapts their fixes to
 // managed servers.
 package postgres

@@ -6,9 +6,9 @@ import (
 
 // placement is an item's position in the order of reads. The planner sets it.
 //
-// The examples in plan.go and push.go come from ruleCases in rules_test.go, which runs them on real
-// servers; the names in quotes are those of the cases. The root table is r, with the key id. Guards
-// are shown with the key written as r.id.
+// The examples in plan.go and plan_pushdown.go come from ruleCases in rules_test.go, which runs
+// them on real servers; the names in quotes are those of the cases. The root table is r, with the
+// key id. Guards are shown with the key written as r.id.
 type placement struct {
 	seq        int    // starts at 1; 0 until the item is placed
 	guards     []expr // conditions that a row must satisfy to affect a document

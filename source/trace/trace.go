@@ -5,7 +5,7 @@
 // document changes, there is a first read whose result differs. The rows that led to that read are
 // unchanged, so the database still has them. A lookup (a reverse join from the changed row to the
 // document key) that joins only to earlier reads therefore finds the document, however late it
-// runs. plan.go and push.go give the resulting rules, each with an example.
+// runs. plan.go and plan_pushdown.go give the resulting rules, each with an example.
 //
 // Terms used in this package:
 //   - root table: the store's table, which has one row per document.
@@ -17,10 +17,10 @@
 //   - untraced: without a lookup, so a change to the table triggers a reconciliation pass. That is
 //     slow but never misses a document, so it is the answer to every doubt.
 //
-// The binder (bind*.go) resolves names and expands views. The planner (plan.go, push.go,
+// The binder (bind*.go) resolves names and expands views. The planner (plan.go, plan_pushdown.go,
 // recursive.go) chooses the order of reads. path.go builds a join back to the key for each
-// occurrence, and render.go prints its SQL. mentions.go finds the columns in use without relying on
-// the binder, and root.go checks how result rows relate to the root table.
+// occurrence, and render.go prints its SQL. mentioned_columns.go finds the columns in use without
+// relying on the binder, and root.go checks how result rows relate to the root table.
 package trace
 
 import (

@@ -45,8 +45,8 @@ func (r handoverReason) logText() (problem, successor string, attrs []any) {
 // handover transfers leadership if this node's config file omits captured tables and another node's
 // file omits fewer. The new leader does not transfer it back for the same reason, because only the
 // leader's rules add captured tables. Tables that every file omits, such as those of a pipeline
-// that was removed but not dropped, cause no transfer. handover_reach.go has the other reason for a
-// transfer: unreachable servers.
+// that was removed but not dropped, cause no transfer. handover_unreachable.go has the other reason
+// for a transfer: unreachable servers.
 type handover struct {
 	report   *status.Collector
 	transfer func(ctx context.Context, to string) error

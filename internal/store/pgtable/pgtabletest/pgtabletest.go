@@ -30,7 +30,8 @@ func must(t *testing.T, err error) {
 
 // Copy writes the rows of a table to the table of the same name in the schema copy, which it
 // creates with the SQL that the target prints. It calls inspect with the reasons for the rejected
-// rows, by ID. Afterwards it checks that the target finds each row by its key, and deletes the rows.
+// rows, by ID. Afterwards it checks that the target finds each row by its key, and deletes the
+// rows.
 func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, conn *pgx.Conn, inspect func(rejected map[string]error)) {
 	t.Helper()
 	ctx, q := t.Context(), source.Query{Table: table, Exact: true}
