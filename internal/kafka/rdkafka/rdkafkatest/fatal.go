@@ -3,8 +3,9 @@
 package rdkafkatest
 
 // #include "../librdkafka.h"
-// static void raise_fatal(void *rk, int code) { rd_kafka_test_fatal_error(rk, code, "injected by a
-// test"); }
+// static void raise_fatal(void *rk, int code) {
+//   rd_kafka_test_fatal_error(rk, code, "injected by a test");
+// }
 import "C"
 
 import (
