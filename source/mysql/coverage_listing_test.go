@@ -140,6 +140,10 @@ func TestCoverage_GapForTablesRestoredFromDump(t *testing.T) {
 	db := newDatabase(t, ownServer(t, "MySQL", nil), "CREATE TABLE t (id int PRIMARY KEY)")
 	tables := columns{"t": nil, "restored": nil}
 	p := db.follow(t, db.open(t, db.selector(tables)))
+	// Open returns when the dump request is sent. The server compares the request with gtid_purged
+	// later, and would refuse it after the restore. A first change shows that the server accepted.
+	db.run(t, "INSERT INTO t VALUES (0)")
+	p.wants(t, "t c id=0")
 	// The table appears with its row: a listing between a CREATE TABLE and an INSERT would find it
 	// empty, and an empty table has no gap.
 	db.run(t, "SET sql_log_bin = 0", "SET GLOBAL gtid_purged = '+3e11fa47-71ca-11e1-9e33-c80aa9429562:1-5'", "INSERT INTO t VALUES (1)",
