@@ -57,7 +57,7 @@ func classifyError(err error, doing string) error {
 
 // oneLineError formats an error on one line; pgx puts each connection attempt on its own.
 // Uninformative attempts are omitted (see relevantAttempts).
-type oneLineError struct{ err error } //nolint:errname // a wrapper, named after its effect
+type oneLineError struct{ err error }
 
 func (e oneLineError) Error() string {
 	text := joinLines(e.err.Error())

@@ -93,11 +93,11 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 }
 
 // ViewFault returns the Fault for a store whose table is a view.
-func ViewFault(visibility *Relation) error {
+func ViewFault(view *Relation) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: visibility.Name + " is a view, and the WAL or binlog records changes only for tables",
+		Class: kafkasync.Wait, What: view.Name + " is a view, and the WAL or binlog records changes only for tables",
 		Fix: "set the store's table to the underlying table that has one row per document, " +
-			"and set the store's query to SELECT * FROM " + visibility.SQL,
+			"and set the store's query to SELECT * FROM " + view.SQL,
 	}
 }
 

@@ -117,7 +117,7 @@ func (e postgresEngine) check(ctx context.Context, sel source.Selector, o CheckO
 
 func (postgresEngine) hasSlots() bool { return true }
 
-// CleanupStatements returns the statements that drop the slot and the publication of a pipeline
+// CleanupSQL returns the statements that drop the slot and the publication of a pipeline
 // whose last position was at. It returns none unless that is a Postgres position.
 func CleanupSQL(pipeline string, at source.Position) []string {
 	return postgres.CleanupStatements(pipeline, at)

@@ -22,10 +22,10 @@ func (s *draftStore) checkTargetTable(ctx context.Context, cfg config.Config, p 
 	target.Set("table", targets.StarterSchema+"."+s.Name)
 	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target, Embed: s.Embed.configs()}}
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
-	defer opened.Close(ctx)
 	if err == nil {
 		err = opened.All[0].Target.Writer.TryWrite(ctx, sampleVectors(ctx, &opened.All[0]))
 	}
+	opened.Close(ctx) // also after an error: the source may be open
 	if err == nil {
 		return nil
 	}
