@@ -42,7 +42,8 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	// Unreachable is set if no server has responded, so another node may succeed where this one
 	// fails.
 	Unreachable bool `json:"-"`
-	// SQL holds the statements in Fix that are safe to run without a decision: see Finding.SQL.
+	// SQL holds the statements in Fix (the suggested remedy) that are safe to run without an
+	// operator's decision: see Finding.SQL.
 	SQL string `json:"-"`
 }
 

@@ -6,8 +6,8 @@ type Severity string
 // The severities of a finding.
 const (
 	SeverityError Severity = "error" // the pipeline would not start, or would lose data
-	// SeverityWarning means that the pipeline runs, but a failure would do more harm than
-	// necessary.
+	// SeverityWarning means that the pipeline can run, but is set up so that a later failure would
+	// do more harm than necessary.
 	SeverityWarning Severity = "warning"
 	SeverityOK      Severity = "ok" // the check passed
 )
@@ -21,12 +21,13 @@ type Finding struct {
 	What     string   `json:"what"`          // "the topic products does not exist"
 	Why      string   `json:"why,omitempty"` // the consequence
 	Fix      string   `json:"fix,omitempty"` // one command, or what to change in the config file
-	// SQL holds the statements in Fix that are safe to run without a decision, each ending in a
-	// semicolon. 'kafkasync init' lists them.
+	// SQL holds the statements in Fix (the suggested remedy) that are safe to run without an
+	// operator's decision, each ending in a semicolon. 'kafkasync init' lists them.
 	SQL string `json:"-"`
 }
 
-// FindingOf converts an error to a Finding. The Risk of a Fault becomes its Why.
+// FindingOf converts an error to a Finding, the result of a server check. If the error is a Fault,
+// its Risk field becomes Finding.Why.
 func FindingOf(id string, err error) Finding {
 	doing, fault := FaultOf(err)
 	return Finding{ID: id, Severity: SeverityError, What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix, SQL: fault.SQL}

@@ -54,9 +54,10 @@ type Message struct {
 	Delay   time.Duration
 	Delayed time.Duration // on a delay message: the delay that has passed; else 0
 
-	// Sweep is set only on the message that ends the backfill of a whole table, and 0 on all
-	// others. The backfill has sent each existing row with a Seq above Sweep. So a row that a
-	// consumer's store holds with a lower Seq may be deleted, and should be checked.
+	// Sweep is a sequence number that lets consumers purge deleted rows. It is set only on the
+	// message that ends the backfill (snapshot) of a whole table, and 0 on all others. The backfill
+	// has sent each existing row with a Seq above Sweep. So a row that a consumer has stored with a
+	// lower Seq may no longer exist in the database, and should be checked.
 	Sweep int64
 	// For names the consumer that a backfill is meant for; all others skip the message. "" means
 	// all consumers.

@@ -19,7 +19,8 @@ const defaultBackfillRate = 20000
 // and producing the same records without a database.
 func (b *bench) compareBackfills(ctx context.Context, round int, r *result) error {
 	name := fmt.Sprintf("all %d rows that exist", b.o.rows)
-	// Otherwise the node would first read what was written while other programs were measured.
+	// Otherwise the node would first read the WAL or binlog that was written while other programs
+	// were measured.
 	if err := b.skipReadersToLogEnd(ctx); err != nil {
 		return err
 	}
@@ -72,7 +73,7 @@ func (b *bench) readIDs(ctx context.Context) (s sample, err error) {
 }
 
 // measureBackfill makes a node publish the whole table, and measures from the first row to the
-// sweep after the last one.
+// end-of-backfill message that follows the last row.
 func (b *bench) measureBackfill(ctx context.Context) (s sample, err error) {
 	run, err := b.start(ctx, b.program)
 	if err != nil {

@@ -35,11 +35,11 @@ type database interface {
 	senderThreadID(ctx context.Context, pipeline string) (tid int, err error)
 	// endReaders returns once the server no longer streams to any stopped node.
 	endReaders(ctx context.Context) error
-	// resumesAfter reports whether the next node would start decoding after target, given that the
-	// checkpoint has reached target.
+	// resumesAfter reports whether a restarted kafkasync would start decoding the WAL or binlog
+	// after the position target, given that its checkpoint has reached target.
 	resumesAfter(ctx context.Context, target logPosition) (bool, error)
-	// discardOldLog discards the existing log: no baseline reader gets it, and the server may
-	// remove it.
+	// discardOldLog discards the existing WAL or binlog: a baseline reader such as pg_recvlogical
+	// will not get it, and the server may remove it.
 	discardOldLog(ctx context.Context) error
 	// readIDs reads the id of every row of the table in one statement, and discards it.
 	readIDs(ctx context.Context) error
@@ -53,7 +53,8 @@ type session interface {
 	close(ctx context.Context) error
 }
 
-// names holds names for the report, and values for the headers of a message.
+// names holds the database's name for the report, and the values of the message headers that differ
+// between database systems.
 type names struct {
 	server     string // in the report
 	table, pos string // the values of the headers

@@ -157,7 +157,7 @@ func (b *bench) warmDebezium(ctx context.Context, p *publishing) error {
 		return err
 	}
 	last := before
-	// until a change arrives, and no more follow for a second
+	// Poll until a change has arrived in Kafka, and no more have followed for a second.
 	err = pollEvery(ctx, time.Second, func() (bool, error) {
 		now, err := b.countTopicRecords(ctx, p.topic)
 		if err == nil && now == before {

@@ -97,8 +97,8 @@ func (b *bench) measureLatency(
 	return l, err
 }
 
-// measureParentRowLatency measures the latency of the product messages that a change to a child
-// table causes (the touches setting).
+// measureParentRowLatency measures the time from a change to a child table until the message that
+// republishes its parent row, a product (the touches setting).
 func (b *bench) measureParentRowLatency(ctx context.Context, table string) (l latency, err error) {
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)
@@ -155,7 +155,8 @@ func occupyCores(ctx context.Context, _ process) error {
 	return nil
 }
 
-// consume records when each message arrives. It sends to warm for each message of warmUp.
+// consume records when each message arrives. It signals the channel warm for each message about the
+// row that warmUp changes.
 func (b *bench) consume(ctx context.Context, topic string, t *timestamps, warm chan<- struct{}) error {
 	return tail.Run(ctx, tail.Options{Brokers: []string{b.kafka.Brokers()}, Topic: topic}, func(m kafkasync.Message) error {
 		if m.Op == kafkasync.Refreshed {

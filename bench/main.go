@@ -24,7 +24,7 @@ import (
 	"time"
 )
 
-// options holds the command-line flags, which parse documents.
+// options holds the command-line flags, which parseFlags documents.
 type options struct {
 	rows, txs, rounds, rate int
 	products                int

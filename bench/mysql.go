@@ -151,7 +151,7 @@ type mysqlSession struct{ conn *client.Conn }
 
 // exec runs a statement. If ctx ends meanwhile, it closes the connection.
 func (s mysqlSession) exec(ctx context.Context, sql string) error {
-	// makes the statement fail
+	// Closing the socket makes the running statement fail.
 	stop := context.AfterFunc(ctx, func() { _ = s.conn.Conn.Conn.Close() })
 	_, err := s.conn.Execute(sql)
 	if !stop() {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The parts of a round, in their order.
+// The names of the benchmarks ("parts") that run in each round, in their order.
 const (
 	partReaders  = "readers"
 	partCommit   = "commit"
@@ -16,7 +16,7 @@ const (
 	partLatency  = "latency"
 )
 
-// part is a measurement that is taken in each round.
+// part is one named benchmark, which runs once in each round.
 type part struct {
 	name    string
 	measure func(b *bench, ctx context.Context, round int, r *result) error
@@ -39,7 +39,7 @@ func partNames() []string {
 	return append(names, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts)
 }
 
-// parts returns the parts of a round that the options do not exclude.
+// parts returns the per-round benchmarks that the command-line flags do not exclude.
 func (o options) parts() []part {
 	var parts []part
 	for _, p := range allParts() {
@@ -54,7 +54,7 @@ func (o options) selectsPart(name string) bool {
 	return o.only == "" || slices.Contains(strings.Split(o.only, ","), name)
 }
 
-// measuresPart reports whether a part is measured.
+// measuresPart reports whether the named benchmark runs with these command-line flags.
 func (o options) measuresPart(name string) bool {
 	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
 		return o.selectsPart(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
@@ -64,12 +64,13 @@ func (o options) measuresPart(name string) bool {
 
 func (o options) hasStores() bool { return o.hasSingleStorePart() || len(o.manyStoresParts()) > 0 }
 
-// hasSingleStorePart reports whether a part with a single store is measured.
+// hasSingleStorePart reports whether the flags select a benchmark of a single store (an index or
+// table that is kept in sync with a query).
 func (o options) hasSingleStorePart() bool {
 	return o.measuresPart(partStores) || o.measuresPart(partEdits) || o.measuresPart(partBackground) || o.measuresPart(partEmbeddings)
 }
 
-// compare measures all parts and returns the report.
+// compare runs all selected benchmarks and returns the report.
 func (b *bench) compare(ctx context.Context) (string, error) {
 	about, err := b.describeEnvironment(ctx)
 	if err != nil {
@@ -94,8 +95,8 @@ func (b *bench) compare(ctx context.Context) (string, error) {
 	return r.markdown() + table + stores, err
 }
 
-// measureRounds measures the parts of each round. Each round begins with the bare producer, which
-// the others are compared with.
+// measureRounds runs the benchmarks of each round. Each round begins with the baseline, a Kafka
+// producer without a database, which the others are compared with.
 func (b *bench) measureRounds(ctx context.Context, r *result) error {
 	for _, p := range b.publishers() {
 		r.programs = append(r.programs, p.name)
@@ -119,8 +120,8 @@ func (b *bench) measureRounds(ctx context.Context, r *result) error {
 	return nil
 }
 
-// runWarmUpRound runs the parts once as a warm-up. Streaming sends Kafka other requests than bulk
-// producing does, and the JVM takes a core from everything else while it compiles their code.
+// runWarmUpRound runs the benchmarks once as a warm-up. Streaming sends Kafka other requests than
+// bulk producing does, and the JVM takes a core from everything else while it compiles their code.
 func (b *bench) runWarmUpRound(ctx context.Context) error {
 	for _, p := range b.o.parts() {
 		if p.name != partCommit {
@@ -133,11 +134,11 @@ func (b *bench) runWarmUpRound(ctx context.Context) error {
 	return nil
 }
 
-// commitToLast is the workload of the part commit.
+// commitToLast is the report label of the benchmark "commit", which times a bulk UPDATE.
 const commitToLast = "one UPDATE, from its COMMIT to the last message"
 
-// compareCommit measures what a user waits for after a bulk UPDATE that a running program follows:
-// from COMMIT to the last message.
+// compareCommit measures, for each CDC program, the time from the COMMIT of a bulk UPDATE until its
+// last message is in Kafka. The program is already streaming when the UPDATE starts.
 func (b *bench) compareCommit(ctx context.Context, round int, r *result) error {
 	return b.forEachPublisherRotated(round, func(p publisher) error {
 		s, err := b.measureBulkUpdate(ctx, p)

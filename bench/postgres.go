@@ -188,7 +188,8 @@ func (p *postgres) endReaders(context.Context) error { return nil }
 // resumesAfter nudges the slot's restart_lsn forward, and reports whether it is past target. The
 // confirmed position is not enough, because decoding starts at restart_lsn, which may still precede
 // a large transaction that was just confirmed. A CHECKPOINT logs the running transactions, and
-// restart_lsn advances once the reader confirms a later position: that of the mark.
+// restart_lsn advances once the reader confirms a later position: that of the transaction that
+// writeMarkerRow commits.
 func (p *postgres) resumesAfter(ctx context.Context, target logPosition) (past bool, err error) {
 	if err := p.checkpoint(ctx); err != nil {
 		return false, err
@@ -243,7 +244,7 @@ func (p *postgres) removePipeline(ctx context.Context, pipeline string) error {
 }
 
 // runRecvlogical measures pg_recvlogical, which exits when it reads the first position past end:
-// that of the mark.
+// that of the transaction that writeMarkerRow has committed.
 func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sample, err error) {
 	cmd := p.server.Command(ctx, "pg_recvlogical", "-d", p.server.URL(databaseName), "--slot", recvlogicalSlot, "--start", "--no-loop",
 		"--endpos", end.lsn(), "-o", "proto_version=1", "-o", "publication_names="+slotOf(databaseName), "-f", "/dev/null")
@@ -282,8 +283,9 @@ func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sampl
 			s.others = now - busy - s.cpu - s.sender
 			return s, err
 		case <-tick.C:
-			// Sample both values while the processes run. The peak that the kernel reports after
-			// the exit would include this process's memory from before the exec.
+			// Sample the walsender's CPU time and pg_recvlogical's memory while they run. The peak
+			// memory that the kernel reports after the exit would include this process's memory
+			// from before the exec.
 			s.sender = max(s.sender, walSenderCPUTime(server)-before)
 			if peak, err := peakMemory(cmd.Process.Pid); err == nil {
 				s.peak = peak

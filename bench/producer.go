@@ -17,7 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// sameRecords is the workload of the bare producer.
+// sameRecords is the report label of the baseline that produces the same records as kafkasync,
+// without reading a database.
 const sameRecords = "same records, no database"
 
 // compareProducer measures how fast Kafka accepts the records of the bulk UPDATE on this machine:

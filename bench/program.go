@@ -20,8 +20,8 @@ import (
 // token is the http.token of the measured node, which starting a backfill needs.
 const token = "bench"
 
-// noDelay is the delay of all messages. They carry the usual delay header, but no delay message is
-// due during the run.
+// noDelay is a redelivery delay so long that no message is sent a second time during the run. The
+// messages still carry the usual delay header.
 const noDelay = 6 * time.Hour
 
 const configText = `
@@ -59,8 +59,8 @@ func (b *bench) build(ctx context.Context) (binary string, err error) {
 	return binary, nil
 }
 
-// configure writes the config file of a node with its own data directory and pipeline. notes is a
-// table whose rows touch products, or "" for none.
+// configure writes the config file of a node with its own data directory and pipeline. notes names
+// a child table whose changes republish the parent row in products, or is "" for none.
 func (b *bench) configure(ctx context.Context, pipeline, topic, notes string) (*program, error) {
 	p := &program{binary: b.binary, file: filepath.Join(b.dir, pipeline+".yaml"), log: filepath.Join(b.dir, pipeline+".log"), parsePosition: b.db.parsePosition}
 	var err error

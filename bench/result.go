@@ -142,7 +142,8 @@ func (r *result) writeReadersTable(text *strings.Builder) {
 	}
 }
 
-// baselineOf returns the baseline of a line, or nil.
+// baselineOf returns the baseline that l is compared with: pg_recvlogical or a plain read of all
+// ids, on the same workload. It returns nil if there is none.
 func (r *result) baselineOf(l *line) *line {
 	return cmp.Or(r.line(l.workload, recvlogical), r.line(l.workload, idsAlone))
 }
@@ -151,7 +152,8 @@ func (r *result) writeRow(text *strings.Builder, l *line) {
 	rates := sortedValues(l.samples, sample.rate)
 	fmt.Fprintf(text, "| %s | %s | %.0f (%.0f to %.0f) |", l.workload, l.reader, medianOfSorted(rates), rates[0], rates[len(rates)-1])
 	r.writeRatioCell(text, l, r.baselineOf(l))
-	// Only for the same records, so not for the transactions of one row.
+	// Compare with the bare producer only if both wrote the same number of records, which excludes
+	// the workload of single-row transactions.
 	if p := r.line(sameRecords, bareProducer); p != nil && p != l && l.samples[0].rows == p.samples[0].rows {
 		r.writeRatioCell(text, l, p)
 	} else {
@@ -200,7 +202,8 @@ func writeLatencyTable(text *strings.Builder, rounds []latency, meanwhile string
 	fmt.Fprintf(text, "\n\n%d messages a round; the CPU is that of one core.\n", rounds[0].messages)
 }
 
-// measure is a column of the comparison with other programs.
+// measure is one metric, and its column, in the table that compares kafkasync with competing
+// programs.
 type measure struct {
 	title, format string
 	of            func(r *result, program string) []float64 // one value for each round

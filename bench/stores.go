@@ -15,15 +15,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// partStores runs after the rounds of the other parts, because its search engine would compete with
-// them for CPU.
+// partStores names the benchmark of syncing a query to OpenSearch. It runs after the rounds of the
+// other benchmarks, because OpenSearch would compete with them for CPU.
 const partStores = "stores"
 
-// partEdits is the subset of partStores that makes edits during a bulk change and a reindex. It is
-// quick enough for millions of products.
+// partEdits names the subset of the "stores" benchmark that measures the latency of single-row
+// updates during a bulk UPDATE and a reindex. It is quick enough for millions of products.
 const partEdits = "edits"
 
-// minProducts gives each category a product, and the latency some samples.
+// minProducts is the smallest number of products that gives each category a product, and the
+// latency measurement some samples.
 const minProducts = 200
 
 // shopTables creates %d products in 100 categories, with 2.5 variants each.
@@ -54,7 +55,7 @@ const stockTable = `
 const stockQuery = `SELECT p.id, p.name, ` +
 	`(SELECT sum(s.quantity) FROM variants v JOIN stock s ON s.variant_id = v.id WHERE v.product_id = p.id) AS stock FROM products p`
 
-// The lines of the report.
+// The row labels of the report table.
 const (
 	fillRate     = "first fill, documents/s"
 	variantP50   = "from COMMIT of a variant to its product's document, p50 ms"
@@ -66,16 +67,17 @@ const (
 	otherMemory  = "beside it, that of the node or of Redis, MB"
 )
 
-// figures holds the measurements of one side in one round, by report line.
+// figures holds the values that one scenario measured in one round, by the report's row label.
 type figures map[string]float64
 
-// side is a column of the report.
+// side is one measured scenario, such as kafkasync or a baseline, and a column of the report.
 type side struct {
 	name    string
 	measure func(context.Context, *shop) (figures, error)
 }
 
-// shop is a database and an index that one side has to itself for one round.
+// shop is a test database of products and a search index, which one benchmark scenario has to
+// itself for one round.
 type shop struct {
 	postgresSession
 	index
@@ -117,7 +119,7 @@ func (b *bench) storeReportColumns() []side {
 	return sides
 }
 
-// compareStores measures the parts that need OpenSearch, and returns their report.
+// compareStores measures the benchmarks that need OpenSearch, and returns their report.
 func (b *bench) compareStores(ctx context.Context) (report string, err error) {
 	b.progressf("starting OpenSearch")
 	engine, err := devstack.StartOpenSearchWith(ctx, "-Xms1g -Xmx1g")
@@ -140,8 +142,8 @@ func (b *bench) compareStores(ctx context.Context) (report string, err error) {
 	return report, nil
 }
 
-// compareIndexers measures all sides in each round, and returns the report. Round 0 only warms up
-// the JVMs of Kafka and OpenSearch.
+// compareIndexers measures all scenarios in each round, and returns the report. Round 0 only warms
+// up the JVMs of Kafka and OpenSearch.
 func (b *bench) compareIndexers(ctx context.Context, engine *devstack.OpenSearch) (string, error) {
 	sides := b.storeReportColumns()
 	rounds := make([][]figures, len(sides))
@@ -206,7 +208,7 @@ type indexer struct {
 	alive       func() error
 	end         func() error
 
-	// Only kafkasync has these.
+	// These fields are set only if the indexer is kafkasync.
 	node    *program
 	command func(ctx context.Context, args ...string) *exec.Cmd
 }
@@ -302,8 +304,8 @@ func (s *shop) measureCategoryRename(ctx context.Context, p *indexer, f figures)
 	return nil
 }
 
-// storesReport returns a table with a column for each side. rounds has the figures of each side,
-// round by round.
+// storesReport returns a table with a column for each scenario in sides. rounds has the measured
+// values of each scenario, round by round.
 func storesReport(products int, sides []side, rounds [][]figures) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\nA store of %d products in OpenSearch. In brackets, kafkasync's figure divided by this one: the median of the rounds' ratios.\n\n| |", products)
@@ -334,7 +336,7 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 	return text.String()
 }
 
-// storeLine is a line of the report, with the format of its figures.
+// storeLine is a row of the report table: its label and the printf format of its values.
 type storeLine struct{ name, format string }
 
 func storeReportRows() []storeLine {

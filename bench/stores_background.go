@@ -12,11 +12,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// partBackground times a whole background pass. At 1% that is slow, so the part runs only if -only
-// names it.
+// partBackground names the benchmark that times one background reconciliation, which compares all
+// documents with the database. Throttled to 1% of the time that is slow, so the benchmark runs only
+// if -only names it.
 const partBackground = "background"
 
-// The lines of its report.
+// The row labels of the background reconciliation report.
 const (
 	passTime    = "a background pass, s"
 	passWork    = "its work by its own account, s"
@@ -24,7 +25,8 @@ const (
 	serverShare = "statement time in Postgres and search time in OpenSearch, % of the time"
 )
 
-// backgroundScenarios returns a column for each value of -shares.
+// backgroundScenarios returns a scenario for each value of the flag -shares, the percentages of
+// time that background reconciliation may take.
 func (b *bench) backgroundScenarios() (sides []side) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
 		setup := storeSetup{delay: noDelay, backgroundShare: share}
@@ -33,7 +35,8 @@ func (b *bench) backgroundScenarios() (sides []side) {
 	return sides
 }
 
-// measureBackgroundReconcile waits for the store's first background pass.
+// measureBackgroundReconcile waits for the store's first background comparison of all documents
+// with the database, and records its duration and cost.
 func (s *shop) measureBackgroundReconcile(ctx context.Context, p *indexer, f figures) error {
 	before, err := s.serverBusyTime(ctx)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
 )
 
-// partEmbeddings measures the initial load with a provider that answers at once. It runs only if
-// -only names it.
+// partEmbeddings names the benchmark of an initial load with vector embeddings, from a provider
+// that answers at once. It runs only if -only names it.
 const partEmbeddings = "embeddings"
 
 // The row labels of partEmbeddings's report.
@@ -26,7 +26,7 @@ const (
 
 const (
 	smallVectors, largeVectors = 384, 3072
-	// largeShare means that one in this many products gets a large vector.
+	// largeShare divides the number of products in the scenario with large vectors.
 	largeShare = 8
 )
 

@@ -37,7 +37,7 @@ stores:
   - {name: search, table: public.products, query: %[7]q, %[11]s%[8]s}
 `
 
-// storeSetup is a way to run kafkasync.
+// storeSetup holds the kafkasync settings that differ between the benchmark scenarios.
 type storeSetup struct {
 	embedded bool          // use kafka: embedded, where the node starts the store process
 	delay    time.Duration // of the delay messages

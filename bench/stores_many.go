@@ -15,13 +15,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// These parts run one node with many stores, whose queries all join the same table.
+// These benchmarks run one node with many stores, whose queries all join the same table.
 const (
 	partMany     = "many"
 	partRestarts = "restarts"
 )
 
-// The lines of the report of partMany.
+// The row labels of the report of the benchmark with many stores.
 const (
 	loadTime        = "from the start until all stores are loaded, s"
 	loadCPU         = "kafkasync's CPU time until then, s"
@@ -34,7 +34,8 @@ const (
 	manyWait        = "`store wait` for one store after one edit, p50 ms"
 )
 
-// The lines of the report of partRestarts, after the name of the signal.
+// The row labels of the restart benchmark's report. Each is appended to the name of the signal that
+// stopped the node.
 const (
 	restartStop    = ": until the process has exited, s"
 	restartArrived = ": from the start until one change per store has arrived, s"
@@ -74,7 +75,8 @@ func (o options) checkManyStoresFlags() error {
 	return errors.Join(manyErr, restartErr)
 }
 
-// manyStoresPart is partMany or partRestarts.
+// manyStoresPart describes a benchmark with many stores on one node: steady state (partMany) or
+// restarts (partRestarts).
 type manyStoresPart struct {
 	name, title, sizes string
 	backfillRate       string // "" for the default
@@ -106,7 +108,8 @@ func (o options) manyStoresParts() []manyStoresPart {
 	}, func(p manyStoresPart) bool { return !o.measuresPart(p.name) })
 }
 
-// compareManyStores measures a part for each size and broker, and returns the report.
+// compareManyStores runs the benchmark p for each number of stores and kind of broker, and returns
+// the report.
 func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSearch, p manyStoresPart) (string, error) {
 	sizes, err := parseSizes(p.sizes)
 	if err != nil {
@@ -150,7 +153,8 @@ func manyStoresReport(p manyStoresPart, columns []string, results [][]figures) s
 	return text.String()
 }
 
-// measureSteadyState measures the idle stores, and then single changes.
+// measureSteadyState measures the resource usage of idle stores, and then the latency of single-row
+// changes.
 func (f *manyStores) measureSteadyState(ctx context.Context, got figures) error {
 	const span = 30 * time.Second
 	if err := sleep(ctx, settleTime); err != nil {
@@ -192,7 +196,7 @@ func (f *manyStores) measureEdits(ctx context.Context, got figures) (err error) 
 		took = append(took, time.Since(committed))
 	}
 	got[manyEdit] = milliseconds(percentile(slices.Sorted(slices.Values(took)), 50))
-	// Row 1 of every table belongs to user 2.
+	// Row 1 of every table joins user 2, so this update changes one document in every store.
 	const shared = "UPDATE users SET name = 'user %s' WHERE id = 2"
 	if err := errors.Join(sleep(ctx, settleTime), f.exec(ctx, fmt.Sprintf(shared, "first"))); err != nil {
 		return fmt.Errorf("editing a row that all stores read: %w", err)

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// The lines of the report that only kafkasync has.
+// The labels of the report rows that are measured only for kafkasync.
 const (
 	idleCPU         = "idle, node and store together, % of a core"
 	waitP50         = "`store wait` after one change, p50 ms"
@@ -32,7 +32,8 @@ const (
 	stockWrites     = "documents written, to the documents that these rows belong to"
 )
 
-// shortDelay is long enough for a store to write a quarter of its documents.
+// shortDelay is the time after which each message is sent a second time. It is long enough for a
+// store to write a quarter of its documents before the repeats arrive.
 const shortDelay = 10 * time.Second
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -140,7 +141,8 @@ func (s *shop) slowestEdit(ctx context.Context, p *indexer, done func() (bool, e
 	return slowest, err
 }
 
-// raisePrices raises all prices above a floor.
+// raisePrices raises all product prices above the amount floor, so that a search can count the
+// updated documents.
 func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err error) {
 	c = bulkChange{query: fmt.Sprint("price:>=", floor), documents: s.products}
 	if c.writesBefore, err = s.countWrites(ctx); err != nil {
@@ -169,8 +171,9 @@ func (s *shop) measureEditsDuringBulk(ctx context.Context, p *indexer, f figures
 	if err != nil {
 		return err
 	}
-	// The pipeline is serial, so the first edit arrives no sooner than Kafka has the bulk. It is an
-	// INSERT, because the bulk's own message for an existing product could load the edit earlier.
+	// The pipeline publishes in commit order, so this edit arrives only after Kafka has all
+	// messages of the bulk UPDATE. The edit is an INSERT: with an existing product, the bulk
+	// UPDATE's message for that product could make the store load the edit earlier.
 	const insert = "INSERT INTO products (name, id, price) VALUES ('%s', %d, 0)"
 	if f[bulkFirstEdit], err = s.measureEdit(ctx, p, insert, s.products+1); err != nil {
 		return err
@@ -225,8 +228,8 @@ func (s *shop) measureEngineWorkAfter(ctx context.Context, p *indexer, pause tim
 	return engineWork{writes, cpu}, errors.Join(err, cpuErr)
 }
 
-// measureDelayMessageCost changes a quarter of the prices, and measures the work of the engine for
-// the first messages and for the delay messages.
+// measureDelayMessageCost changes a quarter of the prices, and measures the search engine's work
+// for the original messages and for their delayed second copies.
 func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f figures) error {
 	// lets the engine merge the segments of the initial load
 	before, err := s.measureEngineWorkAfter(ctx, p, shortDelay/2)
@@ -238,7 +241,8 @@ func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f figure
 		return fmt.Errorf("changing prices: %w", err)
 	}
 	committed := time.Now()
-	// Merges and garbage collection follow the writes, and belong to the first messages.
+	// Segment merges and garbage collection follow the writes. Wait for them, so that they count as
+	// the cost of the original messages and not of the delayed copies.
 	first, err := s.measureEngineWorkAfter(ctx, p, shortDelay-time.Second)
 	if err != nil {
 		return err

@@ -12,7 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// partTable compares a store whose target is a table of the same database with a materialized view.
+// partTable names the benchmark that compares a materialized view with a table of the same database
+// that kafkasync keeps in sync with the same query.
 const partTable = "table"
 
 // copyTable creates an empty table for the rows of shopQuery.

@@ -35,16 +35,18 @@ type Config struct {
 	// prefix of consumer groups and of everything that the program creates; default kafkasync
 	Name    string
 	DataDir string // Raft log and snapshots, in a subdirectory per node; default ./data
-	// default: the only node under cluster, or a without cluster; "" if UseNode has to choose
+	// NodeID says which node this process is. It defaults to the only node under the key cluster,
+	// or to "a" without that key. With several nodes it is "" until UseNode chooses one.
 	NodeID      string
 	RaftAddress string // host:port at which the other nodes reach this one; "": there are none
 	RaftListen  string // host:port at which this node listens for them
 	Cluster     Cluster
 	HTTP        HTTP
 	Kafka       kafka.Config
-	// kafka: embedded. Kafka has no Brokers until the process has started or found the broker
+	// Embedded is set by "kafka: embedded". Kafka.Brokers is then empty until the process has
+	// started or found the embedded broker.
 	Embedded bool
-	// of the embedded broker that this process has started; "" with a real Kafka
+	// BrokerID identifies the embedded broker that this process has started; "" with a real Kafka.
 	BrokerID  string
 	Ephemeral bool          // set by run --ephemeral; has no config key
 	Registry  schema.Config // has no URL if no registry is configured
@@ -73,14 +75,16 @@ type TLS struct {
 type Pipeline struct {
 	Name     string
 	Postgres postgres.Config // has no URL if the source is not Postgres
-	// has no Flavour if the source is Postgres; its ServerID is that of the first node
+	// MySQL has no Flavour if the source is Postgres. Its ServerID is the replication server id of
+	// the cluster's first node.
 	MySQL    mysql.Config
 	Encoding route.Encoding
 	Backfill Backfill
-	// BackgroundShare is the fraction of time that the background passes of all its stores may
-	// take; 0: off.
+	// BackgroundShare is the fraction of time that background reconciliation (comparing documents
+	// with the database) may take for all stores of the pipeline; 0: off.
 	BackgroundShare float64
-	// recover: manual; after losing WAL or binlog, wait for `kafkasync recover`
+	// ByHand is set by "recover: manual": after losing WAL or binlog, the pipeline waits for an
+	// operator to run `kafkasync recover`.
 	ByHand bool
 	Rules  []route.Rule // at least one that is not skipped
 }

@@ -217,12 +217,13 @@ func firstToken(node ast.Node) *token.Token {
 // lexing, the characters that YAML would treat as syntax are replaced by Unicode noncharacters,
 // which are restored in the tokens. Quoted text comes out unchanged.
 var (
-	// References and placeholders of a topic: [${BROKER}:9092], topic: {schema}.{table}
+	// braces matches variable references and topic name placeholders, which YAML would take for
+	// mappings: [${BROKER}:9092], topic: {schema}.{table}
 	braces = regexp.MustCompile(`\$\{[^{}"'\n]*\}|\{(?:pipeline|schema|table)\}`)
-	// Patterns, which YAML would take for aliases: match: *.products
+	// stars matches table name patterns, which YAML would take for aliases: match: *.products
 	stars = regexp.MustCompile(`\*[^\s,\[\]{}"'*?.]*[*?.][^\s,\[\]{}"']*`)
 	marks = regexp.MustCompile(`&[^\s,\[\]{}]+`)
-	// not at the beginning of a line, where % starts a directive
+	// percent matches a % except at the beginning of a line, where it starts a YAML directive.
 	percent = regexp.MustCompile(`[^\n\r]%`)
 
 	//nolint:gochecknoglobals // as constant as the patterns

@@ -20,7 +20,8 @@ func embedKeys() []string {
 	}
 }
 
-// readEmbedList reads the embed list of a store whose target is known.
+// readEmbedList reads a store's embed list, which configures vector embeddings. The store's target
+// must have been read.
 func (r *reader) readEmbedList(s *object, one *Store) {
 	f, ok := s.get("embed")
 	if !ok {

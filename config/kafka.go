@@ -9,7 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// embeddedPartitions is the number of batches that a store writes at the same time.
+// embeddedPartitions is the number of partitions of a topic in the embedded broker, and thus the
+// number of batches that a store writes at the same time.
 const embeddedPartitions = 4
 
 // readEmbeddedKafka reads kafka: embedded, and reports whether the file has it.

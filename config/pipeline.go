@@ -86,8 +86,8 @@ func (r *reader) readPipelineName(p *object, names map[string]bool) text {
 // claims holds the slots and server ids of the earlier pipelines, which no other pipeline may use.
 type claims struct {
 	nodes int // how many nodes the cluster has
-	// the pipeline, by server and slot: if two pipelines read one slot, each misses the changes
-	// that the other gets
+	// slots maps a server and replication slot to the pipeline that uses it. If two pipelines read
+	// one slot, each misses the changes that the other gets.
 	slots   map[string]string
 	readers []mysqlReader
 }
@@ -136,7 +136,8 @@ func (r *reader) claimSlot(f field, c *Pipeline, taken *claims) {
 
 // Backfill holds a pipeline's settings for publishing existing rows.
 type Backfill struct {
-	// all (default): repair gaps and take the initial snapshot; gaps: only repair gaps; off
+	// Mode is "all" (default: take the initial snapshot, and republish tables after missed
+	// changes), "gaps" (only republish after missed changes) or "off".
 	Mode string
 	Rate int // maximum rows per second; 0: no limit; default 20000
 }

@@ -45,7 +45,7 @@ func (ps Problems) Error() string {
 const (
 	// maxProblems is how many problems of a file are reported.
 	maxProblems = 100
-	// maxExcerpt is the length of the longest line that an excerpt shows.
+	// maxExcerpt is the length of the longest config line that an error message quotes.
 	maxExcerpt = 2000
 )
 
@@ -79,9 +79,9 @@ func (r *reader) sortedProblems() error {
 	return r.problems
 }
 
-// view is the text of the file, with the parts that an excerpt may show. Every character is hidden
-// until reveal finds harmless text at exactly its position. So if a token's position is wrong, or
-// the file is not YAML, an excerpt shows too little, never too much.
+// view is the text of the config file, with the parts that error messages may quote in an excerpt.
+// Every character is hidden until markVisible finds harmless text at exactly its position. So if a
+// token's position is wrong, or the file is not YAML, an excerpt shows too little, never too much.
 type view struct {
 	lines [][]rune
 	state [][]visibility
@@ -105,7 +105,8 @@ func newView(source string) *view {
 	return v
 }
 
-// reveal marks text as shown, if the file has it at this line and column, both counted from 1.
+// reveal allows error messages to quote text, if the config file has it at this line and column,
+// both counted from 1.
 func (v *view) reveal(line, column int, text string) {
 	runes := []rune(text)
 	if line < 1 || line > len(v.lines) || column < 1 || len(v.lines[line-1]) < column-1+len(runes) {

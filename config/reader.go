@@ -23,7 +23,8 @@ type reader struct {
 
 	file string
 	env  func(string) (string, bool)
-	// reports whether the program uses a key, such as pipelines.name; nil: it uses all
+	// used reports whether the running command needs a key, such as pipelines.name. If it is nil,
+	// all keys are needed.
 	used     func(key string) bool
 	view     *view
 	anchors  map[string]ast.Node
@@ -32,7 +33,7 @@ type reader struct {
 	omitted  bool // an unused value was omitted because it could not be expanded
 }
 
-// field is a value of the tree, with its path and its key.
+// field is a value in the YAML tree, with its dotted path and its key.
 type field struct {
 	path string       // "kafka.brokers", for problems
 	key  *token.Token // nil for an entry of a list and for the root
@@ -48,7 +49,7 @@ func (f field) errorToken() *token.Token {
 	return firstToken(f.node)
 }
 
-// object is a mapping of which the caller knows all allowed keys.
+// object is a YAML mapping whose allowed keys are all known in advance.
 type object struct {
 	r      *reader
 	path   string
@@ -122,7 +123,8 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 
 func (r *reader) reportUnknownKey(path string, key *token.Token, known []string) {
 	if key.Next == nil || key.Next.Type != token.MappingValueType {
-		// This may be the second half of a secret with a comma, so the problem does not repeat it.
+		// In {password: a,b}, YAML takes b for a key without a value. So this key may be part of a
+		// secret, and the error message does not quote it.
 		r.reportProblem(key, "there is a key without a value in "+describeKeyPath(path), "write the entry as \"key: value\", "+
 			"or put text that contains a comma in quotes")
 		return

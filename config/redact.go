@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// class says how much of a key's value an excerpt may show.
+// class says how much of a config key's value an error message may quote.
 type class int
 
 const (
@@ -44,8 +44,8 @@ func redactionClassOf(key string) class {
 	return c
 }
 
-// targetRedactionClass returns the class of a target's name or of one of its keys, and whether
-// there is such a target or key.
+// targetRedactionClass returns how much an error message may quote below word, and whether word is
+// the name of a store target (such as redis) or one of a target's keys.
 func targetRedactionClass(word string) (_ class, known bool) {
 	for _, kind := range targets.All() {
 		if kind.Name == word {
@@ -64,7 +64,7 @@ func targetRedactionClass(word string) (_ class, known bool) {
 	return classSecret, false
 }
 
-// redactor walks the tokens of a valid YAML file, and reveals those that an excerpt may show.
+// redactor walks the tokens of a valid YAML file, and reveals those that error messages may quote.
 type redactor struct {
 	view  *view
 	depth int    // how many { and [ are open
@@ -164,7 +164,8 @@ func (s *redactor) visitKey(tk *token.Token) {
 	}
 }
 
-// hideValue hides the value of a token that may not be a key of the file.
+// hideValue keeps error messages from quoting the value after tk, a token that looks like a key but
+// may not be one.
 func (s *redactor) hideValue(tk *token.Token) {
 	if s.scope == nil || s.scope.class != classSecret {
 		s.scope = &scope{classSecret, tk.Position.Line, tk.Position.Column, s.depth}
@@ -241,8 +242,8 @@ func isPunctuation(tk *token.Token) bool {
 	}
 }
 
-// references matches a text that consists only of references. They say where a secret
-// is stored, not what it is, so they may be shown.
+// references matches a text that consists only of ${NAME} or ${file:PATH} references. They say
+// where a secret is stored, not what it is, so they may be shown.
 var references = regexp.MustCompile(`^(\$\{([A-Za-z_][A-Za-z0-9_]*|file:/[^{}\n]*)\})+$`)
 
 func isReference(text string) bool { return references.MatchString(text) }

@@ -69,7 +69,7 @@ func (r *reader) readFormats(o *object, one *parsedRule) {
 		r.checkNoSchemaIDRule(o, rule)
 		return
 	}
-	// Consumers of these formats take the row id from the message key, so the key must contain
+	// Consumers of Avro and Protobuf take the row id from the message key, so the key must contain
 	// nothing else.
 	inPayload := func(column string) bool {
 		return slices.ContainsFunc(rule.Payload, func(c route.Column) bool { return c.Source == column })
@@ -85,8 +85,8 @@ func (r *reader) readFormats(o *object, one *parsedRule) {
 	}
 }
 
-// checkNoSchemaIDRule checks a rule with schema_id: none. Its readers find the schema by the name
-// that the key begins with.
+// checkNoSchemaIDRule checks a table rule with schema_id: none. Its messages carry no schema ID, so
+// consumers find the schema by the registry subject at the start of the message key.
 func (r *reader) checkNoSchemaIDRule(o *object, rule *route.Rule) {
 	at := o.fields["schema_id"].key
 	event, _, found := strings.Cut(rule.KeyFormat, "#")
@@ -103,7 +103,8 @@ func (r *reader) checkNoSchemaIDRule(o *object, rule *route.Rule) {
 	}
 }
 
-// readKeyFormat reads the template of the key, whose columns are the rule's key.
+// readKeyFormat reads key_format, the template of the Kafka message key. The columns that it names
+// become the rule's key columns.
 func (r *reader) readKeyFormat(o *object, rule *route.Rule) {
 	t, ok := o.readString("key_format")
 	if !ok {
@@ -139,7 +140,8 @@ func (r *reader) checkStoreKeyFormats(o *object, c *Config) {
 		if at < 0 {
 			continue
 		}
-		// The error concerns only topics, which are not needed here.
+		// route.New fails only because of topic settings, which do not matter for looking up a
+		// rule.
 		router, _ := route.New(s.Pipeline, c.Pipelines[at].Rules, route.Encoding{})
 		if rule, _ := router.Rule(s.Table); rule.KeyFormat != "" {
 			r.reportProblem(o.fields["stores"].key, fmt.Sprintf("store %s cannot use the table %s, whose rule has key_format: "+

@@ -11,7 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-// maxDelays limits the distinct delays of a file, because each has a consumer group of its own.
+// maxDelays limits the number of distinct redelivery delays in a config file, because each delay
+// needs a consumer group of its own.
 const maxDelays = 8
 
 // parsedRule is a rule of a pipeline, with the data for checking it against the other rules.
@@ -213,8 +214,8 @@ func (r *reader) readColumnNames(f field, fix string) []string {
 const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
 	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
-// readTouchesSetting reads the touches of a rule. They are checked by checkRelatedTables, when all
-// rules of the pipeline are known.
+// readTouchesSetting reads a rule's touches setting: the related tables whose rows are republished
+// when a row changes. checkRelatedTables validates them once all rules of the pipeline are known.
 func (r *reader) readTouchesSetting(o *object, one *parsedRule) {
 	f, ok := o.get("touches")
 	if !ok {
@@ -289,7 +290,8 @@ func (r *reader) readPublishFalse(o *object, one *parsedRule) bool {
 	return true
 }
 
-// checkRelatedTables reports touches that do not fit the rules of their pipeline.
+// checkRelatedTables reports entries of a touches setting (related tables whose rows are
+// republished) that do not fit the table rules of their pipeline.
 func (r *reader) checkRelatedTables(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {

@@ -20,7 +20,8 @@ var typographic = regexp.MustCompile(`(?s)^[“”„‘’‚].*[“”‘’]$
 // text is a scalar value of the file.
 type text struct {
 	value string // with its references expanded
-	// the unexpanded value in quotes, for problems: a reference may expand to a secret
+	// quoted is the value as written, in quotes, for error messages. It is not expanded, because a
+	// ${NAME} reference may expand to a secret.
 	quoted string
 	plain  bool // the value is literal, without a reference or an alias
 	at     *token.Token
@@ -78,8 +79,8 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 			"put a value that starts with [ in quotes")
 		return text{}, false
 	}
-	// The first release accepted any value for these two keys, so an existing directory or
-	// publication may have such a name.
+	// The first release accepted any value for data_dir and publication, so an existing directory
+	// or publication may have such a name.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
 		r.reportProblem(f.errorToken(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
@@ -141,8 +142,8 @@ func (o *object) readBool(key string) (value, ok bool) {
 	return false, false
 }
 
-// isAlternativeChosen reports whether the value of a key is other. usual is the default, and any
-// third value is a problem.
+// isAlternativeChosen reads a key with two allowed values: the default, usual, and other. It
+// reports whether the value is other. Any third value is a config error.
 func (o *object) isAlternativeChosen(key, usual, other string) bool {
 	t, ok := o.readString(key)
 	word := strings.ToLower(t.value)
@@ -200,7 +201,7 @@ var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // index matches a list index in the path of a field.
 var index = regexp.MustCompile(`\[[0-9]+\]`)
 
-// isValueUsed reports whether the program uses a value.
+// isValueUsed reports whether the running command needs a config value: see LoadPart.
 func (r *reader) isValueUsed(f field) bool {
 	return r.used == nil || r.used(index.ReplaceAllString(f.path, ""))
 }
@@ -251,7 +252,8 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 	return out.String(), true
 }
 
-// dereference returns the value of one reference, or a problem and its fix.
+// dereference returns the value of one ${NAME} or ${file:PATH} reference, or else what is wrong and
+// a suggested remedy.
 func (r *reader) dereference(name string) (value, what, fix string) {
 	if path, ok := strings.CutPrefix(name, "file:"); ok {
 		value, err := readSecret(path)

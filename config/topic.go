@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// quotedTopic returns the topic for a problem, without the values of references, which may be
-// secrets.
+// quotedTopic returns the topic name for an error message. ${NAME} references stay unexpanded,
+// because their values may be secrets.
 func (one parsedRule) quotedTopic() string {
 	if one.topic.at != nil {
 		return one.topic.quoted
@@ -21,7 +21,8 @@ func (one parsedRule) quotedTopic() string {
 	return `"{table}"`
 }
 
-// firstTopic returns the topic of the rule, and whether the file alone determines it.
+// firstTopic returns a topic name that the rule may produce, and whether the config file alone
+// determines that name.
 func (one parsedRule) firstTopic() (topic string, known bool) {
 	if one.badMatch {
 		one.rule.Match = "*.*"

@@ -25,8 +25,8 @@ type database struct {
 	query             url.Values
 }
 
-// urlForm is the fix for every wrong URL. The URL itself is never shown, since it may hold a
-// password.
+// urlForm is the advice in every error about an invalid Postgres URL. The URL itself is never
+// shown, since it may hold a password.
 const urlForm = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, and put the password in the separate password key"
 
 // parseURL parses the URL of a Postgres server as libpq does. The second result is its problem, or
@@ -130,8 +130,8 @@ func paramAbsentOrOneOf(query url.Values, key string, values ...string) bool {
 	return !query.Has(key) || slices.Contains(values, query.Get(key))
 }
 
-// urlHoldsNoSecret reports whether an excerpt may show a URL. A URL that does not
-// parse may hold a password anywhere.
+// urlHoldsNoSecret reports whether an error message may quote a URL. A URL that does not parse may
+// hold a password anywhere.
 func urlHoldsNoSecret(s string) bool {
 	known := mysqlSettings()
 	db, fault := parseMySQLURL(s)

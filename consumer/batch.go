@@ -9,7 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
-// batch holds the unfinished messages of one take from a partition.
+// batch holds the messages from one read of a partition that have not been handled successfully
+// yet.
 type batch struct {
 	todo   []kafkasync.Message // deduplicated by row, in order
 	broken []undecodable
@@ -17,7 +18,8 @@ type batch struct {
 	next   int64          // offset after the last record and any transaction markers that follow it
 }
 
-// mark records how often a message was marked with Failed, and the last error.
+// mark records how often the handler has reported a message as failed (see Failed), and the last
+// error.
 type mark struct {
 	times int
 	err   error
@@ -72,8 +74,9 @@ func Version(m *kafkasync.Message) int64 {
 }
 
 // deduplicateByRow deduplicates messages by row. The message with the highest version stays at its
-// position and inherits the highest Sweep. Tombstones and truncates are kept, and nothing collapses
-// across a truncate. The result reuses the backing array of messages.
+// position and inherits the highest Sweep (the end-of-backfill marker). Tombstones and truncates
+// are kept, and nothing collapses across a truncate. The result reuses the backing array of
+// messages.
 func deduplicateByRow(rows *group.Rows, messages []kafkasync.Message) []kafkasync.Message {
 	rows.Reset()
 	folded := false

@@ -68,7 +68,7 @@ type Consumer struct {
 	active atomic.Bool // a Run has not returned yet
 
 	pollInterval time.Duration
-	// Used by Run's goroutine, across memberships.
+	// These fields belong to Run's goroutine, and are kept when it rejoins the consumer group.
 	lastKnown map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
 	lastRead  map[rdkafka.PartitionKey]lastRead         // partitions that this process has released
 	// Topics that did not exist when Run first joined the group.

@@ -257,7 +257,8 @@ func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
 			if err == nil {
 				return nil
 			}
-			// Another column with the same text may be the key: {"shop_id":12,"code":"12"}.
+			// The column does not fit the id's type, but another column with the same text may be
+			// the key: {"shop_id":12,"code":"12"}.
 			if unfit == nil {
 				unfit = err
 			}

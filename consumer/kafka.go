@@ -122,14 +122,16 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 			"session.timeout.ms": "10000",
 			// Members learn of a rebalance from heartbeat responses.
 			"heartbeat.interval.ms": "1000",
-			// Applies during a backlog; otherwise package group waits longer.
+			// This short fetch wait applies while there is a backlog; otherwise package group sets
+			// a longer one.
 			"fetch.wait.max.ms": "50",
 		},
 		User:  c.Kafka,
 		Token: c.Token,
 		Fixed: map[string]string{
 			"queued.min.messages": strconv.Itoa(max(share/2/sizeOfFetched, minFetched)),
-			// For large values.
+			// This byte limit bounds prefetching when values are large; the count above does
+			// otherwise.
 			"queued.max.messages.kbytes": strconv.Itoa(max(share/2, group.LeastFetch) / 1024),
 			"fetch.message.max.bytes":    strconv.Itoa(fetch),
 			// librdkafka requires at least message.max.bytes, whose default is just below 1 MiB.

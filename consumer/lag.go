@@ -52,7 +52,7 @@ const (
 )
 
 // fetchGroupOffsets returns the group's offsets for every partition of c.Topics, including
-// leaderless ones, and the observer that fetched them. The caller closes the observer.
+// leaderless ones, and the client that fetched them. The caller closes the client.
 func (c Config) fetchGroupOffsets(ctx context.Context) (*observer, []rdkafka.PartitionOffsets, error) {
 	c = c.withDefaults()
 	if err := errors.Join(c.validate(), c.requireBrokers()); err != nil {
@@ -241,7 +241,7 @@ type observer struct {
 	client *group.Kafka // nil with a pool
 }
 
-// newObserver returns an observer of the group c.Name.
+// newObserver returns a client for the offsets of the group c.Name.
 func (c Config) newObserver() (*observer, error) {
 	if c.pool != nil {
 		admin := c.poolAdmin()

@@ -87,10 +87,11 @@ type recordWaker interface {
 
 var _ recordWaker = (*group.Kafka)(nil)
 
-// run joins the group and calls step until ctx ends or an error occurs.
+// run joins the group and calls workAndPollOnce until ctx ends or an error occurs.
 func (m *member) run(ctx context.Context) error {
 	m.idleWait = checkInterval
-	// Without a pipe, idle partitions are polled.
+	// If the client cannot wake Poll when records arrive, idle partitions are checked every
+	// checkInterval instead.
 	if w, ok := m.group.(recordWaker); ok && w.WakeOnRecords(checkInterval) == nil {
 		m.idleWait = idleEvery
 	}
@@ -272,9 +273,9 @@ func (m *member) offsetsToCommit(partitions []*partition) []rdkafka.Position {
 	return positions
 }
 
-// dropPartition forgets a partition and closes its feed. If the handler is still running, it is
-// canceled and the partition stays in lingering, so that a reassignment waits for that handler to
-// return.
+// dropPartition forgets a partition and closes its feed of records. If the handler is still
+// running, it is canceled and the partition stays in the map lingering, so that a reassignment
+// waits for that handler to return.
 func (m *member) dropPartition(p *partition) {
 	if p.busy {
 		p.cancel(ErrRevoked)
@@ -343,7 +344,7 @@ func (m *member) awaitHandlers(ctx context.Context, partitions []*partition) {
 	}
 }
 
-// rejoin wraps an error that a new membership resolves. Run rejoins the group even if the wrapped
+// rejoin wraps an error that rejoining the consumer group resolves. Run rejoins even if the wrapped
 // error is not transient.
 type rejoin struct{ error }
 
@@ -354,11 +355,11 @@ func isTransient(err error) bool {
 	return !errors.As(err, new(*onGapError)) && (errors.As(err, new(*rejoin)) || rdkafka.IsTransient(err))
 }
 
-// handlers is shared by all memberships of one Run: a handler may outlive its membership, and a
-// reassigned partition must wait for its previous handler.
+// handlers tracks the running handler calls of one Run, also when it rejoins the group: a handler
+// may outlive its group membership, and a reassigned partition must wait for its previous handler.
 type handlers struct {
 	ended chan *partition // partitions whose workers have exited
-	// Closed when Run ends and nothing receives from ended.
+	// over is closed when Run returns. After that, nothing receives from the channel ended.
 	over      chan struct{}
 	lingering map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
 }

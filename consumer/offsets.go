@@ -77,7 +77,8 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 	if stored == (StoredOffset{}) {
 		return f, stored, nil
 	}
-	// f predates the load, and a former owner may have handled newer messages in between.
+	// The end offset in f was fetched before the stored offset was loaded, and the partition's
+	// former owner may have handled newer messages in between. So fetch the end offset again.
 	if stored.Offset > f.End {
 		fresh, _, err := group.FetchOffsetsOf(ctx, m.group, []rdkafka.Position{{Topic: f.Topic, Partition: f.Number}})
 		if err != nil {
@@ -92,9 +93,10 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 	return &resumed, stored, nil
 }
 
-// storedGapFault is retentionGapFault for a stored offset, which no Kafka tool can reset. It also
-// covers a truncated partition, where resuming at the oldest message would repeat the effects of
-// all messages.
+// storedGapFault returns Run's error if the messages at the offset in the application's database
+// were deleted. Unlike in retentionGapFault, no Kafka tool can reset that offset. It also applies
+// to a truncated partition, where resuming at the oldest message would repeat the effects of all
+// messages.
 func (c Config) storedGapFault(g *Gap) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -107,10 +109,10 @@ func (c Config) storedGapFault(g *Gap) error {
 
 // attemptWithCheckpoint is attemptBatch with Config.LoadOffset. A batch is one transaction, so it
 // succeeds or fails as a whole. The handler is called even for an empty batch: if the stored offset
-// stayed before skipped records, their expiry would look like a gap.
+// stayed before skipped records, their expiry would look like lost messages.
 func (w *worker) attemptWithCheckpoint(ctx context.Context, p *partition, b *batch) error {
 	next, broken := b.next, error(nil)
-	// This record blocks the partition, so the stored offset must not pass it.
+	// An undecodable record blocks the partition, so the stored offset must not pass it.
 	if len(b.broken) > 0 {
 		next, broken = b.broken[0].message.Offset, b.broken[0].err
 		b.todo = slices.DeleteFunc(b.todo, func(m kafkasync.Message) bool { return m.Offset > next })

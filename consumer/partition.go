@@ -18,9 +18,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// partition is an assigned partition. Its worker takes its records, or the member while there is no
-// worker. mu guards the fields below it. The fields between called and mu belong to the member's
-// goroutine, except for stop.
+// partition is a partition that is assigned to this process. Its worker goroutine reads its
+// records, or the group member's goroutine while there is no worker. mu guards the fields below it.
+// The fields between called and mu belong to the member's goroutine, except for stop.
 type partition struct {
 	rdkafka.PartitionKey
 
@@ -88,7 +88,8 @@ func (p *partition) nextBatch() *batch {
 	}
 	switch {
 	case err == nil:
-	// A missing ACL is excluded: it ends Run, with the command that grants it.
+	// A missing ACL does not count as a retriable error: it ends Run with an error that names the
+	// command to grant the ACL.
 	case rdkafka.IsRetriedFetchError(err) && !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		p.fetchErr = err
 	default:
@@ -166,8 +167,9 @@ func (p *partition) close() {
 	}
 }
 
-// offsetToCommit returns the offset to commit, with its metadata. The offset is negative while a
-// gap has not been accepted, so that the partition's next owner detects the gap too.
+// offsetToCommit returns the offset to commit, with its metadata. The offset is negative while
+// Config.OnGap has not accepted a loss of messages, so that the partition's next owner detects the
+// loss too.
 func (p *partition) offsetToCommit() rdkafka.Position {
 	at := rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load(), Metadata: p.meta.String()}
 	if p.gap != nil {

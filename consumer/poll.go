@@ -83,7 +83,8 @@ func (m *member) handlePoll(s offsetPoll) error {
 	return nil
 }
 
-// isErrorObsolete reports whether the successful poll s shows that the status error is obsolete.
+// isErrorObsolete reports whether the successful offset poll s proves that err, the error shown in
+// Status, no longer applies.
 func (m *member) isErrorObsolete(s offsetPoll, err error) bool {
 	if !m.IsIdle() {
 		return false // the pending requests clear the error once they succeed

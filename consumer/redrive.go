@@ -38,7 +38,7 @@ type DeadLetter struct {
 // are skipped and counted in others. It uses the fields Brokers and Kafka of cfg.
 func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadLetter) error) (others int, err error) {
 	cfg.Name, cfg.Topics = "kafkasync-dead-letters", []string{topic}
-	cfg.pool = nil // reading needs the observer's own client
+	cfg.pool = nil // reading needs a client of its own
 	o, found, err := cfg.fetchGroupOffsets(ctx)
 	if err != nil {
 		return 0, err

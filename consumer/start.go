@@ -94,7 +94,8 @@ func chooseStart(p *group.Partition, known map[string]commitMeta, count int64, s
 	return b
 }
 
-// detectGap returns the gap between the committed offset and the available messages, or nil.
+// detectGap returns the range of messages that were lost between the committed offset and the
+// available messages, or nil.
 func detectGap(p *group.Partition) *Gap {
 	g := &Gap{Topic: p.Topic, Partition: p.Number, From: p.Committed, To: p.Committed}
 	n, _ := parseCommitMeta(p.Note)
@@ -153,7 +154,7 @@ type lastRead struct {
 // offset out of range. By the time the partition restarts, the log may have grown past that offset
 // again, with records that were never read (KIP-320).
 func (l *lastRead) rereadFrom(f *group.Partition) time.Time {
-	// In the last case, another process has read further.
+	// A committed offset above l.offset means that another process has read further since.
 	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset {
 		return time.Time{}
 	}
@@ -200,7 +201,8 @@ func (m *member) chooseStartOffsets(ctx context.Context, found []*group.Partitio
 	return positions, partitions, nil
 }
 
-// resolveGap decides whether to continue after a gap. It leaves b.gap set if OnGap must be called.
+// resolveGap decides whether to continue after unread messages were lost. It leaves b.gap set if
+// Config.OnGap must be called.
 func (m *member) resolveGap(ctx context.Context, f *group.Partition, all []group.Partition, b *startPoint) error {
 	switch {
 	case b.gap == nil:
@@ -262,8 +264,8 @@ func (m *member) callOnGap(ctx context.Context, p *partition) {
 	})
 }
 
-// handleOnGapResult resumes a partition if OnGap accepted its gap, and returns OnGap's error
-// otherwise.
+// handleOnGapResult resumes a partition if Config.OnGap accepted the loss of its unread messages,
+// and returns OnGap's error otherwise.
 func (m *member) handleOnGapResult(ctx context.Context, p *partition) error {
 	if p.gapErr != nil {
 		return &onGapError{p.gapErr}
@@ -276,16 +278,17 @@ func (m *member) handleOnGapResult(ctx context.Context, p *partition) error {
 	return nil
 }
 
-// isCoveredByLastOnGap reports whether the last OnGap call also covers a new gap. Retention keeps
-// deleting messages while OnGap refreshes the store. If all of them predate the call, the refresh
-// has seen their changes. Without this check, OnGap could be called forever.
+// isCoveredByLastOnGap reports whether the last OnGap call also accounts for newly lost messages.
+// Retention keeps deleting messages while OnGap refreshes the store. If all of them predate the
+// call, the refresh has seen their changes. Without this check, OnGap could be called forever.
 func (m *member) isCoveredByLastOnGap(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
 	asked := m.lastRead[f.Key()].asked
 	if asked.IsZero() || g.From == g.To { // From == To means that retention was not the cause.
 		return false, nil
 	}
 	newer, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, asked.Add(-skew))
-	// Messages published after the call may be among the deleted ones.
+	// The earlier OnGap call does not suffice if messages published after it may be among the
+	// deleted ones.
 	if err != nil || newer <= f.Begin {
 		return false, err
 	}

@@ -182,7 +182,7 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]R
 	if err != nil {
 		return nil, err
 	}
-	// A copy, because sync adds to it and the application may keep its map.
+	// Copy the map, because syncRows adds to it and the application may keep its own.
 	all := make(map[K]Row, len(loaded))
 	var others []K
 	for id, row := range loaded {
@@ -276,8 +276,8 @@ func (s Sync[K, Row]) apply(ctx context.Context, rows *rows[K]) error {
 	return errors.Join(err, s.syncStaleRows(ctx, *rows.sweep))
 }
 
-// unswept warns once per table that the store may keep deleted rows. Run passes it in the context,
-// because Sync has no logger.
+// unswept warns once per table that deleted rows may stay in the store, because Sync.Stale is not
+// set. Run passes it in the context, because Sync has no logger.
 type unswept struct {
 	log    *slog.Logger
 	tables sync.Map // tables already warned about
@@ -300,8 +300,8 @@ func warnStaleRowsRemain(ctx context.Context, table string) {
 // only rows that the primary does not have, so it may safely run before the backfill's messages in
 // other partitions are handled.
 func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) error {
-	// Deduplication may have moved the Sweep header to an insert or update, for which sync would
-	// load missing rows twice.
+	// Deduplication may have moved the end-of-backfill marker (Sweep) to an insert or update
+	// message. For those operations, syncRows would load missing rows twice.
 	m.Op = kafkasync.Refreshed
 	// The rows get the backfill's start version. That makes them no longer stale, yet lets any
 	// later message replace them. Such a message may be waiting in another partition, and the row
@@ -318,7 +318,8 @@ func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) er
 		if len(fresh) == 0 {
 			return failed
 		}
-		// Rejected rows stay stale. After a failure, remember all ids so that the loop ends.
+		// Rows that the store rejects keep their old version, so Stale returns them again. After a
+		// failure, remember all ids so that the loop ends.
 		if failed == nil {
 			clear(before)
 		}

@@ -35,7 +35,8 @@ func (c *Clock) Appended(at time.Time) {
 	defer c.mu.Unlock()
 	since := c.now().Sub(c.base) // read under the lock, so that it never decreases
 	// The broker set the timestamp before the acknowledgement arrived, so this is a lower bound of
-	// its clock's lead. The largest such bound is the most accurate.
+	// how far the broker's clock is ahead of the node's. The largest such bound is the most
+	// accurate.
 	ahead := at.Sub(c.base.Add(since))
 	switch {
 	case !c.known:

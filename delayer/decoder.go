@@ -52,8 +52,9 @@ func (d *decoder) add(c *chunk, topic string, partition int32, r *group.Record) 
 	return nil
 }
 
-// classify reports whether a record has the delay, and whether it is a truncate. Most records are
-// delay messages, or have another delay, and need no further decoding.
+// classify reports whether a record's delay header matches this decoder's delay, and whether the
+// record is a table truncate. Most records are resent copies already, or have another delay, and
+// need no further decoding.
 func (d *decoder) classify(r *group.Record) (hasDelay, truncated bool) {
 	for i := range r.Headers {
 		switch h := &r.Headers[i]; string(h.Name) {

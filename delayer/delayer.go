@@ -54,7 +54,8 @@ type Config struct {
 	// that is closed when they change.
 	Pairs    func() ([]kafkasync.Pair, <-chan struct{})
 	OpenSink func(context.Context) (sink.Sink, error) // called by each run
-	// Shared by the node; its sinks call Clock.Appended.
+	// Clock estimates the brokers' time. The whole node shares it, and the node's Kafka producers
+	// feed it through Clock.Appended.
 	Clock  *Clock
 	Logger *slog.Logger
 
@@ -66,8 +67,8 @@ type Delayer struct {
 	cfg    Config
 	log    *slog.Logger
 	status *Status
-	// Only the current member uses these. outOfRange marks the partitions whose offset was out of
-	// range, until reading resumes.
+	// Only the current consumer group session uses these fields. outOfRange marks the partitions
+	// whose offset was out of range, until reading resumes.
 	outOfRange map[rdkafka.PartitionKey]bool
 	lastKnown  map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
 }

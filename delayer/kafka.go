@@ -49,7 +49,8 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 		Fixed: map[string]string{
 			"session.timeout.ms":    strconv.FormatInt(sessionTimeout.Milliseconds(), 10),
 			"heartbeat.interval.ms": "500", // members learn of a rebalance from heartbeat responses
-			// Defaults of package group, which kafka.config must not replace here.
+			// These values repeat the defaults of package group, so that the user's kafka.config
+			// cannot override them for the delayer.
 			"topic.metadata.refresh.interval.ms": "10000",
 			"isolation.level":                    "read_uncommitted",
 			"fetch.queue.backoff.ms":             "20",
@@ -58,7 +59,8 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 			"queued.max.messages.kbytes": strconv.Itoa(share / 1024),
 			"fetch.message.max.bytes":    strconv.Itoa(min(share, group.MaxFetch)),
 			"fetch.max.bytes":            strconv.Itoa(4 << 20),
-			// Applies during a backlog; otherwise package group waits longer.
+			// This short fetch wait applies while there is a backlog; otherwise package group sets
+			// a longer one.
 			"fetch.wait.max.ms": "20",
 		},
 	}

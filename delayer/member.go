@@ -67,7 +67,7 @@ type member struct {
 	unconfirmed int // consecutive offset polls that found the membership in need of confirmation
 }
 
-// run subscribes to the topics and calls step until ctx ends or an error occurs.
+// run subscribes to the topics and calls sendReadAndCommitOnce until ctx ends or an error occurs.
 func (m *member) run(ctx context.Context) error {
 	changed, err := m.subscribe()
 	if err != nil {
@@ -97,8 +97,8 @@ func (m *member) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// errPublishing stops a member whose publisher has exited. serve returns the publisher's error
-// instead.
+// errPublishing stops the group member once the goroutine that publishes its messages has exited.
+// runWorkers returns that goroutine's error instead.
 var errPublishing = errors.New("the publisher of delay messages has stopped")
 
 // step sends the due messages, reads new records, commits, and then waits for the next group event.
@@ -115,7 +115,8 @@ func (m *member) step(ctx context.Context) error {
 			wait = 0
 		}
 	}
-	// If messages are due and the membership needs confirming, commit even unchanged offsets.
+	// Publishing needs a recently accepted commit as proof of group membership. So if messages are
+	// due and there is no such commit, commit even unchanged offsets.
 	if err := m.Commit(!m.isConfirmed() && m.hasDueMessage(now)); err != nil {
 		return err
 	}
@@ -146,8 +147,8 @@ func (m *member) readRecords(ctx context.Context) (int, error) {
 		default:
 			return sum, fmt.Errorf("reading partition %d of topic %s: %w", p.position.Partition, p.position.Topic, m.cfg.explainKafkaError(err))
 		}
-		// Restart drops the held messages, which may no longer be in the topic, so wait until they
-		// have been resent.
+		// Restarting an out-of-range partition drops its buffered messages, which may no longer be
+		// in the topic. So wait until they have been resent.
 		if h, _ := p.firstUnbatched(); p.outOfRange && h == nil && !p.inFlight {
 			ended = append(ended, p.position)
 		}
@@ -218,7 +219,8 @@ func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 		}
 		p.topicMissing, p.leaderless = false, f.Leaderless
 		switch {
-		// Keep the old topic's p.end: chooseStart uses it to count the lost messages.
+		// The topic was recreated. Keep the old topic's end offset in p.end: chooseStart uses it to
+		// count the lost messages.
 		case p.id != f.ID && f.ID != "":
 			if !p.stop() { // otherwise the next offset poll retries
 				others = append(others, p.position)

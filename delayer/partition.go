@@ -31,7 +31,8 @@ type partition struct {
 
 	taken  int64 // offset after the last record taken
 	newest int64 // timestamp of the last record taken
-	// safe is the timestamp to resume from after a log truncation. Older records precede position.
+	// safe is the timestamp to resume from after a log truncation: all older records lie before the
+	// offset in position, and so are done.
 	safe          int64
 	afterTruncate bool // the last message taken is followed by a truncate
 }
@@ -41,7 +42,8 @@ const (
 	takesInARow = 8
 )
 
-// fillChunks takes the records that have arrived into free chunks, and returns how many they were.
+// fillChunks moves the fetched records into the partition's free buffers (chunks), and returns the
+// number of records.
 func (p *partition) fillChunks(m *member) (int, error) {
 	sum := 0
 	var err error
@@ -100,8 +102,8 @@ func (p *partition) firstUnbatched() (*heldMessage, *chunk) {
 	return nil, nil
 }
 
-// advance moves the position to the first pending message. It does nothing while messages are in
-// flight.
+// advance moves the offset to commit up to the first message that has not been resent yet. It does
+// nothing while messages are in flight.
 func (p *partition) advance() {
 	if p.inFlight {
 		return
@@ -163,8 +165,8 @@ func (p *partition) offsetToCommit(delay int64, now clockReading, used bool) rdk
 	return position
 }
 
-// chunk holds the messages with the delay from one Take, in order, and the offset at which the Take
-// ended. The messages point into the memory of records.
+// chunk buffers the messages to resend from one read of a partition (Feed.Take), in order, and the
+// offset at which that read ended. The messages point into the memory of the field records.
 type chunk struct {
 	records rdkafka.Records
 	held    []heldMessage
@@ -176,7 +178,7 @@ type chunk struct {
 	afterTruncate bool               // the next message follows a truncate
 }
 
-// reset empties the chunk. afterTruncate says whether the next message follows a truncate.
+// reset empties the chunk. afterTruncate says whether the next message follows a table truncate.
 func (c *chunk) reset(afterTruncate bool) {
 	clear(c.held) // the array would keep their strings alive, such as Pos
 	clear(c.headers)

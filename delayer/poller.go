@@ -100,8 +100,8 @@ func (s *poller) pollOffsets(ctx context.Context) {
 	}
 }
 
-// hasPendingMessage reports whether the commit metadata shows that the partition's owner holds a
-// message.
+// hasPendingMessage reports whether the commit metadata shows that the partition's owner has a
+// message that is still to be resent.
 func hasPendingMessage(p group.Partition) bool {
 	n, ok := parseCommitMeta(p.Note)
 	return ok && n.id == p.ID && n.next != 0

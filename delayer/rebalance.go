@@ -71,8 +71,8 @@ func (m *member) dropPartition(p *partition) {
 	m.order = slices.DeleteFunc(m.order, func(o *partition) bool { return o == p })
 }
 
-// resizeChunks sets the size of chunks, so that those of all partitions together stay within
-// heldBytes.
+// resizeChunks sets the size of the message buffers (chunks), so that those of all partitions
+// together stay within heldBytes.
 func (m *member) resizeChunks() {
 	m.share = min(max(heldBytes/chunksHeld/max(1, len(m.order)), minShare), maxShare)
 	m.maxRecords = max(1, m.share/sizeOfRecord)

@@ -13,8 +13,8 @@ const (
 	// stallPolls is how many consecutive offset polls must find a stall. Together they take longer
 	// than a group needs to detect a dead member and reassign its partitions.
 	stallPolls = 10
-	// unreadPolls is the same threshold for partitions without a reader, whose Assigned event may
-	// still be pending.
+	// unreadPolls is how many consecutive offset polls must find a partition that no member reads
+	// before it counts as stalled. The partition's Assigned event may still be on its way.
 	unreadPolls = 3
 )
 
@@ -34,7 +34,8 @@ func (m *member) checkProgress(found offsetPoll) error {
 		if err := m.CheckProgress(rdkafka.Position{Topic: p.position.Topic, Partition: p.position.Partition, Offset: p.taken}, p.end, reads); err != nil {
 			return err
 		}
-		// The sink retries forever, so only a new sink can continue without this partition.
+		// The producer retries a leaderless partition forever, which blocks the whole batch. Only a
+		// restart with a new producer lets the other partitions continue.
 		if !p.leaderless || !p.inFlight {
 			p.undelivered = 0
 		} else if p.undelivered++; p.undelivered >= stallPolls {

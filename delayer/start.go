@@ -95,8 +95,9 @@ func chooseStart(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start
 	}
 	n, hasMeta := parseCommitMeta(p.Note)
 	if n.released {
-		// A node that has not yet seen that the topic stopped using this delay may briefly own the
-		// partition. Its registration of the topic still has a much older end offset.
+		// Another node, which has not yet seen that the topic stopped using this delay, may briefly
+		// own the partition. The end offset that it knows from the topic's earlier registration is
+		// much older, so never start before the committed offset.
 		p.Committed = max(p.Committed, endOffsetAtRegistration(&p, pair))
 	}
 	switch {
@@ -141,8 +142,8 @@ func endOffsetAtRegistration(p *group.Partition, pair *kafkasync.Pair) int64 {
 	return pair.Ends[p.Number]
 }
 
-// setOffsetFromTime sets the offset of a start given as a time. at is the offset of the first
-// record at or after s.since.
+// setOffsetFromTime sets the start offset of a partition that is to be read from the time s.since.
+// at is the offset of the first record at or after that time.
 func (s *start) setOffsetFromTime(at int64) {
 	switch {
 	case s.cause == logTruncated:

@@ -99,7 +99,7 @@ func newBackfillList() *cobra.Command {
 				return err
 			}
 			if r.asJSON {
-				// never null
+				// An empty list must be printed as [], not as null.
 				return writeJSON(cmd.OutOrStdout(), append([]api.Backfill{}, status.Backfills...))
 			}
 			escapeNewlines(&status)
@@ -210,8 +210,8 @@ func backfillRows(all []api.Backfill, now time.Time) [][]string {
 const maxBackfills = 20
 
 // activeBackfills returns the backfills for the status: those that are running, paused, or have an
-// error. A refresh is always running, so it is listed only with an error. The error text is
-// omitted, because the list of problems shows it.
+// error. A refresh (a recurring backfill) is always running, so it is listed only with an error.
+// The error text is omitted, because the list of problems shows it.
 func activeBackfills(all []api.Backfill) []api.Backfill {
 	var shown []api.Backfill
 	for _, b := range all {
@@ -323,17 +323,19 @@ func (f *backfillWatcher) show(all []api.Backfill, below string) error {
 
 // backfillOutcome tracks how the watched backfills end.
 type backfillOutcome struct {
-	// those that had already ended at the first poll, whose failures do not count; nil before that
-	// poll
+	// old holds the IDs of the backfills that had already ended at the first poll, whose failures
+	// do not count. It is nil before that poll.
 	old map[uint64]bool
-	// the awaited ones, each with the number of consecutive polls that did not list it
+	// missed maps each awaited backfill's ID to the number of consecutive polls that did not list
+	// it.
 	missed map[uint64]int
-	// set once a backfill that is not in old has failed; it may drop out of later listings
+	// err is set once a backfill fails while being watched. It is remembered, because later polls
+	// may no longer list that backfill.
 	err error
 }
 
-// recordPoll records a listing, and reports whether all backfills have ended. Refreshes do not
-// count, because they never end.
+// recordPoll records the backfills that one poll returned, and reports whether all have ended.
+// Recurring backfills (refreshes) do not count, because they never end.
 func (o *backfillOutcome) recordPoll(all []api.Backfill) (ended bool) {
 	first := o.old == nil
 	if first {

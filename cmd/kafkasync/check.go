@@ -66,7 +66,8 @@ If the config file lists several nodes, --node selects the node for this machine
 	return cmd
 }
 
-// hint is the printed level of a passed check that has a fix. In JSON its severity is ok.
+// hint is the severity that is printed for a check that passed but still suggests a change. In JSON
+// its severity is ok.
 const hint kafkasync.Severity = "hint"
 
 // displaySeverity returns the severity as it is printed.
@@ -82,7 +83,7 @@ func displaySeverity(f *setup.Finding) kafkasync.Severity {
 func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 	sortFindings(findings, asJSON)
 	if asJSON {
-		// never null
+		// An empty list must be printed as [], not as null.
 		return checkResult(findings, writeJSON(w, append([]setup.Finding{}, findings...)))
 	}
 	var text strings.Builder
@@ -114,7 +115,8 @@ func sortFindings(findings []setup.Finding, errorsFirst bool) {
 	})
 }
 
-// checkResult returns the error of printing the findings, or errReported if one is an error.
+// checkResult returns the error of the check command: err, which comes from printing the findings,
+// or errReported if a finding has the severity error.
 func checkResult(findings []setup.Finding, err error) error {
 	if err == nil && countFindings(findings, kafkasync.SeverityError) > 0 {
 		return errReported

@@ -81,7 +81,7 @@ of a tombstone is null.`,
 	return cmd
 }
 
-// explainReadError adds a fix to the error of reading a topic, if one is known.
+// explainReadError adds a suggested remedy to the error of reading a topic, if one is known.
 func explainReadError(ctx context.Context, options tail.Options, err error) error {
 	var problem ck.Error
 	if !errors.As(err, &problem) {
@@ -192,7 +192,8 @@ type jsonMessage struct {
 	Partition int32   `json:"partition"`
 	Offset    int64   `json:"offset"`
 	Key       *string `json:"key"` // null if there is none
-	// a string if it is not valid JSON; null for a tombstone
+	// Value is the record's value: a JSON string if the value is not valid JSON, and null for a
+	// tombstone.
 	Value    json.RawMessage `json:"value"`
 	Op       string          `json:"op,omitempty"`
 	Pipeline string          `json:"pipeline,omitempty"`

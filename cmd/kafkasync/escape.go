@@ -46,8 +46,8 @@ func unescapedWriter(w io.Writer) io.Writer {
 	return w
 }
 
-// escapeNewlines rewrites the newlines in all strings below pointer, so that a row value cannot
-// forge a line such as "All is well". Fields named Fix keep their lines: they hold our own
+// escapeNewlines rewrites the newlines in all strings reachable from pointer, so that a row value
+// cannot forge a line such as "All is well". Fields named Fix keep their lines: they hold our own
 // commands.
 func escapeNewlines(pointer any) { escapeValue(reflect.ValueOf(pointer)) }
 

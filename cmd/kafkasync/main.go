@@ -163,7 +163,7 @@ func writeManual(root *cobra.Command, dir string) error {
 
 // build describes this program and how it was built.
 type build struct {
-	// of the module; "devel" if it was not built from a release
+	// Version is the Go module's version; "devel" if it was not built from a release.
 	Version    string `json:"version"`
 	Revision   string `json:"revision,omitempty"` // the commit; absent if it is not known
 	Modified   bool   `json:"modified"`           // whether files differed from the commit

@@ -39,7 +39,7 @@ role "awaited" was added but has not joined yet.`,
 				return err
 			}
 			if r.asJSON {
-				// never null
+				// An empty list must be printed as [], not as null.
 				return writeJSON(cmd.OutOrStdout(), append([]api.Node{}, answer.Status.Cluster.Nodes...))
 			}
 			return writeMembers(cmd.OutOrStdout(), answer.Status.Cluster)

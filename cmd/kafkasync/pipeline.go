@@ -33,8 +33,8 @@ when they expire, even if the pipeline still needs them.
 
 Delay messages for changes published before the pause are still sent.`
 
-// newPipelineCommand returns the subcommand do, which sends request to the pipeline's route of the
-// same name.
+// newPipelineCommand returns the subcommand of 'kafkasync pipeline' that is named do. It sends
+// request to the pipeline's HTTP endpoint of the same name.
 func newPipelineCommand(do, short, long string, request any) *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: do + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + do + " shop", Args: needArgs("PIPELINE"),

@@ -48,7 +48,8 @@ func formatError(err error) string {
 	return strings.Join(append([]string{doing + fault.Summary()}, riskAndFixLines(fault.Risk, fault.Fix)...), "\n  ")
 }
 
-// riskAndFixLines returns the lines with the risk and the fix of a failure, to be indented by two.
+// riskAndFixLines returns the lines that say what a failure puts at risk and how to remedy it. The
+// caller indents them by two spaces.
 func riskAndFixLines(risk, fix string) []string {
 	var lines []string
 	if risk != "" {

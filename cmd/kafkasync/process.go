@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 )
 
-// processFlags holds the flags that run and stores share.
+// processFlags holds the flags that the commands 'kafkasync run' and 'kafkasync stores' share.
 type processFlags struct {
 	file, override, format string
 	level                  slog.Level

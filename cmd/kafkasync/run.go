@@ -114,7 +114,7 @@ type nodeProcess struct {
 	node    *node.Node
 }
 
-// run runs the node. broker is nil with Kafka.
+// run runs the node. broker is the embedded broker, or nil with an external Kafka.
 func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 	parts := node.ProductionParts(p.cfg)
 	var child sync.WaitGroup
@@ -140,7 +140,8 @@ func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 	others.Go(func() { _ = p.watcher.Run(ctx, p.hangups) }) // it ends only with ctx
 	if p.child != nil {
 		child.Go(func() {
-			// else each store would warn that its first report found no leader
+			// Start the stores only once the node is ready. Otherwise each store would warn that
+			// there is no Raft leader to receive its first status report.
 			if p.node.AwaitReady(ctx); ctx.Err() == nil {
 				p.child.run(childCtx, len(p.cfg.Stores) > 0)
 			}

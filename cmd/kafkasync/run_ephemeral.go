@@ -48,7 +48,8 @@ func makeEphemeral(cfg *config.Config, dir string) {
 	cfg.Pipelines = slices.Clone(cfg.Pipelines) // the reload watcher keeps the file's values
 	for i := range cfg.Pipelines {
 		p := &cfg.Pipelines[i]
-		// no operator is present to repair a recreated table
+		// Recover and backfill automatically: in an ephemeral (test) run, no operator is present to
+		// repair a table that was dropped and recreated.
 		p.ByHand, p.Backfill.Mode = false, "all"
 		if p.MySQL.Flavour != "" {
 			// The server disconnects a reader if another one uses the same id. Default ids are

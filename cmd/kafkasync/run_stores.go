@@ -20,7 +20,8 @@ type storesChild struct {
 	stderr  io.Writer
 	log     *slog.Logger
 	reloads chan struct{} // capacity 1
-	// drains is set if the process must outlive the node's pipelines: see untilNodeHasDrained.
+	// drains is set if the child process must keep running during shutdown, until the node's
+	// pipelines have stopped: see untilNodeHasDrained.
 	drains bool
 }
 
@@ -32,7 +33,8 @@ func (c *storesChild) reload() {
 	}
 }
 
-// run restarts the process until ctx ends. Without stores it first waits for a reload.
+// run restarts the 'kafkasync stores' process whenever it exits, until ctx ends. If no stores are
+// configured, it first waits for a config reload.
 func (c *storesChild) run(ctx context.Context, hasStores bool) {
 	if !hasStores {
 		select {

@@ -184,7 +184,7 @@ func appendError(text *strings.Builder, t api.LastError) {
 	fmt.Fprintf(text, "  %s\n", strings.Join(lines, "\n  "))
 }
 
-// maxTables is how many tables are named.
+// maxTables is the maximum number of table names in each list of a pipeline's status.
 const maxTables = 100
 
 // appendDelays prints the delays, the shortest first.
@@ -232,8 +232,8 @@ func consumerRows(s *api.Status) [][]string {
 	return rows
 }
 
-// maxSimilarGaps limits how many gaps that differ only in their table are listed individually: a
-// recovery records one gap per table, and there may be thousands.
+// maxSimilarGaps limits how many gaps (ranges of missed changes) that differ only in their table
+// are listed individually: a recovery records one gap per table, and there may be thousands.
 const maxSimilarGaps = 20
 
 func gapRows(gaps []api.Gap) [][]string {
@@ -264,7 +264,7 @@ func gapRows(gaps []api.Gap) [][]string {
 	return rows
 }
 
-// repairRows returns what was repaired in the last day.
+// repairRows returns a table of the backfills that repaired missed changes in the last day.
 func repairRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
 	for _, s := range health.SumRepairs(repairs) {
@@ -273,5 +273,6 @@ func repairRows(repairs []api.Repair) [][]string {
 	return rows
 }
 
-// gapGroupKey returns the fields that gaps share if they were recorded together.
+// gapGroupKey returns the fields that gaps (ranges of missed changes) share if they were recorded
+// together.
 func gapGroupKey(g api.Gap) [4]string { return [4]string{g.Pipeline, g.From, g.To, g.Cause} }

@@ -113,7 +113,8 @@ func newStoreList() *cobra.Command {
 	return cmd
 }
 
-// appendStores prints the stores as a table, and below it what each of them does.
+// appendStores prints the stores as a table, and below it each store's current activities and
+// rejected documents.
 func appendStores(text *strings.Builder, stores []api.Store) {
 	const maxRefused = 10
 	rows := [][]string{{"STORE", "TABLE", "STATE", "DOCUMENTS", "BEHIND", "PROCESSES"}}

@@ -68,9 +68,9 @@ func (k *Kafka) startOn(b broker.Broker, h consumer.Handler) {
 	synctest.Wait()
 }
 
-// orderedHandler locks order before and after each handler call, as do the Kafka methods that
-// advance time. The test can thus access the handler's data between calls without tripping the race
-// detector.
+// orderedHandler locks the mutex order before and after each handler call, as do the Kafka methods
+// that advance time. The test can thus access the handler's data between calls without tripping the
+// race detector.
 type orderedHandler struct {
 	consumer.Handler
 
@@ -92,7 +92,7 @@ func (f *orderedHandler) Validate() error {
 	return nil
 }
 
-// synchronize establishes a happens-before edge from the last unlock of order to the caller.
+// synchronize establishes a happens-before edge from the last unlock of the mutex to the caller.
 func synchronize(order *sync.Mutex) {
 	order.Lock()
 	defer order.Unlock()
@@ -187,7 +187,8 @@ func Change(topic, table string, id any) kafkasync.Message {
 	return kafkasync.Message{Topic: topic, Table: table, Op: kafkasync.Updated, Key: fmt.Append(nil, id), Value: []byte(value)}
 }
 
-// Twin returns the delay message of a message that was published.
+// Twin returns the delay message for m: the second copy that kafkasync sends once a published
+// message's delay has passed.
 func Twin(m kafkasync.Message) kafkasync.Message {
 	m.Delayed = m.Delay
 	if m.Delayed == 0 {
