@@ -33,16 +33,16 @@ func (c *cache) get(ctx context.Context, id int64) ([]byte, error) {
 	}
 	// The row may change between the SELECT and this SET, and the change's message may arrive in
 	// between too. The old row is then written after its key was evicted. This race needs no lock:
-	// the delay message evicts the key again minutes later, after every reader of the old row has
-	// finished.
+	// kafkasync sends the message again minutes later (the delay message), which evicts the key
+	// again after every reader of the old row has finished.
 	if err := c.redis.Set(ctx, key(id), row, keep).Err(); err != nil {
 		return nil, fmt.Errorf("keeping product %d: %w", id, err)
 	}
 	return row, nil
 }
 
-// invalidate removes the changed rows from the cache: at once, and again with the delay message. It
-// loads no row, so inserts, updates and deletes are handled alike.
+// invalidate removes the changed rows from the cache: at once, and again when the delayed copy of
+// the message arrives. It loads no row, so inserts, updates and deletes are handled alike.
 func (c *cache) invalidate(ctx context.Context, batch []kafkasync.Message) error {
 	var keys []string
 	for i := range batch {
@@ -64,8 +64,8 @@ func (c *cache) invalidate(ctx context.Context, batch []kafkasync.Message) error
 	return c.redis.Unlink(ctx, keys...).Err()
 }
 
-// clear removes all rows. A truncate has no delay message: if a reader writes an old row after
-// clear, the row stays until its next change, or until keep has passed.
+// clear removes all rows. The message for a TRUNCATE has no delayed copy: if a reader writes an old
+// row after clear, the row stays until its next change, or until its TTL expires.
 func (c *cache) clear(ctx context.Context) error {
 	all := c.redis.Scan(ctx, 0, "product:*", 1000).Iterator()
 	for all.Next(ctx) {

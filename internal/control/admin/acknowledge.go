@@ -9,8 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// acknowledgeLostMessages marks the delay messages lost so far as handled. Each node counts its own
-// losses in memory, so the command is sent to every node.
+// acknowledgeLostMessages records that an operator has handled the delay messages (delayed second
+// copies) that were lost so far. Each node counts its own losses in memory, so the command is sent
+// to every node.
 func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
 	lost := op.Delays.Acknowledge()
 	var unreachable []string

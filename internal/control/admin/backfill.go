@@ -69,7 +69,8 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.SteerBackfi
 		if m == nil {
 			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", cmd.ID), "", "'kafkasync backfill list' shows the IDs")
 		}
-		// A backfill without a table is in a format that only a later release can read.
+		// Table is empty if a later release stored the backfill in a format that this one cannot
+		// decode. Such a backfill shows as failed, but must not be changed.
 		failed := bf.State == backfill.Failed && bf.Table != ""
 		if bf.State != backfill.Running && bf.State != backfill.Paused && (!failed || cmd.Do != "cancel") {
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", cmd.ID, bf.State), "", "start a new backfill: 'kafkasync backfill start'")
@@ -84,8 +85,9 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.SteerBackfi
 			bf.SetFault(nil)
 		case "cancel":
 			if failed {
-				// The gaps of a canceled backfill are not backfilled automatically, but these still
-				// should be.
+				// A canceled backfill keeps its gaps (missed changes) from being backfilled
+				// automatically. Canceling a failed one only acknowledges the failure, so release
+				// its gaps.
 				bf.Gaps = nil
 			}
 			bf.State, bf.Ended = backfill.Canceled, time.Now()
@@ -125,8 +127,8 @@ func (op *Operator) findBackfill(id uint64) (*supervisor.Pipeline, backfill.Back
 	return nil, backfill.Backfill{}
 }
 
-// closeGap deletes the gaps of a table that an operator has handled. Gaps that have no end yet
-// remain.
+// closeGap deletes a table's gaps (records of missed changes) after an operator has handled them. A
+// gap remains if its end position is not known yet.
 func (op *Operator) closeGap(ctx context.Context, cmd api.CloseGap) (api.Result, error) {
 	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {

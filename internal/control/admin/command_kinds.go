@@ -45,9 +45,9 @@ func commandKinds() []commandKind {
 	}
 }
 
-// newCommandKind returns the kind of command that do executes. pipelineField points to the pipeline
-// of a command whose JSON omits it, because the HTTP API takes it from the path. For other commands
-// it is nil.
+// newCommandKind returns a commandKind whose commands are executed by do. Some commands omit the
+// pipeline name from their JSON, because the HTTP API takes it from the URL path. For those,
+// pipelineField returns a pointer to that field; for the others it is nil.
 func newCommandKind[O api.Command](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
 	return commandKind{
 		name: name,

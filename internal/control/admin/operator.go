@@ -41,7 +41,7 @@ type Stores interface {
 	AdoptTargets(ctx context.Context, pipeline string) error
 }
 
-// Delays are the delayers of this node.
+// Delays gives access to this node's delayers, which re-send messages after a delay.
 type Delays interface {
 	// Acknowledge acknowledges the delay messages lost so far, and returns how many were not
 	// acknowledged before.
@@ -103,7 +103,7 @@ func (op *Operator) execute(ctx context.Context, cmd api.Command) (api.Result, e
 		result, err = kind.execute(op, ctx, cmd)
 	}
 	switch cmd.(type) {
-	// These are too frequent to log, and their senders see the errors.
+	// These commands are too frequent to log, and their senders receive any error.
 	case api.ReportStore, api.ListenStore, api.ListenStores, api.WaitStore:
 		return result, err
 	}
@@ -131,7 +131,8 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 	return err
 }
 
-// newGaps returns the pipeline's gaps that are not in before or that have no end yet.
+// newGaps returns the pipeline's gaps (missed changes) that are not in before, or whose end
+// position is not known yet.
 func (op *Operator) newGaps(name string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
 	for _, g := range cluster.PipelineState(op.Peers, name).Gaps {

@@ -14,8 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// refreshLater is appended to a result whose gap has no end yet. Changes are missed until the
-// pipeline is streaming again, so an earlier resend would not include them.
+// refreshLater is appended to the result of a command that records a gap (missed changes) with no
+// end position yet. Changes are missed until the pipeline is streaming again, so rows that were
+// resent earlier would not include them.
 const refreshLater = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
 	"'kafkasync status' shows the progress."
 
@@ -47,7 +48,8 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		case cmd.NewSlot:
 			result.Text, result.Left, err = restartWithNewSlot(ctx, m, l, cause)
 		case cmd.AdoptSlot:
-			// Adopt the targets first: once the slot is adopted, the command cannot be repeated.
+			// Let the stores take ownership of their targets (such as indexes) first. If that
+			// fails, the command can be repeated, which is impossible once the slot is adopted.
 			if err = op.Stores.AdoptTargets(ctx, m.Name); err == nil {
 				result.Text, err = adoptSlot(ctx, m, l, cause)
 			}

@@ -14,8 +14,8 @@ type Backfill struct {
 	Where    string `json:"where"` // a condition in the database's SQL; "": all rows
 	For      string `json:"for"`   // the consumer that it is meant for; "": all
 	Rate     int    `json:"rate"`  // maximum rows per second; 0: the pipeline's setting
-	// order: started by an operator; gap: repairs gaps; refresh: scheduled by the table's rule;
-	// touch: resends rows that changes of another table touched
+	// Why is the trigger: "order" (an operator), "gap" (missed changes), "refresh" (the periodic
+	// schedule of the table's rule) or "touch" (a change to related rows in another table).
 	Why       string     `json:"why"`
 	State     string     `json:"state"` // running, paused, canceled, done or failed
 	LastError            // why it waits or has failed
@@ -23,7 +23,8 @@ type Backfill struct {
 	Total     int64      `json:"total"` // estimated number of rows in the table; -1 if unknown
 	Began     *time.Time `json:"began"` // null before its first row
 	Ended     *time.Time `json:"ended"` // null until it has ended
-	// FirstFill is set for the initial snapshot. Why is then gap, although no change is missing.
+	// FirstFill is set for the table's initial snapshot. Why is then "gap", although no change was
+	// missed.
 	FirstFill bool `json:"first_fill"`
 }
 
@@ -36,7 +37,7 @@ func (b *Backfill) Shown() string {
 	return b.State
 }
 
-// Reason returns Why for display.
+// Reason returns the trigger of the backfill (the field Why) as text for display.
 func (b *Backfill) Reason() string {
 	if b.FirstFill {
 		return "initial load"
@@ -88,14 +89,15 @@ type SteerBackfill struct {
 	Do string `json:"do"` // pause, resume or cancel
 }
 
-// CloseGap deletes a table's gaps after an operator has resolved them.
+// CloseGap deletes a table's gaps (records of missed changes) after an operator has resolved them.
 type CloseGap struct {
 	Pipeline string `json:"pipeline"`
 	Table    string `json:"table"`
 	DryRun   bool   `json:"dry_run"`
 }
 
-// Repair is a gap that a backfill closed within the last day.
+// Repair is a gap (a range of missed changes) for which a backfill resent the table within the last
+// day.
 type Repair struct {
 	Pipeline string    `json:"pipeline"`
 	Table    string    `json:"table"`

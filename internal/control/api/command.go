@@ -67,7 +67,8 @@ type Transfer struct {
 	DryRun bool   `json:"dry_run"`
 }
 
-// Acknowledge clears the warning about the delay messages that have been lost so far.
+// Acknowledge is the command that clears the warning about lost delay messages (the delayed second
+// copies of messages).
 type Acknowledge struct{}
 
 // Reload makes the node that receives it read its config file again.
@@ -79,17 +80,18 @@ type Reload struct {
 type Result struct {
 	Done bool   `json:"done"` // false: a dry run; nothing was changed
 	Text string `json:"text"` // a description of what was done, or would be
-	// recorded by the command, or to be closed by it in a dry run; an open-ended gap ends at the
-	// pipeline's next position
+	// Gaps are the ranges of missed changes that the command has recorded or, in a dry run, would
+	// close. A gap without an end will end at the next position that the pipeline commits.
 	Gaps []Gap    `json:"gaps"`
 	Left []string `json:"left"` // statements that an operator has to run on the server
 	// Backfills are those that the command has started or changed.
 	Backfills []Backfill `json:"backfills,omitempty"`
 	// Verification is the ID of the verification of a store that the command has begun.
 	Verification int `json:"verification,omitempty"`
-	// Except lists what a WaitStore has not waited for.
+	// Except lists what the command "store wait" (WaitStore) has not waited for.
 	Except []string `json:"except,omitempty"`
-	// Answer is the record.Answer to a ReportStore, or the record.Bulletin to a ListenStores.
+	// Answer is the leader's reply to a process that runs stores: a record.Answer for a ReportStore
+	// command, or a record.Bulletin for a ListenStores command.
 	Answer json.RawMessage `json:"answer,omitempty"`
 }
 

@@ -110,7 +110,8 @@ func (o SteerStore) CommandLine() string {
 // CommandLine implements Command.
 func (Reload) CommandLine() string { return CommandLine{"reload"}.String() }
 
-// CommandLine returns the command that sends reports.
+// CommandLine implements Command. It returns the command line of the process that sends these
+// reports.
 func (ReportStore) CommandLine() string { return CommandLine{"stores"}.String() }
 
 // CommandLine implements Command.

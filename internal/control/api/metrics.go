@@ -26,7 +26,8 @@ func (m Minute) Rate() float64 {
 	return float64(m.Messages) / m.Seconds
 }
 
-// PipelineMetrics holds the metrics of a pipeline that do not come from its runs.
+// PipelineMetrics holds the metrics of a pipeline that the streaming code does not measure itself,
+// such as the retained WAL and the number of backfills.
 type PipelineMetrics struct {
 	GapsOpen      int
 	RetainedBytes int64 // WAL that the server retains for the pipeline
@@ -42,15 +43,16 @@ type BackfillCounts struct {
 	Paused  int
 }
 
-// Delayed holds this node's metrics of one delay of one topic. It is declared here so that this
-// package does not import the delayer.
+// Delayed holds this node's metrics for the messages of one topic that are re-sent after one delay.
+// It is declared here so that this package does not import the delayer.
 type Delayed struct {
 	Topic                   string
 	Delay                   time.Duration
 	Resent, Collapsed, Lost uint64 // delay messages, since the process started
 	// one observation for each delay message that was re-sent
 	Late histogram.Histogram
-	// upper bound; -1: not known yet, and then the gauge is left out
+	// Waiting is an upper bound on the messages that wait to be re-sent. It is -1 while unknown,
+	// and the gauge is then omitted.
 	Waiting int64
 }
 

@@ -6,8 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Reconciliation is the state of a store's reconciliation passes, which apply the changes that
-// produce no message.
+// Reconciliation is the state of a store's reconciliation passes. A pass compares all documents
+// with the query, and so applies the changes that produce no Kafka message.
 type Reconciliation struct {
 	Regular string `json:"regular"` // why passes repeat; "" if they run only on request
 	Pending string `json:"pending"` // why a requested pass is running or due; "" if none is

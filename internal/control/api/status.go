@@ -75,8 +75,8 @@ type Pipeline struct {
 	PausedSince *time.Time `json:"paused_since,omitempty"`
 	Tables      []string   `json:"tables"` // the covered tables
 	// Topics maps each captured table to its topic, unless its rule has publish: false. TouchesOnly
-	// maps those other tables to the tables that their changes republish; the list is empty if a
-	// table is captured only as a dependency of stores.
+	// maps each table with publish: false to the related tables whose rows are republished when it
+	// changes; the list is empty if the table is captured only because a store's query reads it.
 	Topics      map[string]string   `json:"topics,omitempty"`
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
 	// Uncovered lists tables whose changes may be missing although a rule captures them.
@@ -128,17 +128,18 @@ func NewUncoveredTable(table string, why error) Uncovered {
 	return Uncovered{table, t.Error, t.Fault}
 }
 
-// Delay is one delay of one topic.
+// Delay is the status of the messages of one topic that are sent a second time after one delay.
 type Delay struct {
 	Topic   string `json:"topic"`
 	DelayMS int64  `json:"delay_ms"`
-	// an upper bound: the topic's end minus the committed offsets; -1 while it is not known
+	// Waiting is an upper bound on the messages that wait to be re-sent: the topic's end offsets
+	// minus the committed offsets. It is -1 while unknown.
 	Waiting     int64      `json:"waiting"`
 	NextDue     *time.Time `json:"next_due"` // null if nothing waits
 	LateSeconds float64    `json:"late_seconds"`
 	LastError              // of the delayer of this delay
-	// delay messages known not to have been re-sent: the sum over the nodes that answer, each since
-	// its start
+	// Lost counts the messages that should have been re-sent after the delay, and are known not to
+	// have been. It is the sum over the nodes that respond, each counting since its start.
 	Lost     int64 `json:"lost"`
 	Deserted bool  `json:"deserted"` // no table is published to the topic any more
 	// Acknowledged is the part of Lost that an operator has acknowledged.
@@ -154,13 +155,13 @@ type Gap struct {
 	Cause    string `json:"cause"`
 	Fix      string `json:"fix"`
 	Closing  bool   `json:"closing"` // a backfill will close it without operator action
-	// Fault is the error of the waiting or failed backfill that should close the gap; Fix then
-	// holds its full text. Null if there is no such backfill.
+	// Fault is the error of the waiting or failed backfill that should resend the missed rows; null
+	// if there is no such backfill. If Fault is set, Fix holds the error's full text.
 	Fault *kafkasync.Fault `json:"fault"`
 }
 
-// IsInitialSnapshot reports whether the gap stands only for the initial snapshot. No change is
-// missing, so it is not displayed as a gap.
+// IsInitialSnapshot reports whether the gap only stands for the rows that predate the pipeline,
+// which the initial snapshot publishes. No change was missed, so it is not displayed as a gap.
 func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.Existing }
 
 // IsProblem reports whether the health verdict lists the gap as a problem, so that other lists can
@@ -172,7 +173,7 @@ func (g *Gap) IsProblem() bool { return !g.Closing && !g.IsInitialSnapshot() && 
 // gap has ended, and no backfill is closing it or has reported an error.
 func (g *Gap) NeedsCommand() bool { return g.To != "" && !g.Closing && g.Fault == nil }
 
-// FixText returns the fix for display.
+// FixText returns the suggested remedy for the gap, for display.
 func (g *Gap) FixText() string {
 	if g.Fault != nil && g.Fault.Fix != "" {
 		return g.Fault.Fix

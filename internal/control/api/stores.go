@@ -21,8 +21,8 @@ type Store struct {
 	State     string `json:"state"`     // see StoreStarting
 	Processes int    `json:"processes"` // number of processes that run the store
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
-	// Kind is the key of the target in the config file, Target its index or prefix, and Fill the
-	// index generation that applications read.
+	// Kind is the type of the target, as named in the config file. Target is its index name or key
+	// prefix, and Fill is the index generation that applications read.
 	Kind   string `json:"kind,omitempty"`
 	Target string `json:"target,omitempty"`
 	Fill   string `json:"fill,omitempty"`
@@ -42,7 +42,8 @@ type Store struct {
 	Warnings     []kafkasync.Fault    `json:"warnings"`
 	Verification *record.Verification `json:"verification"` // the last one; null if there was none
 	Removed      bool                 `json:"removed"`      // no longer in the config file
-	// Drift is absent if background passes have found none in the live index.
+	// Drift describes the stale documents that background comparisons with the query have found in
+	// the live index; absent if they found none.
 	Drift *Drift `json:"drift,omitempty"`
 	// Embeddings is absent if the store has no embed setting.
 	Embeddings *Embeddings `json:"embeddings,omitempty"`
@@ -116,16 +117,17 @@ type SteerStore struct {
 	DryRun bool   `json:"dry_run"`
 }
 
-// WaitStore waits until everything that was committed before it can be searched in a store.
+// WaitStore is the command that waits until all earlier database commits are searchable in a store.
 type WaitStore struct {
 	Store          string  `json:"store"`
 	TimeoutSeconds float64 `json:"timeout_seconds"` // 0: MaxWait
 	// Strict waits for every reconciliation pass, and fails if documents are rejected.
 	Strict bool `json:"strict,omitempty"`
-	// WaitedSeconds is the time since the first attempt. A retry then needs no further pass.
+	// WaitedSeconds is the time since the client's first attempt. With it, a retry can use a
+	// reconciliation pass that began after that attempt, instead of needing a new one.
 	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
-	// SkipPass is for the background reconciliation pass that looks for drift, and is no part of
-	// the public contract.
+	// SkipPass makes the command not wait for a reconciliation pass. The background pass that looks
+	// for stale documents sets it. It is no part of the public contract.
 	SkipPass bool `json:"skip_pass,omitempty"`
 }
 
@@ -133,7 +135,8 @@ type WaitStore struct {
 // nodes.
 const MaxWait = 20 * time.Second
 
-// Timeout returns the timeout, or refuses it.
+// Timeout returns TimeoutSeconds as a duration, or a Refusal if the request's times are out of
+// range.
 func (o WaitStore) Timeout() (time.Duration, error) {
 	if o.TimeoutSeconds < 0 || o.TimeoutSeconds > MaxWait.Seconds() {
 		what := fmt.Sprintf("timeout_seconds is %g, but must be between 0 and %g", o.TimeoutSeconds, MaxWait.Seconds())
@@ -155,22 +158,23 @@ func (o WaitStore) WaitedDuration() time.Duration {
 // not part of the public contract.
 type ReportStore struct {
 	Store string `json:"store"`
-	// a record.Report, of which a node may not know all fields
+	// Report is a record.Report. It stays raw JSON, because a node of another release may not know
+	// all of its fields.
 	Report json.RawMessage `json:"report"`
 }
 
-// ListenStore is a long poll between two reports of a process. The leader responds once its
-// record.Answer.News differs from News, or after Timeout. Like ReportStore, it is no part of the
-// public contract.
+// ListenStore is a long poll that a process that runs a store sends between two heartbeats. The
+// leader responds once the store's change counter differs from News, or after Timeout. Like
+// ReportStore, it is no part of the public contract.
 type ListenStore struct {
 	Store   string        `json:"store"`
 	News    int64         `json:"news"`
 	Timeout time.Duration `json:"timeout"`
 }
 
-// ListenStores is ListenStore for all stores of a process, and the process's heartbeat. The leader
-// responds with a record.Bulletin once any store's change counter differs from News, or after a
-// second. It is no part of the public contract.
+// ListenStores is one long poll for all stores that a process runs, and also the process's
+// heartbeat. The leader responds with a record.Bulletin once any store's change counter differs
+// from its entry in News, or after a second. It is no part of the public contract.
 type ListenStores struct {
 	Process string           `json:"process"`
 	News    map[string]int64 `json:"news"` // by store

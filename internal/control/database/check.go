@@ -37,7 +37,8 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	return slices.Concat(kind.check(ctx, sel, o), checkTouchesSettings(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
 }
 
-// touchSelector is a selector whose rules may have touches. *route.Router is one.
+// touchSelector is a table selector whose rules may have a touches setting, which republishes
+// related rows when a row changes. *route.Router implements it.
 type touchSelector interface {
 	source.Selector
 	HasTouchesSetting() bool
@@ -81,7 +82,8 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 	}
 	tables = slices.Compact(slices.Sorted(slices.Values(tables)))
 	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.HasSchemaFormat(table) })
-	// The checks of the database report all errors from here on.
+	// Errors from opening the database or describing its tables are ignored here, because Check
+	// reports them.
 	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationName(cfg, p.Name), Selector: router, Logger: quiet})
 	if err != nil || len(tables) == 0 {
 		return registry.Check(ctx, nil)

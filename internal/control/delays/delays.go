@@ -1,4 +1,5 @@
-// Package delays runs a node's delayers, one for each delay that is registered in the cluster.
+// Package delays runs a node's delayers, which send each message a second time after a delay. There
+// is one delayer for each delay that is registered in the cluster.
 package delays
 
 import (
@@ -36,8 +37,8 @@ type Runner struct {
 	running map[time.Duration]*runningDelayer
 }
 
-// New returns a runner that creates its delayers with open. A pair of topic and delay is released
-// once no node's rules have matched it for releaseAfter. By then every run with older rules has
+// New returns a runner that creates its delayers with open. A topic's delay is unregistered once no
+// node's table rules have used it for releaseAfter. By then every pipeline run with older rules has
 // ended, and its in-flight messages are in Kafka.
 func New(registry Registry, open func(delay time.Duration) (*delayer.Delayer, error), releaseAfter time.Duration, log *slog.Logger) *Runner {
 	return &Runner{registry: registry, open: open, releaseAfter: releaseAfter, log: log, running: map[time.Duration]*runningDelayer{}}

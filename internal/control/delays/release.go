@@ -13,7 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// releaseChecks is how often a delayed topic is checked within releaseAfter.
+// releaseChecks is how many times a topic's delay is checked for being unused during the
+// releaseAfter period, before it is unregistered.
 const releaseChecks = 6
 
 type pairKey struct {
@@ -51,7 +52,8 @@ func (d *Runner) releaseUnusedTopics(ctx context.Context, since map[pairKey]time
 			d.log.InfoContext(ctx, "unsubscribing from a topic, because its delay setting was changed or removed "+
 				"and all pending delay messages were sent",
 				"topic", p.Topic, "delay", p.Delay.String())
-			// The release changed the revision, so the other topics wait for the next tick.
+			// Unregistering the delay changed the registry's revision, so further calls with the
+			// old revision would fail. The other topics wait for the next tick.
 			return
 		case errors.Is(err, raftstate.ErrChanged), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		default:

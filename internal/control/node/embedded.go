@@ -24,9 +24,10 @@ type Broker interface {
 	Err() error
 }
 
-// attachEmbeddedBroker returns once Raft has cleared the stores' clean-stop markers, or ctx has
-// ended. A marker that outlived the first checkpoint would hide the loss of the messages before
-// that checkpoint.
+// attachEmbeddedBroker switches the stores to the new embedded broker. It returns once Raft has
+// cleared their clean-stop markers (which say that a store had applied all messages at shutdown),
+// or ctx has ended. If a marker outlived the first checkpoint, a crash could lose the messages
+// before that checkpoint unnoticed.
 func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 	if n.parts.Broker == nil {
 		return
@@ -36,8 +37,8 @@ func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 	if err == nil {
 		err = n.stores.UseBroker(ctx)
 	}
-	// The pipelines may start anyway, because their new epochs invalidate the remaining clean-stop
-	// markers.
+	// The pipelines may start anyway: each gets a new lease epoch, which invalidates any remaining
+	// marker that says a store was stopped cleanly.
 	if err != nil && ctx.Err() == nil {
 		n.log.WarnContext(ctx, "some stores cannot resume, and reconcile all of their documents instead", "err", err)
 	}

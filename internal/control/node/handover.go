@@ -20,8 +20,9 @@ const (
 	// attempted a handover or found no candidate.
 	handoverRetryAfter = 5 * time.Second
 	transferTimeout    = 10 * time.Second
-	// unreachedTransferTimeout is shorter, because waiting for messages in flight to unreachable
-	// servers is pointless.
+	// unreachedTransferTimeout bounds a leadership transfer from a node that cannot reach Kafka or
+	// the database. It is shorter than transferTimeout, because waiting for in-flight messages is
+	// then pointless.
 	unreachedTransferTimeout = 3 * time.Second
 )
 

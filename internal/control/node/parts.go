@@ -35,8 +35,9 @@ type Parts struct {
 	Timing      Timing
 	// Broker is the embedded broker; nil with Kafka, and if the node will never be restarted.
 	Broker Broker
-	// Drained is called during the shutdown, once the node no longer needs the store process. The
-	// node answers that process until Drained returns. It is set with Broker.
+	// Drained is called during the shutdown, once the stores no longer need to apply messages. The
+	// node keeps serving the requests of the process that runs the stores until Drained returns. It
+	// is set only together with Broker.
 	Drained func()
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault

@@ -20,8 +20,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withPublisherExposed wraps the backfill function beside so that, while it runs, kept points to
-// the Outlet through which the current run publishes.
+// withPublisherExposed wraps beside, the function that runs backfills alongside the stream. While
+// it runs, kept points to the publisher (Outlet) of the current pipeline run.
 func withPublisherExposed(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Context, *pipeline.Outlet) error) func(context.Context, *pipeline.Outlet) error {
 	return func(ctx context.Context, out *pipeline.Outlet) error {
 		kept.Store(out)
@@ -91,7 +91,8 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}, nil
 }
 
-// withLocalState adapts a run to the embedded broker and to an ephemeral node.
+// withLocalState wraps run to clear what the previous process left behind: the saved offsets if the
+// broker is embedded, and the replication slot under 'run --ephemeral'.
 func (n *Node) withLocalState(
 	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
 ) func(context.Context, pipeline.Lease) error {
@@ -105,9 +106,9 @@ func (n *Node) withLocalState(
 	return run
 }
 
-// withDelayRulesRegistered wraps run so that it first registers this node's topics and delays in
-// Raft. The cluster releases a pair of topic and delay only if no rule uses it, so no pair is
-// released between two messages of the run.
+// withDelayRulesRegistered wraps run so that it first registers this node's topics and their
+// redelivery delays in Raft. The cluster unregisters a topic's delay only if no node's rules use
+// it, so that cannot happen while the run is publishing.
 func (n *Node) withDelayRulesRegistered(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.Name(ctx, n.delayRules); err != nil {
@@ -117,8 +118,8 @@ func (n *Node) withDelayRulesRegistered(run func(context.Context, pipeline.Lease
 	}
 }
 
-// withTopicClaimsReset wraps run so that it first resets the topic claims that tables made in
-// earlier runs.
+// withTopicClaimsReset wraps run so that the router first forgets which table used which topic in
+// earlier runs, because tables may have been renamed or dropped since.
 func withTopicClaimsReset(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		router.BeginRun(func() []string { return cluster.TableNames(lease.CapturedTables()) })

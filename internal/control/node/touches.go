@@ -50,8 +50,8 @@ func loadRelatedTableDefs(ctx context.Context, router *route.Router, db database
 	return nil
 }
 
-// withTableDefsReloaded wraps the backfill function beside so that the definitions of altered
-// tables are reloaded while it runs.
+// withTableDefsReloaded wraps beside, the function that runs backfills alongside the stream, so
+// that the definitions of altered tables are reloaded while it runs.
 func withTableDefsReloaded(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.Outlet) error {
 	if !router.HasTouchesSetting() {

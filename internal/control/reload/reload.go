@@ -135,7 +135,7 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 	return outcome{storesChanged: changed, needsRestart: changedKeys(&w.running, loaded)}
 }
 
-// updatePendingChanges updates what Pending returns.
+// updatePendingChanges recomputes the list of config edits that wait for a reload or a restart.
 func (w *Watcher) updatePendingChanges() {
 	var pending []kafkasync.Fault
 	defer func() { w.pending.Store(&pending) }()

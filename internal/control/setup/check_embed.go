@@ -16,8 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkEmbed checks the entries under embed, with one request to each provider. It adds the vectors
-// to trial, so that the test of the target includes their dimensions.
+// checkEmbed checks a store's embedding settings, with one request to each provider. It adds the
+// vectors to the sample document trial, so that the test write to the target checks their
+// dimensions too.
 func checkEmbed(ctx context.Context, cfg *config.Config, one *worker.Store, trial *store.Document) (found []kafkasync.Finding) {
 	step, ok := one.Target.Embedder.(*embedding.Step)
 	if !ok {

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-// checkTargetOwner warns if a store's target has another owner. The installation's id is in the
-// Raft state, so check can tell only if there is no state yet, or from the status of a running
-// node.
+// checkTargetOwner warns if a store's target, such as its index, belongs to another store or
+// kafkasync installation. This installation's id is in the Raft state, so check can tell only if
+// there is no state yet, or from the status of a running node.
 func checkTargetOwner(ctx context.Context, cfg *config.Config, one *worker.Store, running *api.Status) []kafkasync.Finding {
 	if one.Target.Owners == nil {
 		return nil

@@ -59,7 +59,8 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	return all
 }
 
-// measuredDelayFindings lists the delay of each table of the running stores.
+// measuredDelayFindings reports, for each table that a running store reads, how long a change takes
+// to reach the store.
 func measuredDelayFindings(running *api.Status) (found []Finding) {
 	for i := range running.Stores {
 		s := &running.Stores[i]

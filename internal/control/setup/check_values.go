@@ -17,7 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fractionChecker is a target that can tell which numbers of sample documents it would truncate.
+// fractionChecker is a target that can tell which numbers in sample documents would lose their
+// fractional part when stored.
 type fractionChecker interface {
 	CheckFractions(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error)
 }

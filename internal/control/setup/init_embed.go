@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-// draftEmbed is the entry under embed that init writes.
+// draftEmbed holds the embedding settings that `kafkasync init` writes under a store's embed key.
 type draftEmbed struct {
 	From, URL, Model string
 	HasKey           bool // EMBED_API_KEY is set
@@ -44,7 +44,8 @@ func (i *Init) parseEmbedFlags(kind targets.Kind) (*draftEmbed, error) {
 	return e, nil
 }
 
-// configs returns the entry as the config file will have it; none for nil.
+// configs returns the embedding settings as they will be loaded from the config file; none if e is
+// nil.
 func (e *draftEmbed) configs() []embedding.Config {
 	if e == nil {
 		return nil
@@ -52,7 +53,8 @@ func (e *draftEmbed) configs() []embedding.Config {
 	return []embedding.Config{{From: e.From, To: "embedding", URL: os.ExpandEnv(e.URL), APIKey: os.Getenv("EMBED_API_KEY"), Model: e.Model}}
 }
 
-// sampleVectors returns a document that has only vectors; none if a provider fails.
+// sampleVectors returns a test document that has only embedding vectors; an empty one if an
+// embedding provider fails.
 func sampleVectors(ctx context.Context, one *worker.Store) (doc store.Document) {
 	if step, ok := one.Target.Embedder.(*embedding.Step); ok && step.EmbedSample(ctx, &doc) != nil {
 		return store.Document{}

@@ -127,7 +127,8 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 	}, nil
 }
 
-// rerunInitCommand returns the step that follows the grants.
+// rerunInitCommand returns the instruction to run init again once the user has granted the missing
+// privileges.
 func rerunInitCommand(file string) string {
 	command := "kafkasync init"
 	if file != LocalFile {

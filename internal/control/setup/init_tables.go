@@ -93,7 +93,8 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 		for word := range strings.FieldsSeq(f.What) {
 			table := strings.TrimRight(word, ",:;")
 			if _, is := slices.BinarySearch(c.tables, table); is && c.unpublishable[table].ID == "" {
-				// Omit the part about the rule, which init made up for the inspection.
+				// Cut the part of the message that mentions the table's rule: the user has written
+				// no such rule, init only made one up to list the tables.
 				f.What, _, _ = strings.Cut(f.What, ", and its rule")
 				c.unpublishable[table] = f
 			}

@@ -11,8 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-// checkTargetTable returns the CREATE TABLE and the grants for a store that init adds to an
-// existing config file. For a new file, Check finds them.
+// checkTargetTable tries a write to the table that a new store will write to, and returns findings
+// with the CREATE TABLE and GRANT statements that are missing. It is for a store that init adds to
+// an existing config file; for a new file, Check reports them.
 func (s *draftStore) checkTargetTable(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
 	if kind, _ := targets.Find(s.Target); !kind.Exact {
 		return nil

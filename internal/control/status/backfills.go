@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// addBackfills adds the backfills to the status, and the gaps, each with the command or the
-// backfill that closes it.
+// addBackfills adds the backfills and the gaps (missed changes) to the status. Each gap names the
+// backfill that is repairing it, or the command that would.
 func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
 		closedBy, mode := map[source.Gap]backfill.Backfill{}, r.Pipelines.BackfillMode(p.Name)
@@ -55,7 +55,8 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// repairsOf returns the gaps that a backfill has closed, if it ended within the last day.
+// repairsOf returns the gaps (missed changes) that a backfill has repaired, if it ended within the
+// last day.
 func (r *Collector) repairsOf(pipeline string, one *backfill.Backfill) (all []api.Repair) {
 	const shownFor = 24 * time.Hour
 	if !one.Repairs() || time.Since(one.Ended) > shownFor {
@@ -85,8 +86,8 @@ func (r *Collector) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
 	return (&raftstore.Repository{}).Decode(p.Backfills)
 }
 
-// countBackfills counts the backfills that have not ended, by state. A refresh never ends, so one
-// that runs without an error is not counted.
+// countBackfills counts the backfills that have not ended, by state. A periodic backfill (refresh)
+// never ends, so one that runs without an error is not counted.
 func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 	for i := range all {
 		switch one := &all[i]; {
@@ -101,7 +102,8 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 	return n
 }
 
-// GapOf returns a gap for the status, with the fix that applies until a backfill is assigned to it.
+// GapOf converts a gap (missed changes) for the status, with the remedy to suggest while no
+// backfill is assigned to it.
 func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
 	fix, closing := "wait: a backfill will resend the table", true
 	switch {
@@ -116,8 +118,8 @@ func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
 	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
 }
 
-// markGapsBlocked gives the gaps that a backfill would close the reason why none can start. It does
-// nothing if reason is nil.
+// markGapsBlocked marks the gaps (missed changes) that wait for an automatic backfill as blocked,
+// with the reason why no backfill can start. It does nothing if reason is nil.
 func markGapsBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
 	for i := range gaps {
 		if g := &gaps[i]; reason != nil && g.Closing {
@@ -130,8 +132,8 @@ func backfillStartCommand(pipeline, table string) string {
 	return fmt.Sprintf("kafkasync backfill start %s --table %s", pipeline, table)
 }
 
-// gapFix returns the fix for the gaps that are assigned to a backfill; "" if the backfill's state
-// suggests none.
+// gapFix returns the remedy to suggest for the gaps (missed changes) that a backfill is meant to
+// repair; "" if the backfill's state suggests none.
 func gapFix(pipeline string, one *backfill.Backfill) string {
 	switch {
 	case one.State == backfill.Canceled: // no other backfill begins automatically

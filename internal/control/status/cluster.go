@@ -139,7 +139,8 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		default:
 			node.Reachable, node.Behind = true, committed-min(committed, reply.Answer.Applied)
 			node.PendingConfig = reply.Answer.PendingConfig
-			// on a single node, the pipelines' errors already say this
+			// Report captured tables that the node's config file omits. With a single node, the
+			// pipelines' errors already do.
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 {
 				node.LastError = api.LastErrorOf(&kafkasync.Fault{
 					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: if the node is elected, "+

@@ -180,12 +180,13 @@ func (r *Collector) StoreMetrics() []api.Store {
 	return status.Stores
 }
 
-// PipelineMetrics returns, by pipeline, the metrics that do not come from its runs.
+// PipelineMetrics returns, by pipeline, the metrics that the streaming code does not measure
+// itself, such as the retained WAL and the number of backfills.
 func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 	all := make(map[string]api.PipelineMetrics)
 	state := r.Peers.Status()
 	for _, m := range r.Pipelines {
-		// A former leader has only a stale value.
+		// Only the leader reports the retained WAL size; a former leader's value is stale.
 		if cluster.IsLeader(state) {
 			all[m.Name] = api.PipelineMetrics{RetainedBytes: m.Source.RetainedBytes()}
 		}
@@ -224,8 +225,8 @@ func (r *Collector) StreamsAllPipelines(state raftstate.Status) bool {
 	return true
 }
 
-// tableDestinations returns the topic of each published table, and the tables whose rows each
-// unpublished table republishes.
+// tableDestinations returns the topic of each published table. For each table that has no messages
+// of its own, it returns the related tables whose rows are republished when it changes.
 func tableDestinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
 	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {

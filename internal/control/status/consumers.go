@@ -143,8 +143,8 @@ func (c *consumers) status() []api.Consumer {
 	return nil
 }
 
-// newConsumers returns the consumers of the topics to which the captured tables are published. The
-// delayers are left out: their groups are always behind by their delay.
+// newConsumers returns a monitor for the consumer groups of the captured tables' topics. It leaves
+// out kafkasync's own groups for delayed redelivery, which always lag by their delay.
 func newConsumers(r *Collector) *consumers {
 	return &consumers{
 		leads: r.IsLeader, pause: func() { r.Groups.Close() }, log: r.Logger,

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// nodeDelays holds the delays as one node reports them.
+// nodeDelays holds one node's report on the messages that it re-sends after a delay.
 type nodeDelays struct {
 	node   string
 	delays []api.Delay

@@ -25,9 +25,9 @@ const (
 // not show are dropped.
 type history struct {
 	leads func() bool
-	// of this node's pipelines, by name
+	// pulses samples the message count and the lag of this node's pipelines, by name.
 	pulses func(now time.Time) map[string]pipeline.Pulse
-	// asks the leader for its minutes
+	// fetch asks the leader for its per-minute measurements.
 	fetch func(ctx context.Context) (map[string][]api.Minute, error)
 
 	mu      sync.Mutex
@@ -96,7 +96,7 @@ func (h *history) recordSample(now time.Time) {
 			continue
 		}
 		recent := h.recent[name]
-		// a store counts from 0 in each term of the leader
+		// A store's counter restarts at 0 under each new leader, so discard the older samples.
 		if n := len(recent); n > 0 && pulse.Messages < recent[n-1].Messages {
 			recent = nil
 		}

@@ -73,7 +73,7 @@ func (r *Reach) UnreachableServers(pipelines []string) (names []string) {
 // ServersBlockingTransfer returns nil if the node that other describes would be a better leader.
 // That node must reach every server that this node reaches, so that no pipeline gets worse off. It
 // must also reach both Kafka and the database of a waiting pipeline for which this node cannot
-// reach one of them. Otherwise Objections returns the servers that the other node cannot reach.
+// reach one of them. Otherwise the result lists the servers that the other node cannot reach.
 func (r *Reach) ServersBlockingTransfer(other *Reach, waiting []string) (lacks []string) {
 	worse := func(name string, mine, others ServerAnswer) {
 		if mine.Error == "" && others.Error != "" || !mine.Unreachable && others.Unreachable {

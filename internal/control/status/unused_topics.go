@@ -59,7 +59,7 @@ func (d *unusedTopics) check(ctx context.Context) {
 	}
 }
 
-// markUnusedTopics sets Deserted on the delays whose topic is unused.
+// markUnusedTopics sets Deserted on the entries for topics to which no table is published any more.
 func (r *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 	if len(all) == 0 {
 		return

@@ -64,8 +64,8 @@ func (all Pipelines) RemovedFromConfig(stored []raftstate.Pipeline) (removed []r
 	return removed
 }
 
-// BackfillMode returns which gaps of a pipeline are closed automatically: none if the config file
-// lacks the pipeline.
+// BackfillMode returns which gaps (missed changes) of a pipeline are backfilled automatically: none
+// if the config file lacks the pipeline.
 func (all Pipelines) BackfillMode(name string) backfill.Mode {
 	if p := all.Find(name); p != nil {
 		return p.Backfills.Mode

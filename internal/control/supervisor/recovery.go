@@ -86,7 +86,8 @@ func overflowBackoffEnd(overflows []time.Time, now time.Time) time.Time {
 	return recent[len(recent)-1].Add(time.Hour << (len(recent) - 1))
 }
 
-// recentOverflows returns the latest overflows of the past day, up to maxRecent.
+// recentOverflows returns the latest times, at most maxRecent and within the past day, at which the
+// slot exceeded the WAL retention limit.
 func recentOverflows(overflows []time.Time, now time.Time) []time.Time {
 	const day, maxRecent = 24 * time.Hour, 5
 	recent := slices.DeleteFunc(slices.Clone(overflows), func(at time.Time) bool { return now.Sub(at) > day })
@@ -96,9 +97,9 @@ func recentOverflows(overflows []time.Time, now time.Time) []time.Time {
 // hasFailed reports whether the pipeline stopped because a loss could not be recovered from.
 func (r *autoRecovery) hasFailed() bool { return r != nil && r.loss != "" }
 
-// pendingLoss explains why the recovery from a loss is waiting. It has the text and class of the
-// embedded error, but errors.As also finds the loss, so that an operator can recover the pipeline
-// manually in the meantime.
+// pendingLoss is the error while the automatic recovery from lost WAL or binlog is waiting. It has
+// the text and class of the embedded error, but errors.As also finds the *source.LostError, so that
+// an operator can recover the pipeline manually in the meantime.
 type pendingLoss struct { //nolint:errname // it only annotates an error
 	error
 
@@ -115,7 +116,7 @@ func (e pendingLoss) As(target any) bool {
 	return ok
 }
 
-// gracePeriodFault returns the Fault for a loss that may still turn out to be temporary.
+// gracePeriodFault returns the Fault for missing WAL or binlog that may still reappear.
 func gracePeriodFault(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
 	fault.Class = kafkasync.Wait
@@ -158,7 +159,7 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 	return errRecovered
 }
 
-// maxCause is the number of characters of the cause that are stored with each gap.
+// maxCause limits the characters of the error text that is stored with each gap (missed changes).
 const maxCause = 300
 
 // TruncateCause truncates a cause to the length that is stored with each gap.

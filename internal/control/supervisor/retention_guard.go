@@ -55,8 +55,8 @@ func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, since 
 	}
 }
 
-// logRetention logs every change of the danger, and the retained size whenever it has doubled.
-// Errors of class Stop are left to the caller.
+// logRetention logs when the WAL or binlog that the pipeline needs becomes at risk or safe again,
+// and whenever its size has doubled. Fatal errors (class Stop) are left to the caller.
 func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedLog, err error) {
 	if isNew := g.failed.Is(err); err != nil {
 		// Only warn: the server may be down for the maintenance that caused the pause.
@@ -82,8 +82,9 @@ func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedL
 
 const keepWritableInterval = 5 * time.Second
 
-// keepTablesWritable calls UnpublishUnwritableTables periodically for a paused or stopped pipeline,
-// until ctx is canceled.
+// keepTablesWritable periodically removes tables that have lost their primary key from the
+// publication of a paused or stopped pipeline, until ctx is canceled. Postgres would otherwise
+// reject updates and deletes on them.
 func keepTablesWritable(ctx context.Context, db source.Server, l pipeline.Lease, log *slog.Logger) {
 	failed := wait.ErrorDeduper{}
 	for ctx.Err() == nil {

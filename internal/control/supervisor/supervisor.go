@@ -201,8 +201,8 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	switch {
 	case err == nil && s.dropped.marked.Load(): // dropped by this command
 		s.status.SetState(pipeline.Stopped, DroppedFault(s.name))
-	// Clear the error. It may be obsolete, and the next command must not record it as the cause of
-	// a gap.
+	// Clear the pipeline's last error. It may be obsolete, and the next command must not record it
+	// as the reason why changes were skipped.
 	case err == nil:
 		s.status.SetState(pipeline.Starting, nil)
 	}

@@ -42,7 +42,8 @@ func rateChart(what string, current *float64, minutes []api.Minute, now time.Tim
 
 func lagChart(name string, current float64, minutes []api.Minute, now time.Time) chart {
 	last := len(minutes) - 1
-	// the status is newer than the last measurement
+	// Include the current lag in the current minute's bar, because it is newer than the last
+	// sample.
 	if last >= 0 && minutes[last].Start.Equal(now.Truncate(time.Minute)) {
 		minutes = slices.Clone(minutes)
 		minutes[last].Lag = max(minutes[last].Lag, current)

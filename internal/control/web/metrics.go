@@ -165,7 +165,7 @@ func sendHistogram(ch chan<- prometheus.Metric, d *prometheus.Desc, h histogram.
 	ch <- metric
 }
 
-// delayMetrics holds the descriptions of the metrics in a Delayed.
+// delayMetrics holds the descriptions of the metrics about messages that are re-sent after a delay.
 type delayMetrics struct {
 	resent, collapsed, lost, waiting, late *prometheus.Desc
 }
@@ -190,7 +190,7 @@ func (m *delayMetrics) describe(ch chan<- *prometheus.Desc) {
 }
 
 func (m *delayMetrics) collect(ch chan<- prometheus.Metric, d *api.Delayed) {
-	// In milliseconds, as in the header delay and in the name of the consumer group.
+	// The label is in milliseconds, like the message header "delay" and the consumer group's name.
 	delay := strconv.FormatInt(d.Delay.Milliseconds(), 10)
 	sendMetric(ch, m.resent, prometheus.CounterValue, float64(d.Resent), d.Topic, delay)
 	sendMetric(ch, m.collapsed, prometheus.CounterValue, float64(d.Collapsed), d.Topic, delay)

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// step is one part of a fix on the page: a line of prose, or a code block to paste.
+// step is one part of a suggested remedy (fix) on the status page: a line of prose, or a code block
+// to paste.
 type step struct {
 	Paste string // commands, SQL statements or config lines; "" for prose
 	Prose []span
@@ -17,8 +18,8 @@ type span struct {
 	Quoted bool // shown as inline code
 }
 
-// fixReader finds the commands and statements in the text of a fix. A fix is plain text for a
-// terminal, without markup.
+// fixReader finds the commands and SQL statements in an error's suggested remedy (fix), which is
+// plain text for a terminal, without markup.
 type fixReader struct {
 	statement, command, quoted, nextCase *regexp.Regexp
 }

@@ -69,7 +69,7 @@ type nodeView struct {
 	Behind string
 }
 
-// gapView is a group of gaps that were recorded together.
+// gapView is a group of gaps (missed changes) that were recorded together.
 type gapView struct {
 	Pipeline, Cause, Tables string
 	Closing                 bool

@@ -99,8 +99,8 @@ type Timing struct {
 	QuietFor time.Duration
 	// RetryRefusedAfter is the delay before retrying a backfill that needs an operator's action.
 	RetryRefusedAfter time.Duration
-	// Unguarded disables two safeguards: postponing the sweep message (see sweep.go), and the
-	// cooldown between two automatic backfills of a table.
+	// Unguarded disables two safeguards: postponing the message that makes consumers delete stale
+	// rows (see sweep.go), and the cooldown between two automatic backfills of a table.
 	Unguarded bool
 }
 

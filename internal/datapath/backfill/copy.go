@@ -138,10 +138,11 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, first int6
 	for i := range p.messages {
 		m := &p.messages[i]
 		m.Seq, m.For = first+int64(i), bf.For
-		// The changes in a gap may not have reached the replica from which a consumer loads its
+		// A backfilled row normally needs no delayed second message. But the missed changes that
+		// the backfill repairs may not have reached the replica from which a consumer loads its
 		// rows. So messages keep their delay until that much time has passed since the start of the
-		// backfill, which was after the end of the gap. A recently changed row keeps its delay for
-		// the same reason.
+		// backfill, which was after the last missed change. A recently changed row keeps its delay
+		// for the same reason.
 		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.HasPendingDelayMessage(m) {
 			m.Delay = 0
 		}

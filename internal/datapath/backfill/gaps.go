@@ -12,7 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// longOpen is how long a gap waits for open transactions before the status reports the wait.
+// longOpen is how long the repair of a gap (missed changes) waits for open database transactions
+// before the status reports the wait.
 const longOpen = 10 * time.Minute
 
 // gapsByTable holds gaps by table name.
@@ -52,8 +53,9 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, taken map[source.Gap]b
 	return now, later
 }
 
-// receiveClosableGaps receives the gaps whose open transactions have ended, if txWaiter has
-// answered, and records why txWaiter is blocked.
+// receiveClosableGaps collects txWaiter's answer, if there is one: the gaps (missed changes) that
+// can now be backfilled because the transactions that were open at their end have finished, or the
+// error that blocks txWaiter.
 func (s *schedule) receiveClosableGaps() {
 	select {
 	case answer := <-s.txWaiter.answers:
@@ -109,9 +111,10 @@ func (s *schedule) reportBlockedGaps(ctx context.Context, tables gapsByTable) {
 	}
 }
 
-// awaitsOpenTransactions reports whether a backfill must wait for open transactions to end, because
-// it closes only the gaps that are closable when it starts. The wait is short unless a transaction
-// stays open, and a backfill that an operator requested waits for at most maxWait.
+// awaitsOpenTransactions reports whether a backfill must wait for open database transactions to
+// end. It repairs a gap (missed changes) only if it starts after the transactions that were open at
+// the gap's end. The wait is short unless a transaction stays open, and a backfill that an operator
+// requested waits for at most maxWait.
 func (s *schedule) awaitsOpenTransactions(b *active, now time.Time) bool {
 	const maxWait = 10 * time.Second
 	if b.Since != 0 || !b.closesGaps() || !s.early[b.Table] {

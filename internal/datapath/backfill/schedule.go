@@ -76,7 +76,8 @@ func (s *schedule) poll(ctx context.Context) {
 	}
 	s.complete = map[string]Backfill{}
 	stored, refreshed := map[string]bool{}, map[string]bool{}
-	// taken holds the gaps of stored backfills, which will close them or were canceled.
+	// taken holds the gaps (missed changes) that need no new backfill, because a stored backfill
+	// will repair them or was canceled by an operator.
 	taken := map[source.Gap]bool{}
 	// busy holds the tables with a running backfill that closes gaps. Newer gaps wait, so that the
 	// next backfill closes all of them at once.
@@ -150,7 +151,8 @@ func (s *schedule) pickNextBackfill(now time.Time) *active {
 			continue
 		}
 		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {
-			// Its turn would start with a wait, during which another backfill might run.
+			// This backfill is throttled. Picking it would mean waiting while another one could
+			// run.
 			continue
 		}
 		if best == nil || b.lastServed.Before(best.lastServed) || b.lastServed.Equal(best.lastServed) && b.Table < best.Table {
@@ -168,8 +170,9 @@ func (s *schedule) waitsToMerge(bf *Backfill) bool {
 		return false
 	}
 	for _, b := range s.backfills {
-		// Kafka may reject one of the selected rows, which must not block the other backfills. But
-		// a backfill of all rows would hit the same row, so it loses nothing by waiting.
+		// Wait behind a started backfill, unless it selects related rows and has an error: Kafka
+		// may be rejecting one of its rows, which must not block other backfills. A backfill of all
+		// rows would hit the same row, so it loses nothing by waiting.
 		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.selectsRelatedRows()) && b.canMergeWith(bf) {
 			return true
 		}
@@ -191,7 +194,8 @@ func (s *schedule) save(ctx context.Context, b *active, closed []source.Gap) err
 	return nil
 }
 
-// refreshRows is the page size of a refresh. The pages are spread over the refresh interval.
+// refreshRows is the page size of a periodic backfill (refresh). The pages are spread over the
+// refresh interval.
 const refreshRows = 1000
 
 // startPeriodicRefreshes starts the first round for the tables whose rule has a refresh interval.

@@ -45,8 +45,8 @@ type Backfill struct {
 	For   string `json:"for,omitempty"`   // the only consumer of the rows; "": all consumers
 	Rate  int    `json:"rate,omitempty"`  // maximum rows per second; 0: only the pipeline's limit
 	Why   Why    `json:"why"`
-	// Through is set if the selected rows already have their messages. Then only the rows related
-	// to them (by their own touches setting) are published.
+	// Through is set if the selected rows were already published, and only lead to further related
+	// rows (by their table's own touches setting). Only those further rows are published.
 	Through bool `json:"through,omitempty"`
 
 	State State  `json:"state"`
@@ -63,7 +63,8 @@ type Backfill struct {
 	Rows  int64     `json:"rows,omitempty"`  // published since it began
 	Total int64     `json:"total,omitempty"` // approximate rows in the table; -1: unknown
 	Began time.Time `json:"began,omitzero"`
-	// Sent is when the last row was published. The sweep may be postponed beyond that.
+	// Sent is when the last row was published. The final message, which makes consumers delete
+	// stale rows, may be sent later.
 	Sent time.Time `json:"sent,omitzero"`
 	// Took is the time spent reading and publishing, excluding other backfills' turns and outages.
 	Took  time.Duration `json:"took,omitempty"`
@@ -76,7 +77,7 @@ type Backfill struct {
 func (b *Backfill) purgesStaleRows() bool { return b.Where == "" && b.Why != Touched }
 
 // closesGaps reports whether the backfill publishes all rows to all consumers. Only then does it
-// close gaps of the table.
+// repair the table's gaps (missed changes).
 func (b *Backfill) closesGaps() bool { return b.purgesStaleRows() && b.For == "" }
 
 // selectsRelatedRows reports whether the backfill publishes related rows (the touches setting) that
@@ -102,18 +103,20 @@ func (b *Backfill) SetFault(f *kafkasync.Fault) {
 	}
 }
 
-// tableShapeChanged reports whether a page, even a failed one, has a different table shape than the
-// earlier pages.
+// tableShapeChanged reports whether a page, even a failed one, was read with a different key or
+// different columns than the earlier pages.
 func (b *Backfill) tableShapeChanged(p *pageBuffer) bool {
 	return b.Shape != "" && p.progress.Shape != "" && p.progress.Shape != b.Shape
 }
 
-// shapeOrTopicChanged reports whether a page has a different table shape or topic than the earlier
-// pages, and remembers both from the first page. A page without messages has no topic.
+// shapeOrTopicChanged reports whether a page has a different table shape (key and columns) or topic
+// than the earlier pages, and remembers both from the first page. A page without messages has no
+// topic.
 func (b *Backfill) shapeOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
 	if len(p.messages) > 0 && !b.selectsRelatedRows() {
-		// Touched rows can touch rows of other tables, which have other topics.
+		// A backfill of related rows is exempt from the topic check, because it can also publish
+		// rows of further tables, which have other topics.
 		topic = p.messages[0].Topic
 	}
 	b.Shape, b.Topic = cmp.Or(b.Shape, p.progress.Shape), cmp.Or(b.Topic, topic)
@@ -133,7 +136,7 @@ var ErrChanged = errors.New("the backfill was changed concurrently")
 // Repository holds the backfills of one pipeline in the cluster.
 type Repository interface {
 	// Ready returns nil once every node can read the backfills that Save writes. If touched is set,
-	// that includes backfills of touched rows.
+	// that includes backfills of the rows related to a changed row (the touches setting).
 	Ready(ctx context.Context, touched bool) error
 	// View returns the state that this node has applied. The caller must not modify the slices.
 	View() View

@@ -43,7 +43,8 @@ func (w *worker) markComplete(ctx context.Context, b *active) error {
 	case b.Why == Ordered:
 		b.State, b.Ended = Done, time.Now()
 	case b.Why == Refresh:
-		// The refresh continues with the next round, so its record is stored separately.
+		// A periodic backfill stays stored for its next round, so the summary of this round is
+		// saved as a separate entry.
 		record := b.completionRecord(time.Now())
 		record.ID, record.Revision = 0, 0
 		if _, err := w.Repository.Save(ctx, record, nil); err != nil {
@@ -77,8 +78,8 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	}
 	delayed := p.messages[0].Delay > 0
 	for i := range p.messages {
-		// Of several delayed messages for a row only the newest is published, so a delayed sweep
-		// could be lost.
+		// Send the purge message without a delay. Of several delayed messages for a row only the
+		// newest is published, so a delayed purge could be lost.
 		p.messages[i].Delay = 0
 	}
 	p.messages[0].Sweep = bf.Since
@@ -86,8 +87,8 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
 		return err
 	}
-	// Publish the row again with its delay. Stores with versions now reject the delayed copies of
-	// its earlier messages, because the sweep has a higher sequence number.
+	// Publish the row again with its delay. Consumers that compare versions now reject the delayed
+	// copies of the row's earlier messages, because the purge message has a higher sequence number.
 	if err := c.fetch(ctx, bf, first, p); err != nil {
 		return err
 	}
@@ -122,11 +123,11 @@ func (c *copier) buildPlaceholderMessage(ctx context.Context, bf *Backfill, p *p
 // Meanwhile the backfill's gaps stay open, and it keeps sending the rows that appear after its last
 // key. A backfill that an operator requested is never postponed, and closes the same gaps.
 
-// maxHeld is how long a sweep is postponed for a reason that may resolve itself.
+// maxHeld is how long the purge of stale rows is postponed for a reason that may resolve itself.
 const maxHeld = time.Hour
 
-// postponePurgeIfUnsafe reports whether the sweep of a backfill must be postponed. If so, it stores
-// the reason and schedules the next check.
+// postponePurgeIfUnsafe reports whether a backfill must postpone the message that makes consumers
+// delete stale rows. If so, it stores the reason and schedules the next check.
 func (w *worker) postponePurgeIfUnsafe(ctx context.Context, b *active) (bool, error) {
 	first := b.Sent.IsZero()
 	if first {
@@ -155,9 +156,9 @@ func (w *worker) postponePurgeIfUnsafe(ctx context.Context, b *active) (bool, er
 	return true, w.schedule.save(ctx, b, nil)
 }
 
-// reasonToPostponePurge returns why the sweep of a backfill must be postponed, or nil. The class is
-// Wait if only an operator can decide. The answer survives a restart, because its inputs are either
-// stored or measured again.
+// reasonToPostponePurge returns why a backfill must postpone the purge of stale rows, or nil. The
+// class is Wait if only an operator can decide. The answer survives a restart, because its inputs
+// are either stored or measured again.
 func (w *worker) reasonToPostponePurge(b *active) *kafkasync.Fault {
 	before, known := w.schedule.complete[b.Table]
 	mayResolve := time.Since(b.Sent) < maxHeld
@@ -173,8 +174,8 @@ func (w *worker) reasonToPostponePurge(b *active) *kafkasync.Fault {
 			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
 				"if not, restore the rows", w.Pipeline, b.Table),
 		}
-	// A table that was empty at its last backfill, as at an application's first start, may have had
-	// any number of rows since then.
+	// An empty table is suspicious even if it was also empty at its last backfill, as at an
+	// application's first start: it may have had any number of rows since then.
 	case mayResolve && b.Rows == 0 && (!known || b.Why == Closing) && !b.closesGapWithCause(source.Existing):
 		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
 	}
@@ -191,9 +192,9 @@ func (w *worker) hasRecentInserts(b *active) bool {
 	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
 
-// mustResendTable reports whether a backfill with a postponed sweep must resend the whole table.
-// That is so if more changes were lost since it started, or if the server's row estimate shows that
-// rows have returned, possibly before the last key that was sent.
+// mustResendTable reports whether a backfill that has postponed its purge of stale rows must resend
+// the whole table. That is so if more changes were lost since it started, or if the server's row
+// estimate shows that rows have returned, possibly before the last key that was sent.
 func (w *worker) mustResendTable(b *active) bool {
 	if time.Now().Before(b.CooldownEnd()) {
 		return false
@@ -202,7 +203,7 @@ func (w *worker) mustResendTable(b *active) bool {
 		return true
 	}
 	// A backfill that has found no rows reads from the start at each check anyway. Restarting it
-	// would also reset the hour for which its sweep is postponed.
+	// would also restart the hour for which its purge of stale rows is postponed.
 	return b.Why == Closing && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
 		return g.Table == b.Table && w.schedule.closable[g] && !slices.Contains(b.Gaps, g)
 	})

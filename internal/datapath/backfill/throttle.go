@@ -134,8 +134,8 @@ const (
 	// A page that overloaded the database is retried after minBackoff, which doubles each time up
 	// to maxBackoff.
 	minBackoff, maxBackoff = time.Minute, time.Hour
-	// unindexedFor is how long after such a page a table is not queried for related rows (the
-	// touches setting). All rows of the table are sent instead.
+	// unindexedFor is how long a table is not queried for related rows (the touches setting) after
+	// such a query has timed out. All rows of the table are sent instead.
 	unindexedFor = 10 * time.Minute
 )
 
@@ -149,8 +149,8 @@ func isPageTimeout(err error) bool {
 }
 
 // handlePageTimeout handles a page that timed out. The next page has the minimum size. If that
-// times out too, the status reports it. A backfill of touched rows then falls back to all rows,
-// because no index supports its condition, whereas an unfiltered page is cheap.
+// times out too, the status reports it. A backfill of the rows related to a changed row then falls
+// back to all rows, because no index supports its condition, whereas an unfiltered page is cheap.
 func (w *worker) handlePageTimeout(ctx context.Context, b *active, err error) {
 	w.copier.disconnect() // the connection is unusable after the timeout
 	rows := b.limit
@@ -179,7 +179,7 @@ type backoff struct {
 	until    time.Time
 }
 
-// doubled returns the backoff after one more such page.
+// doubled returns the longer backoff that applies after another page has overloaded the database.
 func (r backoff) doubled() backoff {
 	duration := min(max(minBackoff, 2*r.duration), maxBackoff)
 	return backoff{duration: duration, until: time.Now().Add(duration)}

@@ -48,8 +48,8 @@ func QueueRelatedRowsBackfill(ctx context.Context, s Repository, r Router, l rou
 	}
 }
 
-// queueAllRows stores backfills of all rows of l's table, and of all tables that its touches
-// setting leads to.
+// queueAllRows stores backfills of all rows of l's table, and of all tables whose rows are
+// republished when that table changes (its touches setting).
 func queueAllRows(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
 	var all route.TouchQueries
 	all.Add(route.TouchQuery{Table: l.Table, Through: l.Through})
@@ -89,15 +89,15 @@ func (b *Backfill) canMergeWith(other *Backfill) bool {
 	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.selectsRelatedRows() == other.selectsRelatedRows()
 }
 
-// usesIndexSearch reports whether the next page of touched rows is found by an index search. Each
+// usesIndexSearch reports whether the next page of related rows is found by an index search. Each
 // search finds all remaining rows, so for very many rows the searches soon cost more than one table
 // scan. The backfill then switches to a scan from its last key.
 func (b *active) usesIndexSearch() bool {
 	return b.selectsRelatedRows() && b.searched <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
-// isCausedByCondition reports whether a read failed because of the condition that selects the
-// touched rows. It tests whether the table can be read without the condition.
+// isCausedByCondition reports whether a read failed because of the WHERE condition that selects the
+// related rows. It tests whether the table can be read without the condition.
 func (w *worker) isCausedByCondition(ctx context.Context, bf *Backfill, err error) bool {
 	var readErr readError
 	if !bf.selectsRelatedRows() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
@@ -107,7 +107,7 @@ func (w *worker) isCausedByCondition(ctx context.Context, bf *Backfill, err erro
 	return err == nil
 }
 
-// fallBackToAllRows replaces a backfill of touched rows whose condition cannot be used with
+// fallBackToAllRows replaces a backfill of related rows whose WHERE condition cannot be used with
 // backfills of all rows. A stored condition cannot be corrected, and it may include the conditions
 // of other changes. The original is kept as a failed backfill, so that the status shows why all
 // rows are sent.

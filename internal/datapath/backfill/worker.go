@@ -15,9 +15,9 @@ const (
 	// turnTime is how long a backfill runs before the next one gets its turn. Progress is stored at
 	// the end of each turn, so this is also how much work a crash repeats.
 	turnTime = time.Second
-	// maxTurn is the most that a turn adds to Backfill.Took, apart from reading its last page. A
-	// longer turn was blocked by a Kafka outage, and counting it would postpone the table's next
-	// repair by ten times the outage; see Backfill.Rested.
+	// maxTurn is the most that one time slice adds to Backfill.Took, apart from reading its last
+	// page. A longer slice was blocked by a Kafka outage, and counting it would postpone the
+	// table's next repair by ten times the outage; see Backfill.CooldownEnd.
 	maxTurn = 5 * time.Second
 	// retryAfter is the delay before retrying a table that could not be read.
 	retryAfter = 10 * time.Second
@@ -70,8 +70,8 @@ func (w *worker) runTimeSlice(ctx context.Context, b *active) {
 
 // handleTransientError handles an error that may be transient. If the server is unreachable, all
 // backfills wait, and otherwise only this one. If its page keeps failing, as on a corrupt block,
-// the status reports that and the backoff grows. A backfill of touched rows then falls back to all
-// rows, because its condition may be the cause.
+// the status reports that and the backoff grows. A backfill of related rows then falls back to all
+// rows, because its WHERE condition may be the cause.
 func (w *worker) handleTransientError(ctx context.Context, b *active, err error) {
 	const maxFailures = 5
 	var readErr readError
@@ -114,8 +114,9 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	}
 	b.notBefore = time.Now().Add(after)
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selectsRelatedRows() {
-		// Do not store the fault: waitsToMerge makes later backfills of related rows wait only
-		// behind a backfill without an error.
+		// The fault is already stored, or is only a table lock. If a lock were stored as an error,
+		// later backfills of related rows would no longer queue behind this one and merge (see
+		// waitsToMerge).
 		return
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)

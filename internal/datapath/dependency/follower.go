@@ -44,7 +44,7 @@ type edge struct {
 	to     *follower
 	lane   lane
 
-	// Only the publisher uses these.
+	// layout, now and old are used only by the goroutine that publishes the change stream.
 	layout   columnLayout
 	now, old []source.Value
 }
@@ -56,8 +56,9 @@ func (e *edge) lookupInputs() []string {
 	return e.lookup.Inputs
 }
 
-// dependencyEdges returns the dependency edges of a fill, without their follower. A table that
-// cannot be captured has no edge; it gets regular reconciliation passes instead.
+// dependencyEdges returns the edges that map table changes to the documents of an index generation
+// (fill), with their field "to" unset. A table that cannot be captured has no edge; it gets regular
+// reconciliation passes instead.
 func dependencyEdges(rules *route.Router, f *Fill) (all []*edge) {
 	if f.Trace == nil {
 		return nil
@@ -74,7 +75,8 @@ func dependencyEdges(rules *route.Router, f *Fill) (all []*edge) {
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
 			case root.Tombstones:
-				// A message after a tombstone would bring the row back in a compacted topic.
+				// Use reconciliation instead of a lookup: a lookup's message could follow the
+				// tombstone of a deleted row, and so bring the row back in a compacted topic.
 				all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(l.Reads)})
 			case !rules.RelatedRowsCoverLookup(d.Table, f.Table, f.Trace.Key, l):
 				all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
@@ -113,8 +115,9 @@ func hasLookup(edges []*edge) bool {
 	return slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil })
 }
 
-// describeRootTables describes the root tables of new and changed fills in one call, because each
-// call costs a connection. The other tables keep their descriptions from before.
+// describeRootTables reads the definitions of the root tables (those with one document per row) of
+// new and changed index generations. It uses one call, because each call costs a connection. The
+// other tables keep their definitions from before.
 func (t *Tracker) describeRootTables(ctx context.Context, fills []Fill, before *followers) map[string]source.Description {
 	described := map[string]source.Description{}
 	var changed []string
@@ -162,9 +165,10 @@ func (t *Tracker) createKeyWriters(ctx context.Context, f *follower, described m
 	return nil
 }
 
-// HandleDDL implements pipeline.Dependents. A change in the same batch may replace the request's
-// commit with an earlier commit. That is safe, because the server locks a table until its DDL is
-// visible.
+// HandleDDL implements pipeline.Dependents. It requests a reconciliation pass for each store that
+// reads an altered table. The pass waits until the request's commit is visible, and a change in the
+// same batch may replace that commit with an earlier one. That is safe, because the server locks a
+// table until its DDL is visible.
 func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	followed := t.followed.Load()
 	for _, f := range t.cfg.Records.Fills() { // not followed.fills, whose Started may be stale
@@ -180,13 +184,14 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	}
 }
 
-// readsTable reports whether the fill's query is known to read a table.
+// readsTable reports whether the query of this index generation is known to read a table.
 func (f *Fill) readsTable(table string) bool {
 	named := func(d source.Dependency) bool { return d.Table == table }
 	return table == f.Table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, named)
 }
 
-// Append implements pipeline.Dependents.
+// Append implements pipeline.Dependents. It appends messages for the documents that a change
+// affects, or queues a lookup or a reconciliation pass to find them.
 func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
 	for _, e := range t.followed.Load().byTable[c.Table.Name] {
 		if e.layout.table != c.Table {
@@ -227,7 +232,7 @@ func (t *Tracker) resolveOrQueueLookup(dst []kafkasync.Message, buf *route.Buffe
 	case !e.lookup.Direct:
 		t.queue.addLookupRow(&e.lane, commitOf(c), inputs)
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
-		// No key is NULL.
+		// A NULL refers to no document, because keys are never NULL.
 	default:
 		var err error
 		if dst, err = e.to.direct.Append(dst, buf, c, inputs); err != nil {
@@ -241,8 +246,8 @@ func commitOf(c *source.Change) source.Commit {
 	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.Committed}
 }
 
-// columnLayout locates the columns of an edge in the rows of one version of a table. An index is -1
-// for a column that the WAL or binlog lacks.
+// columnLayout holds the indexes of the columns that a store depends on, in the rows of one version
+// of a table. An index is -1 for a column that the WAL or binlog lacks.
 type columnLayout struct {
 	table         *source.Table
 	reads, inputs []int
@@ -289,7 +294,8 @@ func (l *columnLayout) newAndOldValue(c *source.Change, column int) (now, old so
 	return now, old
 }
 
-// watchedColumnChanged reports whether an update may have changed a column that the edge reads.
+// watchedColumnChanged reports whether an update may have changed a column that the store's query
+// reads.
 func (l *columnLayout) watchedColumnChanged(c *source.Change) bool {
 	for _, column := range l.reads {
 		if !knownEqual(l.newAndOldValue(c, column)) {

@@ -18,8 +18,9 @@ const (
 	maxBytes = 64 << 20
 	// rowOverhead and commitBytes estimate the memory of a row besides its values, and of a commit.
 	rowOverhead, commitBytes = 48, 96
-	// maxWait bounds the time from queueing a lookup to finishing it, and thus how long the
-	// checkpoint is held. After that, a pass replaces the lookup.
+	// maxWait bounds the time from queueing a lookup (a query for the documents that a change
+	// affects) to finishing it, and thus how long the checkpoint is held back. After that, a full
+	// reconciliation pass replaces the lookup.
 	maxWait = time.Minute
 )
 
@@ -32,7 +33,7 @@ type lane struct {
 
 	open    *job      // the job that still accepts rows, or nil
 	readyAt time.Time // no job starts earlier, unless it has expired
-	// Until suspendedUntil, changes request a pass instead of this lookup.
+	// Until suspendedUntil, changes request a full reconciliation pass instead of this lookup.
 	suspendedUntil time.Time
 }
 
@@ -47,7 +48,8 @@ type job struct {
 	commits []source.Commit     // a pass request keeps only the last one
 	why     string              // the reason for a pass request
 
-	// queue.mu guards these while the sender has the job.
+	// queue.mu guards sending and alone while the sender goroutine is publishing the job's
+	// messages.
 	sending bool // the lookup is done, and the sender has its messages
 	alone   bool // the sender has failed, so the worker must publish the messages itself
 }
@@ -117,7 +119,7 @@ func (q *queue) requestReconciliationLocked(f *follower, commit source.Commit, t
 	f.passes.open.commits = append(f.passes.open.commits[:0], commit)
 }
 
-// openJob starts a new job in a lane.
+// openJob starts a new job in a lane (the jobs of one kind for one index generation).
 func (q *queue) openJob(l *lane) *job {
 	q.last++
 	l.open = &job{id: q.last, lane: l, created: time.Now()}
@@ -176,14 +178,16 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	return nil, next
 }
 
-// postponeLaneJobs keeps the jobs of a lane from starting for the given time.
+// postponeLaneJobs keeps the jobs of a lane (one kind of job for one index generation) from
+// starting for the given time.
 func (q *queue) postponeLaneJobs(l *lane, d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.readyAt = time.Now().Add(d)
 }
 
-// suspendLookups makes the changes of a lane request passes instead of lookups, for suspendFor.
+// suspendLookups suspends a lookup query for suspendFor. Meanwhile the changes that would need it
+// request full reconciliation passes.
 func (q *queue) suspendLookups(l *lane) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -225,15 +229,16 @@ func (q *queue) remove(selected func(*job) bool) {
 	})
 }
 
-// removeLaneJobsUpTo removes last and the earlier jobs of its lane, once a stored pass request
-// covers last's commits.
+// removeLaneJobsUpTo removes last and the earlier jobs of the same kind and index generation. It is
+// called once a reconciliation request that covers last's commits is stored in Raft.
 func (q *queue) removeLaneJobsUpTo(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.remove(func(j *job) bool { return j.lane == last.lane && j.id <= last.id })
 }
 
-// closeOpenJob closes a lane's open job to further rows, and returns the lane's newest job.
+// closeOpenJob stops adding rows to the job that a lane is filling, and returns the lane's newest
+// job.
 func (q *queue) closeOpenJob(l *lane) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -14,8 +14,8 @@ type Table struct {
 	// Reason is why some changes reach the documents only through a reconciliation pass; "" if
 	// every change is mapped to its documents.
 	Reason string
-	// Unseen is set if the pipeline does not see these changes, so that passes have to run
-	// regularly.
+	// Unseen is set if the pipeline does not see the table's changes, so that reconciliation passes
+	// have to run regularly.
 	Unseen bool
 	// Ignored are the columns that the query reads and that the table's rule ignores.
 	Ignored []string
@@ -50,7 +50,8 @@ func ClassifyTables(rules *route.Router, root string, trace *source.Trace, uncov
 	return all
 }
 
-// keyColumnsOf returns a table's key columns. A trace knows only those of the root table.
+// keyColumnsOf returns a table's key columns. The query analysis (trace) knows only those of the
+// root table, which has one document per row.
 func keyColumnsOf(table, root string, trace *source.Trace) []string {
 	if table == root {
 		return trace.Key
@@ -73,8 +74,8 @@ func whyChangesNeedReconciliation(d *source.Dependency, tombstones bool) string 
 	return ""
 }
 
-// WhyReconcileContinuously returns why a query needs continuous passes; "" if the WAL or binlog
-// shows every change to its documents.
+// WhyReconcileContinuously returns why a query needs continuous reconciliation passes; "" if the
+// WAL or binlog shows every change to its documents.
 func WhyReconcileContinuously(trace *source.Trace, tables []Table) string {
 	if len(trace.Volatile) > 0 {
 		return trace.Volatile[0]

@@ -42,12 +42,12 @@ type Fill struct {
 
 // Records gives access to the stores' Raft state.
 type Records interface {
-	// Fills returns the pipeline's active fills, in a fixed order.
+	// Fills returns the active index generations of the pipeline's stores, in a fixed order.
 	Fills() []Fill
 	// Changed returns a channel that is closed at the next change of a store's record.
 	Changed() <-chan struct{}
-	// RequestPass requests a reconciliation pass for a fill after the commit, and returns once the
-	// request is stored in Raft. A fill that has ended is not an error.
+	// RequestPass requests a reconciliation pass for an index generation after the commit, and
+	// returns once the request is stored in Raft. A generation that has ended is not an error.
 	RequestPass(ctx context.Context, f *Fill, why string, after source.Commit) error
 }
 
@@ -80,12 +80,12 @@ type Tracker struct {
 }
 
 const (
-	// pollInterval is the minimum time between two reads of the active fills.
+	// pollInterval is the minimum time between two reads of the stores' active index generations.
 	pollInterval = 200 * time.Millisecond
 	// describeInterval is the pause between two attempts to describe a root table.
 	describeInterval = 10 * time.Second
-	// A restart waits for the dependencies of new fills until none has arrived for traceGap, but
-	// for at most maxTraceWait.
+	// Before the pipeline restarts for new index generations, it waits for their queries to be
+	// analyzed: until no result has arrived for traceGap, but for at most maxTraceWait.
 	traceGap, maxTraceWait = 2 * time.Second, 10 * time.Second
 )
 
@@ -120,7 +120,8 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 	if !run.HasSkippedChanges() {
 		return nil
 	}
-	// The Raft state machine itself records lost changes as gaps, so Gaps never sees them.
+	// Changes were skipped, so request reconciliation here. The Raft state machine records such
+	// losses directly, and Tracker.Gaps, which would otherwise request it, never sees them.
 	for i := range fills {
 		if f := &fills[i]; len(dependencyEdges(t.cfg.Router, f)) > 0 {
 			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
@@ -141,8 +142,8 @@ func isCaptured(covered []source.Coverage, table string) bool {
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
 }
 
-// TablesNeededByStores returns the tables and columns that fills need besides those of the
-// configured rules. cluster is the name in the config file.
+// TablesNeededByStores returns the tables and columns that the stores' index generations need
+// besides those of the configured rules. cluster is the name in the config file.
 func TablesNeededByStores(cluster string, rules *route.Router, fills []Fill) route.Needs {
 	needs := route.Needs{Rule: route.StoreRule(cluster), Reads: map[string]source.Reads{}}
 	for i := range fills {
@@ -174,8 +175,8 @@ func (t *Tracker) targetsChanged(fills []Fill) bool {
 	return t.cfg.Targets != nil && !slices.Equal(UnreadTargetTables(t.cfg.Router, t.cfg.Targets(), fills), t.captured.Targets) && t.needsRestart(fills)
 }
 
-// UnreadTargetTables returns route.Needs.Targets: the targets that a rule matches, but no fill
-// reads.
+// UnreadTargetTables returns the tables that stores write to (targets) and that a rule matches, but
+// that no store's query reads. See route.Needs.Targets.
 func UnreadTargetTables(rules *route.Router, targets []string, fills []Fill) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)
@@ -185,9 +186,9 @@ func UnreadTargetTables(rules *route.Router, targets []string, fills []Fill) []s
 	})
 }
 
-// needsRestart reports whether the run must restart to capture the tables of these fills. It
-// releases a table only once all fills have their dependencies, because a new fill usually needs
-// the tables of the fill that it replaces.
+// needsRestart reports whether the run must restart to capture the tables that these index
+// generations read. It stops capturing a table only once the dependencies of all generations are
+// known, because a new generation usually needs the tables of the one that it replaces.
 func (t *Tracker) needsRestart(fills []Fill) bool {
 	has, wants := &t.captured, t.tablesNeededByStores(fills)
 	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
@@ -219,7 +220,8 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 	fills := t.cfg.Records.Fills()
 	requested := map[string]bool{} // by group
 	for _, g := range gaps {
-		// A fill that starts later loads the rows from before the table was captured anyway.
+		// Rows from before the table was first captured matter only to an index generation whose
+		// load has started; one that starts later reads them anyway.
 		first, keep := g.Cause == source.Existing || !isCaptured(before, g.Table), t.hasRule(g.Table)
 		for i := range fills {
 			f := &fills[i]
@@ -243,7 +245,7 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 }
 
 // BeginTracking implements pipeline.Dependents. If the run no longer captures everything that the
-// fills need, it restarts at once, but until then it must track the tables that it has.
+// stores need, it restarts at once, but until then it must track the tables that it has.
 func (t *Tracker) BeginTracking(ctx context.Context) {
 	fills := t.cfg.Records.Fills()
 	next := t.newStoreFollowers(ctx, fills, nil)
@@ -262,16 +264,16 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	working.Go(func() { w.sender.run(ctx) })
 	end(t.watchIndexGenerations(ctx))
 	working.Wait()
-	// The publisher may still route a batch, so keep the followers. Mark them as partial, so that
-	// the leader does not mistake them for those of a running pipeline.
+	// The publisher may still be routing a batch, so keep the tracked dependencies. Mark them as
+	// partial, so that the leader does not mistake them for those of a running pipeline.
 	last := *t.followed.Load()
 	last.partial = true
 	t.followed.Store(&last)
 	return context.Cause(ctx)
 }
 
-// watchIndexGenerations replaces the followers whenever the active fills change, until the run must
-// restart or ctx ends.
+// watchIndexGenerations rebuilds the tracked dependencies whenever the stores' active index
+// generations change, until the run must restart or ctx ends.
 func (t *Tracker) watchIndexGenerations(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {
 		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
@@ -301,8 +303,8 @@ func sameIndexGeneration(a, b Fill) bool {
 	return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace)
 }
 
-// awaitDependencyAnalysis waits while the dependencies of new fills keep arriving, so that one
-// start of the pipeline covers them all. It returns the active fills.
+// awaitDependencyAnalysis waits while the dependencies of new index generations keep arriving, so
+// that one start of the pipeline covers them all. It returns the active generations.
 func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, fills []Fill) []Fill {
 	untraced := func(f Fill) bool { return f.Trace == nil && !f.Started }
 	began := time.Now()
@@ -317,8 +319,8 @@ func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, fills []Fill) []F
 	return fills
 }
 
-// TrackedDependencies returns the dependencies that the running pipeline tracks for a fill, and
-// since when; nil if it tracks none.
+// TrackedDependencies returns the dependencies that the running pipeline tracks for the index
+// generation with this consumer group, and since when; nil if it tracks none.
 func (t *Tracker) TrackedDependencies(group string) (*source.Trace, time.Time) {
 	current := t.followed.Load()
 	if current == nil || current.partial {
@@ -335,7 +337,8 @@ func (t *Tracker) TrackedDependencies(group string) (*source.Trace, time.Time) {
 // LastQueuedID implements pipeline.Dependents.
 func (t *Tracker) LastQueuedID() uint64 { return t.queue.lastJobID() }
 
-// Done implements pipeline.Dependents.
+// Done implements pipeline.Dependents. It reports whether all queued jobs up to the ID mark have
+// finished.
 func (t *Tracker) Done(mark uint64) bool { return t.queue.isDoneUpTo(mark) }
 
 // Behind returns how long the oldest lookup or request has been waiting; 0 if none is.

@@ -15,15 +15,15 @@ import (
 
 const (
 	// requestInterval is the minimum time between two requests for a reconciliation pass of one
-	// fill. Each is a write to the Raft log.
+	// index generation. Each is a write to the Raft log.
 	requestInterval = time.Second
 	// retryAfter is a lookup's delay after a transient error, such as a lost connection.
 	retryAfter = time.Second
 	// suspendFor is how long reconciliation passes replace a lookup that the server has rejected,
 	// or that has timed out.
 	suspendFor = time.Minute
-	// After a lookup that scans a table, its lane pauses for scanDelayFactor times the lookup's
-	// duration. Such lookups thus use 5% of a connection, like passes.
+	// After a lookup query that scans a table, the same query pauses for scanDelayFactor times its
+	// duration. Such lookups thus use 5% of a connection, like reconciliation passes.
 	scanDelayFactor = 19
 )
 
@@ -84,7 +84,7 @@ func (w *worker) awaitJob(ctx context.Context, until time.Time) {
 }
 
 // requestReconciliation stores a request for a reconciliation pass, which replaces the job and the
-// earlier jobs of its lane.
+// earlier jobs of the same kind and index generation.
 func (w *worker) requestReconciliation(ctx context.Context, j *job, why string) error {
 	f := &j.lane.to.Fill
 	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {
@@ -94,8 +94,8 @@ func (w *worker) requestReconciliation(ctx context.Context, j *job, why string) 
 	return nil
 }
 
-// runLookupJob runs a lookup. After an error, the job stays in the queue for a retry, or a pass
-// replaces all jobs of the lane.
+// runLookupJob runs a query for the documents that changed rows affect. After an error, the job
+// stays in the queue for a retry, or a reconciliation pass replaces all jobs of that query.
 func (w *worker) runLookupJob(ctx context.Context, j *job) error {
 	l := j.lane
 	if !time.Now().Before(j.deadline()) {

@@ -228,7 +228,7 @@ func (l *LostMessages) Acknowledge() (lost uint64) {
 	return lost
 }
 
-// failNext is the source's hook.
+// failNext is a hook that makes the source's Next fail with n.NextFault, if that is set.
 func (n *Node) failNext(p sourcetest.HookPoint) error {
 	if fault := n.NextFault.Load(); fault != nil && p == sourcetest.BeforeNext {
 		return fault

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// DelaySum aggregates all topics that have the same delay.
+// DelaySum aggregates the status of all topics whose messages are re-sent after the same delay.
 type DelaySum struct {
 	DelayMS     int64
 	Topics      []api.Delay
@@ -20,8 +20,8 @@ type DelaySum struct {
 	Errors      []DelayError
 }
 
-// DelayError is an error of a delay, with the affected topics. One delayer serves all topics of a
-// delay, so most errors affect all of them.
+// DelayError is an error in re-sending messages after a delay, with the affected topics. One
+// delayer serves all topics with the same delay, so most errors affect all of them.
 type DelayError struct {
 	api.LastError
 	Topics []string

@@ -11,8 +11,9 @@ import (
 // maxShownAdvice is how many SQL statements a status line shows in full.
 const maxShownAdvice = 2
 
-// tableActivities lists the tables of a store's query: the traced ones in one line, and the
-// reconciled ones in one line per reason. A query that reads only its own table needs no line.
+// tableActivities returns status lines for the tables that a store's query reads: one line for
+// those whose changes are mapped to single documents (traced), and one line per reason for those
+// that need a full reconciliation. A query that reads only its own table needs no line.
 func tableActivities(tables []api.StoreTable) (all []Activity) {
 	groups := [][]api.StoreTable{nil} // the traced tables come first
 	for _, t := range tables {
@@ -38,8 +39,8 @@ func tableActivities(tables []api.StoreTable) (all []Activity) {
 	return all
 }
 
-// namesWithMaxDelay returns the names of tables of one mode, followed by the longest of their
-// delays.
+// namesWithMaxDelay returns the names of the tables, followed by the longest time that a change to
+// one of them takes to reach the store.
 func namesWithMaxDelay(group []api.StoreTable) string {
 	joint := group[0]
 	for _, t := range group[1:] {
@@ -60,7 +61,8 @@ func speedupAdvice(group []api.StoreTable) string {
 				remarks = append(remarks, "; "+a.What)
 			}
 			for line := range strings.Lines(a.Fix) {
-				// On one line, a comment would swallow the next statement.
+				// Strip a trailing SQL comment. The statements are joined into one line, where it
+				// would comment out the next statement.
 				if end := strings.LastIndex(line, "; -- "); end >= 0 {
 					line = line[:end+1]
 				}

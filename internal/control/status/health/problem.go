@@ -31,7 +31,7 @@ func problemOf(t api.LastError, who, about string) Problem {
 
 // splitCauseAndDetail splits an error message into its cause and the details. The message is a
 // chain: the node ("node a: "), the operation ("opening the log: "), the sentence of a Fault, and a
-// library's error. brief parses text because earlier releases, stored backfills and store processes
+// library's error. It parses text because earlier releases, stored backfills and store processes
 // pass errors on as one string.
 //
 // If explained is false, the message has no Fault sentence, and the cause is "<operation> failed".

@@ -44,7 +44,8 @@ func reconciliationProblems(s *api.Store) (found []Problem) {
 		p.Buttons = []Button{storeButton("Delete", "All documents that the query does not return are deleted.", api.SteerStore{Store: s.Name, Do: "adopt"})}
 		found = append(found, p)
 	}
-	// The thresholds ignore a few frequently updated rows, which also look unstable.
+	// Unstable counts the documents that differ on every load, as when the query uses now(). A few
+	// frequently updated rows look the same, so the thresholds ignore small counts.
 	if r.Unstable >= 100 || r.Unstable > 0 && 10*r.Unstable >= r.Checked {
 		found = append(found, Problem{
 			What: "Store " + s.Name + ": the field " + cmp.Or(r.UnstableField, "(unknown)") + " has a different value each time the query runs, in " +

@@ -7,7 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// RepairSum aggregates a pipeline's repairs that have the same cause and state.
+// RepairSum aggregates a pipeline's repairs (backfills after missed changes) that have the same
+// cause and state.
 type RepairSum struct {
 	Pipeline, Cause, State string
 
@@ -16,8 +17,8 @@ type RepairSum struct {
 	Ended  time.Time // when the last repair ended
 }
 
-// SumRepairs groups repairs, keeping their order. One backfill closes all gaps of a table, so the
-// table's rows count once.
+// SumRepairs groups repairs, keeping their order. A table's rows count once even if it has several
+// repairs, because a single backfill resent the table for all of them.
 func SumRepairs(all []api.Repair) (sums []RepairSum) {
 	for _, r := range all {
 		at := slices.IndexFunc(sums, func(s RepairSum) bool { return s.Pipeline == r.Pipeline && s.Cause == r.Cause && s.State == r.State })

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// maxFixes is how many fixes of one problem are listed.
+// maxFixes is how many suggested remedies are listed for one problem.
 const maxFixes = 20
 
 func missingTableProblems(s *api.Status) (found []Problem) {
@@ -158,8 +158,8 @@ func acknowledgeFailuresFix(all []*api.Backfill) string {
 	return "to acknowledge the failure: " + joinFixes(commands)
 }
 
-// openGapProblems returns the gaps that no backfill is closing, as one problem per pipeline and
-// cause.
+// openGapProblems returns the gaps (missed changes) that no backfill is repairing, as one problem
+// per pipeline and cause.
 func openGapProblems(s *api.Status) (found []Problem) {
 	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
 		first, tables := gaps[0], map[string]bool{}

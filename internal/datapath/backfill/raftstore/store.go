@@ -36,8 +36,8 @@ type Repository struct {
 	mu      sync.Mutex
 	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
 	last    []backfill.Backfill          // the last result of Decode
-	// touchesChecked is when the other nodes were last asked whether they support the touches
-	// setting, and none said no.
+	// touchesChecked is when the other nodes were last asked whether they support backfills of
+	// related rows (the touches setting), and none said no.
 	touchesChecked time.Time
 	// allSupportTouches is set once all nodes have said yes. They are not asked again, because a
 	// completed upgrade is not undone.
@@ -54,8 +54,8 @@ const (
 
 // Ready returns nil once every node is known to read backfill commands, because a node of an older
 // release stops permanently at the first one. It asks the other nodes only until the cluster has
-// stored a backfill. For touched rows it keeps asking after that, but does not wait for an
-// unreachable node.
+// stored a backfill. If touched is set (for a backfill of related rows), it keeps asking after
+// that, but does not wait for an unreachable node.
 func (b *Repository) Ready(ctx context.Context, touched bool) error {
 	state := b.Raft.Status()
 	b.mu.Lock()
@@ -113,7 +113,8 @@ func (b *Repository) View() backfill.View {
 func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Every report of every store reads the backfills, and each store leaves a record.
+	// Reuse the last result if nothing has changed. Decode runs for every heartbeat of every store,
+	// and the list grows with the number of stores.
 	unchanged := func(s raftstate.Backfill, bf backfill.Backfill) bool {
 		return s.ID == bf.ID && s.Revision == bf.Revision
 	}
