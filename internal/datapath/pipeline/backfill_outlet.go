@@ -18,14 +18,14 @@ import (
 var ErrReadAgain = errors.New("the backfill must reread some rows, because they may have been deleted since they were read")
 
 const (
-	// A page is published in up to maxParts parts. It is not split if it has fewer than
-	// minSplitSize messages and no changes are pending.
+	// A page of backfilled rows is published in up to maxParts parts. The page is not split if it
+	// has fewer than minSplitSize messages and no streamed changes wait to be published.
 	maxParts, minSplitSize = 16, 250
-	// While changes are pending, the outlet pauses after each part for pauseFactor times as long as
-	// the part took to publish.
+	// While streamed changes wait to be published, the backfill pauses after each part of a page
+	// for pauseFactor times as long as the part took to publish.
 	pauseFactor = 2
-	// maxTotalPause limits the sum of a page's pauses, because an old page has to be read again:
-	// see maxPageAge.
+	// maxTotalPause limits the total pause while one page of rows is published, because a page that
+	// gets too old has to be read again: see maxPageAge.
 	maxTotalPause = 2 * time.Second
 )
 
@@ -50,8 +50,9 @@ func (p *Pipeline) newOutlet(lease Lease, of *publisher, fail func(error)) *Outl
 	return &Outlet{open: p.cfg.OpenSink, lease: lease, seq: of.seq, tombstones: of.tombstones, changed: of.changed, status: p.status, fail: fail}
 }
 
-// Send numbers messages and returns once they are durable. It does not yield to the change stream,
-// and must not be used for a topic with tombstones. Its errors end the run like those of Publish.
+// Send assigns sequence numbers to messages, publishes them and returns once they are durable.
+// Unlike Publish, it does not pause for the change stream, and it must not be used for a topic with
+// tombstones. Its errors end the run like those of Publish.
 func (o *Outlet) Send(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.seq.assignNumbers(ctx, o.lease, messages, time.Now()); err != nil {
 		return err
@@ -65,9 +66,10 @@ func (o *Outlet) Number(ctx context.Context, n int64) (int64, error) {
 	return o.seq.reserve(ctx, o.lease, n, time.Now())
 }
 
-// Publish returns once the messages are durable, and takes at least the duration over. Each message
-// must have its Seq set, and Committed must be the time at which its row was read. In a topic with
-// tombstones, rows deleted since they were read are omitted.
+// Publish returns once the messages are durable, and spreads them out so that it takes at least the
+// time given by the parameter over. Each message must have its Seq set, and Committed must be the
+// time at which its row was read. In a topic with tombstones, rows deleted since they were read are
+// omitted.
 //
 // Any error ends the run, except ErrReadAgain, a failure to open the sink, and an error of class
 // Stop, which means that Kafka rejected a row for its size or content.
@@ -168,8 +170,8 @@ func (o *Outlet) Close() error {
 	return o.sink.Close()
 }
 
-// HasPendingDelayMessage reports whether the message's row may have a change with a pending delay
-// message.
+// HasPendingDelayMessage reports whether the message's row may have changed so recently that the
+// delayed second copy of that change's message is still to be sent.
 func (o *Outlet) HasPendingDelayMessage(m *kafkasync.Message) bool { return o.changed.has(m) }
 
 // InsertCount returns the number of inserts into a table that this process has published.

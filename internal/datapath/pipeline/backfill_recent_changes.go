@@ -12,21 +12,21 @@ import (
 const (
 	// rememberFor is the minimum time for which a tombstone is remembered.
 	rememberFor = 30 * time.Second
-	// maxPageAge is the maximum age of a page that can be checked against the tombstones. The
-	// remainder of rememberFor allows for a server that streams a delete before other sessions can
-	// see it.
+	// maxPageAge is the maximum age of a page of backfilled rows that can be checked against the
+	// remembered tombstones. The difference to rememberFor allows for a server that streams a
+	// delete before other sessions can see it.
 	maxPageAge = 15 * time.Second
-	// maxTombstones bounds each of the two sets of keys.
+	// maxTombstones bounds each of the two key sets (recent and older) of recentTombstones.
 	maxTombstones = 50_000
 )
 
 // recentTombstones holds the keys of recently published tombstones. A row that is read before its
-// delete but published after its tombstone would stay in a compacted topic forever. The outlet
+// delete but published after its tombstone would stay in a compacted topic forever. A backfill
 // therefore omits rows deleted since they were read, and holds the lock until the other rows are
 // durable, so that a concurrent tombstone is published after them.
 type recentTombstones struct {
-	// locked holds one element while the lock is held. Only add writes the other fields, always
-	// from the same goroutine.
+	// locked is a mutex with a cancelable wait: the channel holds one element while the mutex is
+	// held. Only add writes the other fields, always from the same goroutine.
 	locked chan struct{}
 
 	recent, older map[tombstoneKey]*deletion // rotate moves recent to older
@@ -60,7 +60,7 @@ func (g *recentTombstones) lock(ctx context.Context) error {
 func (g *recentTombstones) unlock() { <-g.locked }
 
 // remember records the tombstones among messages that are about to be published. If the messages
-// include tombstones or reinserted rows, it first waits for the rows that the outlet is publishing.
+// include tombstones or reinserted rows, it first waits for the rows that a backfill is publishing.
 func (g *recentTombstones) remember(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
 	deleted := now.Sub(g.newest) < 2*rememberFor
 	first := 0
@@ -116,7 +116,8 @@ func (g *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
 	return d != nil && !d.reinserted
 }
 
-// rotate drops the older keys once the recent ones cover rememberFor.
+// rotate drops the older set of keys and starts a new set, once the recent set has been collecting
+// keys for the duration rememberFor.
 func (g *recentTombstones) rotate(now time.Time) {
 	if g.recent == nil || now.Sub(g.rotatedAt) >= rememberFor {
 		g.recent, g.older, g.rotatedAt = map[tombstoneKey]*deletion{}, g.recent, now
@@ -145,18 +146,20 @@ func (g *recentTombstones) withoutDeleted(messages []kafkasync.Message, now time
 			// The row exists although it was read after its tombstone, and no change has published
 			// it since. Either it appeared without a change event, as with ATTACH PARTITION, or the
 			// reading session did not see the delete yet. It is reread until the tombstone is
-			// forgotten. A sweep message applies to the whole table, so it must never be omitted.
+			// forgotten. A sweep (a backfill's last message, which purges stale rows) applies to
+			// the whole table, so it must never be omitted.
 			return nil, ErrReadAgain
 		}
 	}
 	return kept, nil
 }
 
-// changedRows tracks the rows for which this run has published a change whose delay message is
-// still pending. A consumer that reads from a replica may have loaded such a row too early, and
-// relies on the delay message to correct that. But a backfill message for the row has a higher
-// sequence number, so a versioned store would reject the pending delay message. The backfill
-// message therefore needs a delay message of its own.
+// changedRows tracks the rows for which this run has published a change whose delay message (a
+// second copy, sent minutes later) is still to be sent. A consumer that reads from a replica may
+// have loaded such a row too early, and relies on the delay message to correct that. But a backfill
+// message for the row has a higher sequence number, so a consumer that uses the numbers as versions
+// would reject the pending delay message. The backfill message therefore needs a delay message of
+// its own.
 //
 // A false positive only costs an extra delay message. One goroutine calls add; any may call has.
 type changedRows struct {
@@ -176,7 +179,7 @@ func newChangedRows() *changedRows {
 	return c
 }
 
-// add records the rows of messages that are about to be numbered.
+// add records the rows of messages that are about to get their sequence numbers.
 func (c *changedRows) add(messages []kafkasync.Message, now time.Time) {
 	for i := range messages {
 		delay := messages[i].Delay

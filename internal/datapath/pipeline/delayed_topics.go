@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// Pairs stores in the cluster which topics carry which delays. Delayers subscribe only to these
-// topics.
+// Pairs stores in Raft which topics have messages to be resent, and after which delays. The
+// delayers, which resend the messages, subscribe only to these topics.
 type Pairs interface {
 	// WithConn returns once a quorum has stored the topic with its delay.
 	WithConn(ctx context.Context, pair kafkasync.Pair) error

@@ -16,8 +16,8 @@ import (
 // failure, and the next run can start at once.
 var ErrRestart = errors.New("the tables or columns that the stores read have changed")
 
-// Dependents follows the changes that the documents of stores depend on. *dependency.Tracker
-// implements it.
+// Dependents maps row changes to the affected documents of stores (search indexes or caches that
+// mirror a SQL query). *dependency.Tracker implements it.
 type Dependents interface {
 	// Prepare tells the router what to capture, before the source is opened.
 	Prepare(ctx context.Context, run Capture) error
@@ -27,7 +27,7 @@ type Dependents interface {
 	// BeginTracking is called once the source is open, before the first call of Append.
 	BeginTracking(ctx context.Context)
 	// Append appends the messages that can be derived from the change without a query, and queues
-	// the lookups and passes that the change requires.
+	// the remaining work: queries for the affected documents, and reconciliation passes.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
 	// HandleDDL queues the reconciliation passes that the DDL of a batch needs. It is called before
 	// Append.
@@ -35,42 +35,45 @@ type Dependents interface {
 	// Run processes the queue until ctx is canceled, or returns ErrRestart.
 	Run(ctx context.Context, out Sender) error
 	// LastQueuedID returns an ID that covers everything Append and HandleDDL have queued so far.
-	// IsDoneUpTo reports whether all work up to such an ID has been published or stored.
+	// Done reports whether all work up to such an ID has been published or stored.
 	LastQueuedID() uint64
 	Done(mark uint64) bool
 }
 
-// Sender numbers and publishes messages outside the change stream.
+// Sender assigns sequence numbers to messages and publishes them outside the change stream.
 type Sender interface {
 	Send(ctx context.Context, messages []kafkasync.Message) error
 }
 
-// Capture is the stored state from which a run learns what to capture for stores.
+// Capture is the state in Raft that tells a pipeline run which tables were captured for stores
+// (search indexes or caches).
 type Capture interface {
 	Checkpoint
 	CapturedTables() []source.Coverage
 	// CapturedForStores returns the tables that were captured only for stores, and
-	// SaveCapturedForStores replaces that list. Without it, a table that a query no longer reads
-	// would look like a table whose rule was deleted by mistake.
+	// SaveCapturedForStores replaces that list. Without the list, a table that a store's query no
+	// longer reads would look like a table whose rule was deleted by mistake.
 	CapturedForStores() []string
 	SaveCapturedForStores(ctx context.Context, tables []string) error
 }
 
-// capturedPrefix marks an entry of Topics that names a table captured only for stores.
+// capturedPrefix marks those entries of the pipeline's stored topic state (Lease.Topics) that name
+// a table captured only because a store's query reads it.
 const capturedPrefix = "+ "
 
 func isCapturedTableEntry(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
 
-// CapturedTableEntries returns only the entries of Topics that name tables captured for stores. It
-// drops the acknowledged offsets and the tables' topics.
+// CapturedTableEntries returns only those entries of the pipeline's stored topic state that name
+// tables captured for stores. It drops the acknowledged offsets and the tables' topics.
 func CapturedTableEntries(entries []string) []string {
 	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isCapturedTableEntry(text) })
 }
 
-// CapturedForStores implements Capture.
+// CapturedForStores returns the tables that were captured only because a store's query reads them.
 func (l *runLease) CapturedForStores() []string { return TablesCapturedForStores(l.Topics()) }
 
-// TablesCapturedForStores returns the tables captured only for stores, given the entries of Topics.
+// TablesCapturedForStores returns the tables captured only for stores, given the pipeline's stored
+// topic state (Lease.Topics).
 func TablesCapturedForStores(entries []string) (tables []string) {
 	for _, text := range entries {
 		if table, is := strings.CutPrefix(text, capturedPrefix); is {
@@ -80,7 +83,7 @@ func TablesCapturedForStores(entries []string) (tables []string) {
 	return tables
 }
 
-// SaveCapturedForStores implements Capture.
+// SaveCapturedForStores replaces the list of tables that are captured only for stores' queries.
 func (l *runLease) SaveCapturedForStores(ctx context.Context, tables []string) error {
 	if slices.Equal(tables, l.CapturedForStores()) {
 		return nil
@@ -95,7 +98,7 @@ func (l *runLease) SaveCapturedForStores(ctx context.Context, tables []string) e
 	return nil
 }
 
-// noDependents is the Dependents of a pipeline without stores.
+// noDependents is the dependency tracker of a pipeline without stores. It does nothing.
 type noDependents struct{}
 
 func (noDependents) Prepare(context.Context, Capture) error { return nil }

@@ -29,8 +29,8 @@ type unpublished struct {
 	size   int64
 }
 
-// beginRun starts a run. If the previous run was also on this node (consecutive), the age of its
-// oldest unpublished change is kept. Otherwise everything is reset.
+// beginRun starts a run. If consecutive is true, the previous run was also on this node, and the
+// age of its oldest unpublished change is kept. Otherwise everything is reset.
 func (l *lag) beginRun(consecutive bool, now time.Time) {
 	if !l.leased || !consecutive {
 		*l = lag{leased: true, caughtUpAt: now, behind: -1}
@@ -123,8 +123,8 @@ func (l *lag) seconds(now time.Time) float64 {
 	return max(0, now.Sub(since).Seconds())
 }
 
-// isMeasured reports whether seconds is a true age. Otherwise it is only the time since this node
-// acquired the lease, and changes may have waited much longer.
+// isMeasured reports whether the lag in seconds is the true age of a change. Otherwise the lag is
+// only the time since this node acquired the lease, and changes may have waited much longer.
 func (l *lag) isMeasured() bool {
 	return l.caughtUp || !l.leftover.IsZero() || !l.oldestPendingCommit().IsZero()
 }

@@ -1,7 +1,7 @@
 // Package pipeline streams changes from a source to a sink and checkpoints its position:
 //
 //	reader:    stream.Next -> one of two batches
-//	publisher: batch -> route -> pairs known -> seq -> sink.Publish -> acked position
+//	publisher: batch -> route -> register delayed topics -> number -> sink.Publish -> acked position
 //	committer: acked position -> lease.Commit (Raft) -> stream.Confirm (database)
 //
 // It guarantees that at all times, even after a failure, confirmed <= committed <= acknowledged <=
@@ -45,10 +45,11 @@ type Router interface {
 type Config struct {
 	Name   string
 	Source source.Source
-	// OpenSink is called once for each run, and once more for each Outlet that publishes.
+	// OpenSink is called once for each run, and once more for each BackfillPublisher that
+	// publishes.
 	OpenSink func(context.Context) (sink.Sink, error)
 	Router   Router
-	// Topics returns the topics of the covered tables. It is called after the source has been
+	// Topics returns the topics of the captured tables. It is called after the source has been
 	// opened. By default, a topic is not known until its first message.
 	Topics func(ctx context.Context) ([]string, error)
 	// Carried groups the given tables by topic. If it is nil, the loss of acknowledged messages in
@@ -58,8 +59,9 @@ type Config struct {
 	// through out. An error ends the run.
 	RunBackfills func(ctx context.Context, out *Outlet) error
 	// QueueTouchQuery queues a backfill of the rows related to a changed row (the touches setting);
-	// RunBackfills executes it. If QueueTouchQuery fails, a gap is recorded for the table instead.
-	// A Fault means that no such backfill can be queued at the moment.
+	// RunBackfills executes it. If QueueTouchQuery fails, the table is recorded as having missed
+	// changes (a gap) instead. An error of type Fault means that no such backfill can be queued at
+	// the moment.
 	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
 	Dependents      Dependents
 	CommitEvery     time.Duration // checkpoint interval; default 200 ms
@@ -196,8 +198,9 @@ func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Posit
 	if head == "" {
 		return "", errors.New("preparing the source: the database reports no WAL or binlog position")
 	}
-	// Record the gaps before committing the position, and in the same run. Otherwise a crash in
-	// between would lose the fact that the existing rows were never published.
+	// Record that the tables need an initial backfill before committing the position, and in the
+	// same run. Otherwise a crash in between would lose the fact that the existing rows were never
+	// published.
 	if !lease.HasSkippedChanges() {
 		if err := recordInitialLoadGaps(ctx, lease, head); err != nil {
 			return "", err
@@ -210,8 +213,8 @@ func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Posit
 	return head, nil
 }
 
-// recordInitialLoadGaps records a gap for each covered table, which stands for the rows that exist
-// at the initial position.
+// recordInitialLoadGaps records missed changes (a gap) for each captured table, so that a backfill
+// publishes the rows that exist at the initial position.
 func recordInitialLoadGaps(ctx context.Context, lease Lease, head source.Position) error {
 	covered := lease.CapturedTables()
 	gaps := make([]source.Gap, len(covered))
@@ -227,8 +230,8 @@ func recordInitialLoadGaps(ctx context.Context, lease Lease, head source.Positio
 	return nil
 }
 
-// closeAndLog closes a part at the end of a run, and only logs an error, because the run's result
-// is known already.
+// closeAndLog closes a component at the end of a run, and only logs an error, because the run's
+// result is known already.
 func (p *Pipeline) closeAndLog(what string, c io.Closer) {
 	if err := c.Close(); err != nil {
 		p.log.Warn("a pipeline component could not be closed", "part", what, "err", err)
@@ -241,10 +244,11 @@ type Checkpoint interface {
 	// Position returns the position that was committed last, by any node; "" before the first
 	// commit.
 	Position() source.Position
-	// HasSkippedChanges reports whether there are skipped changes that have not been recorded as
-	// gaps yet. Committing the next position records them.
+	// HasSkippedChanges reports whether a part of the WAL or binlog was skipped and is not yet
+	// recorded as missed changes (gaps) of the tables. Committing the next position records the
+	// gaps.
 	HasSkippedChanges() bool
-	// Epoch returns the number of this grant of the pipeline's lease.
+	// Epoch returns the lease's fencing token, which grows each time the lease is granted.
 	Epoch() uint64
 	// Commit returns once a quorum has stored p. Committing the same position twice is harmless. It
 	// fails if another lease has been granted since.

@@ -20,9 +20,10 @@ const (
 	sequenceEnd = int64(1) << 53
 )
 
-// sequence numbers the messages of a lease. Each gets max(last+1, microseconds since 1970), always
-// below an upper limit (the ceiling) that was committed to Raft beforehand. The next lease starts
-// at that limit, so its numbers are always higher.
+// sequence assigns sequence numbers to the messages published under one lease. Each message gets
+// max(last+1, microseconds since 1970), always below an upper limit (the ceiling) that was
+// committed to Raft beforehand. The next lease starts at that limit, so its numbers are always
+// higher.
 type sequence struct {
 	mu   sync.Mutex
 	last int64

@@ -11,7 +11,7 @@ import (
 
 const second = int64(time.Second / time.Microsecond)
 
-// fakeCeiling is a Ceiling that remembers how often it was raised.
+// fakeCeiling is a SequenceReservation that remembers how often it was raised.
 type fakeCeiling struct {
 	now    int64
 	raised []int64

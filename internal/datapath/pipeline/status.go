@@ -128,9 +128,10 @@ func (s *Status) SetState(state State, err error) {
 	}
 }
 
-// Stalled reports the state as Waiting, with the given error, while a run is blocked on its sink.
-// nil restores the run's own state. That may be Starting, because Streaming promises that the
-// stream is open and that no change committed from then on is missed.
+// Stalled reports the state as Waiting, with the given error, while a run is blocked on its sink. A
+// nil error restores the state that the run has set. That state may still be Starting: a recovered
+// sink does not justify Streaming, which promises that the stream is open and that no change
+// committed from then on is missed.
 func (s *Status) Stalled(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,7 +180,7 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 	}
 }
 
-// Pulse returns the pulse at the time now.
+// Pulse returns the message count and the lag at the time now.
 func (s *Status) Pulse(now time.Time) Pulse {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -270,7 +271,8 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	}
 }
 
-// countBackfilledRows counts rows that were published outside the change stream, through an Outlet.
+// countBackfilledRows counts rows that were published outside the change stream, through a
+// BackfillPublisher.
 func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -31,7 +31,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	}
 	commit := &committer{
 		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
-		// Opening the stream confirmed it.
+		// Opening the stream has already confirmed the start position to the database.
 		dependents: p.cfg.Dependents, committed: from, confirmed: from,
 	}
 
@@ -57,8 +57,8 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	})
 	start(func() error { return commit.run(ctx) })
 	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
-	// Lookups have a Kafka producer (Outlet) of their own, so that they do not wait behind the
-	// pages of a backfill.
+	// Messages for documents affected by changes to joined tables (lookups) have their own Kafka
+	// producer, so that they do not wait behind the pages of a backfill.
 	backfills, lookups := p.newOutlet(lease, publish, end), p.newOutlet(lease, publish, end)
 	defer p.closeAndLog("Kafka producer for backfills", backfills)
 	defer p.closeAndLog("Kafka producer for changes to joined tables", lookups)
@@ -182,8 +182,8 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		return err
 	}
 	if len(p.msgs) > 0 {
-		// Record the rows before numbering them, so that any backfill message with a higher
-		// sequence number sees them.
+		// Record the rows as changed before assigning sequence numbers, so that a backfill whose
+		// message has a higher number is sure to know of the change.
 		p.changed.add(p.msgs, began)
 		if err := p.seq.assignNumbers(ctx, p.lease, p.msgs, began); err != nil {
 			return err
@@ -246,15 +246,15 @@ type committer struct {
 }
 
 // heldPosition is an acknowledged position that cannot be committed until the lookups for its
-// changes are done. The lookups are queued only in memory, so after a crash those changes must be
-// read again.
+// changes (queries for the affected documents) are done. The lookups are queued only in memory, so
+// after a crash those changes must be read again.
 type heldPosition struct {
 	pos  source.Position // "" if no position is held
 	mark uint64
 }
 
-// newestCommittablePosition returns the newest acknowledged position whose lookups are done, or ""
-// if that position is still held.
+// newestCommittablePosition returns the newest acknowledged position whose lookups (queries for the
+// affected documents) are done, or "" while they are still running.
 func (c *committer) newestCommittablePosition() (pos source.Position) {
 	if c.held.pos != "" {
 		if !c.dependents.Done(c.held.mark) {

@@ -22,8 +22,8 @@ const (
 	// firstPollTimeout is short because publishing waits for the first check, and a broker may
 	// hang.
 	firstPollTimeout = 2 * time.Second
-	// routePrefix marks an entry of Topics that holds a table's topic, a space, and the table. A
-	// topic name cannot contain this character.
+	// routePrefix marks an entry of the stored topic state (Lease.Topics) that holds a table's
+	// topic, a space, and the table. A topic name cannot contain this character.
 	routePrefix = ">"
 )
 
@@ -31,7 +31,7 @@ const (
 // creates and registers them.
 var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had acknowledged")
 
-// Topics stores in the cluster what Kafka has acknowledged to the pipeline.
+// Topics stores in Raft the ID and the acknowledged end offsets of each of the pipeline's topics.
 type Topics interface {
 	// Topics returns the entries that were last stored, under any lease.
 	Topics() []string
@@ -41,8 +41,9 @@ type Topics interface {
 }
 
 // topicMonitor detects that Kafka has lost acknowledged messages or that a table's topic has
-// changed, and records a gap for the affected tables. The previous state stays in Raft until the
-// gap is stored, so a crash cannot hide the loss. A topic without stored state counts as intact.
+// changed, and records missed changes (a gap) for the affected tables. The previous state stays in
+// Raft until the gap is stored, so a crash cannot hide the loss. A topic without stored state
+// counts as intact.
 type topicMonitor struct {
 	sink    sink.Sink
 	lease   *runLease
@@ -85,8 +86,9 @@ func (m *topicMonitor) checkAtStart(ctx context.Context) error {
 	return nil
 }
 
-// detectChangedTopics records a gap for each table whose topic has changed, because the new topic
-// lacks the existing rows. Once per run is enough: rules do not change during a run.
+// detectChangedTopics records missed changes (a gap) for each table whose topic has changed,
+// because the new topic lacks the existing rows. Once per run is enough: rules do not change during
+// a run.
 func (m *topicMonitor) detectChangedTopics(ctx context.Context) error {
 	var gaps []source.Gap
 	routes := m.topicsByTable()
@@ -110,7 +112,7 @@ func (m *topicMonitor) detectChangedTopics(ctx context.Context) error {
 }
 
 // topicsByTable returns the topic of each captured table, or "" if it has none. A table whose
-// capture is interrupted is omitted; it gets a gap anyway when capture resumes.
+// capture is interrupted is omitted; its missed changes are recorded anyway when capture resumes.
 func (m *topicMonitor) topicsByTable() map[string]string {
 	routes := map[string]string{}
 	for _, c := range m.lease.CapturedTables() {
@@ -143,15 +145,16 @@ func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duratio
 	return context.Cause(ctx)
 }
 
-// detectLostMessages compares the topics in Kafka with the expected state. It stores gaps for any
-// loss, and only then the new expected state.
+// detectLostMessages compares the topics in Kafka with the expected state. It records any loss as
+// missed changes (gaps), and only then the new expected state.
 func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Duration) error {
 	var covered []string
 	for _, c := range m.lease.CapturedTables() {
 		covered = append(covered, c.Table)
 	}
 	tables := m.carried(covered)
-	// Do this before polling, so that an intact topic ends at or after the expected offsets.
+	// Raise the expected offsets before querying Kafka, so that an intact topic ends at or after
+	// the expected offsets.
 	m.addAcknowledged(m.sink)
 	pollCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -260,8 +263,9 @@ func (m *topicMonitor) save(ctx context.Context) error {
 	return nil
 }
 
-// describeMessageLoss returns the end and the cause of the gap for what a topic has lost, or "" if
-// it is intact. Retention does not count as a loss, because it moves only the start offset.
+// describeMessageLoss compares a topic's expected state (was) with its current state (is). If
+// messages were lost, it returns the end position and the cause for the record of missed changes;
+// otherwise "". Retention does not count as a loss, because it moves only the start offset.
 func describeMessageLoss(was, is sink.Topic) (to source.Position, cause string) {
 	if wasRecreated(was, is) {
 		return source.Position(is.ID), fmt.Sprintf("topic %s was deleted and recreated, so its earlier messages are lost", is.Name)

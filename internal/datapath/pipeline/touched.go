@@ -45,9 +45,10 @@ func (t *touchedRows) add(more *route.TouchQueries) {
 	t.conditions.Merge(more)
 }
 
-// flush queues backfills for the rows touched by the changes before position at. If a backfill
-// cannot be queued, for example while a node of an older release is in the cluster, the table gets
-// a gap instead. Every release can read a gap, and a later backfill closes it.
+// flush queues backfills for the rows related to the rows that changed before position at. If a
+// backfill cannot be queued, for example while a node of an older release is in the cluster, the
+// table is recorded as having missed changes (a gap) instead. Every release can read a gap, and a
+// later backfill closes it.
 func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 	t.mu.Lock()
 	taken := t.conditions
@@ -57,7 +58,8 @@ func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 		return nil
 	}
 	var missed []source.Gap
-	// After a Fault, skip the remaining calls: each would take just as long to fail.
+	// After a Fault, such as an unresponsive node, queue no further backfills: each attempt would
+	// take just as long to fail.
 	var refused *kafkasync.Fault
 	for _, l := range t.lease.router.CombineRelatedRowQueries(&taken) {
 		if t.queueBackfill != nil && refused == nil {
@@ -118,9 +120,9 @@ func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Cove
 	return l.saveCoverageAndGaps(ctx, covered, gaps)
 }
 
-// addGaps records that the topics of covered tables lack messages, and leaves the coverage
-// unchanged. The dependents are not notified: they have seen every change to these tables, and
-// their own messages go to the topics of the stores' tables.
+// addGaps records that the topics of captured tables lack messages, and leaves the list of captured
+// tables unchanged. The stores' dependency tracker is not notified: it has seen every change to
+// these tables, and its own messages go to the topics of the stores' tables.
 func (l *runLease) addGaps(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

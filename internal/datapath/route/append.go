@@ -14,8 +14,8 @@ import (
 // each delete. A truncate may be skipped. Seq is not set; the caller must give a tombstone (nil
 // Value) the Seq of the preceding message.
 //
-// The messages of the rows that the change touches follow. Queries for the touched rows that only
-// the database can identify are added to buf.TouchQueries.
+// The messages of related rows in other tables (see Touch) follow. Queries for the related rows
+// that only the database can identify are added to buf.TouchQueries.
 //
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
 // returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table.
@@ -188,16 +188,17 @@ func columnValue(column int, row, rest []source.Value) *source.Value {
 	return &rest[column]
 }
 
-// Buffer holds the memory of one caller of Append: the bytes of its messages, and the plans of its
-// tables. Reset keeps both for reuse. The zero Buffer is ready to use. A Buffer is not safe for
-// concurrent use.
+// Buffer holds the memory of one caller of Append: the bytes of its messages, and the cached
+// message layout (plan) of each table. Reset keeps both for reuse. The zero Buffer is ready to use.
+// A Buffer is not safe for concurrent use.
 type Buffer struct {
 	bytes []byte
 	last  *plan            // cached, because consecutive rows are mostly from one table
 	plans map[string]*plan // by table name; a schema change replaces the plan
 
 	recent recentRows
-	// TouchQueries holds the queries for touched rows that were collected since the last Reset.
+	// TouchQueries holds the queries for related rows (see Touch) that were collected since the
+	// last Reset.
 	TouchQueries TouchQueries
 }
 
@@ -209,7 +210,8 @@ func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], TouchQueries{}
 // the old array alive.
 func (b *Buffer) bytesFrom(at int) []byte { return b.bytes[at:len(b.bytes):len(b.bytes)] }
 
-// planFor returns the plan of a table, and creates it if the table or its schema is new.
+// planFor returns the cached message layout of a table, and builds the layout if the table or its
+// schema is new.
 func (b *Buffer) planFor(r *Router, table *source.Table) (*plan, error) {
 	if p := b.last; p != nil && p.table == table && p.router == r {
 		return p, nil

@@ -7,7 +7,7 @@ import (
 )
 
 // CapturedTableNames returns the schema and table name of each capturing rule, and of each store's
-// root table. A part with wildcards is returned as "".
+// root table (the table with one document per row). A part with wildcards is returned as "".
 func (r *Router) CapturedTableNames() (wanted [][2]string) {
 	plain := func(part string) string {
 		if strings.ContainsAny(part, "*?") {

@@ -231,8 +231,9 @@ func appendUnquoted(dst []byte, v *source.Value, enc Encoding) (out []byte, prob
 	}
 }
 
-// keyFault returns a fault that stops the pipeline. Its fix is to change the rule, because altering
-// the table would not help the rows that are already in the WAL or binlog.
+// keyFault returns the error for an unusable key column, which stops the pipeline. The suggested
+// remedy is to change the rule, because altering the table would not help the rows that are already
+// in the WAL or binlog.
 func (p *plan) keyFault(column int, what, want string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -242,8 +243,8 @@ func (p *plan) keyFault(column int, what, want string) error {
 	}
 }
 
-// valueFault returns a fault that stops the pipeline. It omits the value, which may contain
-// anything.
+// valueFault returns the error for a value that cannot be encoded, which stops the pipeline. The
+// error omits the value, which may contain anything.
 func (p *plan) valueFault(column int, problem string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,

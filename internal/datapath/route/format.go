@@ -82,7 +82,7 @@ func (r *Router) payloadOf(table string, rule *rule, topic string, columns []Col
 	return result
 }
 
-// initEncoder gives the plan its encoder, if its rule has a Format.
+// initEncoder creates the table's Avro, Protobuf or JSON Schema encoder, if its rule has a Format.
 func (p *plan) initEncoder(columns []Column, types map[string]source.Type) (err error) {
 	if p.rule.Format.Name == "" {
 		return nil

@@ -9,7 +9,7 @@ func (r *Router) HasDelayMessages(table string) bool {
 }
 
 // IgnoredColumns implements source.IgnoreSelector. It never includes a column that a message needs:
-// one in the key or the payload, or one that a touch uses.
+// one in the key or the payload, or one that is needed to republish related rows (see Touch).
 func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 	rule := r.findRule(table)
 	if rule == nil || len(rule.Ignore) == 0 {

@@ -36,9 +36,9 @@ type field struct {
 	column int
 }
 
-// Columns returns the columns that the rule of a captured table needs for its payload, key and
-// touches. It fails with a Fault of class Stop if the table lacks one of them, has no key, or would
-// get an invalid topic name.
+// Columns returns the columns that the rule of a captured table needs for its payload, its key and
+// its related rows (see Touch). It fails with a Fault of class Stop if the table lacks one of them,
+// has no key, or would get an invalid topic name.
 func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, error) {
 	rule := r.findRule(table)
 	if rule == nil {
@@ -54,8 +54,9 @@ func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, 
 	return rule.requiredColumns(key, payload), nil
 }
 
-// newPlan returns the plan of a table and claims its topic. The topic is not claimed before the
-// first change, because a source may call Columns for tables for which it never sends a change.
+// newPlan returns the message layout of a table and claims the table's topic. The topic is not
+// claimed before the first change, because a source may call Columns for tables for which it never
+// sends a change.
 func (r *Router) newPlan(table *source.Table) (*plan, error) {
 	rule := r.findRule(table.Name)
 	if rule == nil {
@@ -76,7 +77,7 @@ func (r *Router) newPlan(table *source.Table) (*plan, error) {
 	return p, p.initEncoder(payload, types)
 }
 
-// buildPlan returns the plan of a table whose topic, key and payload are chosen.
+// buildPlan returns the message layout of a table whose topic, key and payload are chosen.
 func (r *Router) buildPlan(table *source.Table, rule *rule, topic string, key []string, payload []Column) *plan {
 	p := &plan{router: r, rule: rule, table: table, touched: r.isRelatedTable(table.Name)}
 	p.blank = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}

@@ -23,7 +23,8 @@ type Router struct {
 	rules    []*rule
 	needs    atomic.Pointer[needs] // of the stores; nil before SetTablesNeededByStores
 
-	// described holds the definitions of the tables on either side of a touches setting.
+	// described holds the definitions of the tables whose changes republish related rows (see
+	// Touch), and of those related tables.
 	described atomic.Pointer[map[string]source.Description]
 	// outdated is set if one of the described tables may have been altered.
 	outdated atomic.Bool
@@ -61,8 +62,8 @@ func (r *Router) Rule(table string) (Rule, bool) {
 	return Rule{}, false
 }
 
-// AnyRuleMatches reports whether any rule matches a table, even a skip rule, or whether stores need
-// or have released the table.
+// AnyRuleMatches reports whether any rule matches a table, even a skip rule, or whether the table
+// is or was captured only for a store's query.
 func (r *Router) AnyRuleMatches(table string) bool {
 	_, ok := r.Rule(table)
 	return ok || r.implicitRuleFor(table) != nil || r.IsNoLongerNeededByStores(table)

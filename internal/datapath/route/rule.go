@@ -96,7 +96,8 @@ func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (
 		key = primaryKey
 	}
 	if len(key) == 0 && r.Unpublished && len(r.requiredColumns(nil, nil)) > 0 {
-		// The table's own rows are not published, so only the columns of its touches are needed.
+		// The table's own rows are not published, so only the columns for republishing its related
+		// rows are needed.
 		return nil, nil, r.checkColumnsExist(table, columns, nil, nil)
 	}
 	if len(key) == 0 {

@@ -14,19 +14,22 @@ const StateSchema = "kafkasync"
 
 var (
 	notPlain = regexp.MustCompile(`[^a-z0-9]+`)
-	// stateTable does not match the whole schema, which may also hold tables of the user.
+	// stateTable matches the names of the stores' bookkeeping tables, and not their whole schema,
+	// which may also hold tables of the user.
 	stateTable = regexp.MustCompile(`^` + StateSchema + `\.store_[a-z0-9_]*_[0-9a-f]{8}_(fill|versions)$`)
 )
 
-// StoreStateTablePrefix returns the schema-qualified prefix of the names of a target table's state.
-// The prefix needs no quotes, and leaves 18 of a name's 63 bytes for a suffix.
+// StoreStateTablePrefix returns the schema-qualified prefix of the names of the tables that hold a
+// store's bookkeeping for one target table. The prefix needs no quotes, and leaves 18 of a name's
+// 63 bytes for a suffix.
 func StoreStateTablePrefix(schema, table string) string {
 	return fmt.Sprintf("%s.store_%.30s_%08x", StateSchema, notPlain.ReplaceAllString(strings.ToLower(table), "_"),
 		crc32.ChecksumIEEE([]byte(source.FullName(schema, table))))
 }
 
-// isStoreStateTable reports whether a table holds the state of a target. No rule matches such a
-// table, because each of its changes would be published, and could cause another change.
+// isStoreStateTable reports whether a table holds a store's bookkeeping for a Postgres target
+// table. No rule matches such a table, because each of its changes would be published, and could
+// cause another change.
 func isStoreStateTable(table string) bool {
 	return strings.HasPrefix(table, StateSchema) && stateTable.MatchString(table)
 }

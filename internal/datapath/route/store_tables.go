@@ -11,12 +11,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// DefaultDelay is the delay of a rule that sets none.
+// DefaultDelay is the time after which a message is sent a second time, unless its rule sets
+// another.
 const DefaultDelay = 5 * time.Minute
 
 // StoreRule returns the rule for a store's table that no configured rule matches. cluster is the
 // cluster name from the config file. The rule matches all tables, so a pipeline applies it only to
-// the tables in Needs.
+// the tables that stores need (see Needs).
 func StoreRule(cluster string) Rule {
 	return Rule{Match: "*.*", Topic: cluster + ".store.{schema}.{table}", Delay: DefaultDelay}
 }
@@ -46,15 +47,15 @@ type Needs struct {
 	Targets []string
 }
 
-// needs is Needs with its rules compiled.
+// needs holds the tables that stores require (Needs), with the compiled rules for those tables.
 type needs struct {
 	Needs
 
 	root, other *rule
 }
 
-// SetTablesNeededByStores replaces the needs of the stores. It must be called between runs, because
-// a source caches the router's answers.
+// SetTablesNeededByStores replaces the set of tables and columns that are captured for stores. It
+// must be called between runs, because a source caches the router's answers.
 func (r *Router) SetTablesNeededByStores(n Needs) {
 	rules := compileRules([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].observedOnly = true
@@ -188,8 +189,9 @@ func integerKind(f source.Form) source.Kind {
 	}
 }
 
-// RelatedRowsCoverLookup reports whether a touches setting already republishes the rows of root
-// that the lookup l would find for a change to table. key is the key of root.
+// RelatedRowsCoverLookup reports whether a change to table already republishes, through a
+// related-row rule (see Touch), all rows that the reverse join l would find in a store's root
+// table. key holds the key columns of root.
 func (r *Router) RelatedRowsCoverLookup(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals
@@ -212,12 +214,12 @@ func (r *Router) RelatedRowsCoverLookup(table, root string, key []string, l *sou
 	})
 }
 
-// equality matches a term of a touch's condition that compares a column with a column of the
-// changed row.
+// equality matches a term of a related-row condition (Touch.Where) that compares a column with a
+// column of the changed row.
 var equality = regexp.MustCompile("^[\"`]?([a-z0-9_]+)[\"`]? ?= ?\\$([a-z0-9_]+)$")
 
-// equalityColumnPairs returns the column pairs by which a touch selects rows, or nil if its
-// condition contains anything else.
+// equalityColumnPairs returns the column pairs whose equality selects the related rows, or nil if
+// the condition contains anything other than such equalities.
 func (t *Touch) equalityColumnPairs() (pairs []Column) {
 	if t.Where == "" {
 		return t.Columns

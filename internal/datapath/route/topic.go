@@ -35,7 +35,7 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 	for _, table := range tables {
 		wanted[table] = true
 	}
-	// Use separate claims, so that the running pipeline is not affected.
+	// Reserve the topics in a separate map, so that the running pipeline is not affected.
 	claims := map[string]claim{}
 	found := map[string]*Topic{}
 	var problems []error
@@ -72,10 +72,10 @@ type claim struct {
 	rule  *rule
 }
 
-// BeginRun must be called before each run of the pipeline. It drops the claims of earlier runs,
-// because tables may have been renamed or dropped since, possibly while another node ran the
-// pipeline. covered returns the currently covered tables, and may be called until the next
-// BeginRun.
+// BeginRun must be called before each run of the pipeline. It forgets which table reserved which
+// topic in earlier runs, because tables may have been renamed or dropped since, possibly while
+// another node ran the pipeline. covered returns the currently captured tables, and may be called
+// until the next BeginRun.
 func (r *Router) BeginRun(covered func() []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -118,8 +118,8 @@ func (r *Router) Release(table string) {
 }
 
 // claimTopicForChange claims and returns the topic of a table whose rows are being routed. Another
-// table's claim is a conflict only if both tables are covered. Otherwise they may be one renamed
-// table, whose earlier changes still arrive under the old name.
+// table's claim is a conflict only if both tables are currently captured. Otherwise they may be one
+// renamed table, whose earlier changes still arrive under the old name.
 func (r *Router) claimTopicForChange(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -134,8 +134,9 @@ func (r *Router) claimTopicForChange(table string, rule *rule) (string, error) {
 	return topic, nil
 }
 
-// topicWithoutClaiming returns the topic of a touched table without claiming it. If the touched
-// table is excluded because of a topic conflict, the other table must still get the topic.
+// topicWithoutClaiming returns the topic of a related table (see Touch) without reserving the
+// topic. If the related table is excluded from capture because another table wants the same topic,
+// that other table must still get the topic.
 func (r *Router) topicWithoutClaiming(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	claims := maps.Clone(r.claims)
@@ -185,7 +186,7 @@ func (r *Router) claimTopic(claims map[string]claim, table string, rule *rule) (
 }
 
 // TopicSharingProblem returns why the tables of two rules cannot share a topic, the risk, and the
-// fix. All are "" if they can.
+// suggested remedy. All are "" if they can.
 func TopicSharingProblem(a, b Rule) (why, risk, fix string) {
 	switch {
 	case a.Tombstones || b.Tombstones:

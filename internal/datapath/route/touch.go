@@ -20,13 +20,13 @@ type Touch struct {
 	// Where is an SQL condition on the touched table, in which $column stands for a value of the
 	// changed row.
 	Where string
-	// Changed lists columns of the changed row. An update that changes none of them touches
-	// nothing. If Changed is empty, every update counts.
+	// Changed lists columns of the changed row. An update that changes none of them republishes no
+	// related rows. If Changed is empty, every update counts.
 	Changed []string
 }
 
-// MaxTouches limits the entries of a rule's touches setting, and thereby the messages of one
-// change.
+// MaxTouches limits the entries of a rule's touches setting (related tables to republish), and
+// thereby the messages of one change.
 const MaxTouches = 15
 
 // reference matches a $column in Touch.Where.
@@ -45,8 +45,8 @@ func (t *Touch) sourceColumns() []string {
 	return slices.Compact(names)
 }
 
-// ValidateTouchesEntry returns what is wrong with a touch of one of the rules, and the fix. Both
-// are "" for a valid touch.
+// ValidateTouchesEntry returns what is wrong with a related-row rule (an entry of the touches
+// setting), and the suggested remedy. Both are "" if t is valid.
 func ValidateTouchesEntry(rules []Rule, t Touch) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
@@ -56,8 +56,8 @@ func ValidateTouchesEntry(rules []Rule, t Touch) (what, fix string) {
 		return "the where condition contains a comment", "remove the comment from the condition"
 	}
 	for _, unclear := range []string{`\'`, `\"`, "$$"} {
-		// With such quoting, the end of a string depends on the server and its settings, so
-		// findQuotedColumnRef could not find it.
+		// With this kind of quoting, the end of an SQL string depends on the server and its
+		// settings, so findQuotedColumnRef could not find it.
 		if strings.Contains(t.Where, unclear) {
 			return "the where condition contains the unsupported quoting " + unclear,
 				"write a string in single quotes, and double any quote inside it, as in 'it''s'"
@@ -131,13 +131,14 @@ func (r *Router) ReferenceColumns(table string) []string {
 	return r.columnsOfTouches(table, (*Touch).sourceColumns)
 }
 
-// ComparedColumns returns the columns that a table's touches list under changed. They can be
-// compared only if the WAL or binlog has the old row.
+// ComparedColumns returns the columns of a table whose change republishes related rows
+// (Touch.Changed). They can be compared only if the WAL or binlog has the old row.
 func (r *Router) ComparedColumns(table string) []string {
 	return r.columnsOfTouches(table, func(t *Touch) []string { return t.Changed })
 }
 
-// columnsOfTouches returns the columns of all touches of a table, sorted and without duplicates.
+// columnsOfTouches returns the columns that columnsOf selects from each related-row rule of a
+// table, sorted and without duplicates.
 func (r *Router) columnsOfTouches(table string, columnsOf func(*Touch) []string) []string {
 	rule := r.findRule(table)
 	if rule == nil {
@@ -151,8 +152,8 @@ func (r *Router) columnsOfTouches(table string, columnsOf func(*Touch) []string)
 	return slices.Compact(names)
 }
 
-// RelatedRowConditions returns the where conditions with which rules touch a table. Each $column is
-// replaced by NULL, so that 'kafkasync check' can run them.
+// RelatedRowConditions returns the where conditions with which rules select rows of a table to
+// republish (see Touch). Each $column is replaced by NULL, so that 'kafkasync check' can run them.
 func (r *Router) RelatedRowConditions(table string) []string {
 	var all []string
 	for _, rule := range r.rules {
@@ -172,26 +173,28 @@ func (r *Router) HasNoOwnMessages(table string) bool {
 	return rule != nil && rule.Unpublished
 }
 
-// HasTouchesSetting reports whether any rule has a touches setting.
+// HasTouchesSetting reports whether any rule republishes related rows (the touches setting).
 func (r *Router) HasTouchesSetting() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
 }
 
-// isRelatedTable reports whether the touches setting of any rule names the table.
+// isRelatedTable reports whether any rule republishes rows of the table when another table changes
+// (the touches setting).
 func (r *Router) isRelatedTable(table string) bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool {
 		return slices.ContainsFunc(rule.Touches, func(t Touch) bool { return t.Table == table })
 	})
 }
 
-// RepublishesRows reports whether unchanged rows of a table are republished, because of a refresh
-// or touches setting.
+// RepublishesRows reports whether unchanged rows of a table are republished, either periodically
+// (refresh) or when a related row changes (touches).
 func (r *Router) RepublishesRows(table string) bool {
 	return r.Refresh(table) > 0 || r.isRelatedTable(table)
 }
 
-// TablesInTouchesSettings returns the tables that are involved in touches: all touched tables, the
-// touching tables that a rule names without wildcards, and the touching tables among those given.
+// TablesInTouchesSettings returns the tables on both sides of related-row rules (see Touch): all
+// tables whose rows are republished, and the tables whose changes cause that, if a rule names them
+// without wildcards or they are among those given.
 func (r *Router) TablesInTouchesSettings(tables []string) []string {
 	var related []string
 	for _, rule := range r.rules {
@@ -211,8 +214,8 @@ func (r *Router) TablesInTouchesSettings(tables []string) []string {
 	return slices.Compact(related)
 }
 
-// CheckTouchesSettings checks the touches of all rules against the current table definitions. It
-// returns nil if no rule has touches.
+// CheckTouchesSettings checks all related-row rules (see Touch) against the current table
+// definitions. It returns nil if there are no such rules.
 func (r *Router) CheckTouchesSettings(described map[string]source.Description) []kafkasync.Finding {
 	if !r.HasTouchesSetting() {
 		return nil
@@ -253,8 +256,8 @@ func (r *Router) CheckTouchesSettings(described map[string]source.Description) [
 	return found
 }
 
-// whyRelatedRowNeedsQuery returns why the message of a touched row cannot be built from the changed
-// row alone, and the fix. Both are "" if it can.
+// whyRelatedRowNeedsQuery returns why the message of a related row cannot be built from the changed
+// row alone, and the suggested remedy. Both are "" if it can.
 func (r *Router) whyRelatedRowNeedsQuery(t *Touch, own, parent source.Description) (why, fix string) {
 	key, payload, err := r.findRule(t.Table).chooseKeyAndPayload(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {

@@ -8,13 +8,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// touchPlan holds the touches of a rule, applied to one table.
+// touchPlan says which related rows (see Touch) a change to one table republishes.
 type touchPlan struct {
 	described *map[string]source.Description // the definitions that the plan is based on
 	all       []touch
 }
 
-// touch is a Touch applied to one table.
+// touch is a related-row rule (Touch) with its column names resolved for one changed table.
 type touch struct {
 	table     string
 	columns   []int // the changed row's columns that identify the touched rows
@@ -23,8 +23,9 @@ type touch struct {
 	condition bool // where is a Touch.Where
 	chained   bool // the touched table touches others
 
-	// These fields are set if the message can be built from the changed row alone. direct is the
-	// plan of the touched table, and cells says where its column values come from.
+	// These fields are set if the related row's message can be built from the changed row alone.
+	// direct is the message layout of the related table, and cells says where its column values
+	// come from.
 	direct *plan
 	cells  []cell
 	row    []source.Value
@@ -36,8 +37,8 @@ type cell struct {
 	kind   source.Kind // the kind for an integer; 0: keep the value's kind
 }
 
-// Describe sets the definitions of the tables that are involved in touches. If a table is missing
-// from them, its touched rows are queried from the database.
+// Describe sets the definitions of the tables on both sides of related-row rules (see Touch). If a
+// table's definition is missing, its related rows are queried from the database.
 func (r *Router) Describe(tables map[string]source.Description) { r.described.Store(&tables) }
 
 // TakeSchemaChanged reports whether the described tables may have been altered since the last call.
@@ -99,8 +100,8 @@ func anyColumnChanged(c *source.Change, columns []int) bool {
 	})
 }
 
-// appendRelatedRow appends the message of the touched row, or adds a TouchQuery for it. Columns
-// that are absent in row are taken from rest.
+// appendRelatedRow appends the message of the related row, or adds a query for that row to buf.
+// Columns that are absent in row are taken from rest.
 func (t *touch) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, rest []source.Value) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
 		switch columnValue(i, row, rest).Kind {
@@ -141,14 +142,14 @@ func (t *touch) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source
 	return dst, nil
 }
 
-// addQuery adds a TouchQuery for the rows related to row, unless no row can match.
+// addQuery adds to buf a query for the rows related to row, unless no row can match.
 func (t *touch) addQuery(buf *Buffer, row, rest []source.Value, through bool) {
 	if where, possible := t.where.render(row, rest); possible {
 		buf.TouchQueries.Add(TouchQuery{Table: t.table, Where: where, Through: through})
 	}
 }
 
-// planRelatedRows applies the touches of the plan's rule to its table.
+// planRelatedRows resolves the table's related-row rules (see Touch) against its columns.
 func (p *plan) planRelatedRows(described *map[string]source.Description) *touchPlan {
 	result := &touchPlan{described: described}
 	var tables map[string]source.Description
@@ -176,9 +177,9 @@ func (p *plan) planRelatedRows(described *map[string]source.Description) *touchP
 	return result
 }
 
-// planMessageWithoutQuery prepares t to build the touched table's messages without querying the
+// planMessageWithoutQuery prepares t to build the related table's messages without querying the
 // database. That is possible if the changed row has all columns of these messages, each formatted
-// as in the touched table. Otherwise t is left unchanged.
+// as in the related table. Otherwise t is left unchanged.
 func (p *plan) planMessageWithoutQuery(t *touch, given *Touch, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
 	rule := p.router.findRule(t.table)

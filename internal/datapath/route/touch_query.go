@@ -11,7 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Limits on the conditions that are kept for one table. Beyond them, all of its rows are selected.
+// Limits on the WHERE conditions that are collected to select one table's related rows. Beyond
+// these limits, all rows of the table are selected.
 const (
 	maxConditions     = 500
 	maxConditionBytes = 24 << 10
@@ -35,7 +36,8 @@ type target struct {
 	through bool
 }
 
-// conditions holds the conditions for one table. texts is nil if all of its rows are selected.
+// conditions holds the WHERE conditions that select rows of one table. texts is nil if all of its
+// rows are selected.
 type conditions struct {
 	texts map[string]struct{}
 	bytes int
@@ -78,8 +80,8 @@ func (l *TouchQueries) Merge(other *TouchQueries) {
 func (l *TouchQueries) Empty() bool { return len(l.conditions) == 0 }
 
 // CombineRelatedRowQueries returns the queries for a set, sorted, with the conditions for each
-// table combined by OR. If all rows of a table are selected, so are all rows of the tables that it
-// touches, so that touches need not be followed row by row.
+// table combined by OR. If all rows of a table are selected, so are all rows of its related tables,
+// so that the relations need not be followed row by row.
 func (r *Router) CombineRelatedRowQueries(l *TouchQueries) []TouchQuery {
 	whole := map[string]bool{}
 	for at, c := range l.conditions {
@@ -106,20 +108,21 @@ func (r *Router) CombineRelatedRowQueries(l *TouchQueries) []TouchQuery {
 	return all
 }
 
-// condition is the SQL template for a touch: texts[0], then the changed row's value in columns[0],
-// then texts[1], and so on.
+// condition is the template of the WHERE condition that selects a changed row's related rows:
+// texts[0], then the changed row's value in columns[0], then texts[1], and so on.
 type condition struct {
 	texts   []string
 	columns []int
 	padded  []bool // by index in columns: trailing spaces are insignificant
-	// forms holds, by index in columns, the form of the touched table's column that the value is
-	// compared with. It is FormUnknown for a Touch.Where.
+	// forms holds, by index in columns, the type class (form) of the related table's column that
+	// the value is compared with. It is FormUnknown for a Touch.Where.
 	forms []source.Form
 	mySQL bool
 }
 
-// newCondition builds the condition of a touch. columns are those of the changed row, and padded is
-// a subset of them; see source.Description. forms describes the columns of the touched table.
+// newCondition builds the WHERE template that selects the related rows of t. columns are those of
+// the changed row, and padded are those among them whose trailing spaces are insignificant. forms
+// holds the type classes of the related table's columns.
 func newCondition(t *Touch, columns, padded []string, forms map[string]source.Form, mySQL bool) condition {
 	c := condition{mySQL: mySQL}
 	text := "("
@@ -155,7 +158,7 @@ func (c *condition) quoteColumn(column string) string {
 }
 
 // render returns the SQL condition for a changed row. Columns that are absent in row are taken from
-// rest. It reports false if no row can match, because a column of the touched table cannot hold the
+// rest. It reports false if no row can match, because a column of the related table cannot hold the
 // value.
 func (c *condition) render(row, rest []source.Value) (sql string, possible bool) {
 	var text strings.Builder

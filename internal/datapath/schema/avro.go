@@ -52,7 +52,8 @@ func (s *Schema) checkLogicalTypes(latest *Schema) error {
 	return nil
 }
 
-// avroUnion returns the type of a field, with its text branch if it can have one.
+// avroUnion returns the type of a field, as an Avro union, with a string branch for unrepresentable
+// values if the type can have one.
 func avroUnion(t source.Type) []any {
 	logical := func(base, name string) []any {
 		return []any{"null", map[string]any{"type": base, "logicalType": name}, "string"}
@@ -122,7 +123,7 @@ func (s *Schema) parseAvro(text string) bool {
 	return true
 }
 
-// appendAvro appends a row, or returns the slot whose value does not fit.
+// appendAvro appends a row, or returns the field that cannot hold its column's value.
 func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *slot) {
 	for i := range w.slots {
 		one := &w.slots[i]

@@ -171,7 +171,8 @@ func (c *client) register(ctx context.Context, subject string, s *Schema) (id in
 
 // dryRun is register without changing the registry, for a subject that has a version. The ID is 0.
 func (c *client) dryRun(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
-	// asRegistration also covers the _TRANSITIVE levels, but not every registry supports it.
+	// The pseudo-version asRegistration runs the same check as a registration, including the
+	// _TRANSITIVE compatibility levels, but not every registry supports it.
 	const latest, asRegistration = -1, -2
 	ctx = sr.WithParams(ctx, sr.Verbose)
 	result, err := c.api.CheckCompatibility(ctx, subject, asRegistration, s.toRegistrySchema())
@@ -207,7 +208,8 @@ func shortenHTTPError(err error) error {
 	return fmt.Errorf("HTTP %d %.300q", httpStatusOf(err), err.Error())
 }
 
-// wrapRequestError wraps a request's error in a Fault with a fix. It returns nil for nil.
+// wrapRequestError wraps a request's error in a Fault with a suggested remedy. It returns nil for
+// nil.
 func (c *client) wrapRequestError(doing string, err error) error {
 	if err == nil {
 		return nil

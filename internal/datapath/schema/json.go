@@ -57,7 +57,7 @@ func (s *Schema) parseJSON(text string) bool {
 	return true
 }
 
-// appendJSON appends a row as plain JSON, or returns the slot whose value does not fit.
+// appendJSON appends a row as plain JSON, or returns the field that cannot hold its column's value.
 func (w *Writer) appendJSON(dst []byte, row []source.Value) ([]byte, *slot) {
 	dst = append(dst, '{')
 	begin := len(dst)

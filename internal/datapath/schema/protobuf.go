@@ -38,7 +38,7 @@ func (f *field) tag() uint64 {
 	}
 }
 
-// appendProtobuf appends a row, or returns the slot whose value does not fit.
+// appendProtobuf appends a row, or returns the field that cannot hold its column's value.
 func (w *Writer) appendProtobuf(dst []byte, row []source.Value) ([]byte, *slot) {
 	dst = append(dst, 0) // message index: the first message in the file
 	for i := range w.slots {

@@ -95,7 +95,8 @@ func (r *Registry) RejectedSchemas() (all []kafkasync.Fault) {
 	return all
 }
 
-// chooseVersion returns the cached choice for a schema, or asks the registry.
+// chooseVersion returns the schema version to encode a payload with, from the cache or else from
+// the registry.
 func (r *Registry) chooseVersion(ctx context.Context, key string, p *route.Payload, wanted *Schema) (*choice, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -195,8 +196,9 @@ func (r *Registry) rejectionFault(p *route.Payload, wanted *Schema, changes stri
 	if rejected, ok := errors.AsType[*rejectedError](why); ok {
 		f.Fix = rejected.fix
 	} else if p.Format.Bare {
-		// Rows from before the migration may be read again. If one came first, the new subject
-		// would get the previous schema and reject the new one as well.
+		// Rows from before the migration may be read again. If such a row were the first under a
+		// new subject, that subject would get the previous schema and also reject the new one. So
+		// the advice is to register the new schema by hand first.
 		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
 			"then use %s_v2 as the event name in key_format (the part before the #), and make the consumers handle both event names",
 			marshal(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)

@@ -249,8 +249,9 @@ func sanitizeIdentifier(name string) string {
 	return name
 }
 
-// parseType finds the type for which write returns text. decimal is the only decimal type to try.
-// TypeText is tried first, because some formats write many types as text.
+// parseType is the inverse of write: it tries each type until write's result equals text. Of the
+// decimal types, it tries only the one given. TypeText is tried first, because some formats write
+// many types as text.
 func parseType(text string, decimal source.Type, write func(source.Type) string) (source.Type, bool) {
 	candidates := []source.Type{{Base: source.TypeText}, decimal}
 	for base := source.TypeBigInt; base <= source.TypeTimestamp; base++ {

@@ -32,7 +32,8 @@ type Writer struct {
 type slot struct {
 	field
 	column int // index in the payload; -1 if none
-	// orText is set if Avro may fall back to the text branch for a value that the type cannot hold.
+	// orText is set if Avro may fall back to the union's string branch for a value that the type
+	// cannot hold.
 	orText bool
 	orNull bool   // fall back to null, because the union has no text branch
 	label  []byte // the value's prefix: the Protobuf tag, or the JSON name and colon
@@ -61,8 +62,9 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 	for i, column := range p.Names {
 		if at := s.fieldIndexForColumn(names[i], names); at >= 0 {
 			one := &w.slots[at]
-			// If the column's type has changed, every value could fall back to text, which
-			// KaufmannEx would read as the bytes of a decimal.
+			// If the column's type has changed, every value could fall back to the union's string
+			// branch, which consumers that use the Elixir library KaufmannEx would misread as the
+			// bytes of a decimal.
 			retyped := s.fieldOf(p, i).Type != one.Type
 			one.column, one.orText = i, one.textBranch && (!p.Format.Bare || !retyped)
 			one.orNull = p.Format.Nullable && isLogical(one.Type) && !retyped
@@ -116,8 +118,9 @@ func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 
 func isNull(v *source.Value) bool { return v.Kind == source.Null || v.Kind == source.Absent }
 
-// The following functions report whether a field of their type can hold a value losslessly. The
-// value may have another type while the registry rejects the schema that it needs.
+// The following functions report whether a field of their type can hold a value losslessly. A
+// value's type can differ from its field's after a column's type has changed and the registry has
+// rejected the new schema.
 
 func isText(v *source.Value) bool { return v.Kind != source.Binary && utf8.Valid(v.Bytes) }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// One in onStock products is in stock.
+// onStock sets the share of the generated products that are in stock: one in 200.
 const onStock = 200
 
 // database is the server with the tables that the demo changes: products, categories and variants

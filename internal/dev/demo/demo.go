@@ -86,7 +86,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	d.began = readCPUUsage(os.DirFS("/proc"), os.Getpid())
 	shown := d.runScenesWithConsumer(ctx)
 	if shown == nil {
-		// The consumer has stopped by now, because the ledger tracks only changes of products.
+		// The consumer has stopped by now, because it can check only the messages for changes to
+		// the products table.
 		shown = d.changeJoinedTables(ctx)
 	}
 	if shown != nil && !errors.Is(shown, errMissing) {
@@ -103,7 +104,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	return d.screen.err
 }
 
-// runScenesWithConsumer runs the scenes, while a consumer counts messages.
+// runScenesWithConsumer runs the steps (scenes) of the demo, while a consumer counts messages.
 func (d *demo) runScenesWithConsumer(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var consumer sync.WaitGroup

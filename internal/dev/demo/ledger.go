@@ -13,7 +13,7 @@ const shown = 5
 
 // ledger records the messages that have arrived, by the WAL or binlog position of their
 // transaction. It cannot compare them with the changed rows at once, because they may arrive before
-// the database has returned these rows. The consumer writes the ledger, and the demo reads it.
+// the database has returned these rows. The consumer adds the messages, and the demo reads them.
 type ledger struct {
 	parsePosition func(pos string) (uint64, error) // parses a message's position
 
@@ -29,7 +29,8 @@ type ledger struct {
 	failover time.Time // arrival of the first message that another node must have sent
 }
 
-// rowSeqs holds the seq of a row's newest instant message and of its newest delay message.
+// rowSeqs holds the sequence numbers of a row's newest immediate message and of its newest delay
+// message (the second copy, sent later).
 type rowSeqs struct{ instant, delayMessage int64 }
 
 // existing holds the messages of a backfill, whose rows were not changed.

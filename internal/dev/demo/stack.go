@@ -89,8 +89,8 @@ func (s *stack) countTopicRecords() int {
 	return total
 }
 
-// consume reads the topic from its beginning and adds all messages to the ledger until
-// ctx ends. Its error then wraps the cause.
+// consume reads the topic from its beginning and records all messages in l until ctx ends. Its
+// error then wraps the cause.
 func (s *stack) consume(ctx context.Context, l *ledger) error {
 	return tail.Run(ctx, tail.Options{Brokers: s.kafka.ListenAddrs(), Topic: topic, FromBeginning: true},
 		func(m kafkasync.Message) error { return l.add(m) })

@@ -181,7 +181,7 @@ func (d *demo) changeJoinedTables(ctx context.Context) (err error) {
 		d.screen.line("  %s\n  %s", d.screen.prompt("$", d.stack.target.info().read+id), d.screen.green(string(bodies[id])))
 		return d.screen.err
 	}
-	// the summary says what is wrong
+	// Stop at a difference without reporting it: the demo's final summary does that.
 	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.checkEqual() != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ type debianTree struct {
 	root string
 }
 
-// command returns the command line for one of the tree's programs.
+// command returns the command line for one of the unpacked programs.
 func (t debianTree) command(program string, args ...string) ([]string, error) {
 	loader, libs, err := t.loader()
 	if err != nil {
@@ -32,7 +32,7 @@ func (t debianTree) command(program string, args ...string) ([]string, error) {
 	return append([]string{loader, "--library-path", libs, path}, args...), nil
 }
 
-// loader returns the path of the tree's dynamic loader, and its library search path.
+// loader returns the path of the unpacked dynamic loader, and its library search path.
 func (t debianTree) loader() (path, libs string, err error) {
 	if path, err = t.find("usr/lib/*/ld-linux*.so.*", "lib/*/ld-linux*.so.*"); err != nil {
 		return "", "", err
@@ -41,7 +41,7 @@ func (t debianTree) loader() (path, libs string, err error) {
 	return path, t.file(filepath.Join("usr/lib", triplet)) + ":" + t.file(filepath.Join("lib", triplet)), nil
 }
 
-// file returns the path of a file in the tree.
+// file returns the path of an unpacked file.
 func (t debianTree) file(name string) string { return filepath.Join(t.root, name) }
 
 func (t debianTree) find(patterns ...string) (string, error) {
@@ -57,7 +57,7 @@ func (t debianTree) find(patterns ...string) (string, error) {
 	return "", fmt.Errorf("looking for %s in %s: it is not there", patterns[len(patterns)-1], t.root)
 }
 
-// debianPackages lists the packages of a tree.
+// debianPackages lists the Debian packages to unpack into one directory.
 type debianPackages struct {
 	release string   // the code name of a Debian release
 	with    []string // packages to unpack with their dependencies

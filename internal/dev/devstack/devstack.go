@@ -30,25 +30,27 @@ type Component string
 
 // The components.
 const (
-	// Debian's package, or the programs on the PATH; other versions: PostgresVersion
+	// ComponentPostgres is Debian's package, or the programs on the PATH. For other versions, see
+	// PostgresVersion.
 	ComponentPostgres  Component = "postgresql"
 	ComponentKafka     Component = "kafka"     // Apache Kafka's jars, and a Java runtime
 	ComponentKcat      Component = "kcat"      // a command-line client for Kafka
 	ComponentPgBouncer Component = "pgbouncer" // the connection pooler
-	// Debian's newest, unpacked into the cache directory
+	// ComponentMySQL is Debian's newest MySQL, unpacked into the cache directory.
 	ComponentMySQL   Component = "mysql"
 	ComponentMariaDB Component = "mariadb" // Debian 12's (10.11), unpacked in the same way
 	ComponentSystemd Component = "systemd" // for systemd-analyze; no service is started
 	ComponentRedis   Component = "redis"   // Debian's package of the server
-	// with Rails, Puma, the drivers of ActiveRecord, and the C library of the gem rdkafka
+	// ComponentRuby includes Rails, Puma, the ActiveRecord drivers and the C library of the rdkafka
+	// gem.
 	ComponentRuby Component = "ruby"
 
-	// from conda-forge; ElasticsearchVersion is the alternative
+	// ComponentOpenSearch comes from conda-forge. For Elasticsearch, see ElasticsearchVersion.
 	ComponentOpenSearch Component = "opensearch"
 	ComponentRegistry   Component = "registry" // Apicurio, a schema registry, from Maven
 
 	ComponentPrometheus Component = "prometheus" // the server and promtool: see PrometheusProgram
-	// its connectors, and Kafka Connect to run them: see DebeziumJars
+	// ComponentDebezium is Debezium's connectors, and Kafka Connect to run them: see DebeziumJars.
 	ComponentDebezium Component = "debezium"
 )
 

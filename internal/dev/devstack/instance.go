@@ -63,7 +63,7 @@ func (i *instance) kill() error {
 
 // close stops the process and the guard, which removes a temporary directory.
 func (i *instance) close(sig syscall.Signal) error {
-	if i.guard == nil { // the server belongs to a Share
+	if i.guard == nil { // the server is shared, and another process owns it
 		return nil
 	}
 	return errors.Join(i.stopProcess(sig), i.guard.close())

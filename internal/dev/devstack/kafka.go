@@ -104,7 +104,7 @@ func (k *Kafka) configure() error {
 		"log.dirs":                         k.file("data"),
 		"num.partitions":                   "6",
 		"offsets.topic.replication.factor": "1",
-		// the default of 50 takes a second to create
+		// Kafka's default of 50 partitions takes a second to create.
 		"offsets.topic.num.partitions":                     "4",
 		"transaction.state.log.replication.factor":         "1",
 		"transaction.state.log.min.isr":                    "1",
@@ -127,8 +127,8 @@ func (k *Kafka) configure() error {
 	return nil
 }
 
-// addProxyListeners adds a listener for each front, because the server advertises one address for
-// each listener.
+// addProxyListeners adds a listener for each proxy address in Fronts, because the server advertises
+// one address for each listener.
 func (k *Kafka) addProxyListeners(settings map[string]string) {
 	if len(k.cfg.Fronts) == 0 {
 		return

@@ -78,7 +78,7 @@ func flavourMariaDB() mysqlFlavour {
 		name: "MariaDB", key: "mariadb", dirName: "mariadb-bookworm-galera", daemon: "mariadbd",
 		packages: debianPackages{
 			release: "bookworm", with: []string{"mariadb-server-core", "mariadb-client-core"},
-			// for auth_ed25519, mariadb-binlog and wsrep_on
+			// These packages provide the auth_ed25519 plugin, mariadb-binlog and Galera (wsrep_on).
 			alone: []string{"mariadb-server", "mariadb-client", "galera-4"},
 		},
 		label: "MariaDB (apt-get, 24 MB, unpacked beside the system)",
@@ -86,8 +86,8 @@ func flavourMariaDB() mysqlFlavour {
 			"gtid_strict_mode":  "ON",
 			"log_slave_updates": "ON",
 			"plugin_load_add":   "auth_ed25519",
-			// as in MySQL; with AFTER_COMMIT, a failover can lose transactions that readers have
-			// already seen
+			// AFTER_SYNC is MySQL's default; with AFTER_COMMIT, a failover can lose transactions
+			// that readers have already seen
 			"rpl_semi_sync_master_wait_point": "AFTER_SYNC",
 		},
 		create: createMariaDB,
@@ -130,7 +130,7 @@ func createMySQL(ctx context.Context, tree debianTree, data string, settings []s
 }
 
 // createMariaDB creates a MariaDB data directory, without a test database or anonymous users. It
-// replaces mariadb-install-db, which does not find its programs in the tree.
+// replaces mariadb-install-db, which does not find its programs in unpacked, uninstalled packages.
 func createMariaDB(ctx context.Context, tree debianTree, data string, settings []string) error {
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return fmt.Errorf("creating the data folder: %w", err)

@@ -166,7 +166,7 @@ func (s *OpenSearch) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// it loads classes for half a minute on an idle machine
+	// The server loads classes for half a minute even on an idle machine.
 	return proc.awaitReadyWithin(ctx, 4*startTimeout, s.isReady)
 }
 

@@ -50,7 +50,7 @@ func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 	if err != nil {
 		return nil, err
 	}
-	// on SIGQUIT it stops its children and then itself, at once
+	// On SIGQUIT, Postgres immediately stops its children and then itself.
 	inst, err := newInstance("Postgres", cfg.Dir, "QUIT")
 	if err != nil {
 		return nil, err

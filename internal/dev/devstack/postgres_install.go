@@ -171,7 +171,7 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 		return nil // only the user was missing
 	}
 	logInstalling(log, "PostgreSQL %s into %s", r.version, dir)
-	// see makeWorldReadable
+	// The server runs as another user, who must be able to enter the parent directory.
 	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.Chmod(filepath.Dir(dir), 0o755)); err != nil {
 		return fmt.Errorf("creating the cache folder: %w", err)
 	}
@@ -193,9 +193,10 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 	})
 }
 
-// writeLoaderScripts replaces each program of a tree with a script that runs it with the tree's
-// loader and libraries, at their final location dir. Scripts are needed because Postgres programs
-// start each other, and find their files by the path that they were started with.
+// writeLoaderScripts replaces each program of the unpacked packages (tree) with a script that runs
+// it with their dynamic loader and libraries, at their final location dir. Scripts are needed
+// because Postgres programs start each other, and find their files by the path that they were
+// started with.
 func (r postgresRelease) writeLoaderScripts(tree, dir debianTree) error {
 	loader, libs, err := tree.loader()
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// ShareVariable is the environment variable with the URL of a Share.
+// ShareVariable is the environment variable with the URL at which test processes request shared
+// servers.
 const ShareVariable = "DEVTEST_SHARE"
 
 // Share starts each server once for all test processes of a run, when the first process asks for
@@ -34,7 +35,7 @@ type sharedServer struct {
 	err     error
 }
 
-// sharedAddress is the response of a Share.
+// sharedAddress is the response to a request for a shared server.
 type sharedAddress struct {
 	Dir  string
 	Port int
@@ -92,7 +93,7 @@ func (s *sharedServer) start(ctx context.Context, c Component) error {
 		}
 		s.address, s.close = sharedAddress{k.dir, k.port}, k.Close
 	case ComponentOpenSearch:
-		// holds the indexes of all packages
+		// A larger heap, because this server holds the indexes of all test packages.
 		o, err := StartOpenSearchWith(ctx, quickSearch+" -Xms1g -Xmx1g")
 		if err != nil {
 			return err
@@ -121,9 +122,9 @@ func (s *Share) Close() error {
 	return err
 }
 
-// requestSharedServer returns a server of the Share that the environment names. The instance has no
-// process, so stopping it does nothing. It is nil if there is no Share, or if the Share lacks the
-// component.
+// requestSharedServer requests a shared server from the URL in ShareVariable. The instance has no
+// process, so stopping it does nothing. The instance is nil if the variable is not set, or if the
+// component is not shared.
 func requestSharedServer(ctx context.Context, c Component) (_ *instance, port int, err error) {
 	url := os.Getenv(ShareVariable)
 	if url == "" {
@@ -151,7 +152,8 @@ func requestSharedServer(ctx context.Context, c Component) (_ *instance, port in
 	return &instance{name: string(c), dir: address.Dir}, address.Port, nil
 }
 
-// SharedKafka returns the Kafka of the run's Share, or else starts one with the default settings.
+// SharedKafka returns the Kafka that the test processes share, or else starts one with the default
+// settings.
 func SharedKafka(ctx context.Context) (*Kafka, error) {
 	inst, port, err := requestSharedServer(ctx, ComponentKafka)
 	if inst == nil && err == nil {
@@ -160,7 +162,7 @@ func SharedKafka(ctx context.Context) (*Kafka, error) {
 	return &Kafka{instance: inst, port: port}, err
 }
 
-// SharedOpenSearch returns the OpenSearch of the run's Share, or else starts one.
+// SharedOpenSearch returns the OpenSearch that the test processes share, or else starts one.
 func SharedOpenSearch(ctx context.Context) (*OpenSearch, error) {
 	inst, port, err := requestSharedServer(ctx, ComponentOpenSearch)
 	if inst == nil && err == nil {
@@ -169,7 +171,7 @@ func SharedOpenSearch(ctx context.Context) (*OpenSearch, error) {
 	return &OpenSearch{instance: inst, port: port}, err
 }
 
-// SharedRegistry returns the schema registry of the run's Share, or else starts one.
+// SharedRegistry returns the schema registry that the test processes share, or else starts one.
 func SharedRegistry(ctx context.Context) (*Registry, error) {
 	inst, port, err := requestSharedServer(ctx, ComponentRegistry)
 	if inst == nil && err == nil {

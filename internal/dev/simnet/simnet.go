@@ -152,7 +152,8 @@ func forward(from, to net.Conn) {
 	}()
 	go func() {
 		for chunk := range chunks {
-			// fails only if the peer has closed; the other direction then closes from
+			// Write fails only if the peer has closed. The opposite direction's forward then closes
+			// our source.
 			_, _ = to.Write(chunk)
 		}
 		_ = to.Close() // as above

@@ -2,9 +2,9 @@
 // of a single node.
 //
 // kfake is not a durable log, so Open empties its directory and gives the broker a new ID. When the
-// ID changes, the store leader resumes the stores that had handled all messages, and repairs the
-// others. The broker listens on loopback with mutual TLS, because kfake panics on an unknown
-// request before any authentication, and a forged message could empty a store.
+// ID changes, the stores (search indexes or caches) that had handled all messages resume, and the
+// others are repaired. The broker listens on loopback with mutual TLS, because kfake panics on an
+// unknown request before any authentication, and a forged message could empty a store.
 package embedded
 
 import (

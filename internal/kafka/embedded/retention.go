@@ -16,8 +16,9 @@ import (
 // count rather than an age, so that a backfill of any size can be read to the end.
 const maxRetentions = 24
 
-// probeBytes exceeds what a consumer fetches of one partition: an unreadable batch fails the whole
-// fetch, so the consumer stalls that far before the batch.
+// probeBytes is the fetch size for checking that a stalled consumer's messages are readable. It
+// exceeds the consumer's own fetch size per partition: an unreadable batch fails the whole fetch,
+// so the consumer can stall up to one fetch size before that batch.
 const probeBytes = 1 << 20
 
 type partition struct {

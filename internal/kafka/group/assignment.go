@@ -16,9 +16,10 @@ import (
 // callbacks run on the goroutine that owns the Assignment.
 type Work[P any] struct {
 	// Begin chooses start offsets. found are the partitions to read, and all is every partition of
-	// their topics. It returns an offset and a P for each element of found.
+	// their topics. It returns an offset and the caller's per-partition state (P) for each element
+	// of found.
 	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Position, []P, error)
-	// Open hands a partition the feed that starts at its offset.
+	// Open gives a partition its record stream (Feed), which begins at the chosen start offset.
 	Open func(p P, feed Feed)
 	// Done returns each partition's offset to commit, with metadata. A negative offset is not
 	// committed.
@@ -28,7 +29,8 @@ type Work[P any] struct {
 	Stop func(p P) (busy bool)
 	// Drop closes the feed of a partition that is being unassigned.
 	Drop func(p P)
-	// Divide is called after the set of assigned partitions has changed.
+	// Divide is called after the set of assigned partitions has changed, so that the caller can
+	// divide its memory among them.
 	Divide func()
 
 	Explain func(error) error // adds advice to a Kafka error
@@ -36,8 +38,9 @@ type Work[P any] struct {
 
 	Grace time.Duration // how long a revocation waits for a busy partition
 	Every time.Duration // commit interval; bounds the work repeated after a crash
-	// Surveys is how many consecutive offset polls must find a partition stalled. It allows for the
-	// time until librdkafka fetches from a new leader or a restarted broker.
+	// Surveys is how many consecutive offset polls must find a partition stalled before the member
+	// rejoins its group. The count allows for the time until librdkafka fetches from a new leader
+	// or a restarted broker.
 	Surveys int
 }
 
@@ -99,8 +102,8 @@ type pendingRevoke[P any] struct {
 	lost       bool // another member may already own the partitions
 }
 
-// NewAssignment returns an empty assignment. last is the Last field of this process's previous
-// member.
+// NewAssignment returns an empty assignment. last holds the offsets known to this process's
+// previous group member (Assignment.Last).
 func NewAssignment[P any](member Client, work Work[P], last map[rdkafka.PartitionKey]rdkafka.Position, log *slog.Logger) *Assignment[P] {
 	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: last, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
 }

@@ -36,7 +36,8 @@ func (a *Assignment[P]) Commit(all bool) error {
 	return nil
 }
 
-// CommitSoon moves the next commit forward to pause after the previous one was sent.
+// CommitSoon brings the next commit forward, so that it is due once the duration pause has passed
+// since the previous commit was sent.
 func (a *Assignment[P]) CommitSoon(pause time.Duration) {
 	if soon := a.sentAt.Add(pause); !a.Committing && soon.Before(a.nextCommit) {
 		a.nextCommit = soon

@@ -6,16 +6,18 @@ import (
 )
 
 const (
-	// idleWait keeps delay messages within a second of their due time when a bulk change follows an
-	// idle period.
+	// idleWait is the fetch wait (fetch.wait.max.ms) of an idle member. It is short enough to
+	// resend delayed messages within a second of their due time when a bulk change follows an idle
+	// period.
 	idleWait = 500 * time.Millisecond
 	// idleBackoff is how often librdkafka checks the full queues of an idle member, such as a
 	// delayer whose messages are not due.
 	idleBackoff = 200 * time.Millisecond
 	// quietAfter is how long a member must read little before it counts as idle.
 	quietAfter = 2 * time.Second
-	// recordWeight is added to each record's value size, so that the smallest prefetch, either 50
-	// records or LeastFetch bytes of values, weighs at least LeastFetch.
+	// recordWeight is added to each record's value size when the bytes read are counted. A member
+	// is busy once the count reaches LeastFetch, and this way even the smallest full prefetch queue
+	// (50 records, or LeastFetch bytes of values) reaches it.
 	recordWeight = LeastFetch/50 + 1
 
 	// Kafka 3.6 and 3.7 limit a tiered storage read to the fetch wait, and then return no records.
@@ -39,8 +41,8 @@ type pace struct {
 	remoteUntil time.Time // until then, records may come from tiered storage
 }
 
-// newPace returns a pace that starts with the wait busy. If the user configured that wait (chosen),
-// it also applies while the member is idle.
+// newPace starts with busy, the fetch wait for a backlog. If chosen is true, the user configured
+// that wait, and it also applies while the member is idle.
 func newPace(busy time.Duration, chosen bool) *pace {
 	p := &pace{busy: busy, idle: busy, wait: busy, began: time.Now()}
 	if !chosen {

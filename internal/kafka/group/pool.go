@@ -165,7 +165,8 @@ func (a *PoolAdmin) Delete(ctx context.Context) error {
 func (a *PoolAdmin) Close() {}
 
 // queuedCommits makes a member's own requests for its committed offsets wait at a requestLimiter.
-// The members that have shared a call of EndOffsets all send this request at the same time.
+// Members whose end offsets were fetched in one batch would otherwise all send this request at the
+// same time.
 type queuedCommits struct {
 	gate   requestLimiter
 	member rdkafka.CommitReader

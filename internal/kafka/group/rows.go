@@ -19,7 +19,7 @@ type Rows struct {
 	from   int            // Find ignores messages before this index
 }
 
-// NewRows returns a Rows for an empty list.
+// NewRows returns the index of an empty list of messages.
 func NewRows() Rows {
 	const spread = 0x9e3779b97f4a7c15 // so that equal values in different fields do not cancel out
 	seed := maphash.MakeSeed()
@@ -31,7 +31,7 @@ func NewRows() Rows {
 	}}
 }
 
-// Reset begins a new list.
+// Reset empties the index, for a new list of messages.
 func (r *Rows) Reset() {
 	clear(r.newest)
 	r.from, r.end = 0, 0
@@ -52,5 +52,6 @@ func (r *Rows) Find(messages []kafkasync.Message, m *kafkasync.Message) (int, bo
 	return at, o.Value != nil && o.Pipeline == m.Pipeline && o.Table == m.Table && bytes.Equal(o.Key, m.Key) && bytes.Equal(o.Value, m.Value)
 }
 
-// Put records the index of the message that Find was called with.
+// Put records that the message last passed to Find is its row's newest, and is at index at in the
+// list.
 func (r *Rows) Put(at int) { r.newest[r.last], r.end = at, at+1 }

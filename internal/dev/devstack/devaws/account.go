@@ -90,7 +90,7 @@ func (a *Account) issueCredentials(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	id, k := "ASIA"+rand.Text()[:16], &key{secret: rand.Text(), expires: time.Now().Add(a.lifetime)}
-	// as long as a real one, and with characters that need escaping
+	// The session token is as long as a real one, and has characters that need escaping.
 	k.session = strings.Repeat(rand.Text()+"+/", 40) + "="
 	a.keys[id] = k
 	expires := k.expires.UTC().Format(time.RFC3339Nano)

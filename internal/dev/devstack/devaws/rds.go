@@ -148,7 +148,8 @@ func (l *handshake) authenticateMySQL() error {
 	if server.err != nil {
 		return server.err
 	}
-	// after the version, the connection ID, the salt and one byte of capabilities
+	// Advertise TLS. Its flag follows the version, the connection ID, the salt and one byte of
+	// capabilities.
 	greeting[bytes.IndexByte(greeting, 0)+15] |= mysqlTLS
 	client.write(greeting)
 	if len(client.read()) != mysqlHeader {
@@ -168,7 +169,7 @@ func (l *handshake) authenticateMySQL() error {
 		return err
 	}
 	response[1] &^= mysqlTLS
-	// without the scrambled password
+	// Forward the client's handshake response without the scrambled password.
 	server.write(slices.Concat(response[:mysqlHeader], user, []byte{0, 0}, rest[1+rest[0]:]))
 	result := server.read()
 	if len(result) > 0 && result[0] == mysqlAuthSwitch {

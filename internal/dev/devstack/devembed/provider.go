@@ -36,7 +36,8 @@ const (
 	// Poison is a marker: a request with a text that contains it fails with status 500, as one with
 	// a long text does in llama.cpp.
 	Poison = "POISON"
-	// probe is embedding.Probe, which is not counted.
+	// probe is the text with which kafkasync tests a provider (embedding.Probe). TakeCounts does
+	// not count it as a text.
 	probe = "kafkasync probe"
 )
 

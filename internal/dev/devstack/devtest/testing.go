@@ -1,6 +1,6 @@
 // Package devtest provides tests with the real servers of package devstack: one of each kind and
 // version per test process, started by the first test that needs it, and stopped with the process.
-// Under make test, processes also share the servers of a devstack.Share.
+// Under make test, processes also share the servers of a devstack.SharedServers.
 //
 // Tests do not interfere, because each gets its own databases and topics. A test that asks for a
 // server is in tier.Integration, unless it has declared another tier.
