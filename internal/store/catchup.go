@@ -10,7 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// catchUpForStoreWait does the process's part of 'store wait': see record.Answer.CatchUp.
+// catchUpForStoreWait serves the command 'store wait': it handles all messages that Kafka has,
+// makes the documents searchable, and tells the leader. For the protocol, see
+// record.Answer.CatchUp.
 func (f *fill) catchUpForStoreWait(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == f.store.caughtUp.Load() {
 		return nil
@@ -21,8 +23,8 @@ func (f *fill) catchUpForStoreWait(ctx context.Context, answer *record.Answer, k
 	if err := f.refreshTarget(ctx); err != nil {
 		return err
 	}
-	// While the embedding provider is unavailable, 'store wait' returns, and lists the pending
-	// vectors as an exception.
+	// While the embedding provider is unavailable, the command 'store wait' does not wait for the
+	// vectors that are not computed yet, and mentions them in its result.
 	waiting, err := f.hasPendingVectors(ctx)
 	if err != nil || waiting && f.canEmbed() {
 		return err
@@ -38,8 +40,8 @@ func (f *fill) catchUpForStoreWait(ctx context.Context, answer *record.Answer, k
 	return nil
 }
 
-// awaitMessagesHandled is like consumer.Barrier, but does not wait for the next offset commit of
-// this process's own partitions.
+// awaitMessagesHandled waits until the messages now in the topic are handled. Unlike
+// consumer.Barrier, it does not wait for the next offset commit of this process's own partitions.
 func (f *fill) awaitMessagesHandled(ctx context.Context) error {
 	endOffsets, err := f.store.cfg.Client.Ends(ctx, f.group)
 	if err != nil || len(endOffsets) == 0 {
@@ -62,8 +64,9 @@ func (f *fill) awaitMessagesHandled(ctx context.Context) error {
 }
 
 // pendingPartitions reports whether a partition of this process has not reached its end offset, and
-// whether only the barrier can tell: a non-empty partition belongs to another process, or a
-// partition's end offset is unknown.
+// whether only the group's committed offsets (consumer.Barrier) can tell if all messages are
+// handled: a non-empty partition belongs to another process, or a partition's end offset is
+// unknown.
 func pendingPartitions(endOffsets []rdkafka.PartitionOffsets, own []consumer.PartitionStatus) (behind, foreign bool) {
 	for _, partition := range endOffsets {
 		switch at := slices.IndexFunc(own, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {

@@ -15,9 +15,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fill is this process's part in one generation of the documents: the initial load or a reindex.
-// Every process consumes the table's topic; the process in charge (chosen by the leader) also runs
-// the remaining tasks.
+// fill keeps one generation of a store's index up to date in this process: it runs the initial load
+// or reindex, and applies the changes after it. Every process consumes the table's topic; the
+// process in charge (chosen by the leader) also runs the remaining tasks.
 type fill struct {
 	store      *Store
 	name       string
@@ -34,7 +34,7 @@ type fill struct {
 	docsPerLoad   atomic.Int64                      // estimate of how many fit into maxBytes
 	loadWork      atomic.Int64                      // see record.Fill.LoadWork
 	mapping       atomic.Pointer[mappingCheck]      // the latest result; nil before the first
-	// pendingVectors is the last count of the documents with VectorsPending.
+	// pendingVectors is the last count of the documents whose embeddings are not computed yet.
 	pendingVectors atomic.Int64
 	// countingVectors keeps a slow count from overwriting a count that began later.
 	countingVectors wait.Mutex
@@ -44,7 +44,7 @@ type fill struct {
 	// first has much to delete.
 	truncating sync.Mutex
 	edits      edits
-	// verifier is the latest verification. Only the step verify uses it.
+	// verifier is the latest comparison of the target with the query. Only fill.verify uses it.
 	verifier   *verifier
 	analyzedAt time.Time // only refreshDependencies uses it
 	// pass is the reconciliation pass that this process runs, or nil. Only its task uses it.
@@ -68,7 +68,8 @@ func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
 	return f
 }
 
-// step is one part of a task. known is the fill's state in the leader's latest answer.
+// step is a function that a background task calls repeatedly. known is the state of the index
+// generation (fill) in the leader's latest answer.
 type step func(ctx context.Context, answer *record.Answer, known *record.Fill) error
 
 // task is a goroutine that repeats its steps.
@@ -121,7 +122,8 @@ func (f *fill) leaderState() *record.Fill {
 	return cmp.Or(f.store.answer.Load().Record.Fill(f.name), &record.Fill{})
 }
 
-// reindexIfLost requests a new fill if err is ErrLost. Any other error is returned unchanged.
+// reindexIfLost requests a reindex if err says that the target has lost data (ErrLost). Any other
+// error is returned unchanged.
 func (f *fill) reindexIfLost(ctx context.Context, err error) error {
 	if !errors.Is(err, ErrLost) {
 		return err
@@ -129,7 +131,7 @@ func (f *fill) reindexIfLost(ctx context.Context, err error) error {
 	return f.requestReindex(ctx, ErrLost.Error())
 }
 
-// requestReindex asks the leader to replace this fill with a new one.
+// requestReindex asks the leader to replace this index generation with a new one.
 func (f *fill) requestReindex(ctx context.Context, why string) error {
 	if known := f.leaderState(); known.Name == "" || known.Outdated != "" {
 		return nil

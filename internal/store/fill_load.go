@@ -13,8 +13,8 @@ import (
 // retryInterval is how often rejected documents are retried, in case the mapping was fixed.
 const retryInterval = 10 * time.Minute
 
-// createInTarget creates a planned fill in the target. The leader starts the backfill only
-// afterwards.
+// createInTarget creates the index or key space for a planned initial load or reindex. The leader
+// starts the backfill only afterwards.
 func (f *fill) createInTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	// Only a process whose config file defines the fill knows the settings of its index.
 	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash {
@@ -52,8 +52,9 @@ func (f *fill) finishLoad(ctx context.Context, answer *record.Answer, known *rec
 			return err
 		}
 	}
-	// A process reports a sweep message before it commits the message's offset. So after the
-	// barrier, the leader knows about the sweep that ends this fill's backfill.
+	// A backfill ends with a message that orders a purge of stale documents (sweep). A process
+	// reports that message to the leader before it commits the offset, so the leader knows about
+	// the purge now that all messages are consumed.
 	answer, err := f.store.report(ctx, record.Report{})
 	if err != nil {
 		return err
@@ -73,9 +74,9 @@ func (f *fill) purgeStaleDocuments(ctx context.Context, version int64) error {
 	return f.listIDsBelowVersion(ctx, version, func(ids []string) error { return f.write(ctx, documentsAtVersion(ids, version)) })
 }
 
-// purgeWriteOnlyTarget purges the stale documents of a target without a Reader. It also deletes the
-// rejected documents, because they still have their old versions. It therefore waits while many
-// documents are rejected; otherwise a mistake in the query would empty the target.
+// purgeWriteOnlyTarget purges the stale documents of a target that cannot be read back. It also
+// deletes the rejected documents, because they still have their old versions. It therefore waits
+// while many documents are rejected; otherwise a mistake in the query would empty the target.
 func (f *fill) purgeWriteOnlyTarget(ctx context.Context, version int64) error {
 	answer, err := f.store.report(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
@@ -98,7 +99,8 @@ func (f *fill) purgeWriteOnlyTarget(ctx context.Context, version int64) error {
 	return f.target.Writer.DeleteOlder(ctx, f.name, version)
 }
 
-// switchToNewFill switches applications from the previous fill, if any, to this complete fill.
+// switchToNewFill switches applications from the previous index generation, if any, to this fully
+// loaded one.
 func (f *fill) switchToNewFill(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
 	if err := f.checkForDataLoss(ctx, answer, next); err != nil {
@@ -108,7 +110,7 @@ func (f *fill) switchToNewFill(ctx context.Context, answer *record.Answer) error
 		if err := f.checkSafeToSwitch(ctx, next, former); err != nil {
 			return err
 		}
-		// Wait for pending vectors, or vector searches would miss documents. The task
+		// Wait until all embeddings are computed, or vector searches would miss documents. The task
 		// maintainEmbedder reports an outage.
 		if waiting, err := f.hasPendingVectors(ctx); err != nil || waiting && !next.Adopt {
 			return err

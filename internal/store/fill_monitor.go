@@ -14,10 +14,11 @@ const (
 	// checkInterval is how often the target's watermark (see Marker) is checked and its documents
 	// are counted.
 	checkInterval = 5 * time.Second
-	// The interval of an idle store is checkCost for each store of the process, up to
-	// maxCheckInterval. Each check sends three requests to the target.
+	// An idle store checks its target less often: the interval is checkCost times the number of
+	// stores in the process, up to maxCheckInterval. Each check sends three requests to the target.
 	checkCost, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
-	// markInterval is how often the watermark is raised. A restored backup is assumed to be older.
+	// markInterval is how often the watermark is raised. A restored backup of the target is
+	// detected only if it is older than the last raise.
 	markInterval = time.Minute
 	// countPause is the minimum time between two counts of a table, as a multiple of their
 	// duration.
@@ -95,7 +96,7 @@ func (f *fill) reconcileIfTargetChanged(ctx context.Context, answer *record.Answ
 	})
 }
 
-// checkAlias detects that applications no longer see the served fill, such as after its alias was
+// checkAlias detects that applications no longer see the live index, such as after its alias was
 // deleted or moved.
 func (f *fill) checkAlias(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if f.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
@@ -108,14 +109,14 @@ func (f *fill) checkAlias(ctx context.Context, answer *record.Answer, known *rec
 	return f.target.Switch.Watch(ctx, f.name, next)
 }
 
-// mappingCheck is the result of checkMapping. It belongs to a fill, so its warnings disappear after
-// the reindex that they recommend.
+// mappingCheck is the result of checkMapping. It is kept per index generation, so its warnings
+// disappear after the reindex that they recommend.
 type mappingCheck struct {
 	at       time.Time
 	warnings []kafkasync.Fault
 }
 
-// checkMapping compares the field types of the served fill with the columns of its query.
+// checkMapping compares the field types of the live index with the columns of its query.
 func (f *fill) checkMapping(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	last := f.mapping.Load()
 	if f.target.Mapper == nil || known != answer.Record.Served || f.def.Hash != f.store.cfg.Definition.Hash ||

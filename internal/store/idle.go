@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// fillReportInterval replaces record.ReportEvery during a fill, because the leader advances a
-	// fill only when it receives a report.
+	// fillReportInterval replaces record.ReportEvery during an initial load or reindex, because the
+	// leader moves the load to its next stage only when it receives a report.
 	fillReportInterval = 200 * time.Millisecond
-	// fillReportCost lengthens that interval for each store of the process, because all may be
-	// loading.
+	// fillReportCost is added to fillReportInterval for each store of the process, because all may
+	// be loading.
 	fillReportCost = 10 * time.Millisecond
 )
 
@@ -31,7 +31,7 @@ func (s *Store) NoteConfigReload(siblings []string) {
 }
 
 // awaitNextReport blocks until the next report is due, or the leader's state changes. It returns
-// when the leader last counted the process as alive.
+// the time at which the leader last counted the process as alive.
 func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (alive time.Time) {
 	pause, alive := record.ReportEvery, time.Now()
 	if r := &last.Record; r.Served == nil || r.Next != nil || r.Served.Stage == record.Created {

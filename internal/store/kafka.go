@@ -38,7 +38,8 @@ func KafkaClient() Client {
 	}
 }
 
-// awaitConsumerBarrier returns once the fill has handled every message that its topic contains now.
+// awaitConsumerBarrier returns once the fill's consumer group has handled every message that its
+// topic contains now.
 func (f *fill) awaitConsumerBarrier(ctx context.Context) error {
 	return f.store.cfg.Client.Barrier(ctx, f.group)
 }

@@ -14,25 +14,26 @@ import (
 const (
 	// backlogBatch is the minimum batch size at which a partition counts as behind.
 	backlogBatch = 500
-	// An edit is one of the first editMessages messages of a transaction in a partition. Each
-	// partition queues at most maxEdits edits.
+	// An edit is a change that is written ahead of a backlog: one of the first editMessages
+	// messages of a transaction in a partition. Each partition queues at most maxEdits edits.
 	editMessages, maxEdits = 10, 100
 	// readAheadFor is how long the end of the topic is read after the last large batch.
 	readAheadFor = 10 * time.Second
-	// editVisibleTimeout is how long edits wait for their commits to become visible. After that,
-	// they are left to the consumer group.
+	// editVisibleTimeout is how long changes that skip the backlog (edits) wait for their commits
+	// to become visible. After that, they are left to the consumer group.
 	editVisibleTimeout = time.Second
 )
 
-// edits holds the newest small changes from the end of each partition while a fill is behind. They
-// may be dropped at any time, because the consumer group handles every message again in order.
+// edits holds the newest small transactions (edits) of each partition while the consumer lags, so
+// that they can be written ahead of the backlog. They may be dropped at any time, because the
+// consumer group handles every message again in order.
 type edits struct {
 	mu       sync.Mutex
 	behindAt time.Time // when a partition last had a large batch
 	queues   map[int32]*editQueue
 }
 
-// editQueue holds the edits of one partition.
+// editQueue holds one partition's changes that are to be written ahead of its backlog.
 type editQueue struct {
 	arrived chan struct{} // signaled when an edit is added to waiting
 
@@ -73,8 +74,8 @@ func (e *edits) add(m *kafkasync.Message) {
 	}
 }
 
-// take empties a partition's queue, and returns the edits at or after offset from. Edits of busy
-// documents stay queued for a later call.
+// take empties a partition's queue, and returns the changes at or after offset from. Changes to
+// busy documents, which are being written, stay queued for a later call.
 func (e *edits) take(partition int32, from int64, busy []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -107,7 +108,8 @@ func (e *edits) hasRecentBacklog() bool {
 	return time.Since(e.behindAt) < readAheadFor
 }
 
-// readTopicEnd reads the end of the topic while the fill is behind.
+// readTopicEnd reads the newest messages while the consumer lags, so that small transactions can be
+// written ahead of the backlog.
 func (f *fill) readTopicEnd(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
 	if !f.edits.hasRecentBacklog() {
 		return nil
@@ -143,10 +145,10 @@ func (f *fill) isLive() bool {
 	return f.def.InPlace || served != nil && served.Name == f.name
 }
 
-// writeEditsAheadOfBacklog writes the edits of a batch's partition, except those of busy documents,
-// until stop is called. The partition's worker calls this, and stop waits for the last write, so
-// each ID still has one writer at a time. A second writer could load a row, stall, and write the
-// row back after the worker has applied a truncate.
+// writeEditsAheadOfBacklog writes the newest small transactions of a batch's partition ahead of the
+// backlog, except for the documents in busy, until stop is called. The partition's worker calls
+// this, and stop waits for the last write, so each ID still has one writer at a time. A second
+// writer could load a row, stall, and write the row back after the worker has applied a truncate.
 func (f *fill) writeEditsAheadOfBacklog(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
 	// The last batch of a backlog may be smaller than backlogBatch, and still queues behind the
 	// batches of all other partitions.
@@ -186,7 +188,8 @@ func (f *fill) writeEditsAheadOfBacklog(ctx context.Context, batch []kafkasync.M
 
 func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatch }
 
-// writeEdits writes the documents of edits. The caller holds a writer token.
+// writeEdits writes the documents of changes that skip the backlog. The caller holds a slot of the
+// writer semaphore.
 func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error {
 	w := f.planBatch(taken)
 	if len(w.docs) == 0 {

@@ -29,15 +29,16 @@ func (s *Store) ownerIdentity(answer *record.Answer) Owner {
 }
 
 // foreignClaims returns the fills (indexes or key spaces) in the target that are not this store's.
-// A fill without an owner belongs to the store whose record lists the fill.
+// A fill without an owner counts as this store's if the store's Raft state lists it.
 func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Claim, error) {
 	own, known := s.ownerIdentity(answer), &answer.Record
 	if s.cfg.Target.Owners == nil || own == (Owner{}) {
 		return nil, nil
 	}
 	claims, err := s.cfg.Target.Owners.Claims(ctx)
-	// An index that is not served yet, or has lost its alias, blocks only a store's first fill.
-	// Otherwise the index that a takeover leaves behind would block every later reindex.
+	// Another owner's index that is not live yet, or has lost its alias, blocks only a store's
+	// initial load. Otherwise the index that a takeover leaves behind would block every later
+	// reindex.
 	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c Claim) bool {
 		if c.Fill == "" { // once served: the store's own rows, whose state tables were lost
@@ -50,7 +51,7 @@ func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Cla
 	}), err
 }
 
-// checkTakeOver returns a foreignError unless the store may replace all these foreign fills.
+// checkTakeOver returns an error unless the store may replace all these indexes of other owners.
 func (s *Store) checkTakeOver(answer *record.Answer, foreign []Claim) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
@@ -106,7 +107,8 @@ func (f *fill) createAsOwner(ctx context.Context, answer *record.Answer) error {
 		return f.ownerConflict
 	}
 	if f.def.InPlace && len(foreign) > 0 && foreign[0].Fill > f.name {
-		// The target accepts only a fill with a later name. ErrLost makes the leader plan one.
+		// Index generations (fills) are named after their start time, and the target accepts only a
+		// later one than it has. ErrLost makes the leader start such a generation.
 		return ErrLost
 	}
 	f.removeEphemeralIndexes(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
@@ -158,8 +160,8 @@ func (f *fill) setMissingOwner(ctx context.Context, answer *record.Answer, known
 	return err
 }
 
-// removeOwnIndex deletes the index of a retired fill, unless another owner has an index of that
-// name.
+// removeOwnIndex deletes an index that a reindex has replaced, unless another owner has an index of
+// that name.
 func (s *Store) removeOwnIndex(ctx context.Context, answer *record.Answer, fill string) error {
 	if owners := s.cfg.Target.Owners; owners != nil {
 		claims, err := owners.Claims(ctx)

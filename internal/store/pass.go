@@ -15,12 +15,13 @@ const (
 	// flushInterval is how long a reconciliation pass collects suspects (documents that seem to
 	// differ) before it repairs them.
 	flushInterval = 5 * time.Second
-	// saveInterval is how often a pass stores its cursor.
+	// saveInterval is how often a reconciliation pass stores its cursor.
 	saveInterval = time.Minute
 )
 
-// pass is one reconciliation of a fill. Unlike a verification, a pass does not assume that a
-// message follows when a row changes: it writes every document that differs.
+// pass is one reconciliation pass: it compares the documents in the target with the query. Unlike a
+// verification, a pass does not assume that a message follows when a row changes: it writes every
+// document that differs.
 //
 //	kind        starts                              pace
 //	requested   after Fill.RequestPass              the store's reconcile_share
@@ -39,15 +40,16 @@ type pass struct {
 	drift       *record.Drift      // includes this pass's findings; nil if there are none
 
 	suspects map[string]comparison // the documents that seemed to differ
-	// held has the IDs of up to maxSuspects deletes that the delete guard has withheld, because the
-	// table scan and the listing of the target may both find a document.
+	// held has the IDs of up to maxSuspects deletes that the mass-delete guard has withheld. It
+	// avoids counting a document twice if both the table scan and the listing of the target find
+	// it.
 	held           map[string]bool
 	flushed, saved time.Time
 	unthrottled    *pacer
 }
 
-// reconcile starts the reconciliation pass that is due, or resumes the current one. The leader does
-// that for a target that cannot be read back.
+// reconcile starts the reconciliation pass that is due, or resumes the current one. For a target
+// that cannot be read back, the leader runs the passes instead.
 func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	mayRun := f.store.whyQueryBlocked(f.def.Query) == nil // checkQuery reports why not
 	if known != answer.Record.Served || f.target.Reader == nil || known.Lost() || known.Resending || !mayRun {
@@ -116,8 +118,8 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 	return nil
 }
 
-// LimitRepairs limits the passes that follow an unclean restart to a total of rows per second. 0
-// means no limit. It must be called before the stores run.
+// LimitRepairs limits the reconciliation passes that follow an unclean restart to a total of rows
+// per second. 0 means no limit. It must be called before the stores run.
 func (b *Budgets) LimitRepairs(rows int) {
 	if rows > 0 {
 		b.repairs = newRatePacer(rows)
@@ -190,8 +192,8 @@ func (p *pass) run(ctx context.Context) error {
 		return err
 	}
 	// A consumer may have loaded a document before the change that requested this pass, and not
-	// written it yet. The walk would see no difference, and the stale write would land after the
-	// pass. Regular and background passes are followed by another pass anyway.
+	// written it yet. The table scan would see no difference, and the stale write would land after
+	// the pass. Regular and background passes are followed by another pass anyway.
 	if !p.stored.IsBackground() && p.stored.Why != p.fill.leaderState().Passes.Regular {
 		if err := p.fill.awaitMessagesHandled(ctx); err != nil {
 			return err
@@ -203,7 +205,8 @@ func (p *pass) run(ctx context.Context) error {
 	if err := p.flushSuspects(ctx); err != nil {
 		return err
 	}
-	// Not worth saving before a short listing.
+	// Save the progress only if the listing of the target that follows is long, or there are stale
+	// documents to report.
 	if p.progress.Checked > maxSuspects || p.drift != nil {
 		if err := p.saveProgress(ctx, false); err != nil {
 			return err
@@ -221,8 +224,8 @@ func (p *pass) run(ctx context.Context) error {
 	return p.saveProgress(ctx, true)
 }
 
-// collectSuspects collects the suspects of a page. The steps that can fail come first, so that a
-// retried page is not counted twice.
+// collectSuspects collects the documents of a page that seem to differ from the query. The steps
+// that can fail come first, so that a retried page is not counted twice.
 func (p *pass) collectSuspects(ctx context.Context, pairs map[string]comparison) error {
 	if p.isSuperseded() {
 		return errReplaced

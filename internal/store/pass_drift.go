@@ -16,17 +16,18 @@ import (
 // getBatchSize is how many whole documents are read from the target at once.
 const getBatchSize = 100
 
-// drift holds the documents of one flush that are stale although no change is in flight.
+// drift holds the documents of one repair batch that are stale although no change is in flight.
 type drift struct {
 	documents map[string]comparison
 	fields    []string
 }
 
-// findDrift returns the suspects that no message will repair, and drops those that need no repair.
-// A doubtful document does not count as drift: the pass repairs it anyway, and a false alarm costs
-// more than a missed one.
+// findDrift returns the mismatched documents that no Kafka message will repair (drift), and forgets
+// those that need no repair. If in doubt, a document does not count as drift: the pass repairs it
+// anyway, and a false alarm costs more than a missed one.
 func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
-	// Most suspects only had a change in flight, which has been applied by now.
+	// Most documents that seemed to differ only had a change in flight, which has been applied by
+	// now.
 	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
 		return found, err
 	}
@@ -67,7 +68,8 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 	return found, err
 }
 
-// differencesExpected reports whether something other than drift can explain a stale document.
+// differencesExpected reports whether a stale document has a known cause now, so that it must not
+// be reported as unexplained (drift).
 func (p *pass) differencesExpected() bool {
 	known := p.fill.leaderState()
 	passes := &known.Passes
@@ -139,7 +141,8 @@ func exampleIDs(documents map[string]comparison) []string {
 	return slices.Sorted(maps.Keys(documents))[:min(len(documents), maxExamples)]
 }
 
-// recordDrift checks the repair of drifted documents, and prepares the report to the leader.
+// recordDrift checks that the unexplained stale documents (drift) were repaired, and prepares the
+// report to the leader.
 func (p *pass) recordDrift(ctx context.Context, found drift) error {
 	known := p.fill.leaderState()
 	rejected := rejectionReasons(known)

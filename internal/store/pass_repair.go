@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// flushSuspects loads the suspects again, and writes those that still differ.
+// flushSuspects reloads the documents that seemed to differ, and writes those that still differ.
 func (p *pass) flushSuspects(ctx context.Context) (err error) {
 	var found drift
 	if p.stored.IsBackground() && len(p.suspects) > 0 {
@@ -60,8 +60,9 @@ func (p *pass) repairSuspects(ctx context.Context) error {
 	return nil
 }
 
-// recountTarget updates the size of the target. Otherwise the guard would treat documents that
-// messages deleted during the pass, as after a truncate, as pending deletes of the pass.
+// recountTarget updates the size of the target. Otherwise the mass-delete guard would treat
+// documents that messages deleted during the pass, as after a truncate, as pending deletes of the
+// pass.
 func (p *pass) recountTarget(ctx context.Context) error {
 	defer p.chargeTargetTime(time.Now())
 	if err := p.fill.refreshTarget(ctx); err != nil {
@@ -75,7 +76,8 @@ func (p *pass) recountTarget(ctx context.Context) error {
 }
 
 // repair writes the documents that differ from the target. A document that has also changed since
-// the walk is loaded a third time, to distinguish a changed row from an unstable query.
+// the table scan is loaded a third time, to distinguish a changed row from a nondeterministic
+// query.
 func (p *pass) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
@@ -160,8 +162,8 @@ func (p *pass) writeWithDeleteGuard(ctx context.Context, docs []Document, reject
 	return nil
 }
 
-// mayDelete consults the delete guard. After the walk, the final number of documents is known, so
-// an emptied table causes no deletes at all.
+// mayDelete asks the mass-delete guard whether the deletes are allowed. After the table scan, the
+// final number of documents is known, so an emptied table causes no deletes at all.
 func (p *pass) mayDelete(deletes, inserts int64) bool {
 	if p.fill.store.isEphemeral() {
 		return true

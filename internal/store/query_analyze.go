@@ -80,8 +80,9 @@ const (
 	deriveRetryInterval = 5 * time.Second
 )
 
-// refreshDependencies keeps the dependencies of the fill's query in its record, periodically and
-// for each 'store wait'. The leader does the rest: see leader/dependencies.go.
+// refreshDependencies determines which tables the query reads and reports them to the leader,
+// periodically and for each 'store wait' command. The leader makes the pipeline track them: see
+// leader/dependencies.go.
 func (f *fill) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	s, age := f.store, time.Since(f.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()

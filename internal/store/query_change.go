@@ -11,7 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// queryTrial is the result of comparing a new query with the fill that it would overwrite.
+// queryTrial is the result of comparing a new query with the existing documents that it would
+// overwrite.
 type queryTrial struct {
 	against string // the hash of that fill's definition
 	at      time.Time
@@ -31,8 +32,8 @@ func (s *Store) fillToOverwrite(known *record.Record) *record.Fill {
 	return newest
 }
 
-// mayStartNewQuery reports whether the leader may start a fill with the configured query, and
-// whether the delete guard is holding that fill. The caller holds s.mu.
+// mayStartNewQuery reports whether the leader may start a reindex with the configured query, and
+// whether the mass-delete guard is blocking that reindex. The caller holds s.mu.
 func (s *Store) mayStartNewQuery() (may, held bool) {
 	answer := s.answer.Load()
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
@@ -49,9 +50,9 @@ func (s *Store) mayStartNewQuery() (may, held bool) {
 	return compared && s.queryTrial.hold == nil, compared && s.queryTrial.hold != nil
 }
 
-// guardQueryChange prevents a wrong WHERE clause from emptying a target without a Switch. In such a
-// target, a fill deletes from its first page on, so the new query's documents are counted before
-// the fill starts. Meanwhile the previous query keeps the target up to date.
+// guardQueryChange prevents a wrong WHERE clause from emptying a target that is reindexed in place.
+// There, a reindex deletes documents from its first page on, so the new query's documents are
+// counted before the reindex starts. Meanwhile the previous query keeps the target up to date.
 func (s *Store) guardQueryChange(ctx context.Context) error {
 	known := &s.answer.Load().Record
 	if err := s.checkModelChange(known); err != nil {
@@ -78,8 +79,8 @@ func (s *Store) guardQueryChange(ctx context.Context) error {
 	return last.hold
 }
 
-// checkNewQueryCount applies the delete guard to the new query. rows is the table's last known
-// size.
+// checkNewQueryCount checks that the new query would not delete most of the documents. rows is the
+// table's last known size.
 func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Fill, rows int64) (hold, err error) {
 	had, reader := rows, s.cfg.Target.Reader
 	if reader != nil {

@@ -27,15 +27,16 @@ type scan struct {
 	replica replicaScan
 }
 
-// pacedQuery runs a database step at the scan's pace.
+// pacedQuery runs a database query, throttled to the scan's rate.
 func (s *scan) pacedQuery(ctx context.Context, step func() (rows int, err error)) error {
 	took, err := s.pacer().runPaced(ctx, step)
 	s.work.Add(int64(took))
 	return err
 }
 
-// querySuspects is pacedQuery for the few documents that seem to differ. A background pass runs the
-// step at once and pauses afterwards; otherwise its pauses would delay the repair by minutes.
+// querySuspects runs a throttled query for the few documents that seem to differ. A background pass
+// runs the step at once and pauses afterwards; otherwise its pauses would delay the repair by
+// minutes.
 func (s *scan) querySuspects(ctx context.Context, step func() (rows int, err error)) error {
 	if !s.pacer().background {
 		return s.pacedQuery(ctx, step)
@@ -53,9 +54,9 @@ func (s *scan) chargeTargetTime(began time.Time) {
 	}
 }
 
-// idSums is a bucketed checksum of a set of IDs. It identifies, in constant memory, the listed IDs
-// that the walk may not have seen, so all other documents are loaded only once. An ID that is added
-// twice or not at all costs only a second load of its bucket.
+// idSums is a bucketed checksum of a set of IDs. It identifies, in constant memory, the target's
+// IDs that the table scan may not have seen, so all other documents are loaded only once. An ID
+// that is added twice or not at all costs only a second load of its bucket.
 type idSums [1 << 16]uint64
 
 func bucketOf(id string) (bucket uint16, hash uint64) {
@@ -68,7 +69,7 @@ func (s *idSums) add(id string) {
 	s[bucket] += hash
 }
 
-// tablePage is one page of the table, without the target's side.
+// tablePage is one page of document hashes from the query, before the target's hashes are added.
 type tablePage struct {
 	pairs map[string]comparison
 	next  string
@@ -189,7 +190,8 @@ func (s *scan) checksumTargetIDs(ctx context.Context) (*idSums, error) {
 	return &sums, nil
 }
 
-// listUnseenDocuments calls each for the documents of the target that the walk may not have seen.
+// listUnseenDocuments calls each for the documents of the target that the table scan may not have
+// seen.
 func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]comparison) error) (err error) {
 	if s.listed == nil {
 		s.listed, err = s.checksumTargetIDs(ctx)
@@ -247,9 +249,9 @@ func (f *fill) listIDsBelowVersion(ctx context.Context, below int64, each func(i
 // except for a row that is changed and changed back in between.
 const rechecks = 2
 
-// recheckSuspects keeps only the suspects that are really wrong: those whose row and document stay
-// unchanged while the fill catches up. A changed row has a message, which rewrites the whole
-// document.
+// recheckSuspects keeps only the mismatched documents that are really wrong: those whose row and
+// document stay unchanged while the consumer catches up. A changed row has a message, which
+// rewrites the whole document.
 func (s *scan) recheckSuspects(ctx context.Context, suspects map[string]comparison, catchUp func(context.Context) error) error {
 	for i := 0; i < rechecks && len(suspects) > 0; i++ {
 		if err := catchUp(ctx); err != nil {
@@ -264,7 +266,7 @@ func (s *scan) recheckSuspects(ctx context.Context, suspects map[string]comparis
 	return nil
 }
 
-// compareAgain returns the current state of suspects.
+// compareAgain reloads documents that seemed to differ, from both the query and the target.
 func (s *scan) compareAgain(ctx context.Context, suspects map[string]comparison) (map[string]comparison, error) {
 	now := make(map[string]comparison, len(suspects))
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(suspects)), maxKeys) {

@@ -29,7 +29,8 @@ func NewBudgets(backgroundShare float64) *Budgets {
 }
 
 const (
-	// Passes for 'store wait' run at full speed for waitBurst, and then use waitShare of the time.
+	// Reconciliation passes that the command 'store wait' waits for run at full speed for
+	// waitBurst, and then use waitShare of the time.
 	waitShare, waitBurst = 0.5, 5 * time.Second
 	// backgroundBurst lets the background pass of a small store run without a pause.
 	backgroundBurst = time.Second
@@ -42,8 +43,9 @@ const (
 	maxStep, maxFailedStep = 10 * time.Second, time.Second
 )
 
-// budget is a share of the time. A pacer runs a step first, and then owes the step's duration. The
-// budget pays off all debts at equal rates, so a small store never waits behind a large store.
+// budget limits scans to a fraction of the elapsed time. A scan's pacer runs a query first, and
+// then owes the query's duration as a debt. As time passes, the budget pays off all debts at equal
+// rates, so a small store never waits behind a large store.
 type budget struct {
 	share float64 // above 0 and up to 1
 
@@ -57,14 +59,16 @@ func newBudget(share float64) *budget {
 	return &budget{share: share, debts: map[*pacer]time.Duration{}}
 }
 
-// charge adds cost to a pacer's debt, and then credits the time since the last call.
+// charge adds a query's duration to the time that a scan owes, and then reduces all debts by the
+// budget that has accrued since the last call.
 func (b *budget) charge(p *pacer, cost time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.debts[p] += cost
 	credit := time.Duration(float64(min(time.Since(b.settled), math.MaxInt64/2)) * b.share)
 	b.settled = time.Now()
-	// A debt below its equal share of the credit leaves the remainder to the other debts.
+	// Split the accrued time equally among the scans. What one scan does not need goes to the
+	// others.
 	left := time.Duration(len(b.debts))
 	for _, debt := range slices.Sorted(maps.Values(b.debts)) {
 		if debt > credit/left {
@@ -82,7 +86,8 @@ func (b *budget) charge(p *pacer, cost time.Duration) {
 	}
 }
 
-// requiredPause returns how long it takes until a pacer owes no more than allowed.
+// requiredPause returns how long a scan must pause until it has overdrawn its time budget by no
+// more than allowed.
 func (b *budget) requiredPause(p *pacer, allowed time.Duration) time.Duration {
 	b.charge(p, 0)
 	b.mu.Lock()
@@ -103,7 +108,7 @@ func (b *budget) awaitStart(ctx context.Context) bool {
 	return wait.For(ctx, pause)
 }
 
-// pacer limits the load of a scan.
+// pacer throttles a table scan by pausing between its queries.
 type pacer struct {
 	budget *budget
 	rate   int           // rows per second; 0: unlimited

@@ -42,7 +42,7 @@ func (f *fill) loadQueryHashes(ctx context.Context, ids []string) (map[string]co
 	})
 }
 
-// readTargetHashes adds the target's state of each document to pairs.
+// readTargetHashes adds the target's state of each document to its comparison in pairs.
 func (f *fill) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
 	want := make(map[string]uint64, len(pairs))
 	for id, p := range pairs {
@@ -97,7 +97,8 @@ func (f *fill) findByHash(ctx context.Context, want map[string]uint64) (map[stri
 	return equal, err
 }
 
-// loadBothHashes returns both hashes of each document, and sees every acknowledged write.
+// loadBothHashes returns each document's hash according to the query and in the target, and sees
+// every acknowledged write.
 func (f *fill) loadBothHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {

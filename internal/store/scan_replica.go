@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// replicaRenewal is how often a scan requires a newer position of its replica, and how often a
-	// scan that reads the primary tries the replica again.
+	// replicaRenewal is how often a scan requires its read replica to catch up with the primary
+	// again, and how often a scan that reads the primary tries the replica again.
 	replicaRenewal = 30 * time.Second
-	// How long the replica may take to reach that position, for a scan that waits for the replica
-	// and for a scan that can read the primary.
+	// How long the read replica may take to catch up with the primary, for a scan that waits for
+	// the replica and for a scan that can read the primary.
 	maxReplicaLag, maxUrgentReplicaLag = 30 * time.Second, 5 * time.Second
 	// replicaRetry is the pause after a failure, for a scan that waits for the replica.
 	replicaRetry = 5 * time.Second
@@ -112,8 +112,8 @@ func (p *pass) mayWaitForReplica() bool {
 }
 
 // recountOnPrimary counts the documents on the primary before the delete guard withholds a delete.
-// The guard takes each document that the walk has not seen for a pending delete, but the replica
-// may only have lacked the latest inserts.
+// The guard assumes that each document that the table scan has not seen will be deleted, but the
+// replica may only have lacked the latest inserts.
 func (p *pass) recountOnPrimary(ctx context.Context) error {
 	if !p.walked || !p.replica.used {
 		return nil

@@ -48,9 +48,9 @@ type Config struct {
 	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)
 	// Report sends a report to the leader. Calls never overlap.
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
-	// Listen long-polls the leader until its record.Answer.News differs from the given value, or
-	// until the timeout. renewed is set if there is no news, and the leader keeps the store's last
-	// report alive without a new report: see api.ListenStores.
+	// Listen long-polls the leader until the revision of the store's state (record.Answer.News)
+	// differs from the given value, or until the timeout. renewed is set if there is no news, and
+	// the leader keeps the store's last report alive without a new report: see api.ListenStores.
 	Listen func(ctx context.Context, news int64, timeout time.Duration) (renewed bool, err error)
 	// Warnings returns the warnings about the whole process. It may be nil.
 	Warnings func() []kafkasync.Fault
@@ -129,8 +129,9 @@ func (s *Store) Run(ctx context.Context) error {
 	s.repeatTask(ctx, "report", time.Millisecond, func(ctx context.Context) error {
 		answer, err := s.report(ctx, record.Report{})
 		if err != nil && s.cfg.Target.Marker == nil && time.Since(reported) > record.ProcessTimeout {
-			// The leader considers this process dead, and may start a fill with another query. A
-			// target without a Marker would accept the writes of both fills, so stop all fills.
+			// The leader considers this process dead, and may start a reindex with another query. A
+			// target that cannot fence old writers (it has no Marker) would accept the documents of
+			// both queries, so stop writing.
 			s.answer.Store(&record.Answer{})
 		}
 		s.syncFills(ctx, &tasks) // also after an error: sendEvent may have updated the answer
@@ -267,8 +268,8 @@ func (s *Store) addStatus(r *record.Report) {
 // maxErrorBytes limits the length of a reported error.
 const maxErrorBytes = 2000
 
-// syncFills starts the fills in the latest answer that match this process's target and pipeline,
-// and stops the fills that were replaced or whose query changed.
+// syncFills starts the index generations (fills) in the leader's latest answer that match this
+// process's target and pipeline, and stops the fills that were replaced or whose query changed.
 func (s *Store) syncFills(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -314,11 +315,11 @@ func (s *Store) probeTarget(ctx context.Context) error {
 	return err
 }
 
-// removeRetiredFills deletes the documents of replaced fills.
+// removeRetiredFills deletes the index generations that a reindex has replaced.
 func (s *Store) removeRetiredFills(ctx context.Context) error {
 	answer := s.answer.Load()
-	// Until the next fill has replaced it in place, the retired fill's name proves who owns the
-	// target.
+	// Keep the old generation's name until an in-place reindex has overwritten it in the target:
+	// the name proves that this store owns the target.
 	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}

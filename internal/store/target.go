@@ -25,8 +25,8 @@ type Target struct {
 	Owners Owners
 	// Reader is nil if documents cannot be read back. The store then cannot be verified.
 	Reader Reader
-	// Switch is nil if all fills share one location. A new fill then overwrites the documents of
-	// the previous fill.
+	// Switch is nil if the target has nothing like an index alias. A reindex then overwrites the
+	// documents in place.
 	Switch Switch
 	// Queue is nil if the target holds documents rather than messages.
 	Queue Queue
@@ -52,8 +52,9 @@ type Writer interface {
 	TryWrite(ctx context.Context, doc Document) error
 }
 
-// Marker stores a watermark (the mark) beside the documents of a fill. Raft holds the same number,
-// so a mismatch reveals that the target was emptied or restored from a backup.
+// Marker stores a watermark (the mark) beside the documents of an index generation (fill). Raft
+// holds the same number, so a mismatch reveals that the target was emptied or restored from a
+// backup.
 type Marker interface {
 	// Create creates a fill's index or key space, with mark 0. It does nothing if the fill exists,
 	// and returns ErrLost if the existing fill has another owner.
@@ -63,8 +64,8 @@ type Marker interface {
 	CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error
 }
 
-// Owner identifies the store that a fill belongs to. Targets keep it as JSON. It is zero for the
-// fills of earlier releases.
+// Owner identifies the store that an index generation (fill) belongs to. Targets keep it as JSON.
+// It is zero for the fills of earlier releases.
 type Owner struct {
 	Installation string `json:"installation"` // random, and kept in the Raft state
 	Store        string `json:"store"`
@@ -74,14 +75,14 @@ type Owner struct {
 // Conflicts reports whether both owners are known, and differ.
 func (o Owner) Conflicts(other Owner) bool { return o != other && o != Owner{} && other != Owner{} }
 
-// Claim is a fill that some installation has created in a target.
+// Claim names an index generation (fill) in a target, and the kafkasync installation that owns it.
 type Claim struct {
 	Fill   string // "" for the rows of another program, which a fill would delete
 	Owner  Owner
 	Served bool // applications see the fill
 }
 
-// Owners records who owns the fills of a target.
+// Owners records who owns the index generations (fills) in a target.
 type Owners interface {
 	// Claims returns the fills of all installations, but no index or key of another program.
 	Claims(ctx context.Context) ([]Claim, error)
@@ -122,7 +123,7 @@ type HashLister interface {
 	ListHashes(ctx context.Context, fill string, ids []string) ([]Stored, error)
 }
 
-// Getter is a Reader that returns whole documents, for the few that may have drifted.
+// Getter is a Reader that returns whole documents, to inspect the few that seem to be stale.
 type Getter interface {
 	// Get returns the documents that exist, and sees every acknowledged write. A body may have
 	// fields of the target's own. Body is nil if the target can tell that another program has
@@ -145,8 +146,8 @@ type ListEnder interface {
 
 // Mapper is implemented by a target whose fields are typed.
 type Mapper interface {
-	// CheckMapping returns a warning for each served field whose type cannot hold the values of its
-	// column.
+	// CheckMapping returns a warning for each field of the live index whose type cannot hold the
+	// values of its column.
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
 }
 
@@ -156,20 +157,20 @@ type Watcher interface {
 	Watch(ctx context.Context, fill string, requestPass func(why string) error) error
 }
 
-// Switch selects the fill that applications see, as an index alias does.
+// Switch selects the index generation (fill) that applications see, as an index alias does.
 type Switch interface {
 	// Serve atomically makes this fill the only one that applications see. It replaces another
 	// program's index or alias only if adopt is set.
 	Serve(ctx context.Context, fill string, adopt bool) error
-	// Watch ensures that applications still see the served fill, or returns an error. next is the
-	// fill that will replace it, or "".
+	// Watch ensures that applications still see the live index generation (fill), or returns an
+	// error. next is the fill that will replace it, or "".
 	Watch(ctx context.Context, fill, next string) error
 	// Remove deletes a fill with its documents.
 	Remove(ctx context.Context, fill string) error
 }
 
-// ErrLost means that a target has lost data that was written to a fill. The store then starts a new
-// fill.
+// ErrLost means that a target has lost data that was written to it. The store then starts a
+// reindex.
 var ErrLost = errors.New("the store's documents were deleted or restored from a backup")
 
 // Document is a document to write or delete.
@@ -178,7 +179,8 @@ type Document struct {
 	Version int64  // above 0 and below 2^54
 	Body    []byte // a single-line JSON object; nil deletes the document
 
-	// Vectors has an entry for each field under embed. Only an Embedder sets these two fields.
+	// Vectors has an entry for each field in the store's embed setting. Only an Embedder sets these
+	// two fields.
 	Vectors     []Vector
 	VectorState VectorState
 }

@@ -73,7 +73,8 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	return f.store.sendEvent(ctx, event)
 }
 
-// run takes the missing and different documents from the walk, and the extra ones from the listing.
+// run finds the missing and different documents by scanning the table, and the extra documents by
+// listing the target.
 func (v *verifier) run(ctx context.Context) (err error) {
 	if err := v.scan.walkTable(ctx, func(pairs map[string]comparison) error { return v.collectSuspects(ctx, pairs, true) }); err != nil {
 		return err
@@ -96,10 +97,12 @@ func (v *verifier) isSuperseded() bool {
 	return !a.InCharge || !a.Record.Verification.IsRunning() || a.Record.Verification.ID != v.result.ID
 }
 
-// mayWaitForReplica reports whether nobody waits for the verification, or for its end.
+// mayWaitForReplica reports whether the verification is not urgent, so that it may wait for an
+// unusable read replica.
 func (v *verifier) mayWaitForReplica() bool { return v.result.Automatic && !v.isSuperseded() }
 
-// collectSuspects collects the suspects of a page, whose IDs come from the table or the target.
+// collectSuspects collects the documents of a page that seem to differ. The page's IDs come from
+// the table or the target.
 func (v *verifier) collectSuspects(ctx context.Context, pairs map[string]comparison, fromTable bool) error {
 	if v.isSuperseded() {
 		return errReplaced
@@ -121,8 +124,8 @@ func (v *verifier) collectSuspects(ctx context.Context, pairs map[string]compari
 	return nil
 }
 
-// confirmSuspects rechecks the suspects, counts those that are wrong, and repairs them if
-// requested.
+// confirmSuspects rechecks the documents that seemed to differ, counts those that are wrong, and
+// repairs them if requested.
 func (v *verifier) confirmSuspects(ctx context.Context) error {
 	if err := v.scan.recheckSuspects(ctx, v.suspects, v.awaitAllChangesApplied); err != nil {
 		return err

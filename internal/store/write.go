@@ -66,8 +66,8 @@ func (f *fill) planBatch(batch []kafkasync.Message) batchWork {
 			}
 			continue
 		}
-		// A backfill for all consumers omits inheriting tables. Without a Reader, the purge (sweep)
-		// after that backfill would delete their documents.
+		// A backfill for all consumers omits inheriting tables. If the target cannot be read back,
+		// the purge (sweep) after that backfill would delete their documents.
 		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.leaderState().ReadsInheritingTables() {
 			w.pass = m.Table + " was backfilled without its inheriting tables"
 		} else {
@@ -93,7 +93,8 @@ func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error 
 		return f.enqueue(ctx, batch)
 	}
 	w := f.planBatch(batch)
-	// Without a Reader, reconciliation runs as a backfill, and backfill messages carry no commit.
+	// If the target cannot be read back, reconciliation runs as a backfill. Backfill messages name
+	// no transaction, so wait until the commit that requested the reconciliation is visible.
 	if pass := f.leaderState().Passes.Current; pass != nil && f.target.Reader == nil {
 		w.commits = append(w.commits, pass.Commits()...)
 	}
@@ -165,7 +166,7 @@ func (f *fill) write(ctx context.Context, docs []Document) error {
 	return f.load(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
 }
 
-// writeWithToken is write for a caller that already holds a writer token.
+// writeWithToken is like write, for a caller that already holds a slot of the writer semaphore.
 func (f *fill) writeWithToken(ctx context.Context, docs []Document) error {
 	return f.loadWithToken(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
 }
@@ -207,7 +208,7 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 	return f.loadWithToken(ctx, docs, use)
 }
 
-// loadWithToken is load for a caller that already holds a writer token.
+// loadWithToken is like load, for a caller that already holds a slot of the writer semaphore.
 func (f *fill) loadWithToken(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
 	if err := f.store.whyQueryBlocked(f.def.Query); err != nil {
 		return err

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// fromDelayMessage reports whether the newest message for a document is a delay message: see
-// consumer.Version.
+// fromDelayMessage reports whether the newest message for a document is a delay message (the second
+// copy of a change, sent minutes later): see consumer.Version.
 func fromDelayMessage(d *Document) bool { return d.Version%2 == 1 }
 
 // redundant reports whether writing a delay message's document would change nothing. An equal hash

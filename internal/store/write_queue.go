@@ -11,7 +11,8 @@ import (
 
 // Queue is a target whose own consumers load the rows, so the store loads nothing. Its Writer
 // receives each message's key as ID and value as Body, even for a deleted row, and appends them in
-// order. A truncate arrives as DeleteOlder; sweeps are not forwarded.
+// order. A truncate arrives as DeleteOlder; requests to purge stale documents (sweeps) are not
+// forwarded.
 type Queue interface {
 	// Trim deletes the entries that all consumers have read, and returns warnings about the
 	// consumers. Every process calls Trim every second. Like a write, it may return ErrLost.

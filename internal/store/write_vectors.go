@@ -21,7 +21,7 @@ type Vector struct {
 // Dimensions returns the length of a vector that has Values.
 func (v Vector) Dimensions() int { return bytes.Count(v.Values, []byte(",")) + 1 }
 
-// VectorState says whether the vectors of a document belong to its texts.
+// VectorState says whether the vectors of a document were computed from its current texts.
 type VectorState uint8
 
 // The states of a document's vectors.
@@ -32,8 +32,8 @@ const (
 )
 
 // StoredHash returns the hash that a target keeps for the document. It excludes the vectors, so
-// that comparisons need no provider. A document with a refused text always differs from its row,
-// like any other rejected document.
+// that comparisons need no embedding provider. A document whose text the provider has rejected
+// always differs from its row, like any other rejected document.
 func (d *Document) StoredHash() uint64 {
 	if d.VectorState == VectorsRefused {
 		return Hash(d.Body) ^ 2
@@ -141,7 +141,8 @@ func (f *fill) maintainEmbedder(ctx context.Context, answer *record.Answer, know
 	return f.target.Embedder.Maintain(ctx, storeLeader{f.store})
 }
 
-// listPendingVectors returns up to limit documents whose vectors are pending, and counts them all.
+// listPendingVectors returns up to limit documents whose embeddings are not computed yet, and
+// counts them all.
 func (f *fill) listPendingVectors(ctx context.Context, limit int) ([]string, error) {
 	reader, ok := f.target.Reader.(VectorReader)
 	if !ok || len(f.embedSettings()) == 0 {
@@ -174,8 +175,9 @@ func (f *fill) recountPendingVectors(ctx context.Context) error {
 	return err
 }
 
-// hasPendingVectors reports whether a document that is not rejected has a pending vector. Its
-// callers run several times a second, so it trusts a count that is too high.
+// hasPendingVectors reports whether a document that is not rejected still lacks an up-to-date
+// embedding. Its callers run several times a second, so it does not recount while the last count,
+// which may be too high, says yes.
 func (f *fill) hasPendingVectors(ctx context.Context) (bool, error) {
 	known := f.leaderState()
 	if len(f.embedSettings()) == 0 {
@@ -197,8 +199,8 @@ func (f *fill) canEmbed() bool {
 	return len(embeds) > 0 && f.target.Embedder.Available(storeLeader{f.store}, embeds)
 }
 
-// embedPendingDocuments rewrites the documents whose vectors are pending. The target is the only
-// record of them, so the backlog has no size limit and survives any crash.
+// embedPendingDocuments rewrites the documents whose embeddings are not computed yet. The target is
+// the only record of them, so the backlog has no size limit and survives any crash.
 func (f *fill) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Fill) error {
 	for known.Stage == record.Sent && f.pendingVectors.Load() > 0 && f.canEmbed() && f.store.answer.Load().InCharge {
 		version, err := f.reserveVersion(ctx)
@@ -213,7 +215,8 @@ func (f *fill) embedPendingDocuments(ctx context.Context, _ *record.Answer, know
 			return err
 		}
 		before := f.pendingVectors.Load()
-		// A rejected document stays pending, and is left to retryRejected.
+		// A document that the target has rejected keeps its outdated vectors, and is left to
+		// retryRejected.
 		rejected := rejectionReasons(f.leaderState())
 		ids = slices.DeleteFunc(ids, func(id string) bool { return rejected[id] != "" })
 		if err := f.write(ctx, documentsAtVersion(ids, version)); err != nil {
@@ -229,7 +232,8 @@ func (f *fill) embedPendingDocuments(ctx context.Context, _ *record.Answer, know
 	return nil
 }
 
-// checkModelChange returns an error if the configured definition must not replace the documents.
+// checkModelChange returns an error if the configured embedding model would overwrite another
+// model's vectors while applications search them.
 func (s *Store) checkModelChange(known *record.Record) error {
 	field := known.FieldWithChangedModel(&s.cfg.Definition)
 	if field == "" || s.isEphemeral() {

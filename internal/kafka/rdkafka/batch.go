@@ -34,9 +34,10 @@ type Batch struct {
 	last    int // start of that value
 }
 
-// Add appends a record. A nil key or value means that the record has none. cost must be below 2^32,
-// and is returned in the Report. Put the header whose value varies between records last, so that
-// the others can be reused from an acknowledged record.
+// Add appends a record. A nil key or value means that the record has none. cost is the memory that
+// the caller accounts to the record; it must be below 2^32, and is returned in the delivery Report.
+// Put the header whose value varies between records last, so that the others can be reused from an
+// acknowledged record.
 func (b *Batch) Add(t *Topic, partition int32, cost int64, key, value []byte, headers []kafkasync.Header) {
 	b.add(t, partition, cost, key, value, len(headers))
 	b.headers = len(b.bytes)
@@ -84,7 +85,7 @@ func (b *Batch) Len() int { return len(b.records) }
 // Size is how many bytes the records take in the batch.
 func (b *Batch) Size() int { return len(b.bytes) }
 
-// Cost returns the total cost of the records from index n onward.
+// Cost returns the total memory cost (see Add) of the records from index n onward.
 func (b *Batch) Cost(n int) int64 {
 	var sum int64
 	for i := range b.records[n:] {

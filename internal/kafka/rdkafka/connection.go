@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Client describes a client's settings, for the Faults about its connection.
+// Client describes a client's settings, so that connection errors can name the setting to correct.
 type Client struct {
 	Brokers    []string
 	Properties map[string]string
@@ -70,8 +70,8 @@ func GrantACLCommand(brokers []string, properties map[string]string, rights stri
 	return ToolCommand("kafka-acls.sh", brokers, properties) + " --add --allow-principal 'User:" + user + "' " + rights
 }
 
-// Fault returns a Fault of class Wait for a connection, TLS or authentication error, and nil for
-// any other error.
+// Fault returns a retryable error (class Wait) with a suggested remedy for a connection, TLS or
+// authentication error, and nil for any other error.
 func (c Client) Fault(err error) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {

@@ -57,8 +57,9 @@ func (f Files) RestartErrorIfChanged(why error) error {
 	return fmt.Errorf("the Kafka client must restart, because its certificate or key files have changed: %w", why)
 }
 
-// Refused returns the Fault for properties that librdkafka rejected. If they name files, its class
-// is Wait, because a certificate and its key do not match halfway through a renewal.
+// Refused returns the Fault for properties that librdkafka rejected. If they name files, the Fault
+// is retryable (class Wait), because a certificate and its key do not match halfway through a
+// renewal.
 func (f Files) Refused(what string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct the Kafka client properties in the config file", Err: err}
 	if len(f) > 0 {

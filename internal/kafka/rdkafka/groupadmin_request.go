@@ -131,8 +131,8 @@ func (r adminRequest[T]) sendToBrokers(ctx context.Context, c *Consumer, brokers
 	}
 	results := make(chan adminResult[T], len(brokers))
 	for _, broker := range brokers {
-		// The goroutine outlives ask, so that Close does not destroy a client with outstanding
-		// requests.
+		// The goroutine outlives this call, so that Close does not destroy a client with
+		// outstanding requests.
 		c.calls.Go(func() {
 			value, err := r.run(c, broker, timeUntilDeadline(ctx))
 			results <- adminResult[T]{value, broker, err}

@@ -38,8 +38,8 @@ type TopicAdmin interface {
 	ListOffsets(context.Context, map[ck.TopicPartition]ck.OffsetSpec, ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error)
 }
 
-// EndsReader is a TopicAdmin with a cheaper equivalent of Offsets.FetchEndOffsets with
-// KeepLeaderless.
+// EndsReader is a TopicAdmin that can fetch the partitions' end offsets at less cost. Its result
+// equals that of Offsets.FetchEndOffsets with KeepLeaderless set.
 type EndsReader interface {
 	EndOffsets(ctx context.Context, topics []string) ([]PartitionOffsets, error)
 }
@@ -166,8 +166,8 @@ func (o *Offsets) FetchStartAndEnd(ctx context.Context, partitions []PartitionOf
 	return nil
 }
 
-// ErrNoCommits is the error of Refresh and FetchOffsets if the member's own client fails to fetch
-// the committed offsets.
+// ErrNoCommits is the error of RefreshCommitted and FetchOffsets if the member's own client fails
+// to fetch the committed offsets.
 var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
 
 // Refresh updates the committed offsets and metadata of partitions.

@@ -108,8 +108,9 @@ func (t *Topic) SetEndOffsets(ends []int64) {
 }
 
 // AckedEndOffsets returns the offset after each partition's last acknowledged record, or 0 if there
-// is none. Once a later record gets a lower offset, the entry is the complement of that offset.
-// AckedEndOffsets may run concurrently with all methods but Close.
+// is none. Once a later record gets a lower offset, which means that the log was truncated, the
+// entry is the bitwise complement of that offset. AckedEndOffsets may run concurrently with all
+// methods but Close.
 func (t *Topic) AckedEndOffsets() (ends []int64) {
 	for {
 		end := int64(C.ks_end(t.handle, C.int32_t(len(ends))))
@@ -121,8 +122,7 @@ func (t *Topic) AckedEndOffsets() (ends []int64) {
 }
 
 // MergeEndOffset raises a partition's end offset to that of another producer's handle of the topic,
-// or copies that handle's record that the log was truncated. It must not run concurrently with
-// Produce.
+// or copies that handle's marker for a truncated log. It must not run concurrently with Produce.
 func (t *Topic) MergeEndOffset(from *Topic, partition int32) {
 	C.ks_merge_end(t.handle, from.handle, C.int32_t(partition))
 }

@@ -118,7 +118,7 @@ func sha256Hex(body []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// credentials returns valid credentials, or a Fault of class Wait.
+// credentials returns valid credentials, or a retryable error (a Fault of class Wait).
 func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err error) {
 	provider, err := s.loadProvider(ctx)
 	if err == nil {

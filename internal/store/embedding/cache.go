@@ -4,14 +4,15 @@ import "sync"
 
 const (
 	// cacheBytes is the size of each of the cache's two generations. One generation holds the
-	// vectors of all parts in flight, so retrying a write that the target has failed needs no
-	// provider request.
+	// vectors of all document chunks in flight, so retrying a write that the target has failed
+	// needs no provider request.
 	cacheBytes    = 16 << 20
 	entryOverhead = 128
 )
 
-// cache holds the recent vectors by source. It also knows the texts in flight, so that concurrent
-// writes of one text, as to the old and the new index of a reindex, need only one provider request.
+// cache holds the recent vectors, keyed by the hash of model and text (source). It also knows the
+// texts in flight, so that concurrent writes of one text, as to the old and the new index of a
+// reindex, need only one provider request.
 type cache struct {
 	mu           sync.Mutex
 	fresh, stale map[string][]byte

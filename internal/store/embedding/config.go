@@ -51,8 +51,8 @@ type Config struct {
 // Format omits the URL and the API key.
 func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.From+" to "+c.To) }
 
-// Embed returns the entry's part of the store's definition. The model's hash is stored with every
-// vector, so a change of its format would embed all texts again.
+// Embed returns the embedding settings that are stored in Raft with the store's definition. The
+// model's hash is stored with every vector, so a change of its format would embed all texts again.
 func (c Config) Embed() record.Embed {
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %d %q", c.Model, c.Dimensions, c.Revision))
 	return record.Embed{From: c.From, To: c.To, Model: hex.EncodeToString(hash[:4]), MaxBytes: cmp.Or(c.MaxBytes, DefaultMaxBytes)}

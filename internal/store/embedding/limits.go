@@ -79,7 +79,8 @@ func (l *limits) awaitRateLimit(ctx context.Context, leader store.Leader, tokens
 	}
 }
 
-// charge corrects the estimate of a request; tokens may be negative.
+// charge adds tokens to the usage, to correct the estimate made before a request; tokens may be
+// negative.
 func (l *limits) charge(leader store.Leader, tokens int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

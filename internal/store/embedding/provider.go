@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// maxAttempts is how often a single text must fail with status 500, while the probe succeeds,
-// before it counts as refused.
+// maxAttempts is how often a single text must fail with status 500, while the known-good Probe text
+// succeeds, before it counts as rejected.
 const maxAttempts = 3
 
 var errNoTurn = errors.New("the request was not sent before its deadline")
@@ -53,7 +53,8 @@ func (p *provider) maxBatchSize() int64 {
 	return int64(max(cmp.Or(p.client.cfg.BatchSize, DefaultBatchSize)-1, 1))
 }
 
-// text is a text that needs a vector. If the provider is unavailable, neither result is set.
+// text is a text that needs a vector. If the provider is unavailable, neither values nor refusal is
+// set.
 type text struct {
 	source, content string
 	wasCut          bool
@@ -62,7 +63,7 @@ type text struct {
 	refusal error
 }
 
-// writeContext is the context of one write.
+// writeContext holds what the provider requests of one Step.Write call share.
 type writeContext struct {
 	leader   store.Leader
 	edit     bool      // the write is small, and has priority over large writes
@@ -83,8 +84,8 @@ func (p *provider) embed(ctx context.Context, c writeContext, texts []*text) {
 	}
 }
 
-// embedBatch sends texts in one request. If the request fails while the probe alone succeeds, it
-// halves the batch to find the text that the provider refuses.
+// embedBatch sends texts in one request. If the request fails while the known-good Probe text alone
+// succeeds, it halves the batch to find the text that the provider refuses.
 func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text) {
 	for attempt := 1; ; attempt++ {
 		err := p.sendWithinLimits(ctx, c, texts)
@@ -146,7 +147,8 @@ func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts [
 	return errNoTurn
 }
 
-// send makes one request. estimate is what the caller has charged for it.
+// send makes one request. estimate is the number of tokens that the caller has already counted
+// against the limits.
 func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text, estimate int64) error {
 	input := append(make([]string, 0, len(texts)+1), Probe)
 	for _, t := range texts {
@@ -175,8 +177,8 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 	return nil
 }
 
-// probeAndReport ends an outage once the probe succeeds, and returns why the provider is
-// unavailable.
+// probeAndReport ends an outage once a test request with the Probe text succeeds, and returns why
+// the provider is unavailable.
 func (p *provider) probeAndReport(ctx context.Context, leader store.Leader) error {
 	if p.limits.probeDue() {
 		if err := p.send(ctx, leader, nil, 0); err != nil {

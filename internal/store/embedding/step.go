@@ -21,11 +21,13 @@ const (
 	requestWindow = 20 * time.Second
 	// maxAge is the longest allowed time between loading and writing a document, as in the store.
 	maxAge = time.Minute
-	// editDocuments is the size of the largest write that counts as an edit, which has priority.
+	// editDocuments is the most documents that a write may have to count as small (an edit), and
+	// get priority.
 	editDocuments = 10
-	// partBytes bounds the vectors of one part.
+	// partBytes bounds the size of the vectors in one chunk of documents.
 	partBytes = 2 << 20
-	// assumedDimensions sizes the parts until the provider has answered.
+	// assumedDimensions is the vector length used to size chunks of documents until the provider
+	// has answered.
 	assumedDimensions = 1536
 )
 
@@ -62,8 +64,8 @@ func New(target store.Target, configs []Config) (*Step, error) {
 	return s, nil
 }
 
-// providerOf returns nil if the config file no longer has the model, as for the served fill during
-// a reindex with a new model.
+// providerOf returns nil if the config file no longer has the model, as for the live index during a
+// reindex with a new model.
 func (s *Step) providerOf(e record.Embed) (found *provider) {
 	for _, p := range s.providers {
 		if p.model == e.Model && (found == nil || p.client.cfg.To == e.To) {
@@ -99,9 +101,9 @@ func (s *Step) Counts() record.EmbedCounts {
 	return record.EmbedCounts{Tokens: c.tokens.Load(), Embedded: c.embedded.Load(), Reused: c.reused.Load(), Cut: c.cut.Load()}
 }
 
-// Write implements store.Embedder. It writes parts concurrently, each as soon as it has its
-// vectors. After an error, the parts in flight still complete, because the provider has already
-// billed their texts.
+// Write implements store.Embedder. It writes chunks of documents (parts) concurrently, each as soon
+// as it has its vectors. After an error, the parts in flight still complete, because the provider
+// has already billed their texts.
 func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
 	began := time.Now()
 	c := writeContext{leader: leader, edit: len(docs) <= editDocuments, deadline: began.Add(requestWindow)}

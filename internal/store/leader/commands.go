@@ -98,8 +98,8 @@ func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
 	return result, err
 }
 
-// retryRejected makes the rejected documents due for a retry. If a fill has more than it lists,
-// retry clears the list, which triggers resendRejected.
+// retryRejected makes the rejected documents due for a retry. If more were rejected than the Raft
+// state can list, a successful retry clears the list, and resendRejected then resends all rows.
 func (o *storeCommand) retryRejected(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, f := range o.known.Fills() {
@@ -151,8 +151,8 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	})
 }
 
-// pendingConfirmation returns the error of a fill that waits for 'store adopt'; nil if no fill
-// does.
+// pendingConfirmation returns the error of an action, such as a mass delete, that waits for an
+// operator to confirm it with 'store adopt'; nil if there is none.
 func (s *Leader) pendingConfirmation(name string, known *record.Record) *kafkasync.Fault {
 	h, live := s.stateOf(name, nil)
 	s.mu.Lock()

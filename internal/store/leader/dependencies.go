@@ -18,8 +18,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// coverTimeout is how long a new fill waits for the pipeline to capture the other tables of its
-// query. A fill that starts without one of those tables needs a pass afterwards.
+// coverTimeout is how long an initial load or reindex waits for the pipeline to capture the other
+// tables of its query. A load that starts without one of those tables needs a reconciliation pass
+// afterwards.
 const coverTimeout = 10 * time.Second
 
 // decodedRecords caches the stores' records for readers that do not change them. The pipeline reads
@@ -47,7 +48,8 @@ func (d *decodedRecords) decodeAll(texts map[string]string) map[string]*record.R
 	return byName
 }
 
-// Fills returns the active fills of a pipeline, sorted by store. Their traces are read-only.
+// Fills returns the active index generations (fills) of a pipeline's stores, sorted by store. Their
+// query dependencies (traces) are read-only.
 func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
 	records := s.decoded.decodeAll(s.records.Stores())
 	for _, name := range slices.Sorted(maps.Keys(records)) {
@@ -88,7 +90,7 @@ func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string
 
 // dropTraceIfNodesOutdated removes the dependencies from an event while any node is too old to
 // track them. If such a node became leader, it would also wait for table rules for the tables that
-// only stores need. Meanwhile a new fill relies on regular passes.
+// only stores need. Meanwhile a new index is kept up to date by periodic reconciliation.
 func (s *Leader) dropTraceIfNodesOutdated(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
@@ -106,7 +108,8 @@ func (s *Leader) dropTraceIfNodesOutdated(ctx context.Context, name string, e *r
 	}
 }
 
-// recordTrackedDependencies records which dependencies the running pipeline tracks.
+// recordTrackedDependencies records which of the tables that the store's query reads are tracked by
+// the running pipeline.
 func (s *Leader) recordTrackedDependencies(name string, known *record.Record) {
 	for _, f := range known.Fills() {
 		if m := s.pipelines.Find(f.Definition.Pipeline); m != nil && f.Trace != nil {
@@ -137,7 +140,8 @@ func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Repor
 	return (joining || outdated) && time.Since(since) < coverTimeout
 }
 
-// classifyTables returns, for each table of a traced fill, how its changes reach the documents.
+// classifyTables returns, for each table that the fill's analyzed query reads, how its changes
+// reach the documents.
 func (s *Leader) classifyTables(f *record.Fill, m *supervisor.Pipeline) []dependency.Table {
 	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.CaptureProblems()
 	return dependency.ClassifyTables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
@@ -152,7 +156,8 @@ func (s *Leader) classifyTables(f *record.Fill, m *supervisor.Pipeline) []depend
 	})
 }
 
-// warnIfUntracked warns if the pipeline does not track the dependencies of the served fill.
+// warnIfUntracked warns if the pipeline does not track the tables that the live index's query
+// reads.
 func warnIfUntracked(one *api.Store, known *record.Record, live []record.Report) {
 	// A process of an earlier release reports its own warning.
 	derives := slices.ContainsFunc(live, func(r record.Report) bool { return r.Derives })

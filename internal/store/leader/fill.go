@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// driver performs the leader's steps for one store, while the process in charge waits for its
-// answer.
+// driver advances one store's loads and backfills on the leader. It runs while the leader handles a
+// report from the process that runs the store's singleton tasks.
 type driver struct {
 	*Leader
 
@@ -40,7 +40,7 @@ func (d *driver) runSteps(ctx context.Context) error {
 	return cmp.Or(err, d.reconcileByResending(ctx))
 }
 
-// updateFill changes a fill in the stored record.
+// updateFill changes the Raft state of one index generation (fill).
 func (d *driver) updateFill(ctx context.Context, fill string, edit func(*record.Record, *record.Fill)) error {
 	changed, err := d.updateRecord(ctx, d.name, func(stored *record.Record) {
 		if f := stored.Fill(fill); f != nil {
@@ -53,7 +53,8 @@ func (d *driver) updateFill(ctx context.Context, fill string, edit func(*record.
 	return err
 }
 
-// advanceLoad moves a loading fill from the stage Created toward the stage Sent.
+// advanceLoad starts the backfill of an initial load, reindex or resend, or checks whether that
+// backfill has finished.
 func (d *driver) advanceLoad(ctx context.Context, f *record.Fill) error {
 	switch {
 	case f != d.known.Next && !f.Resending:
@@ -68,7 +69,8 @@ func (d *driver) advanceLoad(ctx context.Context, f *record.Fill) error {
 const (
 	// stepTimeout bounds a step that calls Kafka, because a process's report waits for that step.
 	stepTimeout = 5 * time.Second
-	// maxStarting is how many fills set their offsets at once. Hundreds would all time out.
+	// maxStarting is how many initial loads or reindexes set their consumer group's offsets at
+	// once. Hundreds would all time out.
 	maxStarting = 16
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// Groups manages the consumer groups of the fills.
+// Groups manages the consumer groups of the stores, one for each index generation (fill).
 type Groups interface {
 	// Reset sets the offsets of a group in a topic, as consumer.Reset does.
 	Reset(ctx context.Context, group, topic string, to consumer.Start) ([]consumer.PartitionLag, error)
@@ -43,9 +43,9 @@ func (k KafkaGroups) Delete(ctx context.Context, name string) error {
 	return nil
 }
 
-// tryDeleteRetiredGroup deletes the consumer group of a retired fill, and reports whether it has
-// succeeded or given up. Kafka rejects the deletion while the group has members, and always if the
-// ACL is missing.
+// tryDeleteRetiredGroup deletes the consumer group of a replaced index generation (fill), and
+// reports whether it has succeeded or given up. Kafka rejects the deletion while the group has
+// members, and always if the ACL is missing.
 func (s *Leader) tryDeleteRetiredGroup(ctx context.Context, h *storeState, name, fill string) bool {
 	const tries = 60
 	err := s.deleteGroup(ctx, name, fill)

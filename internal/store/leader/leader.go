@@ -41,7 +41,7 @@ type Records interface {
 // group's initial offsets, and starting the backfill. It never contacts a target.
 type Leader struct {
 	cfg *config.Config
-	// The stores of the last reload; nil before the first.
+	// The config with the stores from the last reload of the config file; nil before the first.
 	reloaded       atomic.Pointer[config.Config]
 	records        Records
 	groups         Groups
@@ -126,7 +126,8 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 		if known {
 			h.embedded.AddIncrease(before.Embedded, latest.Embedded)
 		}
-		// Another process may be in charge now, and an idle process would not ask.
+		// The singleton tasks may move to another process now. Wake the long polls, because an idle
+		// process would not send a report to find out.
 		if len(h.reports) > 0 && (!known || before.Ready != latest.Ready || before.Definition.Hash != latest.Definition.Hash) {
 			s.wakeLongPollsLocked(h)
 		}
@@ -219,9 +220,9 @@ func (s *Leader) answerReport(ctx context.Context, name string, r *record.Report
 		e.Removed = s.tryDeleteRetiredGroup(ctx, h, name, e.Fill)
 	}
 	s.dropTraceIfNodesOutdated(ctx, name, r.Event)
-	// During a deployment, processes with the old and the new config file would keep replacing each
-	// other's fills. A new leader therefore waits for reports from all processes, unless there is
-	// no fill to replace.
+	// During a deployment, processes with the old and the new config file would keep starting
+	// reindexes that replace each other's index generations (fills). A new leader therefore waits
+	// for reports from all processes, unless there is no fill to replace.
 	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Store(name) == "")
 	var err error
 	answer.Record, err = s.updateRecord(ctx, name, func(known *record.Record) {
@@ -282,8 +283,8 @@ func processInCharge(live []record.Report, known *record.Record) string {
 	return slices.MaxFunc(live, func(a, b record.Report) int { return cmp.Compare(rank(a), rank(b)) }).Process
 }
 
-// addPipelineProgress adds the pipeline's lag and running touch backfills to an answer. If number
-// is set, it also reserves a sequence number.
+// addPipelineProgress adds the pipeline's lag and running backfills of related rows (touches) to an
+// answer. If number is set, it also reserves a sequence number.
 func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, number bool) {
 	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
 		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.Behind()

@@ -14,7 +14,8 @@ import (
 )
 
 // Listen is a long poll for one store: it returns once the answer to a report would differ, or
-// after the timeout. Processes of earlier releases use it, and so do others while ListenAll fails.
+// after the timeout. Processes of earlier releases use it; current ones fall back to it while
+// ListenAll fails.
 func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, error) {
 	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
@@ -66,8 +67,8 @@ func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.
 	return result, err
 }
 
-// renewReports counts a long poll as a sign of life for the process's reports, and returns
-// record.Bulletin.News.
+// renewReports counts a long poll as a sign of life for the process's reports, and returns the
+// revisions of the stores that have changed (record.Bulletin.News).
 func (s *Leader) renewReports(o api.ListenStores) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

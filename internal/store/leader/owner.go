@@ -41,13 +41,15 @@ func (s *Leader) installationID(ctx context.Context) (string, error) {
 	return s.records.Ownership(installationKey), cluster.RefusalIfNoLeader(err)
 }
 
-// mayTakeOver reports whether an operator has allowed the next fill to replace another owner.
+// mayTakeOver reports whether an operator has allowed the store's new index to replace the
+// documents of another owner.
 func (s *Leader) mayTakeOver(name string, known *record.Record) bool {
 	place := s.records.Ownership(takeoverKey + name)
 	return !s.cfg.Ephemeral && known.Next != nil && (place == anyPlace || place == known.Next.Definition.Place)
 }
 
-// allowTakeover stores the Definition.Place that a store may take over; "" revokes the permission.
+// allowTakeover records the target (Definition.Place) that a store may take over; "" revokes the
+// permission.
 func (s *Leader) allowTakeover(ctx context.Context, name, place string) error {
 	if s.records.Ownership(takeoverKey+name) == place {
 		return nil
@@ -69,8 +71,9 @@ func (s *Leader) addOwner(ctx context.Context, name string, answer *record.Answe
 	return err
 }
 
-// AdoptTargets lets the stores of a pipeline that were never served replace their targets' owners.
-// After 'recover --adopt-slot', the former owner is this installation before it lost its state.
+// AdoptTargets lets the stores of a pipeline that have never completed a load replace their
+// targets' owners. After 'recover --adopt-slot', the former owner is this installation before it
+// lost its state.
 func (s *Leader) AdoptTargets(ctx context.Context, pipeline string) error {
 	places := map[string]string{}
 	for _, one := range s.currentConfig().Stores {

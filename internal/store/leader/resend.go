@@ -54,8 +54,8 @@ func (d *driver) awaitResend(ctx context.Context, f *record.Fill, id uint64, rec
 	return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
 
-// resendRejected resends all rows to a fill that has rejected more documents than it lists, once
-// the listed documents are accepted: the cause is then fixed.
+// resendRejected resends all rows if the target has rejected more documents than the Raft state can
+// list. It waits until the listed documents are accepted, which shows that the cause is fixed.
 func (d *driver) resendRejected(ctx context.Context, f *record.Fill) error {
 	if !f.MoreRefused || len(f.Refused) > 0 {
 		return nil
@@ -70,8 +70,8 @@ func (d *driver) resendRejected(ctx context.Context, f *record.Fill) error {
 	})
 }
 
-// cancelBackfills cancels the backfills of replaced fills. Nobody consumes them, and they would
-// slow down the current fill's backfill.
+// cancelBackfills cancels the backfills of replaced index generations (fills). Nobody consumes
+// them, and they would slow down the current fill's backfill.
 func (s *Leader) cancelBackfills(ctx context.Context, name string, fills []string, m *supervisor.Pipeline) error {
 	for _, b := range m.Backfills.View().Backfills {
 		obsolete := slices.ContainsFunc(fills, func(fill string) bool { return b.For == record.GroupName(s.cfg.Name, name, fill) })
@@ -91,16 +91,18 @@ func (s *Leader) cancelBackfills(ctx context.Context, name string, fills []strin
 }
 
 const (
-	// resendInterval is the minimum time between two regular passes that send every document.
+	// resendInterval is the minimum time between two periodic reconciliation passes that send every
+	// document.
 	resendInterval = time.Hour
-	// maxWorkPerRow caps, per row, how much of a pass's duration counts as work.
+	// maxWorkPerRow caps, per row, how much of a reconciliation pass's duration counts as work when
+	// the pause before the next pass is computed.
 	maxWorkPerRow = time.Millisecond
 	// caughtUp is the lag below which a process counts as having written the rows of a backfill.
 	caughtUp = 2 * time.Second
 )
 
-// reconcileByResending runs the passes of a target that cannot be read back: each pass resends all
-// rows.
+// reconcileByResending runs the reconciliation passes of a target that cannot be read back: each
+// pass resends all rows.
 func (d *driver) reconcileByResending(ctx context.Context) error {
 	f, r := d.known.Served, d.report
 	if f == nil || f.Resending || r.Verifiable || f.Definition.Queue || f.Definition.Hash != r.Definition.Hash {
@@ -134,8 +136,8 @@ func (d *driver) reconcileByResending(ctx context.Context) error {
 	})
 }
 
-// resendDue reports whether the next pass may start. A backfill runs at its own rate, so the time
-// share determines the pause after the backfill.
+// resendDue reports whether the next reconciliation by backfill may start. A backfill cannot be
+// slowed to the store's share of time, so the pause after it enforces that share.
 func resendDue(f *record.Fill, runShared float64, now time.Time) bool {
 	p := &f.Passes
 	// A new pass would postpone the purge (sweep) that the last pass has left pending.

@@ -14,7 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The embedded broker starts empty. What a served fill does then depends on how the node stopped:
+// The embedded broker starts empty. How a store's live index catches up then depends on how the
+// node stopped:
 //
 //	stop                         target        start
 //	clean (record.CleanStop)     any           resumes at the first offset
@@ -50,7 +51,7 @@ func (s *Leader) forEachStore(do func(name string) error) error {
 	return errors.Join(errs...)
 }
 
-// lockAndUpdateRecord is updateRecord for a caller that does not hold storeState.recordMu.
+// lockAndUpdateRecord is like updateRecord, for a caller that does not hold storeState.recordMu.
 func (s *Leader) lockAndUpdateRecord(ctx context.Context, name string, edit func(*record.Record)) error {
 	h, _ := s.stateOf(name, nil)
 	h.recordMu.Lock()
@@ -59,8 +60,8 @@ func (s *Leader) lockAndUpdateRecord(ctx context.Context, name string, edit func
 	return err
 }
 
-// resumeOnNewBroker sets the offsets of the served fill's group on a new broker, and resumes or
-// repairs the fill.
+// resumeOnNewBroker sets the offsets of the live index's consumer group on a new broker. The store
+// then resumes, or repairs what the lost messages would have changed.
 func (d *driver) resumeOnNewBroker(ctx context.Context, f *record.Fill) error {
 	// Only a process that runs the fill can tell whether its target can be read back.
 	if d.report.Definition.Place != f.Definition.Place {
@@ -139,7 +140,8 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	token := (&waiter{Leader: s, name: name, state: &h.waits}).issueToken(&h.waits.catchUp)
 	err = wait.Until(ctx, func() (bool, error) {
 		_, live := s.stateOf(name, nil)
-		// A concurrent wait may have replaced the token with a later one.
+		// A concurrent 'store wait' may have replaced the catch-up request's ID (token) with a
+		// later one.
 		return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp >= token }), broker.Err()
 	})
 	if err != nil {

@@ -84,7 +84,7 @@ func addPipelineStatus(one *api.Store, pipelines []api.Pipeline) {
 	}
 }
 
-// estimateTotalRows estimates the number of rows of a fill; -1 if unknown.
+// estimateTotalRows estimates the number of rows of an initial load or reindex; -1 if unknown.
 func estimateTotalRows(all []api.Backfill, f *record.Fill) int64 {
 	for i := range all {
 		b := &all[i]

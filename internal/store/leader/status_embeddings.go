@@ -18,8 +18,8 @@ func embeddingStatus(counts record.EmbedCounts, known *record.Record, live []rec
 	return status
 }
 
-// describePendingVectors describes the vectors that the served fill still lacks, if any, for the
-// exceptions that 'store wait' lists.
+// describePendingVectors describes the vectors that the live index still lacks, if any. The command
+// 'store wait' prints this among the things it did not wait for.
 func (w *waiter) describePendingVectors(known *record.Record) []string {
 	_, live := w.stateOf(w.name, nil)
 	if n := mergeProgress(known.Served.Name, known, live).PendingVectors; n > 0 {

@@ -34,7 +34,8 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 	}
 }
 
-// delays holds the measurements that make up a table's delay.
+// delays holds the measurements that make up the time that a table's change takes to reach the
+// documents.
 type delays struct {
 	lag    time.Duration // of the store
 	queued time.Duration // the age of the pipeline's oldest pending lookup or pass request

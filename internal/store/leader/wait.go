@@ -19,8 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// waits is the state that all 'store wait' calls for one store share. Leader.mu guards all but
-// turn.
+// waits is the state that all 'store wait' calls for one store share. Leader.mu guards all fields
+// except turn.
 type waits struct {
 	turn chan struct{} // held during a phase; queued waits share the phase's next run
 	// The start of the last complete run of each phase.
@@ -34,8 +34,8 @@ type waits struct {
 }
 
 // Wait returns once searches in a store reflect all changes that were committed before the call. It
-// has three phases: the pipeline publishes the changes, a pass applies the changes that have no
-// message, and the processes make the documents searchable.
+// has three phases: the pipeline publishes the changes, a reconciliation pass applies the changes
+// that have no message, and the processes make the documents searchable.
 func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) {
 	timeout, err := o.Timeout()
 	if err := cmp.Or(err, cluster.RequireLeader(s.records)); err != nil {
@@ -97,8 +97,8 @@ func (w *waiter) run(ctx context.Context) error {
 	return w.runSharedPhase(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
 }
 
-// runSharedPhase runs a phase, unless another wait has completed a run that started later than
-// after. last is the start of the phase's last complete run.
+// runSharedPhase runs a phase of Wait, unless a concurrent Wait call has completed a run of that
+// phase that started later than the time after. last is the start of the phase's last complete run.
 func (w *waiter) runSharedPhase(ctx context.Context, last *time.Time, after time.Time, phase func() error) error {
 	covered := func() bool {
 		w.mu.Lock()

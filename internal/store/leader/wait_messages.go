@@ -21,8 +21,8 @@ import (
 // backfill is always running.
 const maxTouchDepth = 5
 
-// awaitLoaded waits until any reindex or repair is over, and the served fill is complete and has
-// the processes' definition.
+// awaitLoaded waits until any reindex or repair is over, and the live index is fully loaded with
+// the query and settings that the processes report.
 func (w *waiter) awaitLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
@@ -46,7 +46,7 @@ func (w *waiter) mayBeReloading(r *record.Report) bool {
 }
 
 // awaitMessages returns once each earlier commit has its messages in Kafka, or has requested a
-// pass.
+// reconciliation pass.
 func (w *waiter) awaitMessages(ctx context.Context, m *supervisor.Pipeline) error {
 	token := w.issueToken(&w.state.analyze) // the process checks the catalog meanwhile
 	defer func() {
@@ -63,8 +63,8 @@ func (w *waiter) awaitMessages(ctx context.Context, m *supervisor.Pipeline) erro
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
 }
 
-// issueToken gives the process in charge a new token, which the process reports back when it has
-// done its part.
+// issueToken stores a new request ID (token) in field and wakes the store's processes. The process
+// in charge reports the ID back once it has carried out the request.
 func (w *waiter) issueToken(field *int64) int64 {
 	w.mu.Lock()
 	w.state.token = max(time.Now().UnixNano(), w.state.token+1)
@@ -76,7 +76,8 @@ func (w *waiter) issueToken(field *int64) int64 {
 }
 
 // awaitAnalysis waits until the record has the query's current dependencies, and any DDL has
-// requested its pass. The analysis is needed because no WAL record announces a replaced view.
+// requested its reconciliation pass. The analysis is needed because no WAL record announces a
+// replaced view.
 func (w *waiter) awaitAnalysis(ctx context.Context, token int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.reportOfProcessInCharge(known)
@@ -103,8 +104,8 @@ func (w *waiter) reportOfProcessInCharge(known *record.Record) *record.Report {
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
-// updateServedFill changes the served fill, after bringing its dependencies up to date as a report
-// does.
+// updateServedFill changes the Raft state of the live index, after bringing its dependencies up to
+// date as a report does.
 func (w *waiter) updateServedFill(ctx context.Context, edit func(*record.Fill)) error {
 	h, _ := w.stateOf(w.name, nil)
 	h.recordMu.Lock()
@@ -166,7 +167,8 @@ func (w *waiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tab
 		for _, g := range m.Backfills.View().Gaps {
 			switch {
 			case g.Table != table || g.Cause == source.Existing:
-				// The fill has sent the existing rows.
+				// Nothing to wait for: the initial load or reindex has already sent the existing
+				// rows.
 			case !m.Backfills.Mode.BackfillsGap(g):
 				return false, w.needsOperatorError(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
 			default:
@@ -197,7 +199,8 @@ func (w *waiter) makeSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// The consumers may have read a sweep meanwhile, whose deletes need another refresh.
+		// The consumers may meanwhile have read a request to purge stale documents (sweep), whose
+		// deletes need another index refresh.
 		known, err := decodeRecord(w.records.Store(w.name))
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errReplaced)

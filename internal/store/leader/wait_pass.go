@@ -16,10 +16,11 @@ const (
 	// quickPass is the longest reconciliation pass, in work time, that a non-strict 'store wait'
 	// waits for.
 	quickPass = 5 * time.Second
-	// quickRows replaces quickPass for a fill whose work was never measured.
+	// quickRows is the most rows for which a reconciliation pass counts as quick if its duration
+	// was never measured.
 	quickRows = 10_000
-	// maxNeededPasses covers the running pass, the next pass, and the last pass for a client that
-	// retries.
+	// maxNeededPasses is how many awaited reconciliation passes are remembered: the running pass,
+	// the next pass, and the last pass for a client that retries.
 	maxNeededPasses = 3
 )
 
@@ -39,7 +40,8 @@ func (w *waits) unthrottledPassID(served *record.Fill) int {
 	return 0
 }
 
-// awaitPass waits for a pass that began after the changes were published, if the store needs one.
+// awaitPass waits for a reconciliation pass that began after the changes were published, if the
+// store needs one.
 func (w *waiter) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
 	if w.request.SkipPass || w.served.Definition.Queue {
 		return nil
@@ -87,13 +89,14 @@ func (w *waiter) passReason(f *record.Fill, m *supervisor.Pipeline) (why string,
 	case polls && poller.CoverageReadAt().Before(traced):
 		return "a table that the query reads may have been replaced", true
 	case f.Trace != nil && dependency.WhyReconcileContinuously(f.Trace, w.classifyTables(f, m)) != "":
-		// The record does not show this yet.
+		// Passes.Regular in the Raft state does not reflect the uncaptured table yet.
 		return "a table that the query reads is not captured", true
 	}
 	return f.Passes.PendingReason(), false
 }
 
-// passIsQuick reports whether a pass is short enough for a non-strict wait to include.
+// passIsQuick reports whether a reconciliation pass is short enough for a non-strict wait to
+// include.
 func (w *waiter) passIsQuick(known *record.Record) bool {
 	r, f := w.reportOfProcessInCharge(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
@@ -119,7 +122,8 @@ func (w *waiter) alreadyRequestedPass() int {
 	return 0
 }
 
-// requestPass returns the ID of a pass that applies the published changes, and lifts its throttle.
+// requestPass returns the ID of a reconciliation pass that applies the published changes, and lifts
+// its throttle.
 func (w *waiter) requestPass(ctx context.Context, always bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1

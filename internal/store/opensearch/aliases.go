@@ -16,11 +16,11 @@ import (
 // aliases holds the definitions (filter, routing, is_write_index) of aliases by name.
 type aliases map[string]map[string]any
 
-// aliasesKey is the key of an aliasPlan in _meta. It is separate from the mark's key, which earlier
-// releases overwrite as a whole.
+// aliasesKey is the key of an aliasPlan in _meta. It is separate from the key of the data-loss
+// watermark, which earlier releases overwrite as a whole.
 const aliasesKey = "kafkasync_aliases"
 
-// aliasPlan holds the aliases that an index gets when it is served. On an index that is still
+// aliasPlan holds the aliases that an index gets when it goes live. On an index that is still
 // loading, those aliases would return every hit twice.
 type aliasPlan struct {
 	Aliases aliases `json:"aliases"` // from the settings file and from index templates
@@ -60,7 +60,7 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 }
 
 // deferTemplateAliases moves the aliases that index templates have put on a new index into its
-// plan.
+// aliasPlan, so that they take effect only when the index goes live.
 func (x *Index) deferTemplateAliases(ctx context.Context, fill string) error {
 	index, err := x.describeFill(ctx, fill)
 	if err != nil {
@@ -237,7 +237,7 @@ func (x *Index) aliasMovedError(other, own string) error {
 	}
 }
 
-// Remove implements store.Switch. It refuses to delete the served index.
+// Remove implements store.Switch. It refuses to delete the live index.
 func (x *Index) Remove(ctx context.Context, fill string) error {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {

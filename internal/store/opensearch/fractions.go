@@ -16,7 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxFractionFields keeps the trial document below the engine's limit of 1,000 fields.
+// maxFractionFields keeps the document that probeMapping indexes below the engine's limit of 1,000
+// fields.
 const maxFractionFields = 100
 
 // numberSamples summarizes the numbers that sample documents have in one field.

@@ -17,7 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// Index is the alias that applications search, with the indexes of its fills.
+// Index is the alias that applications search, with its indexes: one for each initial load or
+// reindex (fill).
 type Index struct {
 	client   *client
 	alias    string
@@ -55,8 +56,8 @@ func (x *Index) indexName(fill string) string { return x.alias + "-" + fill }
 
 const writeSuffix = "-write"
 
-// writeAlias returns the alias through which a fill is written. After the index was deleted, a
-// write to the index name would silently recreate the index with guessed settings.
+// writeAlias returns the alias through which an index generation (fill) is written. After the index
+// was deleted, a write to the index name would silently recreate the index with guessed settings.
 func (x *Index) writeAlias(fill string) string { return x.indexName(fill) + writeSuffix }
 
 func indexPath(name, rest string) string { return "/" + url.PathEscape(name) + rest }

@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// ownerKey is the key of the store.Owner in _meta. It is separate from the mark's key, which
-// earlier releases overwrite as a whole.
+// ownerKey is the key of the store.Owner in _meta. It is separate from the key of the data-loss
+// watermark, which earlier releases overwrite as a whole.
 const ownerKey = "kafkasync_owner"
 
 // fillName distinguishes the alias's own indexes from those of a longer alias, such as

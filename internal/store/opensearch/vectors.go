@@ -27,7 +27,8 @@ func (v VectorField) mapping() string {
 }
 
 // metadataMapping returns the mapping of the field kafkasync. The engine's own _version cannot be
-// searched, so v repeats it. e holds the source of each vector, and p marks pending vectors.
+// searched, so v repeats it. e holds the hash of each vector's model and text, and p marks vectors
+// that are not computed yet.
 func (x *Index) metadataMapping() json.RawMessage {
 	fields := `"v": {"type": "long"}, "h": {"type": "keyword", "index": false}`
 	if len(x.client.cfg.Vectors) > 0 {
@@ -36,7 +37,8 @@ func (x *Index) metadataMapping() json.RawMessage {
 	return json.RawMessage(`{"properties": {` + fields + `}}`)
 }
 
-// appendVectorState appends the keys e and p of the field kafkasync.
+// appendVectorState appends to the metadata field kafkasync the hashes of the embedded texts (key
+// e), and whether vectors still have to be computed (key p).
 func appendVectorState(body []byte, doc *store.Document) []byte {
 	if len(doc.Vectors) > 0 {
 		body = doc.AppendVectorSources(append(body, `,"e":`...))

@@ -59,8 +59,8 @@ func primaryKey(columns []column) []column {
 	return key
 }
 
-// layout holds the columns that a fill writes, and the statements for them. Other columns of the
-// table are left alone.
+// layout holds the columns that the store writes, and the SQL statements for them. Other columns of
+// the table are left alone.
 type layout struct {
 	fill    fillRow
 	key     []column
@@ -86,7 +86,7 @@ func (t *target) newLayout(fill fillRow, table []column) *layout {
 	return l
 }
 
-// reloadLayout reads the fill and the table's columns.
+// reloadLayout reads the current generation's state row (fillRow) and the table's columns.
 func (t *target) reloadLayout(ctx context.Context) (l *layout, err error) {
 	var table []column
 	var fill fillRow

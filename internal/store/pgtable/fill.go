@@ -14,7 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// fillRow is the row of the fill table.
+// fillRow is the only row of the state table NAME_fill. It describes the latest initial load or
+// reindex (fill) of the target table.
 type fillRow struct {
 	Name    string // "" if there is no row
 	Owner   store.Owner
@@ -36,7 +37,8 @@ const stateSQL = `
 // concurrent CREATE ... IF NOT EXISTS statements fails.
 const schemaLockID = 0x6b61666b6173796e
 
-// readFill returns the zero row if the target has no fill, or has lost a state table.
+// readFill returns the state of the latest initial load or reindex (fill). The result is zero if
+// there was none, or a state table is missing.
 func (t *target) readFill(ctx context.Context, conn *pgx.Conn) (fill fillRow, err error) {
 	var owner []byte
 	err = conn.QueryRow(ctx, "SELECT name, owner, mark, columns, identity FROM "+t.fillTable()+" WHERE to_regclass($1) IS NOT NULL",
@@ -56,7 +58,8 @@ func ownerText(owner store.Owner) string {
 	return string(text)
 }
 
-// requireFill returns an error unless stored, the name in the fill table, is fill.
+// requireFill returns an error unless the caller's generation (fill) is the current one, whose name
+// the state table has stored.
 func (t *target) requireFill(fill, stored string) error {
 	switch {
 	case stored == fill:
@@ -76,8 +79,8 @@ func (t *target) dataLostError() error {
 	return fmt.Errorf("checking %s: %w", t.fillTable(), store.ErrLost)
 }
 
-// Create implements store.Marker. The new fill inherits the rows of the previous fill, which can no
-// longer write.
+// Create implements store.Marker. A reindex (fill) keeps the table's rows, and fences the writers
+// of the previous generation.
 func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
 	const doing = "starting a reindex in"
 	l, err := t.checkSchema(ctx)
@@ -128,8 +131,8 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// CheckAndRaiseMark implements store.Marker. When it raises the mark, it also forgets the keys that
-// were deleted over an hour ago; no write is delayed for that long.
+// CheckAndRaiseMark implements store.Marker. When it raises the data-loss watermark, it also
+// forgets the keys that were deleted over an hour ago; no write is delayed for that long.
 func (t *target) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
@@ -183,7 +186,8 @@ func (t *target) Claim(ctx context.Context, fill string, owner store.Owner) erro
 
 // tableFingerprint returns a hash that changes when rows may have changed without a write of the
 // store. TRUNCATE and a restored dump give a table a new file. A failover or a point-in-time
-// recovery can lose writes that are newer than the mark, and gives the server a new start time.
+// recovery can lose writes that are newer than the data-loss watermark, and gives the server a new
+// start time.
 func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *layout) (string, error) {
 	var files string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),

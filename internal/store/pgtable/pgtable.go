@@ -39,7 +39,7 @@ type Config struct {
 	Columns func(ctx context.Context) ([]source.ResultColumn, error)
 	// Keys converts between document IDs and the values of the key columns.
 	Keys source.KeyCodec
-	// Vectors are the columns under embed.
+	// Vectors are the columns in the store's embed setting.
 	Vectors []string
 }
 
@@ -62,8 +62,8 @@ type target struct {
 	table        string // with quotes
 	// prefix begins the names of the target's objects, and needs no quotes.
 	prefix string
-	// lockID is an advisory lock. Writes share the lock, and a change of the fill or of the minimum
-	// version (floor) takes it exclusively.
+	// lockID is an advisory lock. Writes share the lock, and a change of the current generation
+	// (fill) or of the minimum version (floor) takes it exclusively.
 	lockID int64
 
 	layout atomic.Pointer[layout] // the latest one; nil before the first
@@ -166,7 +166,7 @@ const (
 	canceled          = "57014"
 )
 
-// wrapWithFix wraps an error with the operation and a fix for the operator. It returns nil for nil.
+// wrapWithFix wraps an error with the operation and a suggested remedy. It returns nil for nil.
 func (t *target) wrapWithFix(doing string, err error) error {
 	if err == nil {
 		return nil

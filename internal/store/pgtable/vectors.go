@@ -14,8 +14,9 @@ import (
 )
 
 // A vector is written like a column of the query, because pgvector's text format is a JSON array.
-// The versions table keeps the sources of a row's vectors, and whether they are pending. Both
-// travel in the document, under names that embed does not allow.
+// The versions table keeps the hashes of a row's embedded texts (sources), and whether the vectors
+// still have to be computed (pending). Both are passed as fields of the document, under names that
+// the embed setting does not allow.
 const (
 	sourcesField = `"kafkasync sources"`
 	pendingField = `"kafkasync pending"`
@@ -50,8 +51,8 @@ func encodeBody(d *store.Document) []byte {
 	return append(body, '}')
 }
 
-// vectorColumns returns the columns that the table needs for embed. Their dimensions are known only
-// if sample, which may be nil, has vectors.
+// vectorColumns returns the columns that the table needs for the store's embeddings. Their
+// dimensions are known only if sample, which may be nil, has vectors.
 func (t *target) vectorColumns(sample []store.Vector) (columns []source.ResultColumn) {
 	for _, name := range t.cfg.Vectors {
 		c := source.ResultColumn{Name: name, SQLType: "vector"}
@@ -63,7 +64,8 @@ func (t *target) vectorColumns(sample []store.Vector) (columns []source.ResultCo
 	return columns
 }
 
-// canStoreVector reports whether a column is for embed, and has a type that stores its vectors.
+// canStoreVector reports whether a column holds one of the store's embeddings, and has a type that
+// stores its vectors.
 func (t *target) canStoreVector(c column, sqlType string) bool {
 	have := strings.Replace(schemaPrefix.ReplaceAllString(c.Type, ""), "halfvec", "vector", 1)
 	return slices.Contains(t.cfg.Vectors, c.Name) && (have == sqlType || have == "vector" || sqlType == "vector" && strings.HasPrefix(have, "vector("))

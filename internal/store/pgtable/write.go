@@ -241,7 +241,7 @@ func rejectionReason(err error) error {
 }
 
 // DeleteOlder implements store.Writer. It raises the minimum version of writes (floor) first, so
-// that no older write can land behind the listing.
+// that no older write can insert a row that the scan for old rows has already passed.
 func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {

@@ -17,9 +17,9 @@ import (
 // largeTable is the number of rows above which a table must not be scanned for one document.
 const largeTable = 10_000
 
-// Findings lists each table of a query as traced or reconciled, with advice that would make the
-// store faster. If a finding is an error, the store must not load documents, because that would
-// harm the database.
+// Findings lists each table of a query as synced incrementally (traced) or by periodic comparison
+// (reconciled), with advice that would make the store faster. If a finding is an error, the store
+// must not load documents, because that would harm the database.
 func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkasync.Finding {
 	var found []kafkasync.Finding
 	add := func(id string, severity kafkasync.Severity, what, why, fix string, sql ...string) {
@@ -73,7 +73,8 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 	return found
 }
 
-// Misplaced is the id of the finding about an /*ids*/ that changes the result of the query.
+// Misplaced is the id of the finding about an /*ids*/ placeholder (where the key filter is
+// inserted) whose position changes the result of the query.
 const Misplaced = "S11"
 
 // ForeignRows is the id of the finding about rows of a query that the store's table lacks.

@@ -6,17 +6,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// CleanStop records that a served fill had handled all messages of the embedded broker after the
-// node had stopped its pipeline.
+// CleanStop records that a store's live index had applied all messages of the embedded broker after
+// the node had stopped its pipeline.
 type CleanStop struct {
 	// Epoch is that of the pipeline's last lease. Every run of the pipeline raises the epoch, so
 	// the CleanStop expires even under a release that does not clear it.
 	Epoch uint64 `json:"epoch"`
-	// Delayed is set if the fill needs a pass in place of the delay messages that were pending.
+	// Delayed is set if delayed redeliveries (delay messages) were still unsent at the stop, so
+	// that a reconciliation pass must replace them.
 	Delayed bool `json:"delayed,omitempty"`
 }
 
-// The reasons for a pass after a restart.
+// The reasons for a reconciliation pass after a restart.
 const (
 	whyDelayed = "delay messages were pending when the node stopped"
 	// WhyRepair is also shown while a target that cannot be read back gets all rows.
@@ -50,11 +51,12 @@ func (r *Record) UseBroker(id string, since time.Time, epoch func(pipeline strin
 	}
 }
 
-// Resume ends Resending for a fill whose group starts at the broker's first offset.
+// Resume marks the fill as loaded again after a broker restart, without resending its rows: its
+// consumer group starts at the new broker's first offset.
 func (f *Fill) Resume() { f.Stage, f.Resending, f.Resuming = Sent, false, false }
 
-// RequestRepairPass ends Resending for a fill that can be read back: a pass replaces the lost
-// messages.
+// RequestRepairPass recovers from a broker restart without resending all rows: a reconciliation
+// pass makes up for the lost messages. The target must be readable.
 func (f *Fill) RequestRepairPass() {
 	f.Resume()
 	if f.Passes.Current != nil { // it may have passed the rows of the lost messages

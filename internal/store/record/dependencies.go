@@ -33,16 +33,16 @@ func (f *Fill) MarkDependenciesTracked(regular string) {
 }
 
 // tablesAltered reports whether the trace shows DDL that can change documents since the last
-// MarkDependenciesTracked. The first identity never counts as a change; otherwise an upgrade would
-// resend every HTTP store.
+// MarkDependenciesTracked. The first recorded fingerprint of the tables (Identity) never counts as
+// a change; otherwise an upgrade would resend every HTTP store.
 func (f *Fill) tablesAltered() bool {
 	now := f.Trace.Identity
 	return f.Identity != "" && now != "" && now != f.Identity && !slices.Contains(f.Trace.Earlier, f.Identity)
 }
 
-// HasUntrackedChange reports whether the stored trace has a change for which
-// MarkDependenciesTracked has not requested a pass yet. That method runs only after the pipeline
-// has applied the trace.
+// HasUntrackedChange reports whether the query's stored dependencies (trace) show a schema change
+// for which MarkDependenciesTracked has not requested a pass yet. That method runs only after the
+// pipeline has applied the trace.
 func (f *Fill) HasUntrackedChange() bool {
 	return f.Trace != nil && (f.Followed != cmp.Or(f.Trace.Fingerprint, "none") || f.tablesAltered())
 }
@@ -51,8 +51,8 @@ func (f *Fill) HasUntrackedChange() bool {
 // fill's own backfills send these rows.
 func (f *Fill) ReadsInheritingTables() bool { return f.Trace != nil && f.Trace.Children }
 
-// SameTrace reports whether two traces are equal, ignoring what depends on the tables' rows: the
-// estimates, and which partitions are empty.
+// SameTrace reports whether two analyses of a query's dependencies are equal, ignoring what depends
+// on the tables' rows: the estimates, and which partitions are empty.
 func SameTrace(a, b *source.Trace) bool {
 	if a == nil || b == nil {
 		return a == b

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Drift describes the stale documents that background passes have found in a fill, and that no
-// change in flight, DDL statement or gap explains.
+// Drift describes the stale documents that background reconciliation has found in an index, and
+// that no change in flight, DDL statement or known loss of changes (gap) explains.
 type Drift struct {
 	Documents int64     `json:"documents"` // since the fill began
 	Found     time.Time `json:"found"`
@@ -21,13 +21,14 @@ type Drift struct {
 }
 
 const (
-	// DriftFor is how long a store must be clean after drift before tracing is trusted again.
+	// DriftFor is how long a store must have no unexplained stale documents (drift) before
+	// incremental updates are trusted again, and reconciliation slows down.
 	DriftFor = time.Hour
 	// The pause between two background passes grows from the minimum to the maximum.
 	minBackgroundGap, maxBackgroundGap = time.Minute, 10 * time.Minute
 )
 
-// DriftedRecently reports whether drift was found recently.
+// DriftedRecently reports whether unexplained stale documents (drift) were found recently.
 func (f *Fill) DriftedRecently(now time.Time) bool { return !f.isDriftFreeSince(f.Drift.Found, now) }
 
 // RepairedDriftRecently reports whether passes run at the store's reconcile_share because of drift.
@@ -40,7 +41,7 @@ func (f *Fill) isDriftFreeSince(drift, now time.Time) bool {
 	return drift.IsZero() || now.Sub(drift) >= DriftFor && f.Passes.Last != nil && f.Passes.Last.Began.After(drift)
 }
 
-// BackgroundPassDue reports whether the served fill should start a background pass.
+// BackgroundPassDue reports whether a background reconciliation of the live index should start.
 func (r *Record) BackgroundPassDue(now time.Time) bool {
 	f := r.Served
 	if r.Next != nil || f.Resending || f.Definition.Queue {

@@ -15,8 +15,8 @@ type Embed struct {
 	MaxBytes int    `json:"max_bytes"` // longer texts are cut
 }
 
-// Embedding is the replicated state of a store's embeddings. It outlives the fills, because a new
-// fill reuses the vectors of the previous fill.
+// Embedding is the replicated state of a store's embeddings. It outlives a reindex, because the new
+// index reuses the vectors of the previous index.
 type Embedding struct {
 	// Probes holds, by Embed.Model, a fingerprint of the model's first vector for a fixed text.
 	Probes map[string][]byte `json:"probes,omitempty"`
@@ -28,8 +28,8 @@ type Embedding struct {
 // DayOf returns the value of Embedding.Day for a time.
 func DayOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
-// applyEmbedding records new probes, and adds spent tokens. A repeated event counts its tokens
-// twice, which only makes a daily limit stricter.
+// applyEmbedding records new model fingerprints (Probes), and adds spent tokens. A repeated event
+// counts its tokens twice, which only makes a daily limit stricter.
 func (r *Record) applyEmbedding(e *Embedding, now time.Time) {
 	state := &r.Embedding
 	if len(e.Probes) > 0 {
@@ -61,7 +61,7 @@ func (r *Record) FieldWithChangedModel(d *Definition) string {
 	}
 	for _, old := range newest.Definition.Embeds {
 		replaced := slices.ContainsFunc(d.Embeds, func(e Embed) bool { return e.To == old.To && e.Model != old.Model })
-		// A model without a probe has never answered, as after a typo in its name.
+		// A model without a recorded fingerprint has never answered, as after a typo in its name.
 		if replaced && r.Embedding.Probes[old.Model] != nil {
 			return old.To
 		}

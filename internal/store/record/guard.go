@@ -6,8 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// MinGuarded is the minimum size of a store whose table is guarded. A smaller table halves in
-// ordinary use. A reindex is guarded at any size.
+// MinGuarded is the number of documents from which deleting more than half of a store needs an
+// operator's consent. A smaller table halves in ordinary use. A reindex is guarded at any size.
 const MinGuarded = 100
 
 // WouldDeleteMost is the delete guard: it reports whether a store would shrink to less than half of
@@ -15,7 +15,8 @@ const MinGuarded = 100
 // than minimum is exempt.
 func WouldDeleteMost(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
 
-// HoldError is the error of a store that waits for 'store adopt'.
+// HoldError is the error of a store that waits for an operator to confirm a risky action, such as a
+// mass delete, with 'store adopt'.
 type HoldError struct{ *kafkasync.Fault }
 
 // Unwrap returns the Fault.
@@ -48,8 +49,8 @@ func (g *DeleteGuard) Allows(n, left int64) bool {
 	return !WouldDeleteMost(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
 }
 
-// GuardAt returns the baseline for a scan of a target with the given number of documents. The
-// window does not expire while deletes are withheld.
+// GuardAt returns the mass-delete guard's baseline for a scan of a target with the given number of
+// documents. The 24-hour window does not expire while deletes are withheld.
 func (p *Passes) GuardAt(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
 	if now.Sub(g.Since) >= 24*time.Hour && p.WithheldDeletes() == 0 {
@@ -59,7 +60,8 @@ func (p *Passes) GuardAt(now time.Time, documents int64) DeleteGuard {
 	return g
 }
 
-// ApproveWithheldDeletes approves the deletes that the served fill's passes are withholding.
+// ApproveWithheldDeletes approves the mass delete that reconciliation of the live index is
+// withholding.
 func (r *Record) ApproveWithheldDeletes(now time.Time) {
 	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // its sweep is waiting
 		r.Rows = p.Last.Checked

@@ -6,26 +6,29 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Passes is the reconciliation state of a fill. A pass walks the table, and writes or deletes the
-// documents that differ from the query. Only the served fill gets passes, so a request for the next
-// fill waits until that fill is served.
+// Passes is the reconciliation state of an index generation (fill). A pass scans the table, and
+// writes or deletes the documents that differ from the query. Only the live index is reconciled, so
+// a request for an index that is still loading waits until it goes live.
 type Passes struct {
-	// Regular is why the fill needs continuous passes; "" if it needs only requested passes.
+	// Regular is why the index needs continuous reconciliation passes; "" if it needs only
+	// requested passes.
 	Regular string `json:"regular,omitempty"`
 	// Requested is the request for one more pass; nil if there is none. A pass that is already
 	// running does not satisfy it.
 	Requested *Request `json:"requested,omitempty"`
-	// Repair is set until a complete pass has replaced the lost messages of the embedded broker.
+	// Repair is set until a complete reconciliation pass has made up for the lost messages of the
+	// embedded broker.
 	Repair bool `json:"repair,omitempty"`
 
 	Current *Pass `json:"current,omitempty"` // nil between passes
 	Last    *Pass `json:"last,omitempty"`    // the last complete pass
-	// Rewritten is the start of the last complete pass with Pass.Rewrite.
+	// Rewritten is the start of the last complete pass that also rewrote the nondeterministic
+	// documents (Pass.Rewrite).
 	Rewritten time.Time   `json:"rewritten,omitzero"`
 	Guard     DeleteGuard `json:"guard,omitzero"`
 }
 
-// Request is the reason for a pass.
+// Request is a request for a reconciliation pass, with its reason.
 type Request struct {
 	Why string `json:"why"`
 	// The transaction that has to be visible before the pass reads, as in source.Commit. All three
@@ -43,21 +46,23 @@ func (r *Request) Commits() []source.Commit {
 	return []source.Commit{{Pos: r.Pos, Xid: r.Xid, At: r.Committed}}
 }
 
-// Pass is one walk through the table. A background pass has no Why.
+// Pass is one reconciliation pass: a comparison of all documents with the query. A background pass
+// has no Why.
 type Pass struct {
 	ID int `json:"id"`
 	Request
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended,omitzero"`
-	// Rewrite is set if the pass also writes the unstable documents.
+	// Rewrite is set if the pass also writes the nondeterministic (unstable) documents, which
+	// differ on every load.
 	Rewrite bool `json:"rewrite,omitempty"`
-	// Backfill is the ID of the backfill that replaces the walk for a target that cannot be read
-	// back.
+	// Backfill is the ID of the backfill that replaces the table scan for a target that cannot be
+	// read back.
 	Backfill uint64 `json:"backfill,omitempty"`
 	PassProgress
 }
 
-// PassProgress is the part of a pass that the process in charge reports.
+// PassProgress is the progress of a reconciliation pass, as reported by the process that runs it.
 type PassProgress struct {
 	Cursor string `json:"cursor,omitempty"` // where the walk resumes: see source.Documents.Keys
 	Walked bool   `json:"walked,omitempty"` // the walk has reached the end of the table
@@ -91,7 +96,7 @@ type PassEvent struct {
 const (
 	// PassGap is the minimum time between two passes.
 	PassGap = 5 * time.Second
-	// RewriteEvery is how often regular passes write the unstable documents.
+	// RewriteEvery is how often periodic passes rewrite the documents that differ on every load.
 	RewriteEvery = time.Hour
 	// DefaultShare is the default share of one connection's time that passes take.
 	DefaultShare = 0.05
@@ -112,7 +117,7 @@ func (f *Fill) RequestPass(why string, commit source.Commit) {
 	f.Passes.Requested = &Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
 }
 
-// IsBackground reports whether the pass runs only to find drift.
+// IsBackground reports whether the pass runs only as a routine check for stale documents (drift).
 func (p *Pass) IsBackground() bool { return p.Why == "" }
 
 // Abort ends the current pass without a result. The next pass inherits its ID and its request.

@@ -19,7 +19,8 @@ import (
 type Record struct {
 	Served *Fill `json:"served,omitempty"` // complete, and visible to applications
 	Next   *Fill `json:"next,omitempty"`   // still loading; will replace Served
-	// Retired names the replaced fills whose documents and consumer groups are not deleted yet.
+	// Retired names the replaced index generations (fills) whose documents and consumer groups are
+	// not deleted yet.
 	Retired      []string      `json:"former,omitempty"`
 	Verification *Verification `json:"verification,omitempty"` // the latest one
 	// Rows is the table's row count at the last complete backfill.
@@ -35,8 +36,8 @@ type Record struct {
 	Embedding Embedding `json:"embedding,omitzero"`
 }
 
-// Definition describes the documents of a store. Each fill keeps a copy, so that the fill stays up
-// to date after the config file has changed.
+// Definition describes the documents of a store. Each index generation (fill) keeps a copy, so that
+// it stays up to date after the config file has changed.
 type Definition struct {
 	// Hash covers everything that the documents depend on, including what is not stored here, such
 	// as the settings of an index.
@@ -50,7 +51,8 @@ type Definition struct {
 	// Place identifies the target without address and credentials: "index products", "redis
 	// products:".
 	Place string `json:"place"`
-	// InPlace is set if a new fill overwrites the documents of the previous fill.
+	// InPlace is set if a reindex overwrites the existing documents instead of building a new
+	// index.
 	InPlace bool `json:"in_place,omitempty"`
 	// Queue is set if the target gets the messages themselves, and its own consumers load the rows.
 	Queue bool `json:"queue,omitempty"`
@@ -83,16 +85,18 @@ type Fill struct {
 	// Adopt is set once an operator has allowed this fill to replace the documents that the
 	// applications see.
 	Adopt bool `json:"adopt,omitempty"`
-	// Resending is set on the served fill from UseBroker until Resume or RequestRepairPass, or else
-	// until its rows are resent and swept. Resuming is set with it if the fill has lost no
-	// messages.
+	// Resending is set while the live index recovers from a restart of the embedded broker: from
+	// UseBroker until ResumeWithoutResend or RequestRepairPass, or else until all rows are resent
+	// and the stale documents are purged. Resuming is set with it if the fill has lost no messages.
 	Resending bool `json:"resending,omitempty"`
 	Resuming  bool `json:"resuming,omitempty"`
-	// CleanStop is set on the served fill from a clean stop until the next UseBroker.
+	// CleanStop is set on the live index from a clean shutdown of the node until the next embedded
+	// broker starts (UseBroker).
 	CleanStop *CleanStop `json:"clean_stop,omitempty"`
-	// Outdated is why the fill must be replaced; "" if it need not be.
+	// Outdated is why a reindex must replace this generation; "" if it need not be.
 	Outdated string `json:"outdated,omitempty"`
-	// Losses counts the consecutive earlier fills that lost data within an hour of their start.
+	// Losses counts the consecutive earlier index generations (fills) that lost data within an hour
+	// of their start.
 	Losses int `json:"losses,omitempty"`
 
 	// Mark is the watermark that the target last confirmed, at Marked. A target with a lower
@@ -126,8 +130,9 @@ type Fill struct {
 	// Followed is the fingerprint of the dependencies that the pipeline was last seen to track; ""
 	// if none.
 	Followed string `json:"followed,omitempty"`
-	// Identity is the last Trace.Identity that the pipeline has tracked; "" until a process has
-	// reported one, and after an older leader has rewritten the record.
+	// Identity is the last fingerprint of the query's tables (Trace.Identity) that the pipeline has
+	// tracked; "" until a process has reported one, and after an older leader has rewritten the
+	// record.
 	Identity string `json:"identity,omitempty"`
 }
 
@@ -145,9 +150,9 @@ func (f *Fill) Began() time.Time {
 	return at
 }
 
-// ReplaceableAt returns the earliest time at which a lost fill is replaced. The backoff keeps a
-// target that repeatedly loses its documents, such as a cache that the application flushes, from
-// causing constant backfills.
+// ReplaceableAt returns the earliest time at which a reindex replaces a fill that has lost data.
+// The backoff keeps a target that repeatedly loses its documents, such as a cache that the
+// application flushes, from causing constant backfills.
 func (f *Fill) ReplaceableAt() time.Time {
 	if f.Losses == 0 {
 		return time.Time{}
@@ -166,7 +171,7 @@ type Refusal struct {
 // query or the mapping.
 const MaxRefused = 100
 
-// Fills returns the active fills, oldest first.
+// Fills returns the live index generation and the one that is loading, if they exist, oldest first.
 func (r *Record) Fills() (all []*Fill) {
 	for _, f := range []*Fill{r.Served, r.Next} {
 		if f != nil {
@@ -205,8 +210,8 @@ func IsStoreGroup(group, cluster, store string) bool {
 	return found && err == nil
 }
 
-// EnsureFill starts a new fill, unless the newest fill has this definition and is intact. Every
-// reindex starts here.
+// EnsureFill starts a new index generation (fill), unless the newest fill has this definition and
+// is intact. Every reindex starts here.
 func (r *Record) EnsureFill(d Definition, now time.Time) {
 	next := &Fill{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
 	if newest := r.Newest(); newest != nil {
@@ -214,7 +219,8 @@ func (r *Record) EnsureFill(d Definition, now time.Time) {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
 		case newest.Outdated == Ordered:
-			// A rebuild does not allow a much smaller index to replace the served index.
+			// The command 'store rebuild' counts as consent to a mass delete (Adopt) only in place.
+			// It does not allow a much smaller new index to replace the live index.
 			next.Why, next.Adopt = Ordered, d.InPlace
 		case newest.Lost() && !now.Before(newest.ReplaceableAt()):
 			next.Why = newest.Outdated

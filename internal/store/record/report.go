@@ -7,7 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ReportEvery is how often a process reports a busy store while no fill is loading.
+// ReportEvery is how often a process reports a busy store while no initial load or reindex is
+// running.
 const ReportEvery = time.Second
 
 // IdleReportEvery is how often a process reports an idle store whose status does not change.
@@ -18,7 +19,7 @@ const IdleReportEvery = 10 * time.Second
 // dead.
 const ProcessTimeout = 10 * time.Second
 
-// FixReindexing is the fix text of an error that the running reindex will resolve.
+// FixReindexing is the remedy suggested for an error that the running reindex will resolve.
 const FixReindexing = "wait for the reindex; 'kafkasync store list' shows the progress"
 
 // Report is a process's status for one store, as sent to the leader. The leader ignores unknown
@@ -29,17 +30,18 @@ type Report struct {
 	// Ready is set if the target is reachable, and the query may run.
 	Ready      bool `json:"ready"`
 	Verifiable bool `json:"verifiable"` // the target can be read back
-	// Derives is set if the process derives dependencies, which earlier releases do not.
+	// Derives is set if the process determines which tables the query reads, which earlier releases
+	// do not.
 	Derives bool `json:"derives,omitempty"`
 	// Started is when the process last loaded its config file, by its own clock.
 	Started time.Time `json:"started,omitzero"`
-	// PassShare is the share of time that passes may take; 0 means DefaultShare.
+	// PassShare is the share of time that reconciliation passes may take; 0 means DefaultShare.
 	PassShare float64 `json:"pass_share,omitempty"`
 	// Shrinks is set while the query would delete more than half of the documents in place. The
-	// process is not ready until Record.Adopted.
+	// process is not ready until an operator consents (Record.Adopted).
 	Shrinks bool `json:"shrinks,omitempty"`
 
-	// Held is set if LastError is a HoldError.
+	// Held is set if LastError waits for an operator's confirmation (see HoldError).
 	Held bool `json:"held,omitempty"`
 	// Foreign is set if LastError says that the target belongs to another owner.
 	Foreign bool `json:"foreign,omitempty"`
@@ -49,23 +51,26 @@ type Report struct {
 	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
 	// Written counts the documents that the process has written or deleted since its start.
 	Written uint64 `json:"written,omitempty"`
-	// Embedded counts since the process last loaded its config file.
+	// Embedded holds the counters of the embedding step since the process last loaded its config
+	// file.
 	Embedded EmbedCounts `json:"embedded,omitzero"`
 	// Fills holds the progress of each fill, by name.
 	Fills map[string]Progress `json:"fills,omitempty"`
 
 	// Event is stored in Raft before the leader answers. It may be nil.
 	Event *Event `json:"event,omitempty"`
-	// CaughtUp is the last Answer.CatchUp that this process has completed.
+	// CaughtUp is the ID of the last catch-up request (Answer.CatchUp) that this process has
+	// completed.
 	CaughtUp int64 `json:"caught_up,omitempty"`
-	// Analyzed is the last Answer.Analyze that this process has completed. It is nil for a process
-	// of an earlier release, which also ignores Answer.Hurry.
+	// Analyzed is the ID of the last request to analyze the query (Answer.Analyze) that this
+	// process has completed. It is nil for a process of an earlier release, which also ignores
+	// Answer.Hurry.
 	Analyzed *int64 `json:"analyzed,omitempty"`
 	// Number requests a sequence number in Answer.Seq.
 	Number bool `json:"number,omitempty"`
 }
 
-// Progress is one process's progress with a fill.
+// Progress is one process's progress with an index generation (fill).
 type Progress struct {
 	Behind    time.Duration `json:"behind"`    // age of the oldest unfinished message
 	Documents int64         `json:"documents"` // in the target; -1 if not counted
@@ -74,7 +79,7 @@ type Progress struct {
 	PendingVectors int64 `json:"pending_vectors,omitempty"`
 }
 
-// Event is a change to a fill's state. Events are idempotent.
+// Event is a change to the Raft state of an index generation (fill). Events are idempotent.
 type Event struct {
 	Fill string `json:"fill"`
 
@@ -95,8 +100,8 @@ type Event struct {
 	Verified *Verification `json:"verified,omitempty"`
 
 	Fields []string `json:"fields,omitempty"` // see Fill.Fields
-	// TakeOver is the hash of the next fill's definition, whose query the served fill uses from now
-	// on.
+	// TakeOver switches the live index, whose query is broken, to the query of the running reindex.
+	// It is the hash of that reindex's definition.
 	TakeOver string `json:"take_over,omitempty"`
 
 	Trace *source.Trace `json:"trace,omitempty"` // the query's dependencies
@@ -124,8 +129,8 @@ type Answer struct {
 	Installation string `json:"installation,omitempty"`
 	// Ephemeral is set under 'run --ephemeral'.
 	Ephemeral bool `json:"ephemeral,omitempty"`
-	// TakeOver is set if an operator has allowed the next fill to replace another owner's
-	// documents.
+	// TakeOver is set if an operator has allowed the index that is loading to replace another
+	// owner's documents.
 	TakeOver bool `json:"take_over,omitempty"`
 
 	// Position is the pipeline's checkpoint. It determines which server the documents are loaded
@@ -137,27 +142,32 @@ type Answer struct {
 	// TouchBackfills are the IDs of the backfills that still have to publish the rows related to
 	// changed rows.
 	TouchBackfills []uint64 `json:"lookups,omitempty"`
-	// CatchUp has a new value for each 'store wait'. The process in charge then waits until the
-	// served fill has handled all messages that Kafka has, and makes them searchable.
+	// CatchUp is a request ID that changes with each 'store wait' command. The process in charge
+	// then waits until the live index has applied all messages that Kafka has, and makes them
+	// searchable.
 	CatchUp int64 `json:"catch_up,omitempty"`
-	// Analyze is not 0 while a 'store wait' needs the served fill's dependencies derived again.
+	// Analyze is a request ID. It is not 0 while a 'store wait' command needs a new analysis of
+	// which tables the live index's query reads.
 	Analyze int64 `json:"analyze,omitempty"`
-	// Hurry is the ID of the served fill's last pass that a 'store wait' needs without throttling.
+	// Hurry is the ID of the last reconciliation pass that must run unthrottled, because a 'store
+	// wait' command waits for it.
 	Hurry int `json:"hurry,omitempty"`
 	// Background is set if the leader supports background passes.
 	Background bool `json:"background,omitempty"`
-	// News is a revision number that changes with Record, CatchUp and Analyze: see api.ListenStore.
-	// A leader of an earlier release leaves it 0.
+	// News is the revision number on which a process long-polls. The leader changes it whenever one
+	// of the fields Record, CatchUp and Analyze changes: see api.ListenStore. A leader of an
+	// earlier release leaves it 0.
 	News int64 `json:"news,omitempty"`
 	// Seq is higher than the sequence number of every message so far, and lower than that of every
 	// later change; 0 while the pipeline is not streaming.
 	Seq int64 `json:"seq,omitempty"`
 }
 
-// Bulletin is the leader's response to api.ListenStores.
+// Bulletin is the leader's response to a process's long poll for all of its stores
+// (api.ListenStores).
 type Bulletin struct {
-	// News holds Answer.News, for the stores where it differs from the request. It is 0 if the
-	// leader has no recent report of the store from this process.
+	// News holds the current revision number (Answer.News) of each store for which the request had
+	// another one. It is 0 if the leader has no recent report of the store from this process.
 	News      map[string]int64           `json:"news,omitempty"`
 	Positions map[string]source.Position `json:"positions"` // Answer.Position, by pipeline
 }

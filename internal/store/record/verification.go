@@ -2,7 +2,7 @@ package record
 
 import "time"
 
-// Verification compares the served fill with the query.
+// Verification is the state of one comparison of the live index with the query.
 type Verification struct {
 	ID        int       `json:"id"`
 	Automatic bool      `json:"automatic"` // started by the weekly schedule
@@ -42,7 +42,8 @@ func (r *Record) StartVerification(repair bool, now time.Time) *Verification {
 const verifyInterval = 7 * 24 * time.Hour
 
 // VerifyIfDue starts an automatic verification once verifyInterval has passed since the last one. A
-// verification finds changes that have no message, as with a wrong touches setting.
+// verification finds changes that have no message, as when the touches setting, which republishes
+// related rows, is wrong.
 func (r *Record) VerifyIfDue(now time.Time) {
 	if r.Served == nil || r.Next != nil || r.Verification.IsRunning() {
 		return

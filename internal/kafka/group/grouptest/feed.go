@@ -7,9 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Feed is the group.Feed of a Member.
+// Feed simulates the queue of fetched records of one partition that is assigned to a Member.
 type Feed struct {
-	// A test may set these while Member.Change runs.
+	// A test may set these inside Member.WithLock.
 	Offset  int64 // offset after the last record taken
 	Stuck   bool  // fetching has stalled
 	Refusal error // the broker's fetch error

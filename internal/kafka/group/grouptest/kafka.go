@@ -104,7 +104,8 @@ func (k *Kafka) Drop(topic string) {
 	k.scheduleRebalance()
 }
 
-// scheduleRebalance makes the groups notice a change of the topics after Refresh. k.mu is held.
+// scheduleRebalance makes the groups notice a change of the topics after the metadata refresh delay
+// (Refresh). k.mu is held.
 func (k *Kafka) scheduleRebalance() {
 	if len(k.groups) == 0 {
 		return

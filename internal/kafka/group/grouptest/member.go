@@ -11,14 +11,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Member is a group.Client.
+// Member is a simulated member of a consumer group. It implements group.Client.
 type Member struct {
 	k     *Kafka
 	group *Group
 	pass  func(point string) error
 	size  int
 
-	// Failures seen in librdkafka after outages. A test may set these inside Change.
+	// Failures seen in librdkafka after outages. A test may set these inside WithLock.
 	Ignored bool // its commits are never answered
 	Deaf    bool // its client has lost all brokers
 	Events  []any
