@@ -27,8 +27,9 @@ const (
 	snapshotInterval         = 2 * time.Minute
 )
 
-// defaultDiskTimeout is far longer than a write to a busy disk takes. While commits stall, a lease
-// holder keeps publishing with reserved sequence numbers; the timeout expires before those run out.
+// defaultDiskTimeout is far longer than a write to a busy disk takes. While Raft commits stall, a
+// pipeline keeps publishing with the message sequence numbers that it has reserved; the timeout
+// expires before those run out.
 const defaultDiskTimeout = 10 * time.Second
 
 // Peer is the ID and advertised address of a node.
@@ -64,8 +65,8 @@ type Config struct {
 	// SnapshotThreshold is the number of log entries after which the log is replaced by a snapshot.
 	// Default 4096.
 	SnapshotThreshold uint64
-	// Answer handles the requests of Ask and AskNode on this node; nil refuses them. It may be
-	// called concurrently.
+	// Answer handles the requests of AskLeader and AskNode on this node; nil refuses them.
+	// It may be called concurrently.
 	Answer func(ctx context.Context, payload []byte) ([]byte, error)
 	// Logger receives log messages for operators; nil discards them.
 	Logger *slog.Logger

@@ -15,8 +15,9 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// matchesDelayedTopic reports whether a delay pattern matches a topic and its delay. This must stay
-// outside the state machine, or a later release could never change how globs match.
+// matchesDelayedTopic reports whether a delay rule (a topic glob and a delay) matches a topic and
+// its delay. This must stay outside the state machine, or a later release could never change how
+// globs match.
 func matchesDelayedTopic(n DelayRule, p kafkasync.Pair) bool {
 	return n.Delay == p.Delay && glob.Match(n.Topics, p.Topic)
 }
@@ -24,13 +25,15 @@ func matchesDelayedTopic(n DelayRule, p kafkasync.Pair) bool {
 // DelayedTopics returns the delayed topics (pairs of topic and delay) in use, sorted, as far as
 // this node has applied the log, and a channel that is closed when they may have changed. It does
 // not block: before Run has opened the node there are none, and while a node starts the list may
-// hold pairs that were released. The caller may change the list, but not the Ends of its pairs.
+// hold entries that were already removed. The caller may change the list, but not the end offsets
+// (Ends) of its entries.
 func (n *Node) DelayedTopics() (pairs []kafkasync.Pair, changed <-chan struct{}) {
 	return n.machine.delayedTopics()
 }
 
-// Name registers the delay patterns of this node's rules, replacing those registered before. It
-// returns once a quorum has stored them. A follower forwards the call to the leader.
+// Name registers this node's delay rules (which topics get delayed redelivery, and after how long),
+// replacing those registered before. It returns once a quorum has stored them. A follower forwards
+// the call to the leader.
 func (n *Node) Name(ctx context.Context, delayRules []DelayRule) error {
 	delayRules = slices.Clone(delayRules)
 	slices.SortFunc(delayRules, func(a, b DelayRule) int {
@@ -44,8 +47,8 @@ func (n *Node) Name(ctx context.Context, delayRules []DelayRule) error {
 	return nil
 }
 
-// proposeForwardedDelayRules proposes a command forwarded by another node. Only state.Name is
-// accepted.
+// proposeForwardedDelayRules proposes a command forwarded by another node. Only state.Name, the
+// command that registers delay rules, is accepted.
 func (n *Node) proposeForwardedDelayRules(ctx context.Context, data []byte) error {
 	c, err := state.Decode(data)
 	if err != nil {
@@ -58,9 +61,9 @@ func (n *Node) proposeForwardedDelayRules(ctx context.Context, data []byte) erro
 }
 
 func (n *Node) storeDelayRules(ctx context.Context, c state.Name) error {
-	// The member's latest patterns may be committed but not yet applied. Without the barrier, a
-	// node that reverts to its rules of two versions ago could match the stale patterns below, and
-	// the latest ones would wrongly stay registered.
+	// The member's latest delay rules may be committed but not yet applied. Without the barrier, a
+	// node whose rules go from A to B and back to A could find A still stored and skip the write,
+	// so B would wrongly stay registered.
 	if err := n.barrier(ctx); err != nil {
 		return err
 	}
@@ -72,8 +75,8 @@ func (n *Node) storeDelayRules(ctx context.Context, c state.Name) error {
 }
 
 // UnmatchedDelayedTopics returns the delayed topics (pairs of topic and delay) that no member's
-// delay patterns match, sorted by topic and delay, and the revision to pass to Release. The caller
-// may modify the slice, but not the Ends of its pairs.
+// delay rules match, sorted by topic and delay, and the revision to pass to ReleaseDelayedTopic.
+// The caller may modify the slice, but not the end offsets (Ends) of its entries.
 func (n *Node) UnmatchedDelayedTopics() (pairs []kafkasync.Pair, revision uint64) {
 	all, named, revision := n.machine.delayState()
 	for _, p := range all {

@@ -155,8 +155,8 @@ func (d *disk) writeError() error {
 	return d.err
 }
 
-// markRunning records that the Raft library writes from now on. The library does not return these
-// errors to this package; watchDisk waits for failed instead.
+// markRunning records that Raft has started. From then on the Raft library does the writes and does
+// not return their errors to this package, so watchDisk waits on the channel d.failed instead.
 func (d *disk) markRunning() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -21,7 +21,8 @@ import (
 
 const (
 	incarnationMark = "#"
-	// awaited is the placeholder incarnation of a node that was added but has not joined yet.
+	// awaited stands in for the incarnation (data directory ID) of a node that was added but has
+	// not joined yet.
 	awaited = "awaited"
 )
 
@@ -46,7 +47,8 @@ func nodeIDOf(id raft.ServerID) string {
 	return node
 }
 
-// splitAddress splits the address of a member into host:port and incarnation.
+// splitAddress splits the address of a member into host:port and incarnation (the ID of its data
+// directory).
 func splitAddress(address raft.ServerAddress) (hostPort, incarnation string) {
 	hostPort, incarnation, _ = strings.Cut(string(address), incarnationMark)
 	return hostPort, incarnation
@@ -92,9 +94,10 @@ func (s *storage) claimForNode(id string) error {
 	return nil
 }
 
-// loadIdentity loads the directory's incarnation and cluster ID. A directory without log entries
-// gets a new incarnation at every start: a term or cluster ID stored by the previous incarnation
-// must not bind the new one, and nodes that remember the previous one must not confuse the two.
+// loadIdentity loads the data directory's incarnation (its random ID) and cluster ID. A directory
+// without log entries gets a new incarnation at every start: a term or cluster ID stored by the
+// previous incarnation must not bind the new one, and nodes that remember the previous one must not
+// confuse the two.
 func (s *storage) loadIdentity() error {
 	empty, err := s.isEmpty()
 	if err != nil {

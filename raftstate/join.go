@@ -34,9 +34,9 @@ type discovery struct {
 	address     string // this node's advertised address
 	process     string // see Node.process
 
-	// seen holds each node's latest reply since this node last had a leader. Empty nodes exit as
-	// soon as they find the majority lost, and this node must keep reporting the loss after they
-	// do.
+	// seen holds each node's latest reply since this node last had a leader. Nodes with an empty
+	// data directory exit as soon as they find that a majority has lost its data, and this node
+	// must keep reporting the loss after they exit.
 	seen map[Peer]nodeInfo
 
 	admitted     <-chan struct{} // closed when a leader connects while this node is empty
@@ -132,8 +132,8 @@ func (s *discovery) detectExistingCluster(ctx context.Context) error {
 	}
 }
 
-// askToJoin asks the leader to admit this node with its current incarnation and address, and stores
-// the cluster's ID.
+// askToJoin asks the leader to admit this node with its current incarnation (data directory ID) and
+// address, and stores the cluster's ID.
 func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 	body := codec.PutString(codec.PutString(codec.PutString(nil, s.cfg.ID), s.storage.incarnation), s.address)
 	data, err := s.caller.call(ctx, leader, askJoin, body)

@@ -78,8 +78,9 @@ func (l *Lease) Epoch() uint64 { return l.epoch }
 // MarkSetupStarted does not change it.
 func (l *Lease) SetupStarted() bool { return l.declared }
 
-// HasSkippedChanges reports whether changes were skipped before the position at which this lease
-// starts reading. They become gaps.
+// HasSkippedChanges reports whether part of the WAL or binlog was skipped before the position at
+// which this lease starts reading. That part is later recorded as gaps (missed changes) of the
+// tables.
 func (l *Lease) HasSkippedChanges() bool { return l.gaveUp }
 
 // FirstSequence returns the first sequence number of this lease; all numbers that earlier leases
@@ -156,7 +157,7 @@ func (l *Lease) CapturedTables() []source.Coverage {
 }
 
 // SaveCapturedTables returns once a quorum has atomically stored the new list of captured tables
-// and the additional gaps.
+// and the additional gaps (ranges of missed changes).
 func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	covered = slices.Clone(covered) // it becomes part of the state
 	r, err := l.node.propose(ctx, state.Cover{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
@@ -169,10 +170,11 @@ func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverag
 	return nil
 }
 
-// WithConn returns once a quorum has recorded that messages of the pair's topic may carry its
-// delay. Call it before publishing the first such message. A pair that is already stored keeps its
-// original end offsets, unless the topic was recreated. Call Node.Name first: a pair that no
-// member's rules match may be released while Use is in progress.
+// WithConn returns once a quorum has recorded that messages of the topic p.Topic may ask for
+// redelivery after p.Delay. Call it before publishing the first such message. A topic that is
+// already stored with this delay keeps its original end offsets, unless the topic was recreated.
+// Call Node.RegisterDelayRules first: an entry that no member's rules match may be removed while
+// this call is in progress.
 func (l *Lease) WithConn(ctx context.Context, p kafkasync.Pair) error {
 	if _, err := l.node.propose(ctx, state.Use{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
 		return fmt.Errorf("recording that pipeline %q publishes to topic %q with a delay of %s: %w", l.pipeline, p.Topic, p.Delay, err)
@@ -211,10 +213,10 @@ func (l *Lease) Verify(ctx context.Context) error {
 	return nil
 }
 
-// Skip abandons the changes between the pipeline's position and p, records a gap with the given
-// cause for each covered table, and makes p the pipeline's position. If p is "", the source must be
-// prepared again, and the gaps end where it then starts. Afterwards the lease may only be used to
-// start a run.
+// Skip abandons the changes between the pipeline's position and p, records them as a gap (missed
+// changes) with the given cause for each captured table, and makes p the pipeline's position. If p
+// is "", the source must be prepared again, and the gaps end where it then starts. Afterwards the
+// lease may only be used to start a run.
 func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error {
 	l.SetSourceState("") // the state machine clears it too, and a later commit must not restore it
 	if _, err := l.node.propose(ctx, state.Skip{Pipeline: l.pipeline, Epoch: l.epoch, Position: p, Cause: cause}); err != nil {
@@ -224,8 +226,8 @@ func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error
 }
 
 // Pause returns once a quorum has recorded that the pipeline is paused since the given time; the
-// zero time resumes it. The change takes effect with the next lease. A member whose Level is below
-// PausesSince would ignore it.
+// zero time resumes it. The change takes effect with the next lease. A member of an old release
+// (feature Level below PausesSince) would ignore the pause.
 func (l *Lease) Pause(ctx context.Context, since time.Time) error {
 	if _, err := l.node.propose(ctx, state.Pauses().Put(l.pipeline, since)); err != nil {
 		return fmt.Errorf("recording whether pipeline %q is paused: %w", l.pipeline, err)
@@ -247,7 +249,7 @@ func (l *Lease) SaveSlotOverflowTimes(ctx context.Context, times []time.Time) er
 	return nil
 }
 
-// Topics returns the value last stored by SaveTopicOffsets, under any lease.
+// Topics returns the acknowledged Kafka offsets that SaveTopicOffsets stored last, under any lease.
 func (l *Lease) Topics() []string { return bucketValue(l.node.machine, state.Topics(), l.pipeline) }
 
 // SaveTopicOffsets returns once a quorum has stored the offsets that Kafka has acknowledged for the
@@ -278,10 +280,10 @@ func (l *Lease) Drop(ctx context.Context) error {
 	return nil
 }
 
-// StoreBackfill stores f and closes the given gaps atomically, and returns the stored backfill once
-// a quorum has it. ID 0 creates a backfill; empty Data deletes one. It fails with
-// ErrBackfillChanged if f.Revision is stale. Only the leader may call it, after checking that every
-// member's Level is at least BackfillsSince.
+// StoreBackfill atomically stores the backfill f and removes the given gaps (missed changes that
+// are now repaired), and returns the stored backfill once a quorum has it. ID 0 creates a backfill;
+// empty Data deletes one. It fails with ErrBackfillChanged if f.Revision is stale. Only the leader
+// may call it, after checking that every member's Level is at least BackfillsSince.
 func (n *Node) StoreBackfill(ctx context.Context, pipeline string, f Backfill, closed []source.Gap) (Backfill, error) {
 	r, err := n.propose(ctx, state.StoreBackfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: closed})
 	if err != nil {
@@ -301,7 +303,7 @@ const historyInterval = 5 * time.Minute
 // only its newest WAL or binlog still has that position in its history, whereas an older copy of
 // the server does not.
 type positionHistory struct {
-	earlier source.Position // between one and two trailSteps old
+	earlier source.Position // between one and two historyIntervals old
 	next    source.Position // replaces earlier after another historyInterval
 	since   time.Time       // when next was the pipeline's position
 }
@@ -317,9 +319,10 @@ func (t *positionHistory) advance(p source.Position, now time.Time) source.Posit
 	return t.earlier
 }
 
-// encodePositions appends the earlier position to the intact position, after a space, because every
-// release can decode the Intact field. Older releases ignore what follows the space (MySQL), or
-// ignore the whole value, which only widens gaps (Postgres).
+// encodePositions packs two positions into the Intact field of a commit, separated by a space: the
+// source's state (intact), and the pipeline's position of some minutes ago (earlier). Older
+// releases could not decode a new field. They ignore what follows the space (MySQL), or ignore the
+// whole value, which only makes them overestimate missed changes (Postgres).
 
 func encodePositions(intact, earlier source.Position) source.Position { return intact + " " + earlier }
 

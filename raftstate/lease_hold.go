@@ -90,7 +90,8 @@ func (n *Node) awaitTerm(ctx context.Context) (*term, error) {
 	}
 }
 
-// addLeaseHolder registers a holder with the term; it returns false if the term is over.
+// addLeaseHolder registers a lease holder with this node's leadership term; it returns false if the
+// term is over.
 func (n *Node) addLeaseHolder(t *term) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -146,7 +147,8 @@ func (n *Node) assignClusterID(ctx context.Context, t *term) error {
 		case <-time.After(maintainInterval):
 		}
 	}
-	// This entry follows the promotions in the log, so a quorum of the new voters must store it.
+	// In the Raft log, this entry follows those that promoted members to voters, so a quorum of the
+	// new voters must store it.
 	if _, err := n.propose(ctx, state.Identify{ClusterID: n.localClusterID()}); err != nil {
 		return fmt.Errorf("storing the cluster id: %w", err)
 	}

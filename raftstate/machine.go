@@ -54,8 +54,8 @@ func (m *machine) Apply(entry *raft.Log) any {
 	}
 	revision := m.state.Revision()
 	r, err := m.state.Apply(c)
-	// Apart from Name (which registers delay rules), only a change of the delayed topics increments
-	// the revision.
+	// The revision counts changes of the delay rules (the command state.Name) and of the delayed
+	// topics. So if another command has incremented it, the delayed topics have changed.
 	if _, registers := c.(state.Name); !registers && m.state.Revision() != revision {
 		m.notifyDelaysChanged()
 	}
@@ -144,8 +144,8 @@ func (m *machine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 	return slices.Clone(m.state.DelayedTopics()), m.pairsChanged
 }
 
-// delayRules returns the delay patterns that a member has registered. The state never modifies the
-// returned slice.
+// delayRules returns the delay rules (topic glob and delay) that a member has registered. The state
+// never modifies the returned slice.
 func (m *machine) delayRules(member string) []DelayRule {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -78,7 +78,7 @@ func checkPeer(p Peer) error {
 	return nil
 }
 
-// remove removes a node other than this one, along with its registered delay patterns.
+// remove removes a node other than this one, along with its registered delay rules.
 func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -89,8 +89,8 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 	if err := m.checkRemainingQuorum(ctx, members, id); err != nil {
 		return err
 	}
-	// Delete the patterns first. If the call were interrupted after removing the member, a retry
-	// would fail with ErrNotMember and the patterns would stay forever.
+	// Delete the member's delay rules first. If the call were interrupted after removing the
+	// member, a retry would fail with ErrNotMember and the rules would stay forever.
 	if _, err := m.proposer.propose(ctx, state.Name{Member: id}); err != nil {
 		return err
 	}
@@ -175,7 +175,8 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 	return m.removeOldIncarnations(ctx, id, joining.ID)
 }
 
-// removeOldIncarnations removes all incarnations of a node except keep. m.mu must be held.
+// removeOldIncarnations removes a node's Raft members other than keep. They are left from data
+// directories that the node had before. m.mu must be held.
 func (m *membership) removeOldIncarnations(ctx context.Context, id string, keep raft.ServerID) error {
 	r, err := m.proposer.runningRaft()
 	if err != nil {
@@ -284,7 +285,7 @@ func (n *Node) AddMember(ctx context.Context, p Peer) error {
 	return nil
 }
 
-// RemoveMember removes a node and its registered delay patterns. A running node detects its removal
+// RemoveMember removes a node and its registered delay rules. A running node detects its removal
 // and stops. A leader transfers leadership first.
 func (n *Node) RemoveMember(ctx context.Context, id string) error {
 	_, err := n.runOnLeader(ctx, askRemove, codec.PutString(nil, id), func(r *raft.Raft) ([]byte, error) {

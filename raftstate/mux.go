@@ -197,7 +197,8 @@ func (c inboundConn) Read(b []byte) (int, error) {
 }
 
 // trackConn registers a connection, so that closing the mux closes it. If the mux is already
-// closed, or this is a Raft connection and those have been cut, track closes it and returns false.
+// closed, or this is a Raft connection and those have been cut, trackConn closes it and returns
+// false.
 func (w *mux) trackConn(conn net.Conn, forRaft bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

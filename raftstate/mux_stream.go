@@ -22,7 +22,8 @@ type stream struct {
 	closed      chan struct{}
 }
 
-// Accept returns the next connection of a Raft peer. Its handshake named this node's incarnation.
+// Accept returns the next connection of a Raft peer. The handshake has already verified that the
+// connection is meant for this node and its current data directory.
 func (s *stream) Accept() (net.Conn, error) {
 	select {
 	case conn := <-s.mux.accepted:
@@ -32,10 +33,10 @@ func (s *stream) Accept() (net.Conn, error) {
 	}
 }
 
-// Dial connects to a member. The handshake names the member's incarnation, so a different node at
-// the same address rejects the connection. Dial retries until the timeout, because the library
-// backs off exponentially after each failure, up to ten seconds. A node that was down for a minute,
-// as in a rolling restart, would otherwise receive nothing for that long.
+// Dial connects to a member. The handshake names the member's incarnation (data directory ID), so a
+// different node at the same address rejects the connection. Dial retries until the timeout,
+// because the library backs off exponentially after each failure, up to ten seconds. A node that
+// was down for a minute, as in a rolling restart, would otherwise receive nothing for that long.
 func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if _, incarnation := splitAddress(to); incarnation == awaited {
 		return nil, errors.New("the node was added to the cluster but has not joined yet")
@@ -106,9 +107,9 @@ const (
 	maxFrame = 16 << 20 // far above the size of a full status
 )
 
-// hello is the first frame of a Raft connection. It names the intended incarnation, because another
-// may be listening at the address: a node that lost its data directory, or one that took over the
-// address.
+// hello is the first frame of a Raft connection. It names the incarnation (data directory ID) that
+// the dialer expects, because another one may be listening at the address: a node that lost its
+// data directory, or one that took over the address.
 type hello struct {
 	cluster     string
 	incarnation string // of the node that is called

@@ -160,14 +160,16 @@ func (n *Node) notifyStateChanged() {
 	n.changed = make(chan struct{})
 }
 
-// memberID returns the ID of this node's incarnation in the Raft configuration.
+// memberID returns this node's ID in the Raft configuration: the node ID plus the ID of its data
+// directory.
 func (n *Node) memberID() raft.ServerID {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return serverID(n.cfg.ID, n.storage.incarnation)
 }
 
-// raftAddress returns the address of this node's incarnation in the Raft configuration.
+// raftAddress returns this node's address in the Raft configuration: host:port plus the ID of its
+// data directory.
 func (n *Node) raftAddress() raft.ServerAddress {
 	n.mu.Lock()
 	defer n.mu.Unlock()

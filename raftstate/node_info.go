@@ -24,7 +24,8 @@ type nodeInfo struct {
 	members     []raft.Server // the Raft configuration as far as the node has received it
 }
 
-// memberID returns the ID of the node's incarnation in the Raft configuration.
+// memberID returns the node's ID in the Raft configuration: the node ID plus the ID of its data
+// directory.
 func (info nodeInfo) memberID() raft.ServerID { return serverID(info.id, info.incarnation) }
 
 func (info nodeInfo) encode() []byte {

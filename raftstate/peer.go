@@ -28,7 +28,7 @@ const (
 	askName                            // the leader: register the caller's delay patterns
 	askAdd                             // the leader: AddMember
 	askRemove                          // the leader: RemoveMember
-	askTransfer                        // the leader: Transfer
+	askTransfer                        // the leader: TransferLeadership
 	askLeader                          // the leader: Config.Answer
 	askMember                          // any node: Config.Answer
 	askProcess                         // any node: its member ID, and Node.process

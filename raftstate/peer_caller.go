@@ -136,7 +136,8 @@ type pollResult struct {
 	hangUps map[Peer]error // missing nodes that closed the connection, with the error
 }
 
-// reply is the response from the address of asked. The responder may not be the expected node.
+// reply is the response to a poll of the node in the field asked. The responder may not be the
+// expected node.
 type reply struct {
 	nodeInfo
 
@@ -194,7 +195,8 @@ func (n *Node) runOnLeader(ctx context.Context, kind requestKind, body []byte, l
 	return n.caller.call(ctx, address, kind, body)
 }
 
-// newestIncarnation returns the incarnation of a node that was added last.
+// newestIncarnation returns the most recently added Raft member of a node. A node that has replaced
+// its data directory can briefly have several.
 func newestIncarnation(members []raft.Server, node string) (raft.Server, bool) {
 	for _, v := range slices.Backward(members) {
 		if nodeIDOf(v.ID) == node {

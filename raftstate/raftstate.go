@@ -8,8 +8,8 @@
 // (delay rules).
 //
 // It guarantees:
-//   - A Commit, RaiseSequenceLimit, MarkSetupStarted or Use that returned nil is on the disks of a
-//     quorum, and survives the crash of any smaller number of nodes.
+//   - A Commit, RaiseSequenceLimit, MarkSetupStarted or RegisterDelayedTopic that returned nil is
+//     on the disks of a quorum, and survives the crash of any smaller number of nodes.
 //   - Every grant of a pipeline's lease increments the epoch, and nothing is ever stored under an
 //     older epoch. A lingering run is fenced even if its successor is on the same node.
 //   - A pair stays in use until it is released by a caller that has seen the latest pairs and the
@@ -41,16 +41,20 @@ type (
 	Pipeline = state.Pipeline
 	// Backfill is the stored state of a backfill.
 	Backfill = state.Backfill
-	// DelayRule is a delay pattern: it matches the pairs that have its delay and a matching topic.
+	// DelayRule is a topic glob with a delay: messages of the matching topics are redelivered after
+	// that delay.
 	DelayRule = state.DelayRule
 )
 
 const (
-	// BackfillsSince is the first Level at which a node can read commands about backfills.
+	// BackfillsSince is the lowest feature level (see Level) at which a node can decode Raft
+	// commands about backfills.
 	BackfillsSince = state.BackfillsSince
-	// PausesSince is the first Level at which a node obeys a pause.
+	// PausesSince is the lowest feature level (see Level) at which a node keeps a paused pipeline
+	// stopped.
 	PausesSince = state.PausesSince
-	// DependenciesSince is the first Level at which a node follows the dependencies of stores.
+	// DependenciesSince is the lowest feature level (see Level) at which a node tracks changes in
+	// all tables that a store's query reads.
 	DependenciesSince = state.DependenciesSince
 	// Level is this release's feature level, which determines the commands that it supports.
 	Level = state.Level
@@ -60,18 +64,18 @@ var (
 	// ErrFenced is returned when another lease of the pipeline has been granted
 	// since, or when a commit is not newer than the last one of its lease.
 	ErrFenced = state.ErrFenced
-	// ErrChanged is returned by Release if the pairs or delay patterns have changed since the
-	// caller read them.
+	// ErrChanged is returned by ReleaseDelayedTopic if the delayed topics or delay rules have
+	// changed since the caller read them.
 	ErrChanged = state.ErrChanged
 	// ErrBackfillChanged is returned by StoreBackfill if the backfill was changed or deleted since
 	// the caller read it.
 	ErrBackfillChanged = state.ErrBackfillChanged
 
-	// ErrLeadershipLost is the cause of a holder's context that ended because this node no longer
-	// leads. An operation that fails with it may still have been stored.
+	// ErrLeadershipLost is the context.Cause for a lease holder that is canceled because this node
+	// no longer leads. An operation that fails with it may still have been stored.
 	ErrLeadershipLost = errors.New("this node no longer leads the cluster")
-	// ErrStopped is returned once Run is ending or has ended, and is then the cause of a holder's
-	// context.
+	// ErrStopped is returned once Run is ending or has ended, and is then the context.Cause for the
+	// canceled lease holders.
 	ErrStopped = errors.New("this node is stopping")
 	// ErrNoLeader is returned by calls that the leader has to serve, while this node knows of no
 	// leader.

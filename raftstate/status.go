@@ -69,7 +69,8 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// membersOf returns each node once, as its newest incarnation.
+// membersOf returns one Member per node. If a node has several entries in the Raft configuration,
+// from different data directories, the newest counts.
 func membersOf(servers []raft.Server, leader raft.ServerID) (members []Member) {
 	for _, server := range servers {
 		if last, _ := newestIncarnation(servers, nodeIDOf(server.ID)); last.ID != server.ID {

@@ -37,10 +37,12 @@ func (n *Node) ChangeStore(ctx context.Context, name string, change func(record 
 	return nil
 }
 
-// Ownership returns a value of state.Ownership, as far as this node has applied the log.
+// Ownership returns a value from state.Ownership (the installation's ID, or a store's permission to
+// take over a target), as far as this node has applied the log.
 func (n *Node) Ownership(key string) string { return bucketValue(n.machine, state.Ownership(), key) }
 
-// ChangeOwnership is ChangeStore for a value of state.Ownership.
+// ChangeOwnership replaces the value that Ownership returns for key with the result of change. The
+// rules of ChangeStore apply.
 func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(value string) string) error {
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)
@@ -51,8 +53,8 @@ func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(valu
 	return nil
 }
 
-// Topics returns the value last stored by Lease.SaveTopicOffsets for a pipeline, as far as this
-// node has applied the log.
+// Topics returns the acknowledged Kafka offsets that Lease.SaveTopicOffsets stored last for a
+// pipeline, as far as this node has applied the log.
 func (n *Node) Topics(pipeline string) []string {
 	return bucketValue(n.machine, state.Topics(), pipeline)
 }

@@ -24,10 +24,11 @@ type Sink interface {
 	// config allows it, and waits while Kafka is unreachable. Publish does the same for topics that
 	// were not prepared.
 	Prepare(ctx context.Context, topics []string) error
-	// PrepareDelayedTopic ensures that the topic exists, as Publish does, and returns it as a pair
-	// with the delay and the current end offsets. Messages published afterwards get offsets at or
-	// above the pair's Ends. PrepareDelayedTopic waits while Kafka is unreachable, and must not run
-	// concurrently with Publish. After an error the Sink is unusable.
+	// PrepareDelayedTopic ensures that the topic exists, as Publish does, and returns the topic's
+	// name and current end offsets together with the redelivery delay. Messages published
+	// afterwards get offsets at or above those end offsets. PrepareDelayedTopic waits while Kafka
+	// is unreachable, and must not run concurrently with Publish. After an error the Sink is
+	// unusable.
 	PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
 	// Partition returns the partition that Publish will choose for a message, or -1 if that is not
 	// known yet. It lets a caller publish to a few partitions at a time, so that other Sinks'

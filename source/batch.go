@@ -78,7 +78,7 @@ const (
 
 // Gathering decides how long a lagging stream waits for more changes before it returns a batch.
 // Small batches slow down catching up, because each costs a Kafka request per partition. A stream
-// without lag does not wait. Use a new zero Gathering for each batch.
+// without lag does not wait. Use a new zero value for each batch.
 type Gathering struct{ until time.Time }
 
 // IsBatchReady reports whether the batch can be returned now.

@@ -14,15 +14,17 @@ type Bookmarker interface {
 }
 
 // CoveragePoller is a Source that learns of a replaced table from the catalog, not from the WAL.
-// Until it does, the registered coverage is wrong, and the table's changes are not published.
+// Until it does, the stored list of captured tables (coverage) is wrong, and the table's changes
+// are not published.
 type CoveragePoller interface {
-	// CoverageReadAt returns when the catalog was last read for the registered coverage.
+	// CoverageReadAt returns when the stored list of captured tables was last compared with the
+	// database catalog.
 	CoverageReadAt() time.Time
 }
 
 // EarlyLoader is a Source whose Documents.AwaitVisible can return just before a commit is visible.
 type EarlyLoader interface {
-	// MayLoadBeforeVisible reports whether a load can precede the visibility of a commit, on the
-	// server that checkpoint belongs to.
+	// MayLoadBeforeVisible reports whether a query that runs after AwaitVisible may still miss the
+	// awaited commit, on the server that checkpoint belongs to.
 	MayLoadBeforeVisible(checkpoint Position) bool
 }

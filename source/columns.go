@@ -13,8 +13,8 @@ type Definition struct{ Columns, PrimaryKey []string }
 
 // ChooseColumns returns the columns to decode for a table, and the primary key of its rows. logged
 // is the table's definition in the WAL or binlog, which may predate the definition that the rules
-// were written for. If the rules do not fit logged, Choose calls current, which returns the current
-// definition, or the last one of a dropped table.
+// were written for. If the rules do not fit logged, ChooseColumns calls current, which returns the
+// current definition, or the last one of a dropped table.
 //
 // A column that was added or renamed later is included in wanted, and is Absent in all rows. Rows
 // that were written after a migration dropped the old primary key, and before it added the new one,

@@ -1,12 +1,13 @@
 package source
 
 // DeniedError is in the chain of the Fault for a query that the database user lacks the privileges
-// to run. The fix of that Fault grants all of them.
+// to run. That Fault's suggested remedy grants all missing privileges.
 type DeniedError struct {
 	// Tables are those that the query reads, as far as they are known.
 	Tables []string
-	// Trace is derived from the catalog alone; nil if the user cannot read the catalog either. It
-	// is only for advice. A store must not use it, because the server has not planned its lookups.
+	// Trace holds the query's dependencies, derived from the catalog alone; nil if the user cannot
+	// read the catalog either. It is only for advice. A store must not use it, because the server
+	// has not validated its lookup queries.
 	Trace *Trace
 	Err   error
 }

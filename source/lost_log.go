@@ -20,7 +20,8 @@ func (e *LostError) Error() string { return e.Err.Error() }
 // Unwrap returns the Fault.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// WrapLost wraps err in a LostError without After. It returns nil for nil.
+// WrapLost wraps err in a LostError that has no position to resume at (After is ""). It returns nil
+// for nil.
 func WrapLost(err error) error {
 	if err == nil {
 		return nil

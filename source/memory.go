@@ -20,18 +20,21 @@ type Memory interface {
 
 // Intent records that a run was about to prepare the server. See Source.PrepareFirstStart.
 type Intent interface {
-	// SetupStarted reports whether an earlier run has declared the intent.
+	// SetupStarted reports whether an earlier run has called MarkSetupStarted, and so may have
+	// created objects on the database server.
 	SetupStarted() bool
-	// MarkSetupStarted returns once a quorum has stored the intent.
+	// MarkSetupStarted returns once a quorum has recorded that this run is about to set up the
+	// database server.
 	MarkSetupStarted(ctx context.Context) error
 }
 
-// Register stores which tables are covered, and the gaps in their changes.
+// Register stores which tables are captured, and which of their changes were missed (gaps).
 type Register interface {
-	// CapturedTables returns the coverage of all tables, including interrupted coverage. The slice
-	// belongs to the caller.
+	// CapturedTables returns since which position each table is captured, including tables whose
+	// capture is interrupted. The slice belongs to the caller.
 	CapturedTables() []Coverage
-	// SaveCapturedTables replaces the coverage and adds gaps, in one atomic step.
+	// SaveCapturedTables replaces the list of captured tables and adds gaps (missed changes), in
+	// one atomic step.
 	SaveCapturedTables(ctx context.Context, covered []Coverage, gaps []Gap) error
 	// SourceState returns the last value passed to SetSourceState, or "": on MySQL the last binlog
 	// file position, on Postgres the name of the slot. Earlier releases stored a position here.
@@ -45,7 +48,7 @@ type Register interface {
 	SetSourceState(p Position)
 }
 
-// Tenure is the lease of the run.
+// Tenure describes the lease that entitles this node to run the pipeline.
 type Tenure interface {
 	// Cluster returns the cluster's id.
 	Cluster() string
@@ -62,10 +65,11 @@ type Coverage struct {
 	// ID distinguishes the table from another table of the same name. It also changes if publishing
 	// of the table is interrupted. Only the source interprets it.
 	ID string
-	// Since is where the coverage began; "": at the pipeline's first position.
+	// Since is the position at which capture of the table began; "": at the pipeline's first
+	// position.
 	Since Position
-	// Until is where the coverage was interrupted; "" if it is not. When it begins
-	// again, the changes in between are a Gap.
+	// Until is the position at which capture of the table was interrupted; "" if it was not. When
+	// capture resumes, the changes in between are a Gap.
 	Until Position
 }
 
@@ -73,11 +77,12 @@ type Coverage struct {
 // space, and the table's previous ID.
 const droppedID = "dropped@"
 
-// AsDropped returns the entry that replaces a table's coverage when the table is dropped. If a
-// table of that name appears again, consumers may still hold rows of the old one, so the new table
-// gets a gap even if it is empty. until is a position at which the table no longer existed.
+// AsDropped returns the entry that stays in the list of captured tables after the table is dropped.
+// If a table of that name appears again, consumers may still hold rows of the old one, so the new
+// table gets a gap (a need to resend all rows) even if it is empty. until is a position at which
+// the table no longer existed.
 //
-// Earlier releases read the entry as interrupted coverage, and record the same gap.
+// Earlier releases read the entry as an interrupted capture, and record the same gap.
 func (c Coverage) AsDropped(at time.Time, until Position) Coverage {
 	if _, dropped := c.DroppedAt(); !dropped {
 		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedID, at.Unix(), c.ID), until
@@ -119,9 +124,9 @@ func ForgetDropped(covered []Coverage, now time.Time) []Coverage {
 	})
 }
 
-// Existing is the Cause of a gap without missing changes: it stands for the rows that the table had
-// when its pipeline first started. The text is frozen: it is stored in Raft and compared like an
-// enum value, so it must never be reworded.
+// Existing is the Cause of a Gap (a need to resend a table's rows) that has no missing changes: it
+// stands for the rows that the table had when its pipeline first started. The text is frozen: it is
+// stored in Raft and compared like an enum value, so it must never be reworded.
 const Existing = "the rows that were there at the first start"
 
 // Recreated is the prefix of the Cause of a gap whose table was dropped and created again. The
@@ -134,7 +139,8 @@ const Recreated = "the table was dropped and created again"
 type Gap struct {
 	Table string
 	From  Position // "": the table's beginning
-	// where the gap was detected; distinguishes it from a later gap of the same table
+	// position at which the missed changes were detected; distinguishes this gap from a later gap
+	// of the same table
 	To    Position
 	Cause string // text for an operator
 }

@@ -9,7 +9,8 @@ type RetainedLog struct {
 	Danger string // an imminent problem; "" if there is none
 }
 
-// Risk returns Data, followed by Danger if that is set.
+// Risk describes what an idle pipeline puts at risk, followed by the imminent problem if there is
+// one.
 func (k RetainedLog) Risk() string {
 	if k.Danger == "" {
 		return k.Data

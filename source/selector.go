@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Selector decides which tables and columns are captured. It is implemented by the rules.
+// Selector decides which tables and columns are captured. It is implemented by the table rules of
+// the config file.
 type Selector interface {
 	// Captures reports whether changes of the table are wanted.
 	Captures(table string) bool
@@ -39,8 +40,8 @@ func HasDelayMessages(s Selector, table string) bool {
 	return ok && r.HasDelayMessages(table)
 }
 
-// ReferenceSelector is implemented by a Selector whose rules have touches: changes of one table
-// that count as changes of rows of another one.
+// ReferenceSelector is implemented by a Selector whose rules fan out changes ("touches"): a change
+// of a row also publishes the rows that it references in other tables.
 type ReferenceSelector interface {
 	// ReferenceColumns returns the columns of a captured table that reference rows of other tables.
 	// If the WAL or binlog may lack their old values, the source sets Table.LacksOld.
@@ -63,7 +64,7 @@ type StoreSelector interface {
 	// read.
 	ColumnsReadByStores(table string, columns []string) []string
 	// IsCapturedOnlyForStores reports whether a table is captured only for the dependencies of
-	// stores. A gap in such a table needs no backfill, so it never stops a pipeline.
+	// stores. Missed changes of such a table need no backfill, so they never stop a pipeline.
 	IsCapturedOnlyForStores(table string) bool
 }
 
@@ -82,8 +83,8 @@ func ColumnsReadByStores(s Selector, table string, columns []string) []string {
 	return nil
 }
 
-// AppendColumnsReadByStores returns the wanted columns followed by the other observed ones among
-// the logged columns, and how many it has added.
+// AppendColumnsReadByStores returns the wanted columns followed by the other columns in the WAL or
+// binlog (logged) that the queries of stores read. optional is how many it has added.
 func AppendColumnsReadByStores(s Selector, table string, wanted, logged []string) (all []string, optional int) {
 	added := withoutNames(ColumnsReadByStores(s, table, logged), wanted)
 	return append(slices.Clip(wanted), added...), len(added)
@@ -110,8 +111,8 @@ type Description struct {
 // values have the same text.
 type Form string
 
-// Forms with a meaning outside of the source. Values of FormInt and FormBigInt differ only in their
-// Kind.
+// The text formats that code outside the database-specific packages relies on. Values of FormInt
+// and FormBigInt differ only in their Kind.
 const (
 	// equal values may differ as text, even within the column: 1.0 and 1.00, A and a
 	FormUnknown Form = ""

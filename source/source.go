@@ -28,10 +28,11 @@ type Table struct {
 	// LacksOld is set if the WAL or binlog lacks old values of the columns that ReferenceColumns
 	// returns. Such a column may then have changed although Change.Old is nil.
 	LacksOld bool
-	// Optional is the number of columns at the end of Columns that only Observing asks for.
+	// Optional is the number of columns at the end of Columns that are decoded only because the
+	// queries of stores read them: see StoreSelector.
 	Optional int
-	// OldUnknown names the observed columns whose old values are not in the WAL or binlog,
-	// regardless of what Change.Old holds for them.
+	// OldUnknown names the columns that stores read and whose old values are not in the WAL or
+	// binlog, regardless of what Change.Old holds for them.
 	OldUnknown []string
 	// Lossy names the columns whose decoded values may differ from the values in the database.
 	Lossy []string
@@ -88,12 +89,12 @@ type Alteration struct {
 // Source is a database whose WAL or binlog can be read.
 type Source interface {
 	// PrepareFirstStart prepares the server for the first start (Postgres: publication, then slot)
-	// and returns the position at which reading starts. It declares the intent before it creates
-	// anything. If an object that PrepareFirstStart would create already exists, the intent decides
-	// who owns it. With a declared intent, an interrupted run left it behind, and PrepareFirstStart
-	// adopts it. Without one, it belongs to another program, and PrepareFirstStart returns a Fault
-	// of class Stop. PrepareFirstStart also registers the covered tables (Postgres: between
-	// publication and slot).
+	// and returns the position at which reading starts. It calls MarkSetupStarted before it creates
+	// anything. If an object that PrepareFirstStart would create already exists, SetupStarted
+	// decides who owns it. If true, an interrupted run left the object behind, and
+	// PrepareFirstStart adopts it. If false, the object belongs to another program, and
+	// PrepareFirstStart returns a Fault of class Stop. PrepareFirstStart also registers the
+	// captured tables (Postgres: between publication and slot).
 	PrepareFirstStart(ctx context.Context, memory Memory) (Position, error)
 	// Open starts reading at a durable position that PrepareFirstStart or a Batch returned. Open
 	// also confirms this position to the server, which may then discard older WAL. This covers a
@@ -109,10 +110,11 @@ type Source interface {
 type Repairable interface {
 	// RecoverFromLogLoss prepares the server for reading after a LostError without After, and
 	// returns the position at which reading resumes: the current end of the WAL or binlog, or a
-	// later position. The caller then records the range since `from` as a gap of every covered
-	// table; until it has done so, Open fails as before. RecoverFromLogLoss rejects a server whose
-	// history lacks `earlier`, a position that the pipeline had a few minutes before `from`.
-	// Otherwise a stale standby or a restored copy would be mistaken for the original server.
+	// later position. The caller then records the range since `from` as missed changes (a gap) of
+	// every captured table; until it has done so, Open fails as before. RecoverFromLogLoss rejects
+	// a server whose history lacks `earlier`, a position that the pipeline had a few minutes before
+	// `from`. Otherwise a stale standby or a restored copy would be mistaken for the original
+	// server.
 	RecoverFromLogLoss(ctx context.Context, from, earlier Position, memory Memory) (Position, error)
 	// ValidateSeek returns nil if the server can be read from `to` on, and reports whether
 	// that skips changes which reading from `from` would have published.

@@ -8,9 +8,9 @@ import (
 
 // Tracer is a source that can derive which documents of a query a changed row affects.
 type Tracer interface {
-	// Trace analyzes a query without running it. The key is that of the table's messages, as for a
-	// Loader. A query that a Loader would refuse fails with the same Fault. SQL that the analysis
-	// does not understand is no error: its tables are untraced.
+	// Trace analyzes a query without running it. As for a Loader, documents are identified by the
+	// table's message key. A query that a Loader would refuse fails with the same Fault. SQL that
+	// the analysis does not understand is no error: its tables are marked Dependency.Untraced.
 	Trace(ctx context.Context, q Query) (*Trace, error)
 	// NewFinder returns a Finder with its own connections; it does not connect. checkpoint returns
 	// the committed position of the pipeline, or "" if any primary will do.
@@ -32,13 +32,13 @@ type TraceSession interface {
 
 // Trace holds the dependencies of a query. It is stored as JSON.
 type Trace struct {
-	// Fingerprint changes if documents can change without a change of a row: with a view, a
-	// function, a column or an enum label.
+	// Fingerprint changes when a view, function, column or enum label that the query uses is
+	// redefined, since documents can then change although no row does.
 	Fingerprint string `json:"fingerprint"`
 	// Identity changes with DDL on the query's tables that the WAL does not report. It is "" for a
 	// source that sets Batch.Altered instead, and in the traces of earlier releases.
 	Identity string `json:"identity,omitempty"`
-	// Earlier lists the identities that differ from Identity only by harmless DDL: the identity
+	// Earlier lists previous values of Identity after which no document has changed: one from
 	// before the creation of each of the newest partitions that are still empty.
 	Earlier []string `json:"earlier,omitempty"`
 
@@ -50,8 +50,8 @@ type Trace struct {
 	// Volatile lists the reasons why documents can change without a WAL or binlog entry, such as
 	// "the query calls now()". Such a query needs regular reconciliation passes.
 	Volatile []string `json:"volatile,omitempty"`
-	// Warnings are mistakes in the query that the database accepts, such as /*ids*/ below a window
-	// function.
+	// Warnings are mistakes in the query that the database accepts, such as the key filter /*ids*/
+	// restricting the input of a window function.
 	Warnings []Advice `json:"warnings,omitempty"`
 }
 
@@ -63,13 +63,15 @@ type Dependency struct {
 	// expression of a generated column that they use, regardless of what the name is bound to
 	// there. See WatchedColumns.
 	Mentioned []string `json:"mentioned,omitempty"`
-	// Lookups has an entry for each traced occurrence of the table, except where a row of the root
-	// table affects only its own document.
+	// Lookups map a changed row to the affected documents. There is one for each analyzable
+	// occurrence of the table in the query, except where a row of the root table affects only its
+	// own document.
 	Lookups []Lookup `json:"lookups,omitempty"`
-	// Untraced is the reason why Lookups can miss documents; "" if the table is traced.
+	// Untraced is the reason why Lookups can miss documents; "" if they find every document that a
+	// change of the table affects.
 	Untraced string `json:"untraced,omitempty"`
 	// Unlogged is set if the table's changes do not appear in the WAL or binlog, as for a
-	// materialized view. Such a table is untraced, and is named in Trace.Volatile.
+	// materialized view. Such a table has Untraced set, and is named in Trace.Volatile.
 	Unlogged bool `json:"unlogged,omitempty"`
 	// Scanned estimates the rows that are read to load one document, if the plan scans the whole
 	// table; else 0.
@@ -77,8 +79,8 @@ type Dependency struct {
 	Advice  []Advice `json:"advice,omitempty"`
 }
 
-// WatchedColumns returns the columns that an update must leave unchanged to be skipped. reads is
-// that of the table or of one of its lookups.
+// WatchedColumns returns the columns whose change can affect a document; an update of other columns
+// is skipped. reads is the Reads field of the Dependency or of one of its lookups.
 func (d *Dependency) WatchedColumns(reads Reads) Reads {
 	if !reads.All {
 		reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, d.Mentioned))))
@@ -108,13 +110,14 @@ type Lookup struct {
 	// Scans is set if the statement scans a large table, so that looking up many rows costs little
 	// more than looking up one.
 	Scans bool `json:"scans,omitempty"`
-	// Equals is set if the lookup is no more than root.Equals[i] = Inputs[i] for each input.
+	// Equals is set if the lookup is a plain equality join: the root table's column Equals[i] must
+	// equal the changed row's column Inputs[i], for each i.
 	Equals []string `json:"equals,omitempty"`
 
 	// The other fields are for the Finder. A Direct lookup has them too.
 	SQL   string   `json:"sql"`
 	Types []string `json:"types"` // of the inputs
-	// for a tree: the recursive SELECT that extends the changed rows
+	// for a recursive query: the recursive SELECT that walks the tree from the changed rows
 	Step       string `json:"step,omitempty"`
 	KeyColumns int    `json:"key_columns"`
 }
@@ -144,8 +147,8 @@ type Advice struct {
 // query a new Trace.
 var ErrLookupFailed = errors.New("the query that finds the affected documents failed")
 
-// Finder runs lookups over read-only connections with a statement timeout. Its methods may be
-// called concurrently.
+// Finder runs lookups, the queries that find the documents affected by changed rows, over read-only
+// connections with a statement timeout. Its methods may be called concurrently.
 type Finder interface {
 	// AwaitVisible returns once these transactions are visible to other sessions. A lookup that
 	// runs earlier may miss documents.

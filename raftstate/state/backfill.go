@@ -19,11 +19,12 @@ const (
 	// maxBackfillData bounds the size of a backfill in the log and in snapshots. Like every
 	// condition that rejects a command, it must be the same in every release.
 	maxBackfillData = 64 << 10
-	// BackfillsSince is the first Level at which a node can read commands about backfills.
+	// BackfillsSince is the lowest feature level (see Level) at which a node can decode Raft
+	// commands about backfills.
 	BackfillsSince = 1
-	// DependenciesSince is the first Level at which a node follows the dependencies of stores. An
-	// older leader would drop them from the store records, and would wait for rules for the tables
-	// that only stores need.
+	// DependenciesSince is the lowest feature level (see Level) at which a node tracks changes in
+	// all tables that a store's query reads. An older leader would drop these dependencies from the
+	// store records, and would wait for the config file to list the tables that only stores need.
 	DependenciesSince = 3
 	// Level is this release's feature level. A node stops permanently at an unknown command, so a
 	// command is proposed only if every member has the level that it requires. The release that
@@ -31,7 +32,8 @@ const (
 	Level = DependenciesSince
 )
 
-// StoreBackfill creates, updates or deletes one backfill, and closes gaps atomically.
+// StoreBackfill is the Raft command that creates, updates or deletes one backfill, and atomically
+// removes the gaps (missed changes) that are now repaired.
 type StoreBackfill struct {
 	Pipeline string
 	ID       uint64 // 0 creates a backfill with the next ID
@@ -57,8 +59,8 @@ func (s *State) applyStoreBackfill(c StoreBackfill) (Record, error) {
 		return r, fmt.Errorf("the backfill's state is too large (%d bytes, at most %d); if you used --where, shorten the condition: %w",
 			len(c.Data), maxBackfillData, errRejected)
 	case c.ID == 0:
-		// Increment even if only gaps are closed: a nonzero value shows that the log has held a
-		// backfill command.
+		// Increment even if the command creates no backfill and only removes repaired gaps: a
+		// nonzero value shows that the log has held a backfill command.
 		s.lastBackfill++
 		if c.Data != "" {
 			r.Backfills = append(slices.Clip(r.Backfills), Backfill{ID: s.lastBackfill, Revision: 1, Data: c.Data})

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// PausesSince is the first Level at which a node obeys a pause. An older node stores the pause, but
-// would still run the pipeline if it became the leader.
+// PausesSince is the lowest feature level (see Level) at which a node keeps a paused pipeline
+// stopped. An older node stores the pause, but would still run the pipeline if it became the
+// leader.
 const PausesSince = 2
 
 // Bucket is a typed key-value map in the replicated state.
 //
 // A node stops permanently at an unknown Raft command, so buckets have no command of their own.
-// They reuse Name, which every release can decode. A value is stored as the delay patterns of a
-// fictitious member whose ID is the bucket's prefix followed by the key. No node has such an ID,
-// and the patterns match no topic, because a topic name is never empty and never contains a space.
-// Only this file depends on that encoding.
+// They reuse Name, the command that registers a member's delay rules, which every release can
+// decode. A value is stored as the delay rules of a fictitious member whose ID is the bucket's
+// prefix followed by the key. No node has such an ID, and the rules match no topic, because a topic
+// name is never empty and never contains a space. Only this file depends on that encoding.
 type Bucket[T any] struct {
 	prefix string
 	encode func(T) []DelayRule // returns nil for the zero value
@@ -70,7 +71,8 @@ func Topics() Bucket[[]string] {
 	return listBucket("topics/", func(text string) DelayRule { return DelayRule{Topics: text} }, func(n DelayRule) string { return n.Topics })
 }
 
-// Stores holds the record of each store.
+// Stores holds the encoded state of each store (a query and the index or cache kept equal to it),
+// by store name.
 func Stores() Bucket[string] { return textBucket("stores/") }
 
 // Ownership holds the installation's id, and which stores may take over another owner's target.
@@ -94,7 +96,8 @@ func DeletePipelineCommands(pipeline string) []Name {
 	return []Name{Pauses().Put(pipeline, time.Time{}), Topics().Put(pipeline, nil), SlotOverflowTimes().Put(pipeline, nil)}
 }
 
-// listBucket returns a bucket of slices that stores one DelayRule per element.
+// listBucket returns a bucket of slices that encodes each element as one DelayRule, the only type
+// that a Bucket can store.
 func listBucket[E any](prefix string, encode func(E) DelayRule, decode func(DelayRule) E) Bucket[[]E] {
 	return Bucket[[]E]{
 		prefix: prefix,
@@ -110,7 +113,8 @@ func mapSlice[From, To any](list []From, convert func(From) To) (converted []To)
 	return converted
 }
 
-// encodeTime stores a time as a delay: the nanoseconds since 1970.
+// encodeTime packs a time into a DelayRule, the only type that a Bucket can store. The Delay is the
+// nanoseconds since 1970.
 func encodeTime(at time.Time) DelayRule { return DelayRule{Delay: time.Duration(at.UnixNano())} }
 
 func decodeTime(n DelayRule) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }

@@ -60,20 +60,23 @@ type Commit struct {
 	Intact   source.Position
 }
 
-// Raise increases the upper limit of a pipeline's reserved sequence numbers.
+// Raise is the command that increases the upper limit of the message sequence numbers that a
+// pipeline has reserved.
 type Raise struct {
 	Pipeline string
 	Epoch    uint64
 	Ceiling  int64
 }
 
-// Declare records that a pipeline's database setup is about to start.
+// Declare is the command that records that a pipeline is about to set up its database, for example
+// to create a replication slot.
 type Declare struct {
 	Pipeline string
 	Epoch    uint64
 }
 
-// Cover replaces a pipeline's list of captured tables, and adds gaps.
+// Cover is the command that replaces a pipeline's list of captured tables, and adds gaps (ranges of
+// missed changes).
 type Cover struct {
 	Pipeline string
 	Epoch    uint64
@@ -81,9 +84,9 @@ type Cover struct {
 	Gaps     []source.Gap
 }
 
-// Skip abandons the changes between a pipeline's position and Position, and records a gap for each
-// covered table. An empty Position means that the source must be prepared again; the gaps then end
-// at the first committed position.
+// Skip abandons the changes between a pipeline's position and Position, and records them as a gap
+// (missed changes) for each captured table. An empty Position means that the source must be
+// prepared again; the gaps then end at the first committed position.
 type Skip struct {
 	Pipeline string
 	Epoch    uint64
@@ -98,21 +101,23 @@ type Drop struct {
 	Epoch    uint64
 }
 
-// Use records that messages of a topic are about to carry a delay.
+// Use is the command that registers a topic for delayed redelivery, before the first message with
+// that delay is published.
 type Use struct {
 	Pipeline string
 	Epoch    uint64
 	Pair     kafkasync.Pair
 }
 
-// Name replaces a member's registered delay patterns. An empty list deletes the member's entry.
+// Name is the command that replaces a member's delay rules (which topics get delayed redelivery,
+// and after how long). An empty list deletes the member's entry.
 type Name struct {
 	Member     string
 	DelayRules []DelayRule // sorted, without duplicates
 }
 
-// Release removes a pair of topic and delay that is not in use any more. It fails if the state has
-// changed since the revision that its proposer read.
+// Release is the command that unregisters a topic from delayed redelivery with a given delay. It
+// fails if the state has changed since the revision that its proposer read.
 type Release struct {
 	Topic    string
 	Delay    time.Duration

@@ -7,17 +7,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxGaps bounds the gaps that are stored for one table. Above it the two oldest are merged into
-// one that spans both: an operator or a backfill closes gaps, and the state must stay small
-// meanwhile.
+// maxGaps bounds the gaps (ranges of missed changes) that are stored for one table. Above it the
+// two oldest are merged into one that spans both: an operator or a backfill closes gaps, and the
+// state must stay small meanwhile.
 const maxGaps = 16
 
-// addGap returns gaps with more added. Duplicates are ignored, because a run that stopped before
-// learning that its gap was stored proposes the gap again. A gap with an empty From replaces all
-// earlier gaps of its table, because it spans them.
+// addGap adds more to a list of gaps (ranges of missed changes), and returns the list. Duplicates
+// are ignored, because a run that stopped before learning that its gap was stored proposes the gap
+// again. A gap with an empty From replaces all earlier gaps of its table, because it spans them.
 func addGap(gaps []source.Gap, more ...source.Gap) []source.Gap {
 	all := slices.Clone(gaps) // readers share the slice, so copy it
-	// Index the gaps by table: one loss can add gaps for 10,000 tables at once.
+	// Index the gaps by table: one loss of WAL or binlog can add gaps (missed changes) for 10,000
+	// tables at once.
 	byTable := map[string][]int{}
 	for i := range all {
 		byTable[all[i].Table] = append(byTable[all[i].Table], i)
@@ -52,16 +53,16 @@ func addGap(gaps []source.Gap, more ...source.Gap) []source.Gap {
 	return kept
 }
 
-// replaceCapturedTables replaces the list of captured tables. Gaps of a table that is no longer
-// captured are dropped: if the table is captured again later, it gets one gap for everything before
-// that. If the ID of a table is now captured under a new name, the table was renamed, and its gaps
-// move to that name.
+// replaceCapturedTables replaces the list of captured tables. Gaps (missed changes) of a table that
+// is no longer captured are dropped: if the table is captured again later, it gets one gap for
+// everything before that. If the ID of a table is now captured under a new name, the table was
+// renamed, and its gaps move to that name.
 func (r *Record) replaceCapturedTables(covered []source.Coverage) {
 	before := make(map[string]bool, len(r.Covered))
 	for _, was := range r.Covered {
 		before[was.Table] = true
 	}
-	// now is the set of covered names. renamed maps a table ID to its new name.
+	// now is the set of the captured tables' names. renamed maps a table ID to its new name.
 	now, renamed := make(map[string]bool, len(covered)), map[string]string{}
 	for _, is := range covered {
 		now[is.Table] = true
@@ -69,8 +70,8 @@ func (r *Record) replaceCapturedTables(covered []source.Coverage) {
 			renamed[is.ID] = is.Table
 		}
 	}
-	// names maps each name that is no longer covered to the table's new name, or to "" if the table
-	// is not covered at all.
+	// names maps each table name that is no longer captured to the table's new name, or to "" if
+	// the table is not captured under any name.
 	names := map[string]string{}
 	for _, was := range r.Covered {
 		if !now[was.Table] {
@@ -92,9 +93,10 @@ func (r *Record) replaceCapturedTables(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// recordSkippedAsGaps turns the range of skipped changes into gaps, now that its end is known: one
-// for each table that is being captured. A table whose capture is interrupted gets its gap when
-// capture resumes. While no captured tables are stored, the range stays open.
+// recordSkippedAsGaps turns a skipped range of the WAL or binlog into gaps (missed changes that
+// need a backfill), now that its end is known: one for each table that is being captured. A table
+// whose capture is interrupted gets its gap when capture resumes. While no captured tables are
+// stored, the range stays open.
 func (r *Record) recordSkippedAsGaps() {
 	if r.lost == nil || len(r.Covered) == 0 {
 		return
@@ -111,8 +113,8 @@ func (r *Record) recordSkippedAsGaps() {
 	r.lost = nil
 }
 
-// HasSkippedChanges reports whether there are skipped changes that have not been recorded as gaps
-// yet.
+// HasSkippedChanges reports whether a range of the WAL or binlog was skipped, and is not yet
+// recorded as a gap (missed changes) for each table.
 func (r *Record) HasSkippedChanges() bool { return r.lost != nil }
 
 func isDropped(c source.Coverage) bool {
@@ -120,8 +122,8 @@ func isDropped(c source.Coverage) bool {
 	return dropped
 }
 
-// gapsOfExistingTables returns all gaps, including open ones. It omits those of dropped tables,
-// which can never be closed.
+// gapsOfExistingTables returns all ranges of missed changes, including those whose end is not known
+// yet. It omits those of dropped tables, which no backfill can repair.
 func (r *Record) gapsOfExistingTables() []source.Gap {
 	dropped := map[string]bool{}
 	for _, c := range r.Covered {
@@ -132,7 +134,7 @@ func (r *Record) gapsOfExistingTables() []source.Gap {
 	return slices.DeleteFunc(slices.Concat(r.gaps, r.openGaps()), func(g source.Gap) bool { return dropped[g.Table] })
 }
 
-// openGaps returns the gaps whose end is not known yet.
+// openGaps returns the ranges of missed changes whose end is not known yet.
 func (r *Record) openGaps() []source.Gap {
 	var open []source.Gap
 	for _, c := range r.Covered {

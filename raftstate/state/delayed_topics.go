@@ -17,8 +17,8 @@ import (
 // condition that rejects a command, it must be the same in every release.
 const maxPartitions = 100_000
 
-// DelayRule is a delay pattern: it matches the delayed topics that have its delay and a matching
-// name.
+// DelayRule is a topic glob with a delay: messages of the matching topics are redelivered after
+// that delay.
 type DelayRule struct {
 	Topics string // glob: * matches any text, ? one character
 	Delay  time.Duration
@@ -69,7 +69,7 @@ func validateDelayedTopic(p kafkasync.Pair) error {
 	return nil
 }
 
-// setDelayRules replaces one member's delay patterns.
+// setDelayRules replaces one member's delay rules (topic glob and delay).
 func (s *State) setDelayRules(c Name) (Record, error) {
 	if slices.Equal(s.rulesByMember[c.Member], c.DelayRules) {
 		return Record{}, nil
@@ -84,7 +84,7 @@ func (s *State) setDelayRules(c Name) (Record, error) {
 }
 
 // releaseDelayedTopic removes a pair of topic and delay if the state is still at the revision that
-// the proposer read. The proposer checks that no member's patterns match the pair. If the state
+// the proposer read. The proposer checks that no member's delay rules match the pair. If the state
 // machine checked that, a later release could never change how globs match.
 func (s *State) releaseDelayedTopic(c Release) (Record, error) {
 	at, found := s.findDelayedTopic(c.Topic, c.Delay)

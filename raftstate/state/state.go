@@ -27,8 +27,8 @@ var (
 	// ErrFenced refuses a command if another lease of the pipeline has been granted
 	// since, or if a commit is not newer than the last one of its lease.
 	ErrFenced = errors.New("the pipeline's lease was superseded by a newer lease")
-	// ErrChanged rejects a Release if the pairs or delay patterns have changed since its proposer
-	// read them.
+	// ErrChanged rejects a Release command if the delayed topics or delay rules have changed since
+	// its proposer read them.
 	ErrChanged = errors.New("the cluster's delay settings were changed concurrently")
 	// ErrBackfillChanged rejects a StoreBackfill if the backfill was changed or deleted since its
 	// proposer read it.
@@ -45,7 +45,7 @@ type State struct {
 	pipelines     map[string]Record
 	pairs         []kafkasync.Pair       // in use, by topic and delay
 	rulesByMember map[string][]DelayRule // delay patterns by member; never an empty list
-	revision      uint64                 // incremented by every change of pairs or named
+	revision      uint64                 // incremented by every change of pairs or rulesByMember
 	lastBackfill  uint64                 // ID of the newest backfill of any pipeline
 }
 
@@ -65,7 +65,7 @@ type Record struct {
 }
 
 // skippedRange is the start and cause of a range of skipped changes. The range ends at the
-// pipeline's next position, and is then recorded as gaps.
+// pipeline's next position, and is then recorded as a gap (missed changes) for each table.
 type skippedRange struct {
 	from  source.Position
 	cause string
@@ -125,11 +125,11 @@ func (s *State) ClusterID() string { return s.clusterID }
 // modify the slice.
 func (s *State) DelayedTopics() []kafkasync.Pair { return s.pairs }
 
-// DelayRules returns each member's delay patterns. The caller must not modify the map, which Apply
+// DelayRules returns each member's delay rules. The caller must not modify the map, which Apply
 // updates in place.
 func (s *State) DelayRules() map[string][]DelayRule { return s.rulesByMember }
 
-// Revision returns a counter that every change of the delayed topics or delay patterns increments.
+// Revision returns a counter that every change of the delayed topics or delay rules increments.
 func (s *State) Revision() uint64 { return s.revision }
 
 // HasSeenBackfill reports whether a command about backfills was ever applied.

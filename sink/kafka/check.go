@@ -20,11 +20,12 @@ import (
 
 const (
 	checkReach = 10 * time.Second
-	// refusedReach is enough time for librdkafka to report that no broker listens.
+	// refusedReach is how long librdkafka needs at most to report that every broker address refuses
+	// connections.
 	refusedReach = time.Second
 )
 
-// Topic holds what the table rules require of a topic.
+// Topic holds what the config file's table rules require of a Kafka topic, for Check to verify.
 type Topic struct {
 	Name       string
 	Delay      time.Duration // the longest delay of its rules; 0 if none

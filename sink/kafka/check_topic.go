@@ -68,8 +68,8 @@ func (s *Sink) checkUncleanElection(t Topic, settings map[string]string) []kafka
 const noTruncates = "the pipeline would stop at the first TRUNCATE, because a truncate message has no key and a compacted topic rejects " +
 	"messages without a key"
 
-// checkCompaction checks whether the topic's cleanup.policy fits its delay
-// messages, tombstones and truncates.
+// checkCompaction checks whether the topic's cleanup.policy fits its delayed redeliveries,
+// tombstones and truncates.
 func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.Finding {
 	policy := settings[cleanupPolicy]
 	compacted := strings.Contains(policy, "compact")
@@ -108,8 +108,8 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 	return append(all, found)
 }
 
-// checkTimestampType checks that the topic uses broker timestamps, from which the delayer counts
-// the delay.
+// checkTimestampType checks that the topic uses broker timestamps, from which the delay of a
+// redelivered message is measured.
 func (s *Sink) checkTimestampType(t Topic, settings map[string]string) []kafkasync.Finding {
 	if t.Delay == 0 || settings[timestampType] == "LogAppendTime" {
 		return nil
@@ -164,8 +164,8 @@ func (s *Sink) alterCommand(name, setting string) string {
 	return fmt.Sprintf("%s --alter --topic %s --add-config %s", s.cfg.toolCommand("kafka-configs.sh"), name, setting)
 }
 
-// retentionMargin is the minimum by which a topic's retention should exceed its delay. It is the
-// length of an outage that the delayer should survive.
+// retentionMargin is the minimum by which a topic's retention should exceed its delay. Delayed
+// redelivery can be down for that long without losing a message.
 const retentionMargin = 24 * time.Hour
 
 // checkRetention checks whether the topic still has a record when its delay has passed.
@@ -175,7 +175,8 @@ func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDe
 	}
 	found := s.checkRetentionTime(t, settings)
 	if found != nil && found.Severity == kafkasync.SeverityError {
-		// It already explains the missing records, so retention.bytes is not checked.
+		// A problem with retention.ms already explains the missing records, so retention.bytes is
+		// not checked.
 		return []kafkasync.Finding{*found}
 	}
 	var findings []kafkasync.Finding
@@ -252,10 +253,11 @@ func (s *Sink) countTrimmed(ctx context.Context, t Topic, described ck.TopicDesc
 		}
 	}
 	begin, young, end := offsets[0], offsets[1], offsets[2]
-	// 0 if invalid, so hardly any partition counts.
+	// An invalid setting parses as 0, and then hardly any partition counts as trimmed.
 	largest, _ := strconv.ParseInt(settings["max.message.bytes"], 10, 64)
-	// retention.bytes leaves at least limit bytes in a partition, which is at least full records. A
-	// partition with fewer was trimmed manually, or by retention.ms during a long idle period.
+	// retention.bytes leaves at least limit bytes in a partition, so full is the fewest records
+	// that it can leave. A partition with fewer was trimmed manually, or by retention.ms during a
+	// long idle period.
 	full := (limit-1)/max(1, largest) + 1
 	count := 0
 	for p := range begin {

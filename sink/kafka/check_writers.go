@@ -17,9 +17,9 @@ import (
 // lastRecords is how many records of a topic CheckWriters reads.
 const lastRecords = 100
 
-// CheckWriters returns a K09 warning for each pipeline from another config file that wrote any of
-// the topics' latest messages. It checks only topics with Pipelines. It skips what it cannot read
-// within 10 s, because publishing does not require the Read ACL.
+// CheckWriters returns a warning (finding K09) for each pipeline from another config file that
+// wrote any of the topics' latest messages. It checks only topics whose Pipelines field is set. It
+// skips what it cannot read within 10 s, because publishing does not require the Read ACL.
 func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkReach)
 	defer cancel()

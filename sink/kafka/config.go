@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// The defaults of Topics.
+// The default settings for the topics that kafkasync creates.
 const (
 	DefaultPartitions  = 12
 	DefaultReplication = -1

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// outage is how long the delayer may be down without losing a delay message. The retention of new
-// topics allows for it.
+// outage is how long the delayer, which redelivers messages after a delay, may be down without
+// losing one. The retention of new topics allows for it.
 const outage = 7 * 24 * time.Hour
 
 // Settings of topics.

@@ -37,7 +37,7 @@ func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, e
 	brokers := rdkafka.Offsets{Admin: s.admin, KeepLeaderless: true}
 	// Fetch the IDs before the end offsets. If a topic is recreated in between, the result has the
 	// old ID with the new offsets, and the next call detects the new ID. The reverse order would
-	// pair the new ID with the old offsets, and the delayer would skip the new topic's first
+	// pair the new ID with the old offsets, and delayed redelivery would skip the new topic's first
 	// records.
 	partitions, err := brokers.Partitions(ctx, names)
 	if err != nil {

@@ -220,7 +220,8 @@ func (s *Sink) noResponseFault(silent time.Duration) error {
 	}
 }
 
-// truncateFix returns the fix for truncates on a compacted topic.
+// truncateFix returns the advice for an operator whose compacted topic cannot take TRUNCATE
+// messages.
 func (s *Sink) truncateFix(topic string) string {
 	return "set truncate: skip in the table rule, or run: " + s.alterCommand(topic, cleanupPolicy+"=delete")
 }

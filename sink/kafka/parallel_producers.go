@@ -19,11 +19,12 @@ import (
 // producer, and Publish returns only after all producers have their acknowledgements.
 const (
 	laneCount = 5
-	// minSpreadPartitions is the number of partitions from which a batch is worth spreading.
+	// minSpreadPartitions is the fewest partitions for which a batch is sent through several
+	// producers in parallel.
 	minSpreadPartitions = 3
 	// maxSpreadMessages keeps bulk changes on the main producer, where they cost less CPU.
 	maxSpreadMessages = 256
-	// laneRetryDelay is the pause after a lane has failed to connect.
+	// laneRetryDelay is the pause after an additional producer (lane) has failed to connect.
 	laneRetryDelay = time.Minute
 )
 
@@ -36,7 +37,7 @@ type lanes struct {
 	watchers  sync.WaitGroup
 }
 
-// laneTopic holds each lane's handle of a topic.
+// laneTopic holds a topic's librdkafka handle for each additional producer (lane).
 type laneTopic struct {
 	handles    []*rdkafka.Topic
 	partitions int32 // known to all lanes
@@ -49,8 +50,9 @@ type spreadPartition struct {
 	messages []*kafkasync.Message
 }
 
-// partitionsForParallelSend groups a batch by partition, or returns nil if the batch is not to be
-// spread. Only changes are spread: the latency of backfill and delay messages does not matter.
+// partitionsForParallelSend groups a batch by partition, or returns nil if the main producer should
+// send the whole batch. Only live changes are sent in parallel: the latency of backfills and
+// delayed redeliveries does not matter.
 func (s *Sink) partitionsForParallelSend(msgs []kafkasync.Message) (partitions []spreadPartition) {
 	if len(msgs) < minSpreadPartitions || len(msgs) > maxSpreadMessages {
 		return nil
@@ -170,7 +172,8 @@ func (s *Sink) publishInParallel(ctx context.Context, l *lanes, partitions []spr
 	return s.awaitInFlightBelow(ctx, 0)
 }
 
-// close frees the producers. The window must be closed.
+// close frees the producers. The Sink's in-flight window must be closed first, which stops the
+// goroutines that poll them.
 func (l *lanes) close() {
 	for _, p := range l.producers {
 		p.Interrupt()

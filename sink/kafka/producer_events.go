@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// pollProducerEvents polls librdkafka for delivery reports, errors and log lines until the window
-// is closed.
+// pollProducerEvents polls librdkafka for delivery reports, errors and log lines until the Sink
+// closes w, its counter of in-flight bytes.
 func pollProducerEvents(p *rdkafka.Producer, w *window, log *slog.Logger, appended func(time.Time)) {
 	forwarder := logForwarder{log: log}
 	for !w.closed.Load() {
@@ -64,12 +64,13 @@ const (
 	cacheTag = "METADATAUPDATE"
 	// pidTag is the log facility for acquiring the idempotent producer's ID.
 	pidTag = "GETPID"
-	// pidGrace is how long pidTag lines may continue before they are logged as warnings. It is also
-	// the silence after which that period restarts.
+	// pidGrace is how long librdkafka's log lines about acquiring a producer ID may continue before
+	// they count as warnings. After a silence of the same length, the grace period restarts.
 	pidGrace = 10 * time.Second
 )
 
-// logForwarder writes librdkafka's log lines to the logger. The watcher owns it.
+// logForwarder writes librdkafka's log lines to the logger. Only the goroutine in
+// pollProducerEvents uses it.
 type logForwarder struct {
 	log                 *slog.Logger
 	pidFirst, pidLatest time.Time

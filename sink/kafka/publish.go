@@ -17,7 +17,7 @@ import (
 const stallAfter = time.Second
 
 // flushFor limits each Flush, which cannot be canceled. It is thus also how long Publish may take
-// to notice that its context has ended or that the window has room.
+// to notice that its context has ended or that the bytes in flight have dropped below the limit.
 const flushFor = 10 * time.Millisecond
 
 // Publish returns nil once all in-sync replicas have every message. When ctx ends, it returns ctx's
@@ -95,15 +95,15 @@ func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m 
 	return nil
 }
 
-// send adds one record to the batch, once the window has room for it.
+// send adds one record to the batch, once the limit on in-flight bytes has room for it.
 func (s *Sink) send(ctx context.Context, topic *rdkafka.Topic, partition int32, m *kafkasync.Message) error {
 	charge := inFlightBytes(m)
 	if held := s.window.held.Load() + s.batch.cost; held > 0 && held+charge > s.bound {
 		if err := s.produceBatch(ctx); err != nil {
 			return err
 		}
-		// Wait until half the window is free, to avoid waking at every report to send one record. A
-		// record larger than the bound waits for an empty window.
+		// Wait until half of the in-flight limit is free, to avoid waking at every delivery report
+		// to send one record. A record larger than the limit waits until nothing is in flight.
 		if err := s.awaitInFlightBelow(ctx, max(0, min(s.bound/2, s.bound-charge))); err != nil {
 			return err
 		}
@@ -124,8 +124,8 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 			return fmt.Errorf("publishing: %w", context.Cause(ctx))
 		}
 		alone := s.window.held.Load() == 0
-		// Add before Produce, because the watcher may subtract a record's cost before Produce
-		// returns.
+		// Count the bytes as in flight before Produce, because the goroutine that polls delivery
+		// reports may subtract them before Produce returns.
 		s.window.held.Add(b.cost)
 		n, err := b.producer.Produce(&b.records, taken)
 		taken += n
@@ -147,7 +147,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		if !rdkafka.IsCode(err, ck.ErrQueueFull) || alone && n == 0 {
 			return s.produceFault(err, b.messages[taken])
 		}
-		// librdkafka's queue has its own limits: see Config.producer.
+		// librdkafka's queue has its own limits: see Config.producerProperties.
 		if err := s.awaitInFlightBelow(ctx, held/2); err != nil {
 			return err
 		}
@@ -161,8 +161,8 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
 	w := s.window
 	for {
-		// Read this before the failure: after a log truncation, an acknowledgement is also a
-		// failure.
+		// Read the in-flight bytes before checking for a failure: the acknowledgement that frees
+		// them may also have revealed a truncated Kafka log, which is a failure.
 		free := w.held.Load() <= low
 		if err := w.failure(); err != nil {
 			return err
@@ -174,8 +174,9 @@ func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("waiting for Kafka's acknowledgements: %w", context.Cause(ctx))
 		}
-		// If Flush returns true, the watcher has polled all reports, and signals wake once it has
-		// counted them. But an additional producer may still be waiting for Kafka.
+		// If Flush returns true, the polling goroutine has received all delivery reports, and
+		// signals wake once it has counted them. But an additional producer may still be waiting
+		// for Kafka.
 		if s.producer.Flush(flushFor) {
 			select {
 			case <-w.wake:
@@ -190,7 +191,8 @@ func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
 }
 
 // checkStall calls Notify with the reason if Kafka has acknowledged nothing for stallAfter. It
-// returns an error instead if the client's files have changed, because a new client may succeed.
+// returns an error instead if the client's certificate or key files have changed, because a new
+// client may succeed.
 func (s *Sink) checkStall(now time.Time) error {
 	if acked := s.window.acked.Load(); acked != s.stall.acked {
 		s.stall.acked, s.stall.since = acked, now
@@ -210,7 +212,7 @@ func (s *Sink) checkStall(now time.Time) error {
 	return nil
 }
 
-// endStall calls Notify with nil if its last call had a reason.
+// endStall calls Notify with nil if a stall was reported, to signal that the stall is over.
 func (s *Sink) endStall() {
 	if !s.stall.notified.IsZero() {
 		s.stall.notified = time.Time{}

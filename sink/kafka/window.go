@@ -13,7 +13,8 @@ import (
 // its share of a request, and allocator overhead. BenchmarkRecordOverhead measures it.
 const recordOverhead = 1100
 
-// window counts the bytes in flight to Kafka: Publish adds to them, the watcher subtracts.
+// window counts the bytes in flight to Kafka: Publish adds to them, and the goroutine that polls
+// delivery reports subtracts.
 type window struct {
 	held  atomic.Int64 // bytes in flight
 	acked atomic.Int64 // records acknowledged so far

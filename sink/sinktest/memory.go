@@ -48,8 +48,8 @@ type partitionKey struct {
 	partition int32
 }
 
-// FailAt returns a function for Memory.Before: the call with the given number
-// stores accept messages and then fails with ErrScripted. Every other call succeeds.
+// FailAt returns a hook for Memory.Before: Publish call number `call` stores its first `accept`
+// messages and then fails with ErrScripted. Every other call succeeds.
 func FailAt(call, accept int) func(context.Context, int, []kafkasync.Message) (int, error) {
 	return func(_ context.Context, c int, _ []kafkasync.Message) (int, error) {
 		if c == call {
@@ -156,7 +156,7 @@ type MemorySink struct {
 	broken error
 }
 
-// Publish stores the messages, or as many of them as the store's Before accepts.
+// Publish stores the messages, or as many of them as the hook Memory.Before accepts.
 func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if err := s.checkUsable(ctx); err != nil {
 		return err

@@ -21,7 +21,7 @@ const (
 // with connections to different servers.
 type VisibilityCheck[C Conn] func(context.Context, C) (Visibility, error)
 
-// Visibility says why commits are not visible yet. The zero Answer means that all of them are.
+// Visibility says why commits are not visible yet. The zero Visibility means that all of them are.
 type Visibility struct {
 	Running bool            // a transaction is in the WAL or binlog, but not yet visible
 	Lacked  []source.Commit // the commits that are unknown to the server
@@ -58,8 +58,8 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	}
 }
 
-// commitsCountAsLost reports whether all of the missing commits count as lost, for a wait that
-// started at began.
+// commitsCountAsLost reports whether all commits that the server lacks count as lost in a failover,
+// for a wait that started at began.
 func (l *Loader[C]) commitsCountAsLost(missing []source.Commit, began time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

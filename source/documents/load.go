@@ -87,7 +87,8 @@ type documents[C Conn] struct {
 
 	query    source.Query
 	maxBatch atomic.Int64 // keys per statement; less than maxKeys after a timeout
-	// admit checks a connection to the read replica. It is nil on the primary.
+	// admit fails unless a connection's read replica has caught up with the primary. It is nil on
+	// the primary.
 	admit func(context.Context, C) error
 }
 

@@ -49,7 +49,7 @@ type Conn interface {
 type Database[C Conn] struct {
 	// Connect connects to the primary that the checkpoint refers to, or to any primary for "".
 	Connect func(ctx context.Context, checkpoint source.Position) (C, error)
-	// Watch returns a Question that checks whether other sessions can see the commits, or nil if
+	// Watch returns a function that checks whether other sessions can see the commits, or nil if
 	// the server can check none of them.
 	Watch func(commits []source.Commit) VisibilityCheck[C]
 	// Explain adds the context that an operator needs to an error.

@@ -23,11 +23,12 @@ type Replica[C Conn] struct {
 	// replica reaches without further writes by the application.
 	Mark func(primary C, ctx context.Context) (source.Position, error)
 	// Replayed returns the position up to which a replica's sessions see all commits, and whether
-	// that position includes the mark.
+	// that position includes mark, the primary's position from Mark.
 	Replayed func(replica C, ctx context.Context, mark source.Position) (at source.Position, reached bool, err error)
 	// Contains reports whether a replica's position is in the primary's history.
 	Contains func(primary C, ctx context.Context, at source.Position) (bool, error)
-	// DivergedFix is the fix for a replica whose position is not in the primary's history.
+	// DivergedFix is the advice to the operator for a replica whose position is not in the
+	// primary's history.
 	DivergedFix string
 }
 
@@ -107,9 +108,9 @@ func isReplicaRejected(err error) bool {
 	return errors.Is(err, errBehind) || errors.Is(err, errDiverged)
 }
 
-// awaitReplayed returns nil once a replica's position lies between mark and the primary's
-// current position. A replica can also be ahead for a moment, because MySQL sends a transaction
-// before it commits.
+// awaitReplayed returns nil once a replica's position lies between mark, an earlier position of the
+// primary, and the primary's current position. A replica can also be ahead for a moment, because
+// MySQL sends a transaction before it commits.
 func (l *Loader[C]) awaitReplayed(ctx context.Context, replica C, mark source.Position) error {
 	for pause, began := 10*minPollInterval, time.Now(); ; pause = min(2*pause, maxPollInterval) {
 		at, reached, err := l.db.Replica.Replayed(replica, ctx, mark)
@@ -140,9 +141,9 @@ func (l *Loader[C]) awaitReplayed(ctx context.Context, replica C, mark source.Po
 	}
 }
 
-// withReplicaCheck returns do, preceded by the check of a replica's connection. The check precedes
-// every statement: a new connection may reach another replica, and a promotion keeps connections
-// open.
+// withReplicaCheck wraps do so that it first checks that the connection's read replica has caught
+// up. The check precedes every statement: a new connection may reach another replica, and a
+// promotion keeps connections open.
 func (d *documents[C]) withReplicaCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
 	if d.admit == nil {
 		return do
@@ -155,12 +156,13 @@ func (d *documents[C]) withReplicaCheck(do func(context.Context, *pooledConn[C])
 	}
 }
 
-// withPooledConn is Loader.withPooledConn with the check of a replica.
+// withPooledConn is like Loader.withPooledConn, but first checks that a read replica has caught up.
 func (d *documents[C]) withPooledConn(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
 	return d.Loader.withPooledConn(ctx, d.withReplicaCheck(do))
 }
 
-// withConnForKeys is Loader.withConnForKeys with the check of a replica.
+// withConnForKeys is like Loader.withConnForKeys, but first checks that a read replica has caught
+// up.
 func (d *documents[C]) withConnForKeys(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
 	return d.Loader.withConnForKeys(ctx, keys, d.withReplicaCheck(do))
 }

@@ -23,8 +23,8 @@ type Override struct {
 	Fix     string
 }
 
-// SessionDifferences implements source.Loader. It runs the query under each value, so it also sees
-// into views and functions.
+// SessionDifferences implements source.Loader. It runs the query with each value of a session
+// setting and compares the results, so it also detects effects inside views and functions.
 func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys []string) ([]source.SessionDifference, error) {
 	d := &documents[C]{Loader: l, query: q}
 	var overrides []Override

@@ -26,7 +26,8 @@ func InvalidQueryFault(q source.Query, at int, err error) error {
 	}
 }
 
-// Text is a query without its trailing semicolon, split at its /*ids*/ lists.
+// Text is a query without its trailing semicolon, split at the IN lists marked /*ids*/, into which
+// the loader inserts the keys to load.
 type Text struct {
 	SQL    string   // with the placeholder ids that the user wrote
 	pieces []string // the SQL around the /*ids*/ lists

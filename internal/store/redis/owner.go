@@ -8,10 +8,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// The owner field of the fill hash holds the fill's name, a space and the store.Owner as JSON. The
-// name is repeated because an earlier release starts a new fill without updating the field.
+// A Redis hash describes the store's newest fill (an initial load or reindex, and the updates after
+// it). Its field "owner" holds the fill's name, a space and the store.Owner as JSON. The name
+// exposes a stale owner: an earlier release starts a new fill without updating the field.
 
-// OwnerField returns the value of the owner field, or "" for no owner.
+// OwnerField returns the value for the hash field "owner": the fill's name and the owner as JSON,
+// or "" for no owner.
 func OwnerField(fill string, owner store.Owner) string {
 	if owner == (store.Owner{}) {
 		return ""
@@ -20,27 +22,30 @@ func OwnerField(fill string, owner store.Owner) string {
 	return fill + " " + string(text)
 }
 
-// RequireOwner is the prelude of a script that creates the fill ARGV[1] in the hash KEYS[1];
-// ARGV[mine] is the value of its owner field. It reports data loss if another owner has a fill of
-// the same name.
+// RequireOwner is the Lua prelude of a script that starts a fill (a load of all documents) named
+// ARGV[1] in the hash KEYS[1]. ARGV[mine] is the caller's OwnerField. If another owner has a fill
+// of the same name, the prelude returns "", which the caller treats as data loss.
 const RequireOwner = `
 local named, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if named == ARGV[1] and ARGV[mine] ~= '' and owner and owner ~= ARGV[mine] and owner:sub(1, #named) == named then return '' end
 `
 
-// claimScript sets the owner field to ARGV[2], if ARGV[1] is the current fill and has no owner.
+// claimScript sets the hash field "owner" to ARGV[2], if ARGV[1] names the current fill (index
+// generation) and that fill has no owner yet.
 const claimScript = `
 local fill, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if fill == ARGV[1] and (owner or ''):sub(1, #fill) ~= fill then redis.call('HSET', KEYS[1], 'owner', ARGV[2]) end
 return 0`
 
-// owners implements store.Owners on the hash of a fill.
+// owners implements store.Owners: it reads and sets which installation and store own the data, in
+// the Redis hash at key.
 type owners struct {
 	target *target
 	key    string
 }
 
-// Owners returns the store.Owners of a target that keeps its newest fill in the hash at key.
+// Owners returns a store.Owners that records which installation and store own a target's data. key
+// is the Redis hash that describes the target's newest fill (index generation).
 func (s *Server) Owners(key string) store.Owners { return owners{s.target, key} }
 
 // Claims implements store.Owners.

@@ -41,8 +41,8 @@ func (t *target) readValuesAndScores(ctx context.Context, ids []string, each fun
 		for i, id := range some {
 			keys[i], members = t.prefix+id, append(members, id)
 		}
-		// Read the bodies first, so that a document written between the two commands does not look
-		// like another program's.
+		// Read the bodies first, then the versions. In the other order, a document written in
+		// between would have a body but no version, as if another program had written it.
 		pipe := t.client.Pipeline()
 		bodies, scores := pipe.MGet(ctx, keys...), pipe.Do(ctx, members...)
 		if _, err := pipe.Exec(ctx); err != nil {

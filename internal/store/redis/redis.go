@@ -2,7 +2,8 @@
 //
 // A document is plain JSON at the key PREFIX + ID, so an application reads it with GET. The other
 // keys also begin with the prefix, so that one ACL pattern matches all keys, and deleting all keys
-// with the prefix also deletes the watermark (mark):
+// with the prefix also deletes the watermark (mark) that detects data loss. A fill is an initial
+// load or reindex, and the updates after it. The keys are:
 //
 //	PREFIXkafkasync:fill        hash: the newest fill's name, owner and mark, the write count,
 //	                            and the floor, below which all versions were deleted
@@ -54,7 +55,8 @@ const (
 // disableLogging stops the library from printing errors that it also returns.
 var disableLogging = sync.OnceFunc(logging.Disable) //nolint:gochecknoglobals // a global logger
 
-// target implements the parts of a store.Target.
+// target reads and writes a store's documents in Redis. It implements the interfaces in
+// store.Target.
 type target struct {
 	client *goredis.Client
 	prefix string
@@ -156,8 +158,8 @@ func checkID(id string) error {
 	return nil
 }
 
-// wrapWithFix wraps a client error with the operation and a fix for the operator. It returns nil
-// for nil.
+// wrapWithFix wraps a client error with the operation and a suggested remedy for the operator. It
+// returns nil for nil.
 func (t *target) wrapWithFix(doing string, err error) error {
 	if err == nil {
 		return nil

@@ -21,11 +21,11 @@ import (
 // Lua prints numbers with 14 digits, and a version has 16. So the scripts only compare numbers, and
 // store the original strings.
 
-// fillPrelude begins each script that works on a fill. KEYS begins with the fill hash and the
-// sorted set of versions, and ARGV[1] is the fill's name. If Redis has another fill, the script
-// returns that fill's name, or "" if there is none. It also returns "" if Redis has counted fewer
-// writes than the last ARGV: Redis has restarted from a snapshot, or has failed over to a lagging
-// replica.
+// fillPrelude begins each script that works on a fill (index generation). KEYS begins with the fill
+// hash and the sorted set of versions, and ARGV[1] is the fill's name. If Redis has another fill,
+// the script returns that fill's name, or "" if there is none. It also returns "" if Redis has
+// counted fewer writes than the last ARGV: Redis has restarted from a snapshot, or has failed over
+// to a lagging replica.
 const fillPrelude = `
 local fill, mark, floor, writes = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', 'floor', 'writes'))
 if fill ~= ARGV[1] then return fill or '' end
@@ -33,14 +33,15 @@ if (tonumber(writes) or 0) < tonumber(ARGV[#ARGV]) then return '' end
 floor = tonumber(floor) or -math.huge
 `
 
-// createScript makes ARGV[1] the current fill, with the owner ARGV[2], unless Redis has that fill
-// or a newer one.
+// createScript makes ARGV[1] the current fill (index generation), with the owner ARGV[2], unless
+// Redis has that fill or a newer one.
 const createScript = `local mine = 2` + RequireOwner + `
 if (named or '') < ARGV[1] then redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0', 'owner', ARGV[2]) end
 ` + fillPrelude + `return 0`
 
-// markScript returns 0 if the mark is below ARGV[2], and otherwise raises it to ARGV[3]. Marks are
-// compared as strings, because they may exceed the precision of a Lua number.
+// markScript returns 0 if the stored watermark is below ARGV[2], which means that Redis has lost
+// data. Otherwise it raises the watermark to ARGV[3]. Watermarks are compared as strings, because
+// they may exceed the precision of a Lua number.
 const markScript = fillPrelude + `
 local function below(a, b) return #a < #b or #a == #b and a < b end
 if not mark or below(mark, ARGV[2]) then return 0 end
@@ -49,8 +50,9 @@ return 1`
 
 // writeScript takes the tombstone TTL in seconds, followed by the ID, score and body of each
 // document; an empty body deletes the document. Then comes a string with a 'p' at the position of
-// each document whose vectors are pending. KEYS has each document's key and tombstone key, and then
-// the set of pending IDs. The script returns the new write count.
+// each document whose embeddings are still to be computed. KEYS has each document's key and
+// tombstone key, and then the set of IDs that await embeddings. The script returns the new write
+// count.
 const writeScript = fillPrelude + `
 local states, pending = ARGV[#ARGV - 1], KEYS[#KEYS]
 local tracked = string.find(states, 'p') or redis.call('EXISTS', pending) == 1
@@ -73,9 +75,9 @@ end
 return redis.call('HINCRBY', KEYS[1], 'writes', 1)`
 
 // deleteOlderScript takes a score and IDs, whose keys are in KEYS. It deletes the documents that
-// are still below the score, and returns how many others remain below it. The floor blocks older
-// writes without a tombstone for each document. The floor is set last, because a full Redis rejects
-// a script that adds data before it deletes any.
+// are still below the score, and returns how many others remain below it. It stores the score as
+// the floor, the lowest version that may still be written, so no tombstones are needed. The floor
+// is set last, because a full Redis rejects a script that adds data before it deletes any.
 const deleteOlderScript = fillPrelude + `
 for i = 3, #KEYS do
 	local stored = redis.call('ZSCORE', KEYS[2], ARGV[i])
@@ -113,14 +115,16 @@ const (
 func versionToScore(version int64) int64 { return version - 1<<53 }
 
 // writeCounter tracks the highest write count that Redis has returned to this process. It detects
-// small losses, which the mark misses because it is raised only once a minute.
+// small losses, which the stored watermark misses because the watermark is raised only once a
+// minute.
 type writeCounter struct {
 	mu     sync.Mutex
 	fill   string // the newest fill; its count may restart in an empty Redis
 	number int64
 }
 
-// recordAndGetMax records a write count, and returns the fill's highest count.
+// recordAndGetMax records a write count that Redis returned, and returns the highest count seen for
+// that fill (index generation).
 func (w *writeCounter) recordAndGetMax(fill string, number int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -144,7 +148,7 @@ func (t *target) runScript(ctx context.Context, doing, script, fill string, keys
 	if n, ok := result.(int64); ok {
 		return n, nil
 	}
-	// Newer fills have higher names.
+	// A fill (index generation) that began later has a name that sorts higher.
 	if other, _ := result.(string); other > fill {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -162,8 +166,8 @@ func (t *target) dataLostError() error {
 	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrLost)
 }
 
-// Create implements store.Marker. The new fill inherits the documents of the previous fill, which
-// can no longer write.
+// Create implements store.Marker. It starts a new fill (initial load or reindex). The existing
+// documents stay, but writes for the previous fill are rejected from now on.
 func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
 	_, err := t.runScript(ctx, "starting a reindex in", createScript, fill, nil, OwnerField(fill, owner))
 	return err

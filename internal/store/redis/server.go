@@ -30,6 +30,6 @@ func NewServer(cfg Config) (*Server, error) {
 // Try returns an error if Redis is unreachable, rejects writes, or may evict keys.
 func (s *Server) Try(ctx context.Context) error { return s.target.TryWrite(ctx, store.Document{}) }
 
-// WrapWithFix wraps a client error with a fix for the operator. doing is the operation, and
-// precedes "Redis at HOST" in the message. Explain returns nil for nil.
+// WrapWithFix wraps a client error with a suggested remedy for the operator. doing is the
+// operation, and precedes "Redis at HOST" in the message. WrapWithFix returns nil for nil.
 func (s *Server) WrapWithFix(doing string, err error) error { return s.target.wrapWithFix(doing, err) }

@@ -44,7 +44,8 @@ const MaxShards = 1024
 // defaultMaxLength takes about 26 MB if the entries hold numeric ids.
 const defaultMaxLength = 1_000_000
 
-// streams implements the parts of a store.Target.
+// streams appends a table's messages to Redis streams. It implements the interfaces in
+// store.Target.
 type streams struct {
 	cfg     Config
 	server  *redis.Server

@@ -10,9 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 )
 
-// The KEYS of each script are streams.keys. ARGV begins with the fill's name, the field that counts
-// this process's writes, and the minimum expected value of that field. A script returns the name of
-// the other fill if Redis has one, and "" if Redis has lost data.
+// The KEYS of each script are streams.keys. ARGV begins with the name of the fill (one generation
+// of the store's data), the field that counts this process's writes, and the minimum expected value
+// of that field. A script returns the name of the other fill if Redis has one, and "" if Redis has
+// lost data.
 
 // lossCheck is the script prelude that detects data loss. A fully trimmed stream still exists, so a
 // missing stream was deleted.
@@ -22,8 +23,9 @@ if fill ~= ARGV[1] then return fill or '' end
 if (tonumber(writes) or 0) < tonumber(ARGV[3]) or redis.call('EXISTS', unpack(KEYS)) < #KEYS then return '' end
 `
 
-// createScript makes ARGV[1] the current fill, unless Redis has that fill or a newer one. It
-// creates the streams through a temporary group, which adds no entry. ARGV[4] is the owner.
+// createScript makes ARGV[1] the current fill (generation of the store's data), unless Redis has
+// that fill or a newer one. It creates the streams through a temporary group, which adds no entry.
+// ARGV[4] is the owner.
 const createScript = `local mine = 4` + redis.RequireOwner + `
 if (named or '') < ARGV[1] then
 	for i = 2, #KEYS do
@@ -38,7 +40,8 @@ end
 local fill = redis.call('HGET', KEYS[1], 'name')
 return fill == ARGV[1] and 0 or fill`
 
-// markScript reports data loss if the mark is below ARGV[4], and otherwise raises it to ARGV[5].
+// markScript reports data loss if the stored watermark is below ARGV[4], and otherwise raises the
+// watermark to ARGV[5].
 const markScript = lossCheck + `
 if (tonumber(mark) or -1) < tonumber(ARGV[4]) then return '' end
 if tonumber(mark) < tonumber(ARGV[5]) then redis.call('HSET', KEYS[1], 'mark', ARGV[5]) end
@@ -95,8 +98,8 @@ func (s *streams) runScript(ctx context.Context, doing, script, fill string, arg
 	return 0, fmt.Errorf("checking %s: %w", where, store.ErrLost)
 }
 
-// Create implements store.Marker. Existing entries stay, and the previous fill can no longer
-// append.
+// Create implements store.Marker. It starts a new fill (generation of the store's data). Existing
+// stream entries stay, but appends for the previous fill are rejected from now on.
 func (s *streams) Create(ctx context.Context, fill string, owner store.Owner) error {
 	_, err := s.runScript(ctx, "creating the streams in", createScript, fill, redis.OwnerField(fill, owner))
 	return err
@@ -121,8 +124,8 @@ func (s *streams) Write(ctx context.Context, fill string, docs []store.Document)
 	return nil, err
 }
 
-// truncateWarningFor is how long Trim warns of a truncate: as long as the status shows a closed
-// gap.
+// truncateWarningFor is how long Trim warns that the source table was truncated. The status shows
+// repaired gaps (missed changes) for the same time.
 const truncateWarningFor = 24 * time.Hour
 
 // DeleteOlder implements store.Writer. No entry type can represent a truncate, so Trim warns the

@@ -168,8 +168,9 @@ func testOldFillCannotAffectNew(t *testing.T, old fill) {
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+2))
 	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 0, 3))
 
-	// A process with the old config file keeps writing. If both fills share one location, it may
-	// get errors, but not ErrLost, which would start yet another fill.
+	// A process with the old config file keeps writing to the old fill (index generation). If the
+	// old and the new fill share one location, that process may get errors, but not ErrLost, which
+	// would trigger yet another reindex.
 	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
 	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.CheckAndRaiseMark(t.Context(), old.name, 7, 8))
 	if errors.Is(err, store.ErrLost) || err != nil && f.Switch != nil {

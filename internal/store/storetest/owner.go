@@ -8,7 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// requireOwner checks the owner of the fill that applications see.
+// requireOwner checks the name and the owner of the live fill, the index generation that
+// applications read.
 func (f fill) requireOwner(t *testing.T, name string, owner store.Owner) {
 	t.Helper()
 	claims, err := f.Owners.Claims(t.Context())
@@ -26,7 +27,8 @@ func (f fill) serve(t *testing.T, name string) {
 	}
 }
 
-// testFirstOwnerIsKept begins with a fill without an owner, as an earlier release creates it.
+// testFirstOwnerIsKept checks that the first store to claim an index keeps it. The index begins
+// without an owner, as an earlier release creates it.
 func testFirstOwnerIsKept(t *testing.T, f fill) {
 	if f.Owners == nil {
 		return

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// The names of two fills. As with real names, the newer one sorts higher.
+// The names of two fills (index generations). As with real names, the newer one sorts higher.
 const (
 	older = "20261121-103000"
 	newer = "20261122-090000"
@@ -55,7 +55,8 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 	}
 }
 
-// fill is a fill of a target.
+// fill is the target under test, with the name of the index generation that a test reads and
+// writes.
 type fill struct {
 	store.Target
 	name string
@@ -92,8 +93,8 @@ func (f fill) write(t *testing.T, docs ...store.Document) {
 	}
 }
 
-// requireDocuments checks with all methods of the Reader that the fill has these documents, and no
-// others.
+// requireDocuments checks with all methods of the Reader that the target has these documents, and
+// no others.
 func (f fill) requireDocuments(t *testing.T, docs ...store.Document) {
 	t.Helper()
 	if f.Reader == nil {

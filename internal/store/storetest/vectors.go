@@ -72,5 +72,5 @@ func (f fill) requireVectors(t *testing.T, docs []store.Document, pending ...str
 	}
 }
 
-// NamedDocument returns a document with the field name.
+// NamedDocument returns a test document whose JSON body has a field called "name".
 func NamedDocument(id string, version int64) store.Document { return doc(id, version-base) }

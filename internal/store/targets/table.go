@@ -20,7 +20,8 @@ func All() []Kind {
 	return []Kind{searchEngineKind("opensearch"), searchEngineKind("elasticsearch"), postgresKind(), redisKind(), redstreamKind(), httpKind()}
 }
 
-// urlKey returns the required key url, which has one of two schemes.
+// urlKey describes the required config key "url", whose value must begin with the plain or the
+// secure scheme.
 func urlKey(example, plain, secure string) Key {
 	fix := "set the target's address, such as url: " + example
 	return Key{Name: "url", Required: true, Fix: fix, Check: func(path, value, _ string) (string, string) {
@@ -65,8 +66,8 @@ func searchEngineKind(name string) Kind {
 			if err != nil {
 				return Opened{}, err
 			}
-			// Place is the same for both engines, so a move from one to the other keeps the
-			// definition.
+			// Place is the same for Elasticsearch and OpenSearch, so a move from one to the other
+			// does not change the hash of the store's definition, which would force a reindex.
 			return Opened{Target: index.Target(), Place: "index " + c.Text("index"), Settings: index.Settings(), Booleans: index.Booleans()}, nil
 		},
 	}

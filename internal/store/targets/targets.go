@@ -18,14 +18,16 @@ import (
 type Kind struct {
 	Name string // the target's key in a store
 	Keys []Key  // the keys below Name
-	// Purpose describes the target in init's first question, and LocalURL is the URL that init
-	// offers; it may be empty.
+	// Purpose describes the target where `kafkasync init` asks which one to use. LocalURL is the
+	// URL that init suggests, and may be empty.
 	Purpose, LocalURL string
 	// IDsOnly is set if the target receives messages instead of documents. Its store has no query.
 	IDsOnly bool
-	// Vectors is set if the target's Reader is a store.VectorReader, which embed needs.
+	// Vectors is set if the target's Reader is a store.VectorReader, which the embed setting
+	// (vector embeddings) needs.
 	Vectors bool
-	// Exact is set if the target needs the values of source.Query.Exact.
+	// Exact is set if the target needs column values as lossless Postgres text instead of JSON: see
+	// source.Query.Exact.
 	Exact bool
 	// Namespace lists the keys that identify the documents on the server at url. Two stores must
 	// differ in url or in one of these keys. It is empty if stores may share a url.
@@ -33,7 +35,8 @@ type Kind struct {
 	// Template holds the lines that init writes below url, as a text/template. .Name is the name of
 	// the store.
 	Template string
-	// Destination completes "The documents appear ...", as a template like Template.
+	// Destination is a text/template that completes the sentence "The documents appear ..." of
+	// `kafkasync init`. .Name is the name of the store.
 	Destination string
 	// Settings returns the text of the settings file that init writes. It is nil if the target has
 	// no such file.
@@ -45,13 +48,14 @@ type Kind struct {
 	Open func(cfg Config, storeName string) (Opened, error)
 }
 
-// Vector is a field under embed, with the dimensions that its provider returns.
+// Vector is an embedding field from the store's embed setting, with the number of dimensions that
+// its provider returns.
 type Vector struct {
 	Name       string
 	Dimensions int
 }
 
-// Type is the type of a key's value.
+// Type is the type of a config key's value.
 type Type int
 
 // The types of values.
@@ -75,7 +79,8 @@ type Key struct {
 	Check func(path, value, quoted string) (what, fix string)
 }
 
-// Opened is a target with its contribution to the store's definition.
+// Opened is a target that is ready to use, with the values that identify it in the store's
+// definition. A change of the definition reindexes the store.
 type Opened struct {
 	Target store.Target
 	// Place names the target without address and credentials. Place and Settings are part of the
@@ -118,7 +123,8 @@ type Config struct {
 
 	// Columns returns the columns of the store's query. The worker sets it for Kind.Open.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
-	// Vectors are the fields under embed. The worker sets them too.
+	// Vectors names the embedding fields from the store's embed setting. The worker sets it for
+	// Kind.Open.
 	Vectors []string `json:"-"`
 	// Keys formats and parses the IDs of documents. The worker sets it for Kind.Open.
 	Keys source.KeyCodec `json:"-"`

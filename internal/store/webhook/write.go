@@ -19,8 +19,8 @@ const (
 	maxBytes     = 900_000
 )
 
-// request is the body of a request. Exactly one of its last three fields is set. Try is a separate
-// field, so that a receiver that does not implement it stores nothing.
+// request is the body of a request. Exactly one of its last three fields is set. A dry-run document
+// has its own field, Try, so that a receiver without support for dry runs stores nothing.
 type request struct {
 	Store       string  `json:"store"`
 	Fill        string  `json:"fill,omitzero"`
@@ -132,8 +132,8 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 	reasons, err := r.post(ctx, body.Bytes())
 	sent := slices.Concat(req.Write, req.Try)
 	for id := range reasons {
-		// The receiver formats IDs differently, so the document that it meant to reject would count
-		// as stored.
+		// A rejected ID that was not sent means that the receiver formats IDs differently. Fail, or
+		// the document that the receiver meant to reject would count as stored.
 		if !slices.ContainsFunc(sent, func(e entry) bool { return e.ID == id }) {
 			return nil, r.protocolError(fmt.Sprintf("rejects the document %q, but the request contained no document with that id", oneLinePrefix(id, 100)))
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // checkCycle returns an error finding if the store's query reads the store's own target, directly
-// or through the targets of other stores. trace is that of the query.
+// or through the targets of other stores. trace lists the tables that the query reads.
 func (o *Store) checkCycle(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
 	path := o.findDependencyPath(ctx, o.Name, trace, map[string]bool{})
 	if path == nil {
@@ -25,7 +25,7 @@ func (o *Store) checkCycle(ctx context.Context, trace *source.Trace) []kafkasync
 }
 
 // findDependencyPath returns the targets through which the query reads the target of the store
-// named goal, or nil if there are none. A store whose query cannot be traced reports that error
+// named goal, or nil if there are none. A store whose query cannot be analyzed reports that error
 // itself.
 func (o *Store) findDependencyPath(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
 	for key := range o.set.open.Range {

@@ -17,8 +17,9 @@ import (
 // pollTimeout bounds a long poll, which the leader answers within record.ReportEvery.
 const pollTimeout = 2*record.ReportEvery + record.ReportEvery/2
 
-// listener runs one long poll for all stores of a process. While that fails, as it does with a node
-// or leader of an earlier release, each store polls by itself and reports every second.
+// listener long-polls the leader for changes of the stores' state, with one request for all stores
+// of a process. While that request fails, as it does with a node or leader of an earlier release,
+// each store polls by itself and reports every second.
 type listener struct {
 	process string
 	node    *client.Client // a template for copies
@@ -28,7 +29,7 @@ type listener struct {
 	failed bool // the last poll has failed
 }
 
-// subscription is one store's part of a listener.
+// subscription delivers the results of the process's shared long poll to one store.
 type subscription struct {
 	listener *listener
 	store    *Store
@@ -114,8 +115,9 @@ func (s *subscription) listen(ctx context.Context, news int64, timeout time.Dura
 		switch {
 		case timedOut:
 			return polled == news && !failed, nil
-		// A lower value means that the poll has not caught up with the store's last answer. Values
-		// of different leaders have no order, so each value causes at most one early report.
+		// polled and news are revisions of the store's state on the leader. If polled is lower, the
+		// poll lags behind the leader's last answer to the store. Revisions of different leaders
+		// are not comparable, so each revision wakes the store at most once.
 		case polled > news && polled != s.delivered:
 			s.delivered = polled
 			return false, nil

@@ -57,7 +57,8 @@ type Set struct {
 
 // Parts are the external systems that stores use. Tests replace them.
 type Parts struct {
-	// NewLoader is database.NewLoader.
+	// NewLoader returns the loader that runs the stores' queries. Outside tests it is
+	// database.NewLoader.
 	NewLoader  func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (database.Loader, error)
 	OpenTarget func(kind targets.Kind, cfg targets.Config, storeName string) (targets.Opened, error)
 	Kafka      store.Client
@@ -153,8 +154,8 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	}), nil
 }
 
-// ValidateQuery returns an error if the database rejects the query, or embed does not fit its
-// columns.
+// ValidateQuery returns an error if the database rejects the query, or the store's embed setting
+// does not fit the query's columns.
 func (o *Store) ValidateQuery(ctx context.Context) error {
 	err := o.Documents.Load(ctx, nil, nil)
 	if err == nil {
@@ -163,12 +164,14 @@ func (o *Store) ValidateQuery(ctx context.Context) error {
 	if kafkasync.ClassOf(err) == kafkasync.Retry {
 		return err
 	}
-	// The analysis can explain more causes, such as a view in place of the table.
+	// Dependency analysis gives a better error for some causes, such as a view in place of the
+	// table.
 	_, explained := o.Loader.Trace(ctx, source.Query{Table: o.Table, SQL: o.Query})
 	return cmp.Or(explained, err)
 }
 
-// Findings derives the dependencies of the query, and returns the findings about them.
+// Findings analyzes which tables the store's query depends on, and returns the resulting
+// diagnostics.
 func (o *Store) Findings(ctx context.Context) ([]kafkasync.Finding, error) {
 	q := source.Query{Table: o.Table, SQL: o.Query}
 	trace, err := o.Loader.Trace(ctx, q)

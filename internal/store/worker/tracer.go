@@ -7,8 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// sessionIdle is how long the analysis connection stays open while idle. Each 'store wait' needs an
-// analysis, and a test suite waits repeatedly.
+// sessionIdle is how long the database connection for query analysis stays open while idle. Each
+// `kafkasync store wait` analyzes the query, and an application's test suite runs that command
+// repeatedly.
 const sessionIdle = 5 * time.Second
 
 // serialTracer analyzes one query at a time, because all stores of a process request analyses at
