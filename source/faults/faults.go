@@ -11,11 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Pipeline is a placeholder for the pipeline's name in the fix of a Fault. WithPipelineName and
-// InsertPipelineName replace it.
+// Pipeline is a placeholder for the pipeline's name in a Fault's suggested remedy (Fault.Fix).
+// WithPipelineName and InsertPipelineName replace it.
 const Pipeline = "PIPELINE"
 
-// Fixes that apply to all databases.
+// Suggested remedies (Fault.Fix) that apply to all databases.
 const (
 	NewSlot = "kafkasync recover " + Pipeline + " --new-slot # skips the missing changes and resumes at the current position; " +
 		"the affected tables are then resent, unless backfills are disabled"
@@ -46,7 +46,8 @@ type namedError struct {
 func (e *namedError) Error() string { return e.text }
 func (e *namedError) Unwrap() error { return e.error }
 
-// InsertPipelineName substitutes the pipeline's name into a fix, unless the name is empty.
+// InsertPipelineName substitutes the pipeline's name into the text of a suggested remedy, unless
+// the name is empty.
 func InsertPipelineName(fix, pipeline string) string {
 	if pipeline == "" {
 		return fix
@@ -54,10 +55,10 @@ func InsertPipelineName(fix, pipeline string) string {
 	return strings.ReplaceAll(fix, Pipeline, pipeline)
 }
 
-// Classify wraps err with doing, which says what failed. explain returns the Fault of a known
-// error, or nil, and the error to print with it. An unknown error, also a cancelled context,
-// becomes a plain error, which is of class Retry. A Fault in err's chain is kept. Classify returns
-// nil for nil.
+// Classify wraps err with doing, the name of the operation that failed, and converts a known error
+// to a Fault. explain returns that Fault (nil for an unknown error) and the cause to print. An
+// unknown error or a cancelled context stays a plain error, which the pipeline retries. A Fault
+// that is already in err's chain is kept. Classify returns nil for nil.
 func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, error)) error {
 	if err == nil {
 		return nil
@@ -74,7 +75,7 @@ func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, er
 	return fault
 }
 
-// WaitFault returns a Fault of class Wait.
+// WaitFault returns a Fault of class Wait: the pipeline retries until the cause is removed.
 func WaitFault(what, fix string) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
@@ -89,16 +90,18 @@ func DatabaseKindChanged(now, position string) *kafkasync.Fault {
 	}
 }
 
-// Fix is the text of a fix, with the statements in it that init lists: see kafkasync.Finding.SQL.
+// Fix is a remedy that is suggested to the operator. Text is the whole advice. SQL is only the
+// statements in Text, which `kafkasync init` lists: see kafkasync.Finding.SQL.
 type Fix struct{ Text, SQL string }
 
-// SQLFix returns the Fix that consists of statements, followed by a remark.
+// SQLFix returns a suggested remedy that consists of SQL statements, followed by a remark.
 func SQLFix(sql, remark string) Fix { return Fix{Text: sql + remark, SQL: sql} }
 
 // Append returns the Fix with more text at its end.
 func (f Fix) Append(text string) Fix { return Fix{Text: f.Text + text, SQL: f.SQL} }
 
-// WaitFault returns a Fault of class Wait that has this fix.
+// WaitFault returns a Fault of class Wait (retried until the cause is removed) that suggests f as
+// the remedy.
 func (f Fix) WaitFault(what string) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: f.Text, SQL: f.SQL}
 }

@@ -32,12 +32,12 @@ func (l *List) Warnf(id, why, fix, what string, args ...any) {
 	l.report(id, kafkasync.SeverityWarning, why, faults.Fix{Text: fix}, fmt.Sprintf(what, args...))
 }
 
-// ErrorSQLf is Errorf for a fix with SQL.
+// ErrorSQLf is Errorf for a suggested remedy that contains SQL statements.
 func (l *List) ErrorSQLf(id, why string, fix faults.Fix, what string, args ...any) {
 	l.report(id, kafkasync.SeverityError, why, fix, fmt.Sprintf(what, args...))
 }
 
-// WarnSQLf is Warnf for a fix with SQL.
+// WarnSQLf is Warnf for a suggested remedy that contains SQL statements.
 func (l *List) WarnSQLf(id, why string, fix faults.Fix, what string, args ...any) {
 	l.report(id, kafkasync.SeverityWarning, why, fix, fmt.Sprintf(what, args...))
 }
@@ -70,8 +70,9 @@ func (l *List) HasProblem(ids ...string) bool {
 	return slices.ContainsFunc(l.problems, func(f kafkasync.Finding) bool { return slices.Contains(ids, f.ID) })
 }
 
-// ReportFailure reports why a check could not be made, or, if err is a Fault of a run, why the
-// pipeline would not start. command substitutes the placeholders in the Fault's fix.
+// ReportFailure reports err as the result of check id. A plain error means that the check could not
+// be made. A Fault is a reason why the pipeline would not start; command fills in the placeholders
+// in its suggested remedy.
 func (l *List) ReportFailure(id string, err error, command func(fix string) string) {
 	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
 	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
@@ -90,7 +91,8 @@ func (l *List) ReportFailure(id string, err error, command func(fix string) stri
 const BackfillImpossible = "backfills cannot read the table, so its gaps (missed changes) cannot be repaired. " +
 	"The refresh and touches settings also do not work for the table"
 
-// Rules contains optional methods of a source.Selector.
+// Rules contains optional methods of a source.Selector, which answer questions about the table
+// rules in the config file.
 type Rules interface {
 	// MissingNamedTables returns the tables that rules capture by their full name, and that are not
 	// in tables.
@@ -100,7 +102,8 @@ type Rules interface {
 }
 
 // RereadsTable reports whether the rules of a source.Selector republish unchanged rows of a table,
-// because of refresh or touches. The table is then queried even if the pipeline has backfill: off.
+// for a periodic backfill (refresh) or when a related row changes (touches). The table is then
+// queried even if the pipeline has backfill: off.
 func RereadsTable(sel any, table string) bool {
 	rules, ok := sel.(interface{ RepublishesRows(table string) bool })
 	return ok && rules.RepublishesRows(table)
@@ -116,8 +119,8 @@ func PublishesTable(sel any, table string) bool {
 // JoinNames joins the names for a single line. It shortens a long list.
 func JoinNames(all []string) string { return human.AbridgedList(all, 50) }
 
-// MissingTableFix returns the fix for a rule that names a table that is not in all: the nearest
-// name, or otherwise.
+// MissingTableFix returns the suggested remedy for a config rule that names a table that is not in
+// all. It proposes the most similar name, or returns otherwise if no name is similar.
 func MissingTableFix(name string, all []string, otherwise string) string {
 	if near := NearestName(name, all); near != "" {
 		return fmt.Sprintf("set match: %s in the table rule, or create the table %s", near, name)

@@ -6,7 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// MarkLogEnd implements source.Bookmarker.
+// MarkLogEnd implements source.Bookmarker. It returns a function that reports whether a position
+// has reached the current end of the binlog.
 func (s *Source) MarkLogEnd(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	// connectForDocuments skips an old primary, whose binlog ends too early.
 	c, err := s.connectForDocuments(ctx, checkpoint)
@@ -24,8 +25,9 @@ func (s *Source) MarkLogEnd(ctx context.Context, checkpoint source.Position) (fu
 	}, nil
 }
 
-// MayLoadBeforeVisible implements source.EarlyLoader: without GTIDs, MySQL does not show whether a
-// given transaction is visible.
+// MayLoadBeforeVisible implements source.EarlyLoader. It reports whether a query for a changed row
+// may run before the change is visible to it. That can happen on MySQL without GTIDs, which does
+// not show whether a given transaction is visible.
 func (*Source) MayLoadBeforeVisible(checkpoint source.Position) bool {
 	at, err := parsePosition(checkpoint)
 	return err != nil || at.kind == kindFile

@@ -343,8 +343,8 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	return described, nil
 }
 
-// textFormOf returns the text form of a column's values, or FormUnknown for types that are rare in
-// keys.
+// textFormOf returns how a column's values are formatted as text, or FormUnknown for types that are
+// rare in keys.
 func textFormOf(dataType, columnType, collation string) source.Form {
 	switch dataType {
 	case "tinyint", "smallint", "mediumint", "int":

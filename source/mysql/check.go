@@ -109,7 +109,7 @@ func (c *checker) run(ctx context.Context) {
 // reportFailure reports a check that could not be carried out.
 func (c *checker) reportFailure(id string, err error) { c.ReportFailure(id, err, c.withPipelineName) }
 
-// withPipelineName inserts the pipeline's name into a fix.
+// withPipelineName inserts the pipeline's name into the text of a suggested remedy.
 func (c *checker) withPipelineName(fix string) string {
 	return faults.InsertPipelineName(fix, c.opts.Pipeline)
 }

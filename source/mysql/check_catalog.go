@@ -185,7 +185,8 @@ func (t *checkedTable) addKey(row []string) {
 	}
 	k := &t.keys[len(t.keys)-1]
 	k.columns = append(k.columns, column)
-	// See readIndexes.
+	// An index on a prefix, an expression or MariaDB's hash of a long value does not hold whole
+	// column values. See readIndexes.
 	k.whole = k.whole && part == "" && column != "" && (row[3] != "HASH" || t.engine == "MEMORY")
 }
 

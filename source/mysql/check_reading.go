@@ -155,7 +155,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 	var lost *kafkasync.Fault
 	switch {
 	case errors.As(err, &behind) && errors.As(err, &lost):
-		// A single sample cannot show whether the server is still catching up.
+		// The server may still be catching up, which a single check cannot tell from a loss.
 		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
 			"If the server makes no progress for "+catchUpTimeout.String()+", the pipeline either stops or continues without "+
 			"the missing transactions",
@@ -187,7 +187,8 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 	for i := range filled {
 		t := &filled[i]
 		if _, err := c.sel.Columns(t.fullName(), t.columnNames(), t.primary); err != nil || len(c.sel.Key(t.fullName(), t.primary)) == 0 {
-			// T03 reports the error. A table that needs no key has no messages and is never read.
+			// Skip the table: check T03 reports a column error, and a table without a message key
+			// is never published or backfilled.
 			continue
 		}
 		if err := r.connect(ctx); err != nil { // the reader disconnects when a table cannot be read
@@ -212,8 +213,9 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
-// checkConditions checks that the server accepts the WHERE conditions of the touches settings
-// (fan-out) that republish rows of a table, including access to the tables of their subqueries.
+// checkConditions checks the WHERE conditions that select which rows of t are republished when a
+// related row changes (the touches setting). The server must accept them, and the user must be able
+// to read the tables of their subqueries.
 func (c *checker) checkConditions(ctx context.Context, r *reader, t *checkedTable) {
 	rules, ok := c.sel.(interface{ RelatedRowConditions(table string) []string })
 	if !ok {

@@ -336,8 +336,9 @@ func (c *checker) checkRowImages() {
 	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
 
-// checkComparedColumns reports the columns in lacks that a rule lists under touches[].changed,
-// because the binlog does not contain their old values. It returns the remaining columns.
+// checkComparedColumns warns about columns whose old and new values a rule compares
+// (touches[].changed) although the binlog omits the old value. lacks lists the omitted columns; the
+// result is those that no rule compares.
 func (c *checker) checkComparedColumns(t *checkedTable, lacks []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ ComparedColumns(table string) []string })
 	if !ok {

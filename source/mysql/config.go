@@ -63,7 +63,7 @@ func (c Config) parseAddress() (*address, error) {
 	}
 	if c.AWSRegion != "" {
 		if to.tls.mode == tlsDisabled || to.tls.mode == tlsPreferred {
-			// The token is sent as a cleartext password.
+			// The IAM token is sent as a cleartext password.
 			return nil, c.configFault("IAM authentication needs TLS", "add tls=verify-full to the url")
 		}
 		to.iam = awsiam.New(c.AWSRegion)

@@ -10,14 +10,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// newTableCoverage returns the registry entry for a table. The ID depends only on the name: the
-// binlog contains the changes of all tables, so a table stays covered as long as it keeps its name,
-// however it is altered.
+// newTableCoverage returns the record that a table's changes are captured from position since. The
+// ID depends only on the name: the binlog contains the changes of all tables, so capture continues
+// as long as the table keeps its name, however it is altered.
 func newTableCoverage(table string, since source.Position) source.Coverage {
 	return source.Coverage{Table: table, ID: "binlog/" + table, Since: since}
 }
 
-// The causes of gaps.
+// The causes of gaps (changes that are missing from Kafka), as shown to operators.
 const (
 	causeLate      = "capture of the table began later (after a new rule or new privileges), and earlier changes were not published"
 	causeUnseen    = "the table is not visible to the database user, so changes may have been missed"
@@ -36,9 +36,9 @@ const (
 	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
-// coverage maintains the cluster's registry of covered tables while the binlog is read. A table is
-// covered from its CREATE TABLE if the stream reads that statement, and otherwise from the stream's
-// start position.
+// coverage maintains the cluster's table registry, which records since which position each table is
+// captured. That position is the table's CREATE TABLE if the stream reads that statement, and
+// otherwise the stream's start position.
 type coverage struct {
 	memory   source.Memory // the pipeline's state in Raft
 	selector source.Selector
@@ -51,16 +51,17 @@ type coverage struct {
 	// readTo returns the position including prepared XA transactions, which a checkpoint excludes.
 	readTo func() position
 	from   source.Position // the stream's start position
-	// unregistered maps each existing captured table that is not in the registry to whether any of
-	// its rows were published. Until the stream reaches target, the binlog may still show that such
-	// a table was created after from, and so has no gap.
+	// unregistered holds the captured tables that exist but are not in the registry yet. The value
+	// is whether any of the table's rows were published. Registration waits until the stream
+	// reaches c.target, because the binlog may still contain the CREATE TABLE, which proves that no
+	// changes were missed.
 	unregistered map[string]bool
 	target       position
 	caughtUp     bool // the stream has reached target
-	// removed lists the tables removed since the last listing was handled. The next listing may
-	// predate their removal and still include them.
+	// removed lists the tables dropped or renamed since the server's table list was last processed.
+	// The next list may have been read before their removal, and still include them.
 	removed []removedTables
-	// listed are the tables of the last listing.
+	// listed are the captured tables that the server showed when it was last asked.
 	listed      []string
 	skips       bool                  // see Options
 	readable    map[string]bool       // tables that a backfill can read
@@ -72,7 +73,8 @@ type coverage struct {
 	registered map[string]source.Coverage
 }
 
-// newCoverage compares the registry with the existing tables.
+// newCoverage returns the tracker of captured tables for a stream. It notes which of the existing
+// tables in l are not in the table registry yet.
 func (s *Source) newCoverage(memory source.Memory, catalog pinnedServer, from source.Position, l *tableListing) *coverage {
 	c := &coverage{
 		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, unregistered: map[string]bool{}, target: l.end,
@@ -122,7 +124,7 @@ func withoutTables(covered []source.Coverage, tables ...string) []source.Coverag
 	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
 }
 
-// save stores a new registry together with additional gaps.
+// save stores a new table registry together with additional gaps (missed changes).
 func (c *coverage) save(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	c.registered = nil
 	return c.memory.SaveCapturedTables(ctx, covered, gaps)
@@ -143,8 +145,9 @@ func (c *coverage) onTableRows(ctx context.Context, table string, at position) e
 	return c.registerSeen(ctx, table)
 }
 
-// registerSeen registers a table whose rows appeared in the binlog. If the server did not list the
-// table, the gap is attributed to the table being invisible to the user.
+// registerSeen registers a table whose rows appeared in the binlog, and records a gap (missed
+// changes) for the time before. If the server did not list the table, the recorded cause is that
+// the database user cannot see the table.
 func (c *coverage) registerSeen(ctx context.Context, table string) error {
 	cause := causeUnseen
 	if c.isPending(table) {
@@ -154,8 +157,9 @@ func (c *coverage) registerSeen(ctx context.Context, table string) error {
 	return c.register(ctx, []string{table}, nil, c.from, cause)
 }
 
-// onPositionReached is called with the end of the last complete transaction. Once the stream
-// reaches target, it registers the tables whose CREATE TABLE it has not read.
+// onPositionReached is called with the end of the last complete transaction. Once the stream has
+// caught up with the server's table list (c.target), it registers the listed tables whose CREATE
+// TABLE it has not read.
 func (c *coverage) onPositionReached(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readTo().hasReached(c.target) {
 		return nil
@@ -169,8 +173,8 @@ func (c *coverage) onPositionReached(ctx context.Context, at position) error {
 	return c.registerNew(ctx, tables, c.from, causeLate)
 }
 
-// listsOmittedTableAgain reports whether a listing includes an omitted table that the previous
-// listing did not. The user may have been granted access to the table.
+// listsOmittedTableAgain reports whether a table that is skipped as unpublishable has reappeared in
+// the server's table list. The user may have been granted access to the table.
 func (c *coverage) listsOmittedTableAgain(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
@@ -183,8 +187,9 @@ func (c *coverage) listsOmittedTableAgain(l *tableListing) bool {
 // the listing's end position. The binlog does not reveal tables that became visible through a grant
 // after the stream started.
 func (c *coverage) registerListedTables(ctx context.Context, l *tableListing, at position) error {
-	// A GTID that was owned at an earlier listing and is neither owned nor executed now was rolled
-	// back: the binlog will never have it.
+	// Stop waiting for GTIDs that were in gtid_owned when the tables were listed earlier, and are
+	// now in neither gtid_owned nor gtid_executed. They were rolled back, so the binlog will never
+	// have them.
 	c.target.set = c.target.set.Intersect(l.end.set)
 	removed := c.removed
 	c.removed = nil
@@ -205,8 +210,9 @@ func (c *coverage) registerListedTables(ctx context.Context, l *tableListing, at
 	return c.onPositionReached(ctx, at)
 }
 
-// registerNew registers tables that were never published. A table that is empty now has no gap: any
-// rows that it had at since are deleted later in the binlog, and those deletes are published.
+// registerNew registers tables that were never published. A table that is empty now needs no gap
+// (record of missed changes): any rows that it had at since are deleted later in the binlog, and
+// those deletes are published.
 func (c *coverage) registerNew(ctx context.Context, tables []string, since source.Position, cause string) error {
 	empty, err := c.catalog.emptyTables(ctx, tables)
 	if err != nil {
@@ -215,9 +221,9 @@ func (c *coverage) registerNew(ctx context.Context, tables []string, since sourc
 	return c.register(ctx, tables, empty, since, cause)
 }
 
-// register covers tables from a position onward, and records a gap for the earlier changes unless
-// the table is empty. A recreated table gets a gap even if it is empty, because consumers may still
-// hold rows of the dropped table.
+// register records that tables are captured from a position onward. It records the earlier changes
+// as missed (a gap), unless the table is empty. A recreated table gets a gap even if it is empty,
+// because consumers may still hold rows of the dropped table.
 func (c *coverage) register(ctx context.Context, tables, empty []string, since source.Position, cause string) error {
 	var gaps []source.Gap
 	for _, table := range tables {
@@ -239,8 +245,9 @@ func (c *coverage) register(ctx context.Context, tables, empty []string, since s
 	return c.commitGaps(ctx, covered, gaps)
 }
 
-// onKeyChanged queues a gap for a table whose row ids changed. An omitted table already has a gap,
-// and a table known to be empty at this position needs none.
+// onKeyChanged queues a gap (missed changes) for a table whose row ids changed, so that a backfill
+// resends its rows. A table that is skipped as unpublishable already has a gap, and a table known
+// to be empty at this position needs none.
 func (c *coverage) onKeyChanged(ctx context.Context, table string, at position) error {
 	if !c.isRegistered(table) || c.isOmitted(table) {
 		return nil
@@ -254,7 +261,7 @@ func (c *coverage) onKeyChanged(ctx context.Context, table string, at position) 
 	return nil
 }
 
-// gapsForTables returns a gap for each table that is not dropped.
+// gapsForTables returns a gap (a record of missed changes) for each table that is not dropped.
 func gapsForTables(tables []source.Coverage, at source.Position, cause string) []source.Gap {
 	gaps := make([]source.Gap, 0, len(tables))
 	for _, known := range tables {
@@ -265,7 +272,7 @@ func gapsForTables(tables []source.Coverage, at source.Position, cause string) [
 	return gaps
 }
 
-// commitGaps stores the registry with additional gaps, and logs the gaps.
+// commitGaps stores the table registry with additional gaps (missed changes), and logs the gaps.
 func (c *coverage) commitGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if len(covered) == 0 {
 		return nil
@@ -279,8 +286,9 @@ func (c *coverage) commitGaps(ctx context.Context, covered []source.Coverage, ga
 	return nil
 }
 
-// initialCoverage returns the coverage that PrepareFirstStart registers. If the registry is not
-// empty, new and dropped tables are left to the stream, which registers them with a gap.
+// initialCoverage returns the table registry that PrepareFirstStart stores. If the earlier registry
+// (before) is not empty, new and recreated tables are not added: the stream registers them later,
+// and records that changes were missed.
 func initialCoverage(before []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(before), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {

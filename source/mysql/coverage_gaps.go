@@ -10,12 +10,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// gapFlushInterval is the minimum time between two writes of pending gaps. Thousands of events per
-// second may each cause a gap.
+// gapFlushInterval is the minimum time between two writes of queued gaps (records of missed
+// changes) to Raft. Thousands of events per second may each cause a gap.
 const gapFlushInterval = time.Second
 
-// queueGap queues a gap for tables whose rows the current event changed without their being
-// published. The checkpoint stays before the event until flushGaps has stored the gap.
+// queueGap queues a gap (a record of missed changes) for tables whose rows the current event
+// changed without their being published. The checkpoint stays before the event until flushGaps has
+// stored the gap.
 func (c *coverage) queueGap(ctx context.Context, at position, cause string, tables ...string) {
 	noticed := at.encode()
 	for _, table := range tables {
@@ -48,8 +49,8 @@ func (w warnings) isNew(text string) bool {
 	return true
 }
 
-// flushDeadline returns when the pending gaps are due to be stored, or the zero time if there are
-// none.
+// flushDeadline returns when the queued gaps (missed changes) are due to be stored, or the zero
+// time if there are none.
 func (c *coverage) flushDeadline() time.Time {
 	if len(c.pendingGaps) == 0 {
 		return time.Time{}
@@ -57,9 +58,9 @@ func (c *coverage) flushDeadline() time.Time {
 	return c.lastFlush.Add(gapFlushInterval)
 }
 
-// flushGaps stores the pending gaps if they are due or the stream has ended, and registers any of
-// their tables that are unregistered. It reports whether no gap remains pending, which allows the
-// stream to return a position.
+// flushGaps stores the queued gaps (missed changes) if they are due or the stream has ended, and
+// adds their tables to the table registry if necessary. It reports whether the queue is now empty.
+// Only then may the checkpoint advance.
 func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil
@@ -84,9 +85,9 @@ func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
 	return true, nil
 }
 
-// skipUnreadableEvent queues a gap for tables affected by an unreadable event. It returns the fault
-// why instead if the event must not be skipped: either the decision is left to an operator, or a
-// backfill could not read one of the tables.
+// skipUnreadableEvent skips an unreadable event, and queues a gap (missed changes) for the affected
+// tables. It returns why as a fault instead if the event must not be skipped: either Options.Skips
+// is off, or a backfill could not read one of the tables.
 func (c *coverage) skipUnreadableEvent(ctx context.Context, at position, why error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
 	if !c.skips && (len(published) > 0 || len(tables) == 0) {

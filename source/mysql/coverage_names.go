@@ -12,7 +12,8 @@ import (
 )
 
 // onTableCreated handles a CREATE TABLE. If proven is set, the statement certainly created the
-// table, so there is no gap. Otherwise the table is registered later, with a gap.
+// table, so no changes were missed. Otherwise the table is registered later, with a gap (missed
+// changes).
 func (c *coverage) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
 	delete(c.former, table) // the entry belonged to an earlier table of this name
 	known, _ := c.registryEntry(table)
@@ -23,8 +24,8 @@ func (c *coverage) onTableCreated(ctx context.Context, table string, at position
 	return c.register(ctx, []string{table}, []string{table}, at.encode(), source.Recreated)
 }
 
-// originalTableNames returns the name under which each table was first covered, or "" if the table
-// is not covered or another table owns its topic.
+// originalTableNames returns the name under which each table was first captured, or "" if the table
+// is not being published or another table owns its topic.
 func (c *coverage) originalTableNames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
@@ -35,14 +36,15 @@ func (c *coverage) originalTableNames(tables []string) []string {
 	return first
 }
 
-// onTableRenamed handles a table that was renamed to table. Its existing rows were not published
-// under the new name, so it gets a gap. It is omitted if another table owns the topic. first is the
-// name under which the table was first covered, or "".
+// onTableRenamed handles a table whose new name is table. Its existing rows were not published
+// under that name, so it gets a gap (missed changes). The table is skipped if another table owns
+// the topic. first is the name under which the table was first captured, or "".
 func (c *coverage) onTableRenamed(ctx context.Context, table, first string, at position) error {
 	delete(c.unregistered, table)
 	var err error
 	if c.isRegistered(table) {
-		// The rows of the replaced table are gone, so there is a gap even if this table is empty.
+		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
+		// if the new table is empty.
 		err = c.register(ctx, []string{table}, nil, at.encode(), causeRenamed)
 	} else {
 		err = c.registerNew(ctx, []string{table}, at.encode(), causeRenamed)
@@ -61,7 +63,8 @@ func (c *coverage) onTableRenamed(ctx context.Context, table, first string, at p
 }
 
 // reclaimTopic gives a table the topic of its name if a renamed predecessor still owns that topic,
-// as when an application archives a table and creates a new one. The predecessor is then omitted.
+// as when an application archives a table and creates a new one. The predecessor is then no longer
+// published.
 func (c *coverage) reclaimTopic(ctx context.Context, table string, at position) error {
 	topics, ok := c.selector.(topicClaimer)
 	for now, was := range c.former {

@@ -40,8 +40,8 @@ func claimTopic(s source.Selector, table string) error {
 	return nil
 }
 
-// omittedTables holds the reasons why captured tables are omitted. Status requests read it
-// concurrently with the stream.
+// omittedTables holds the reasons why captured tables are omitted (skipped as unpublishable).
+// Status requests read it concurrently with the stream.
 type omittedTables struct {
 	mu  sync.Mutex
 	why map[string]*kafkasync.Fault
@@ -96,7 +96,8 @@ func (s *Source) CaptureProblems() map[string]error {
 	return why
 }
 
-// syncWithRules aligns the registry with the rules before the binlog is read.
+// syncWithRules aligns the registry of captured tables with the table rules in the config file,
+// before the binlog is read.
 func (c *coverage) syncWithRules(ctx context.Context, at position) error {
 	if err := c.endUncapturedTables(ctx, at); err != nil {
 		return err
@@ -113,7 +114,8 @@ func (c *coverage) syncWithRules(ctx context.Context, at position) error {
 	return c.onPositionReached(ctx, at)
 }
 
-// willOmit reports whether a table is omitted, or will be because its topic is taken.
+// willOmit reports whether a table is skipped as unpublishable, or will be because another table
+// owns its topic.
 func (c *coverage) willOmit(table string) bool {
 	if claimTopic(c.selector, table) != nil {
 		return true
@@ -121,8 +123,8 @@ func (c *coverage) willOmit(table string) bool {
 	return c.isOmitted(table)
 }
 
-// omitTable stops publishing a table at a position, so that it does not block the other tables. The
-// gap stays open until resumeTable ends it.
+// omitTable stops publishing a table at a position, so that it does not block the other tables. Its
+// changes are missed until resumeTable, which records them as a gap.
 func (c *coverage) omitTable(ctx context.Context, table string, at position, why error) error {
 	c.omitted.recordAndLog(ctx, c.log, table, why)
 	if !c.isRegistered(table) {
@@ -139,7 +141,8 @@ func (c *coverage) omitTable(ctx context.Context, table string, at position, why
 	return c.save(ctx, covered, nil)
 }
 
-// resumeTable covers an omitted table again.
+// resumeTable resumes publishing a table that was skipped as unpublishable, and records the changes
+// missed in between as a gap.
 func (c *coverage) resumeTable(ctx context.Context, table string, at position) error {
 	if !c.isOmitted(table) {
 		return nil
@@ -159,9 +162,10 @@ func (c *coverage) resumeTable(ctx context.Context, table string, at position) e
 	return c.commitGaps(ctx, covered, gaps)
 }
 
-// isReplay reports whether the binlog is being reread from before until, where a table was omitted
-// or dropped. It returns false for unrelated histories, as after `recover --new-slot` on another
-// server, and for a position of another kind of database.
+// isReplay reports whether at is before until, the position at which a table was dropped or stopped
+// being published. The stream is then rereading older binlog. It returns false for unrelated
+// histories, as after `recover --new-slot` on another server, and for a position of another kind of
+// database.
 func isReplay(until source.Position, at position) bool {
 	from, err := parsePosition(until)
 	return err == nil && from.hasReached(at) && !at.hasReached(from)
@@ -196,7 +200,7 @@ func (c *coverage) recheckOmittedTables(ctx context.Context, at position, change
 	return nil
 }
 
-// claimAllTopics claims the topics of the covered tables in registration order, so that of two
+// claimAllTopics claims the topics of the captured tables in registration order, so that of two
 // tables that would share a topic, the later one is always omitted.
 func (c *coverage) claimAllTopics(ctx context.Context, at position) error {
 	for _, known := range c.memory.CapturedTables() {
@@ -212,8 +216,9 @@ func (c *coverage) claimAllTopics(ctx context.Context, at position) error {
 	return nil
 }
 
-// endUncapturedTables ends the coverage of tables that are no longer captured. A table that no rule
-// mentions at all stays registered with an open gap, because its rule may be restored.
+// endUncapturedTables unregisters the tables that the config file now excludes. A table that no
+// config rule mentions at all stays registered as unpublished, so that its missed changes are known
+// if the rule is restored.
 func (c *coverage) endUncapturedTables(ctx context.Context, at position) error {
 	rules, ok := c.selector.(findings.Rules)
 	if !ok {

@@ -251,7 +251,8 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		if d.table != nil {
 			err = dec.addRows(ctx, b, e, d)
 		} else if d.omitErr != nil && !dec.coverage.omitted.has(d.name) {
-			// The table has become publishable, but these rows are older.
+			// The table's current definition is publishable, but these rows have an older one that
+			// is not, so skip the table again.
 			err = dec.omitTable(ctx, d.name, d.omitErr)
 		}
 		if err != nil {
@@ -363,7 +364,8 @@ func (dec *decoder) takeNewPosition() (endPosition, bool) {
 		return endPosition{}, false
 	}
 	dec.moved, dec.ended.at = false, dec.at
-	// dec.at keeps the deleted domains, because it is compared with earlier binlog positions.
+	// Remove deleted MariaDB GTID domains from the returned position only. dec.at keeps them,
+	// because it is compared with earlier binlog positions.
 	if len(dec.deleted) > 0 {
 		dec.ended.at.maria = dec.at.maria.WithoutIDs(dec.deleted)
 	}

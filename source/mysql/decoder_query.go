@@ -153,8 +153,8 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	if err := dec.trackPrimaryKeyChange(ctx, s); err != nil {
 		return err
 	}
-	// While the stream is catching up, the catalog is ahead of it, so only the rows show whether a
-	// table can be published.
+	// Recheck skipped tables only once the stream has caught up. Until then, the catalog is newer
+	// than the stream's position, so only a table's rows show whether it can be published.
 	if err := dec.trackTableNames(ctx, s); err != nil || !dec.coverage.caughtUp {
 		return err
 	}
@@ -195,7 +195,8 @@ func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) 
 		return nil
 	}
 	if former := dec.lastKnownPrimaryKey(table); containsAny(former, s.Lost) {
-		// If the key still has a column of that name, the column was recreated.
+		// The statement dropped a primary key column. If the key still has a column of that name,
+		// the column was recreated, and the row ids may have changed.
 		return dec.recordGapIfIDsChanged(ctx, table, former, s.Lost)
 	}
 	return nil
@@ -209,9 +210,10 @@ func (dec *decoder) lastKnownPrimaryKey(table string) []string {
 	return nil
 }
 
-// recordGapIfIDsChanged records a gap if a table's message ids differ from those under its former
-// primary key, because consumers then hold rows under obsolete ids. It does nothing if the former
-// key is unknown. named lists the column names that now refer to a different column.
+// recordGapIfIDsChanged records a gap (which triggers a backfill) if a table's message ids differ
+// from those under its former primary key, because consumers then hold rows under obsolete ids. It
+// does nothing if the former key is unknown. named lists the column names that now refer to a
+// different column.
 func (dec *decoder) recordGapIfIDsChanged(ctx context.Context, table string, former, named []string) error {
 	if former == nil {
 		return nil
@@ -222,8 +224,8 @@ func (dec *decoder) recordGapIfIDsChanged(ctx context.Context, table string, for
 	return dec.coverage.onKeyChanged(ctx, table, dec.at)
 }
 
-// onTableRows and omitTable implement tableObserver. They pass the decoder's position to the
-// coverage.
+// onTableRows and omitTable implement tableObserver. They forward to the registry of captured
+// tables, and add the decoder's position.
 func (dec *decoder) onTableRows(ctx context.Context, table string, rekeyed bool) error {
 	if err := dec.coverage.onTableRows(ctx, table, dec.at); err != nil || !rekeyed {
 		return err
@@ -232,7 +234,8 @@ func (dec *decoder) onTableRows(ctx context.Context, table string, rekeyed bool)
 }
 
 func (dec *decoder) omitTable(ctx context.Context, table string, why error) error {
-	// The gap that resumeTable ends also covers any wrongly decoded rows.
+	// The table is backfilled once publishing resumes, which also corrects any rows that were
+	// decoded with a wrong definition.
 	delete(dec.guesses, table)
 	return dec.coverage.omitTable(ctx, table, dec.at, why)
 }
@@ -269,8 +272,9 @@ func (dec *decoder) trackTableNames(ctx context.Context, s ddl.Statement) error 
 			delete(dec.tables.published, table) // the entry describes the replaced table
 			err = dec.coverage.onTableRenamed(ctx, table, first[i], dec.at)
 		default:
-			// A shadow copy rarely has a different primary key. If the former key is unknown, no
-			// gap is recorded, because a gap would resend a table that is probably huge.
+			// An online schema change swapped in its copy of the table, which rarely has a
+			// different primary key. If the former key is unknown, assume that it is unchanged, to
+			// avoid a backfill of a table that is probably huge.
 			err = dec.recordGapIfIDsChanged(ctx, table, dec.lastKnownPrimaryKey(table), nil)
 		}
 		if err != nil {

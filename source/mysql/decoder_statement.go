@@ -26,9 +26,9 @@ type uncapturedTable struct {
 }
 
 // handleStatementDML handles DML that was logged as a statement instead of as rows. Each captured
-// table that the statement targets gets a gap, unless the statement deleted all rows. The statement
-// may also have changed captured tables through a trigger, a view or a function. Unless that can be
-// ruled out, those tables get a gap as well.
+// table that the statement targets gets a gap (missed changes), unless the statement deleted all
+// rows. The statement may also have changed captured tables through a trigger, a view or a
+// function. Unless that can be ruled out, those tables get a gap as well.
 func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
 	for _, table := range edit.Tables {
@@ -36,7 +36,8 @@ func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *
 			continue
 		}
 		if !edit.Empties || temporary || dec.tx.xid != "" {
-			// An XA transaction may still be rolled back.
+			// The statement cannot be published as a truncate: it may leave rows, target a
+			// temporary table, or belong to an XA transaction that may still be rolled back.
 			if err := dec.coverage.skipUnreadableEvent(ctx, dec.at, statementFault(table, ddl.RedactLiterals(sql, vars.dialect)), table); err != nil {
 				return err
 			}

@@ -266,7 +266,7 @@ func (t *transaction) containsChange(c *source.Change) bool {
 }
 
 // handleRollback handles a ROLLBACK by removing the transaction's changes from the batch. Tables
-// with changes that were already published get a gap.
+// with changes that were already published get a gap, so that a backfill corrects them.
 func (dec *decoder) handleRollback(ctx context.Context, b *source.Batch) {
 	n := len(b.Changes)
 	for n > 0 && dec.tx.containsChange(&b.Changes[n-1]) {
@@ -312,8 +312,9 @@ func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savep
 	dec.queueRollbackGaps(ctx, last)
 }
 
-// queueRollbackGaps queues a gap for each table that has a published change numbered after last.
-// The gap also covers all earlier changes of the table.
+// queueRollbackGaps queues a gap (which triggers a backfill) for each table with changes that were
+// published and then rolled back: those numbered after last. The backfill also corrects all earlier
+// changes of the table.
 func (dec *decoder) queueRollbackGaps(ctx context.Context, last int) {
 	for table, newest := range dec.tx.returned {
 		if newest > last {

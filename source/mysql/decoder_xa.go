@@ -82,7 +82,8 @@ func (dec *decoder) bufferIfCaptured(e *events.Event) error {
 }
 
 // bufferEvent holds an event of the current XA transaction. If the prepared transactions exceed
-// maxPrepared, this transaction's events are discarded, and its tables get a gap when it commits.
+// maxPrepared, this transaction's events are discarded, and its tables get a gap (missed changes)
+// when it commits.
 func (dec *decoder) bufferEvent(e *events.Event) error {
 	branch := dec.prepared.byXID[dec.tx.xid]
 	if branch.tooLarge == nil {

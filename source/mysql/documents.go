@@ -115,7 +115,8 @@ type commitWatch struct {
 	end    *endPosition
 }
 
-// watchCommits implements documents.Database.Watch.
+// watchCommits implements documents.Database.Watch. It returns a check of whether other sessions
+// can see the commits.
 func (s *Source) watchCommits(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
 	w := &commitWatch{}
 	for i, c := range commits {
@@ -149,7 +150,8 @@ func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Vi
 	}
 	for _, commit := range w.commits {
 		if id, err := gtid.ParseSet(commit.Pos); err == nil && !done.set.Contains(id) {
-			// An unparsable position predates GTIDs on this server.
+			// The server has not committed this GTID. Positions that do not parse are ignored: they
+			// are from before GTIDs were enabled.
 			a.Lacked = append(a.Lacked, commit)
 		}
 	}
@@ -163,9 +165,9 @@ func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Vi
 	return a, err
 }
 
-// pollSemiSyncWaits handles MySQL without GTIDs, which shows only how many commit groups are
-// waiting for a replica. The groups that were waiting at the first poll must finish, plus one more
-// that may already be in the binlog behind them.
+// pollSemiSyncWaits checks whether commits are visible on MySQL without GTIDs, which shows only how
+// many commit groups are waiting for a replica. The groups that were waiting at the first poll must
+// finish, plus one more that may already be in the binlog behind them.
 func (w *commitWatch) pollSemiSyncWaits(ctx context.Context, c *session) (documents.Visibility, error) {
 	now, err := c.querySemiSyncCounters(ctx)
 	if err != nil {

@@ -9,13 +9,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// postgresType returns source.ResultColumn.SQLType for a column.
+// postgresType returns the Postgres type that can hold a MySQL column's values, for
+// source.ResultColumn.SQLType.
 func postgresType(f *mysql.Field, as source.Notation) string {
 	if as == source.JSON {
 		return "jsonb"
 	}
 	if t := wireTypeOf(f); t != sentInteger {
-		// A TIME ranges from -838 to 838 hours.
+		// TIME maps to interval, because it ranges from -838 to 838 hours.
 		return map[wireType]string{
 			sentText: "text", sentBinary: "bytea", sentDecimal: "numeric", sentFloat: "real", sentDouble: "double precision", sentDate: "date",
 			sentTime: "interval", sentDatetime: "timestamp without time zone", sentTimestamp: "timestamp with time zone",
@@ -33,8 +34,8 @@ func postgresType(f *mysql.Field, as source.Notation) string {
 	return "bigint"
 }
 
-// exactFields returns the current row for source.Query.Exact. Postgres has no zero date, so a zero
-// date becomes NULL.
+// exactFields returns the current row as text in Postgres input format (see source.Query.Exact).
+// Postgres has no zero date, so a zero date becomes NULL.
 func (s *documentStatement) exactFields() []source.Field {
 	fields := make([]source.Field, len(s.fields))
 	for i, f := range s.fields {

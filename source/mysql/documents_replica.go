@@ -10,7 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// readReplica returns the functions for Config.ReadURL, or nil if it is not set.
+// readReplica returns the callbacks for loading documents from the read replica at Config.ReadURL,
+// or nil if none is configured.
 func (s *Source) readReplica() *documents.Replica[*documentConn] {
 	if s.cfg.ReadURL == "" {
 		return nil
@@ -37,7 +38,8 @@ func (s *Source) readReplica() *documents.Replica[*documentConn] {
 	}
 }
 
-// primaryPosition implements documents.Replica.Mark.
+// primaryPosition returns the end of the primary's binlog, which a replica must reach before it is
+// queried. It implements documents.Replica.Mark.
 func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
 	if !c.session.server.gtid {
 		return "", faults.WaitFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
@@ -46,8 +48,9 @@ func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, er
 	return at.encode(), err
 }
 
-// replicaPosition implements documents.Replica.Replayed. MariaDB's gtid_current_pos includes the
-// replica's own writes, and needs no binlog.
+// replicaPosition returns the GTIDs that a replica has applied, and whether they include mark, a
+// position of the primary. It implements documents.Replica.Replayed. MariaDB's gtid_current_pos
+// includes the replica's own writes, and needs no binlog.
 func (c *documentConn) replicaPosition(ctx context.Context, mark source.Position) (source.Position, bool, error) {
 	at, err := parsePosition(mark)
 	if err != nil {
@@ -69,7 +72,8 @@ func (c *documentConn) replicaPosition(ctx context.Context, mark source.Position
 	return own.encode(), own.hasReached(at), classifyError(err, "parsing "+variable)
 }
 
-// containsPosition implements documents.Replica.Contains.
+// containsPosition reports whether the primary's binlog contains a replica's position. It
+// implements documents.Replica.Contains.
 func (c *documentConn) containsPosition(ctx context.Context, replayed source.Position) (bool, error) {
 	at, err := parsePosition(replayed)
 	if err != nil {

@@ -90,7 +90,7 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 	command := binary.LittleEndian.AppendUint32(append(make([]byte, header, 16), mysql.COM_STMT_EXECUTE), stmt.ID)
 	conn.ResetSequence()
 	if err := conn.WritePacket(append(command, 0, 1, 0, 0, 0)); err != nil {
-		// No cursor, one iteration.
+		// The bytes appended to COM_STMT_EXECUTE above mean: no cursor, one iteration.
 		return err
 	}
 	result, err := s.readColumns()

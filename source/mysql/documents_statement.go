@@ -103,7 +103,7 @@ func isSameTableColumn(a, b *mysql.Field) bool {
 	return bytes.Equal(a.Schema, b.Schema) && bytes.Equal(a.OrgTable, b.OrgTable) && bytes.Equal(a.OrgName, b.OrgName)
 }
 
-// Scope implements documents.Statement.
+// Scope implements documents.Statement. It says which keys can have a document.
 func (s *documentStatement) Scope() documents.Scope { return s.scope }
 
 // selectWholeRowSQL returns the default query, which selects the row itself. * omits invisible
@@ -114,9 +114,9 @@ func (s *documentStatement) selectWholeRowSQL(ctx context.Context, table string)
 	return "SELECT " + strings.Join(append([]string{"*"}, quoteNames(hidden)...), ", ") + " FROM " + table, err
 }
 
-// chooseNotations sets the fields. MariaDB reports JSON columns as text, so they are detected with
-// a query: JSON_ARRAY embeds JSON as is, [1], but quotes text, ["1"], and a COALESCE is JSON only
-// if all of its arguments are.
+// chooseNotations fills s.fields, and marks the columns that hold JSON or decimals. MariaDB reports
+// JSON columns as text, so they are detected with a query: JSON_ARRAY embeds JSON as is, [1], but
+// quotes text, ["1"], and a COALESCE is JSON only if all of its arguments are.
 func (s *documentStatement) chooseNotations(ctx context.Context) error {
 	var texts []int
 	var questions []string
@@ -136,7 +136,7 @@ func (s *documentStatement) chooseNotations(ctx context.Context) error {
 	if len(texts) == 0 {
 		return nil
 	}
-	// With a real key, the server would read the row while planning.
+	// Use a NULL key: with a real key, the server would read the row while planning the query.
 	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")"
 	rows, err := s.c.session.queryStrings(ctx, "checking which columns contain JSON",
 		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.WithIDs(none)+") q LIMIT 0) q ON FALSE")

@@ -243,7 +243,7 @@ type binlogConn struct {
 	closed bool
 }
 
-// wrap adds the read timeout to c, or closes c if l is closed.
+// wrap returns c with the binlog read timeout. If l is already closed, it closes c and fails.
 func (l *binlogConn) wrap(c net.Conn) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

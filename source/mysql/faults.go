@@ -19,17 +19,18 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// Fixes and risks of faults.
+// Suggested remedies (Fault.Fix) that several faults share.
 const (
 	fixNewSlot  = faults.NewSlot
 	fixNoBinlog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + orHosted
-	// fixGTIDs is the runtime counterpart of serverFacts.fixGTIDs.
+	// fixGTIDs tells the operator of a running pipeline how to enable GTIDs. `kafkasync check` uses
+	// serverFacts.enableGTIDsFix instead, which knows the hosting provider.
 	fixGTIDs = "SET PERSIST enforce_gtid_consistency = ON; SET PERSIST gtid_mode = OFF_PERMISSIVE; " +
 		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + orHosted + " */;"
 )
 
-// setVariableFix returns the fix that sets a server variable. At runtime, the hosting provider is
-// unknown.
+// setVariableFix returns the advice to set a server variable. The advice is generic, because a
+// running pipeline does not know the hosting provider.
 func setVariableFix(setting string) string {
 	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + orHosted + ")"
 }
@@ -46,7 +47,7 @@ func hiddenColumnsFault(schema, table, user string) *kafkasync.Fault {
 			"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)))
 }
 
-// withPipelineName inserts the pipeline's name into the fix of a Fault, and returns err.
+// withPipelineName inserts the pipeline's name into a Fault's suggested remedy, and returns err.
 func (s *Source) withPipelineName(err error) error { return faults.WithPipelineName(err, s.pipeline) }
 
 // classifyError wraps err with the name of the operation, and converts a known server error to a
@@ -130,7 +131,8 @@ func binlogFault(text string) (fault *kafkasync.Fault, lost bool) {
 }
 
 // binlogPurgedFault returns the fault for a purged binlog. The missing range may grow while the
-// pipeline waits, so it is kept out of What, which identifies repeats of the same loss.
+// pipeline waits, so it is kept out of Fault.What, which is compared to recognize a repeat of the
+// same fault.
 func binlogPurgedFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has purged binlog files that are still needed", Risk: "changes between the last checkpoint and the " +

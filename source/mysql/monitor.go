@@ -209,7 +209,7 @@ func (m *monitor) pollOnce(ctx context.Context, c *session) error {
 		return err
 	}
 	if binlogEndsBefore(file, at, read) {
-		// The dump would stay on the old file, which receives no more events.
+		// After a binlog reset, the dump would stay on the old file, which receives no more events.
 		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.file, read.offset)})
 	}
 	m.purged.Store(&purgedGTIDs{gone, endPosition{file: file, offset: at}, r.applies})
@@ -262,8 +262,8 @@ func (m *monitor) watchTables(ctx context.Context) {
 	for rest := time.Duration(0); wait.For(ctx, rest); {
 		rest = listInterval
 		if m.listing.Load() != nil {
-			// Handling the first listing clears coverage.removed, so a second one could bring back
-			// a removed table.
+			// Wait until the stream has taken the previous table list. Taking it clears
+			// coverage.removed, so a second list read before then could bring back a dropped table.
 			continue
 		}
 		began := time.Now()
@@ -318,8 +318,8 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 	return r, nil
 }
 
-// endStreamWithFault ends the stream, which takes ownership of the fault. It therefore returns a
-// separate error value.
+// endStreamWithFault ends the stream with the fault why. The stream may modify why, so the caller
+// gets a separate error with the same text.
 func (m *monitor) endStreamWithFault(why *kafkasync.Fault) error {
 	err := errors.New(why.What)
 	m.endStream(why)

@@ -37,8 +37,8 @@ type Options struct {
 	// TempDir is an existing directory for temporary files, which never outlive the process. ""
 	// uses the system default.
 	TempDir string
-	// Skips makes the stream skip unreadable events and record a gap for a backfill to close.
-	// Otherwise the stream ends with a Fault of class Stop.
+	// Skips makes the stream skip unreadable events and record the missed changes (a gap) for a
+	// backfill to repair. Otherwise the stream ends with a Fault of class Stop.
 	Skips bool
 }
 

@@ -67,7 +67,8 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	}
 	registry := s.newCoverage(memory, pinnedServer{s, c.server}, at.encode(), listed)
 	st := s.newStream(c.server, d, at, registry, r.semiSync)
-	// Checkpoint the adjusted position, so that the next start does not see the old one.
+	// If a failover or unlogged GTIDs changed the start position, report it as progress, so that it
+	// replaces the stored checkpoint.
 	st.decoder.moved = at.encode() != checkpoint.encode()
 	err = registry.syncWithRules(ctx, at)
 	st.catalog.close()
@@ -83,7 +84,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	return st, nil
 }
 
-// PrepareFirstStart registers the tables that are covered from now on, and returns the end of the
+// PrepareFirstStart registers the tables that are captured from now on, and returns the end of the
 // binlog. It creates nothing on the server.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
 	at, err := s.prepareFirstStart(ctx, memory)
@@ -129,7 +130,8 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	return at.encode(), nil
 }
 
-// omitUnpublishable omits the tables that cannot be published, before their first rows arrive.
+// omitUnpublishable marks the tables that cannot be published as skipped, before their first rows
+// arrive.
 func (s *Source) omitUnpublishable(ctx context.Context, c *session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.mariaDB(), s.selector, nil, nil)
 	for i := range covered {

@@ -7,8 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// orHosted ends a fix that needs administrator privileges or the server's option file. Hosting
-// providers offer neither.
+// orHosted is appended to advice that needs administrator privileges or the server's option file.
+// Hosting providers offer neither.
 const orHosted = "for a hosted server, see docs/hosted.md"
 
 // provider is a managed database service.
@@ -49,8 +49,8 @@ func (p provider) settingsLocation() string {
 	}[p]
 }
 
-// setVariablesFix returns the fix that sets variables persistently. Each setting is "name = value".
-// remark may be "".
+// setVariablesFix returns the advice for setting variables persistently. Each setting is "name =
+// value". remark may be "".
 func (f serverFacts) setVariablesFix(remark string, settings ...string) faults.Fix {
 	if remark != "" {
 		remark += "; "
@@ -66,7 +66,8 @@ func (f serverFacts) setVariablesFix(remark string, settings ...string) faults.F
 	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+orHosted)
 }
 
-// setAndRestartFix returns the fix for variables that cannot be changed while the server runs.
+// setAndRestartFix returns the advice for setting variables that cannot be changed while the server
+// runs.
 func (f serverFacts) setAndRestartFix(settings string) string {
 	if where := f.detectProvider().settingsLocation(); where != "" {
 		return fmt.Sprintf("in %s, set %s, then restart the server", where, settings)
@@ -79,7 +80,8 @@ func optionFileFix(settings string) string {
 	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, orHosted)
 }
 
-// enableBinlogFix returns the fix for a disabled binlog. No provider lets customers set log_bin.
+// enableBinlogFix returns the advice for enabling the binlog. No provider lets customers set
+// log_bin.
 func (f serverFacts) enableBinlogFix() string {
 	switch f.detectProvider() {
 	case rds:

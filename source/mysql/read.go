@@ -45,7 +45,8 @@ func (r *reader) connect(ctx context.Context) error {
 	}
 	connect := r.source.connect
 	if from := r.source.streamServer.Load(); from != nil {
-		// Another server in the URL may be an old primary that has come back.
+		// Read from the server whose binlog is streamed. Another server in the URL may be an old
+		// primary that has come back.
 		connect = pinnedServer{r.source, *from}.connect
 	}
 	c, err := connect(ctx)
@@ -66,7 +67,7 @@ func (r *reader) connect(ctx context.Context) error {
 // arrives in the column's charset, as in the binlog. The lock timeout is one second, because other
 // tables can be read in the meantime.
 func (s *Source) readSettings() []string {
-	// Without the second setting, row estimates could be a day old.
+	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
 	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
 	if s.mariaDB() {
 		own = "max_statement_time = 0"
@@ -105,7 +106,8 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 	return progress, nil
 }
 
-// PlaceholderRow implements source.Reader.
+// PlaceholderRow implements source.Reader. It fills b with one row whose key columns have zero
+// values, for a message about an empty table.
 func (r *reader) PlaceholderRow(ctx context.Context, table string, b *source.Batch) error {
 	return r.withPlan(ctx, table, b, func(p *readPlan) error {
 		if err := r.bindResultColumns(ctx, p); err != nil {
@@ -158,8 +160,8 @@ func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, do
 	return r.source.withPipelineName(err)
 }
 
-// readPage reads one page. If page.After belongs to a different shape of the table, the page starts
-// at the first row.
+// readPage reads one page. If page.After was produced before the table's key or columns changed,
+// the page starts at the first row.
 func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b *source.Batch) (source.Progress, error) {
 	progress := source.Progress{Last: page.After, Shape: p.shape, Total: p.total}
 	if !ddl.HasNoStrayCloseParen(page.Where) {

@@ -11,12 +11,13 @@ import (
 
 var _ source.EndReader = (*reader)(nil)
 
-// UpToLastRowCondition implements source.Ending.
+// UpToLastRowCondition implements source.EndReader. It returns an SQL condition that matches the
+// rows up to the table's current last key.
 func (r *reader) UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error) {
 	b := new(source.Batch)
 	err = r.withPlan(ctx, table, b, func(p *readPlan) error {
 		if err := r.configureSession(ctx, p, source.Page{}); err != nil {
-			// The condition is for a page in UTC.
+			// The session must be in UTC, like the pages that will use the returned condition.
 			return err
 		}
 		backwards := slices.Clone(p.order)

@@ -25,7 +25,8 @@ type keyPart struct {
 	timestamp bool     // a TIMESTAMP, which the server parses in the session's time zone
 }
 
-// chooseQuoting sets quote for the type that the server sends.
+// chooseQuoting sets k.quote, which formats a key value as an SQL literal, for the column type that
+// the server reports.
 func (k *keyPart) chooseQuoting(f *mysql.Field) {
 	k.timestamp = f.Type == mysql.MYSQL_TYPE_TIMESTAMP
 	switch f.Type {
@@ -125,8 +126,8 @@ func (k *keyPart) comparisonSQL(sign, value string) string {
 	return "(" + strings.Join(found, " OR ") + ") AND " + condition
 }
 
-// encodeCursor returns the value for Progress.Last: the plan's shape and the key of the last row
-// read.
+// encodeCursor returns the value for Progress.Last: a hash of the key and column definitions
+// (p.shape), and the key of the last row read.
 func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 	text := []byte(p.shape)
 	for i := range p.order {
@@ -140,7 +141,7 @@ func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 }
 
 // afterCursorSQL returns the condition for the rows that follow a cursor from encodeCursor, or ""
-// if the cursor belongs to a different shape. ahead is the session's offset from UTC.
+// if the table's key or columns have changed since. ahead is the session's offset from UTC.
 func (p *readPlan) afterCursorSQL(last string, ahead time.Duration) (string, error) {
 	parts := strings.Split(last, ",")
 	if parts[0] != p.shape {

@@ -26,7 +26,7 @@ import (
 // planLifetime is how long a plan is cached before the catalog is queried again.
 const planLifetime = time.Second
 
-// readPlan is how a table is read.
+// readPlan is how a backfill reads a table: which columns, by which index and in which order.
 type readPlan struct {
 	created time.Time
 	table   *source.Table
@@ -34,8 +34,8 @@ type readPlan struct {
 	total   int64
 	name    string // the quoted table name
 	indexed string // name with FORCE INDEX
-	// filtered is name with a hint for selective conditions, where reading in index order would
-	// scan the whole table.
+	// filtered is the table name with an index hint for selective WHERE conditions, for which
+	// reading in key order would scan the whole table.
 	filtered string
 	list     []string // selected columns: those of table, then those needed only for ordering
 	types    []string // DATA_TYPE of each selected column
@@ -61,7 +61,7 @@ type columnFacts struct {
 	bytes          int      // maximum length of a string type; 0 for other types
 }
 
-// readPlan returns a table's plan, which is cached for planLifetime.
+// cachedPlan returns a table's plan, which is cached for planLifetime.
 func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error) {
 	old := r.plans[table]
 	if old != nil && time.Since(old.created) < planLifetime {

@@ -97,7 +97,8 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return newLostError(fault) // as in verifyResumeMySQL
 	case foreign && len(lacks) == at.Len():
-		// This also matches a replica that has not yet applied its new primary's first transaction.
+		// The server has none of the position's GTIDs, so it is probably unrelated. It may also be
+		// a replica that has not yet applied its new primary's first transaction.
 		fault = otherServerFault(c.server.host,
 			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
 	}

@@ -117,8 +117,9 @@ type catchUpTimer struct {
 	last  time.Time // time of the last call to check
 }
 
-// forgetAfter exceeds the interval between two checks by a running or paused pipeline. A longer
-// interval means that another node was the leader, so this may be a different failover.
+// forgetAfter is how long without a check resets the catch-up timer. A running or paused pipeline
+// checks more often, so a longer pause means that another node was the leader, and this may be a
+// different failover.
 const forgetAfter = 5 * time.Minute
 
 // check takes the result of verifyResume. While the server may still be catching up, check returns
@@ -146,10 +147,10 @@ func (p *catchUpTimer) check(err error) error {
 }
 
 // skipLostTransactions resumes after a failover to a server that will never get some transactions
-// that were already read. It removes those transactions from the position. Delay messages correct
-// what consumers received from them, and tables without delay messages get a gap.
-// skipLostTransactions returns err if the server is not known to be the successor, or if the
-// decision is left to an operator.
+// that were already read. It removes those transactions from the position. The delayed second copy
+// of each message corrects what consumers received from them. Tables without such copies get a gap,
+// which triggers a backfill. skipLostTransactions returns err if the server is not known to be the
+// successor, or if the decision is left to an operator.
 func (s *Source) skipLostTransactions(ctx context.Context, err error, at position, memory source.Memory) (*session, position, error) {
 	var behind *behindError
 	if !s.skips || !errors.As(err, &behind) || kafkasync.ClassOf(err) != kafkasync.Stop || behind.rest.kind == "" {

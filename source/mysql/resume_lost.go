@@ -28,8 +28,8 @@ func (e *lostError) Unwrap() error { return e.error }
 
 func newLostError(fault error) error { return &lostError{source.WrapLost(fault), false} }
 
-// recordGapsIfBinlogLost records a gap for all tables if err is a lostError, and returns err. It
-// does so once per position, because a waiting pipeline is restarted repeatedly.
+// recordGapsIfBinlogLost records a gap (missed changes) for all tables if err is a lostError, and
+// returns err. It does so once per position, because a waiting pipeline is restarted repeatedly.
 func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.Memory, at position) error {
 	if !errors.As(err, new(*lostError)) || s.lostAt == at.encode() {
 		return err
@@ -52,7 +52,7 @@ func saveFilePosition(memory source.Memory, read filePosition) {
 
 // savedFilePosition returns what saveFilePosition stored, or the zero value if that is unknown.
 func savedFilePosition(memory source.Memory) filePosition {
-	// Some nodes have stored additional fields.
+	// Ignore anything after a space: some versions stored additional fields there.
 	text, _, _ := strings.Cut(string(memory.SourceState()), " ")
 	at, err := parsePosition(source.Position(text))
 	if err != nil {
@@ -67,9 +67,9 @@ func (s *stream) saveProgress(e endPosition) {
 	}
 }
 
-// detectTruncation records a gap if the server's binlog files end before the last transaction that
-// was read from them, unless the gap was already recorded at this position. Only the server's own
-// transactions matter, because it does not reuse the GTIDs of other servers.
+// detectTruncation records a gap (missed changes) if the server's binlog files end before the last
+// transaction that was read from them, unless the gap was already recorded at this position. Only
+// the server's own transactions matter, because it does not reuse the GTIDs of other servers.
 func (s *Source) detectTruncation(ctx context.Context, c *session, memory source.Memory, at position) error {
 	read := savedFilePosition(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.encode() }
@@ -93,7 +93,7 @@ func (s *Source) detectTruncation(ctx context.Context, c *session, memory source
 	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
 }
 
-// recordGaps records a gap for some tables before a stream exists.
+// recordGaps records a gap (missed changes) for some tables, without needing an open stream.
 func (s *Source) recordGaps(ctx context.Context, memory source.Memory, of []source.Coverage, at source.Position, cause string) error {
 	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, memory.CapturedTables(), gapsForTables(of, at, cause))
 }

@@ -34,7 +34,8 @@ func (c *checker) checkRetention(f serverFacts) {
 	const why = "if kafkasync is down for longer than the binlog is kept, the unread changes are lost and recorded as a gap"
 	settings := []string{"binlog_expire_logs_seconds = 604800"}
 	if days := f.variables["expire_logs_days"]; !c.mariaDB() && days != "" && days != "0" {
-		// Only one of the two can be set.
+		// MySQL 8.0 allows only one of expire_logs_days and binlog_expire_logs_seconds to be
+		// non-zero.
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
 	fix := f.setVariablesFix("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
@@ -150,8 +151,8 @@ func (f serverFacts) binlogRetention() (time.Duration, error) {
 	return 0, nil
 }
 
-// purgesImmediately reports whether a binlog file is purged as soon as no connection reads it. A
-// retention of 0 means that only on Azure.
+// purgesImmediately reports whether a binlog file is purged as soon as no connection reads it.
+// Azure does so if the retention is 0; elsewhere, 0 means forever.
 func (f serverFacts) purgesImmediately() bool {
 	return f.detectProvider() == azure && f.variableIs("binlog_expire_logs_seconds", "0")
 }
@@ -211,7 +212,7 @@ func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host st
 	}
 	files, err := (&session{conn: conn, server: from}).binlogFiles(ctx)
 	if err != nil || len(files) == 0 || isInnoDBBinlog(files[0].name) {
-		// InnoDB's files cannot be requested by name.
+		// The age is unknown. The files of an InnoDB-based binlog cannot be requested by name.
 		return 0, err
 	}
 	if _, number, err := splitBinlogName(files[0].name); err != nil || number == 1 {

@@ -52,8 +52,9 @@ func newSemiSync(waits bool) *semiSync {
 	return &semiSync{waits: waits, pending: make(chan struct{}, 1), released: make(chan struct{}, 1)}
 }
 
-// takeCommittedPosition returns the newest position that need not wait. latest returns the end of
-// the last transaction read, or false if there is no new one.
+// takeCommittedPosition returns the newest position that may be checkpointed, because it need not
+// wait for a replica's acknowledgement. latest returns the end of the last transaction read, or
+// false if there is no new one.
 func (s *semiSync) takeCommittedPosition(latest func() (endPosition, bool)) (newest endPosition, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +122,7 @@ func (m *monitor) pollCommitted(ctx context.Context, c *session) error {
 	return nil
 }
 
-// commitProgress queries how far the server has committed.
+// queryCommitProgress queries how far the server has committed.
 func (c *session) queryCommitProgress(ctx context.Context, mariaDB bool) (commitProgress, error) {
 	const operation = "checking which transactions the server has committed"
 	if !mariaDB {

@@ -206,7 +206,8 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err erro
 		r.applies, err = c.isReplicatingMariaDB(ctx)
 	default:
 		if r.applies, err = c.isReplicatingMySQL(ctx); isDenied(err) {
-			// This user can read the binlog, but cannot detect changes that are missing from it.
+			// The user may read the binlog but not the replica status, so unlogged replicated
+			// changes cannot be detected.
 			r.unlogged, err = "", nil
 		}
 	}
@@ -221,7 +222,7 @@ func (c *session) isReplicatingMySQL(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	for i := range result.RowNumber() {
-		// The name depends on the version.
+		// The column's name depends on the version.
 		for _, column := range []string{"Replica_SQL_Running", "Slave_SQL_Running"} {
 			if running, err := result.GetStringByName(i, column); err == nil && running == "Yes" {
 				return true, nil
@@ -260,8 +261,8 @@ func unloggedChangesFault(host, setting string) *kafkasync.Fault {
 	}
 }
 
-// thenBackfill ends each fix for a server that does not log replicated changes, because the changes
-// applied before the fix stay missing.
+// thenBackfill is appended to the advice for a server that does not log replicated changes, because
+// the changes that it has already applied stay missing from the binlog.
 const thenBackfill = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
 // recordUnloggedChanges records for the status whether replicated changes are missing from the
@@ -296,7 +297,8 @@ func (c *session) withUnloggedGTIDs(ctx context.Context, r role, at position) (p
 	}
 	purged, err := c.queryPurgedGTIDs(ctx, false)
 	if err != nil || purged.Minus(at.set).HasSource(c.server.uuid) {
-		// The server's own transactions must not be skipped.
+		// Leave the position unchanged: purged transactions that originated on this server were
+		// logged, and must not be skipped.
 		return at, err
 	}
 	at.set = at.set.Union(purged)

@@ -126,7 +126,8 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 		return s.decoder.coverage.onPositionReached(ctx, e.at)
 	}
 	if !s.decoder.tx.open {
-		// Prepared or unacknowledged transactions do not advance the checkpoint.
+		// The checkpoint has not moved, for example because of prepared XA or unacknowledged
+		// transactions. The table registry must still learn how far the stream has read.
 		if err := s.decoder.coverage.onPositionReached(ctx, s.decoder.at); err != nil {
 			return err
 		}
@@ -156,9 +157,9 @@ func (s *stream) applyPurgedGTIDs(ctx context.Context) {
 	}
 }
 
-// applyTableListing compares the registry with a new table listing. It does nothing inside a
-// transaction, because the position is still before the transaction, and some of its rows may have
-// been skipped.
+// applyTableListing compares the registry of captured tables with the server's latest table list.
+// It does nothing inside a transaction, because the position is still before the transaction, and
+// some of its rows may have been skipped.
 func (s *stream) applyTableListing(ctx context.Context) error {
 	if s.decoder.tx.open || s.monitor.listing.Load() == nil {
 		return nil
@@ -203,7 +204,8 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 		}
 		s.waiting = nil
 		if err := s.applyTableListing(ctx); err != nil {
-			// Check after each event: under load, every batch ends inside a transaction.
+			// The table list is applied after each event rather than after each batch, because
+			// under load every batch ends inside a transaction.
 			return nil, err
 		}
 		s.catalog.close()
@@ -226,7 +228,8 @@ func (s *stream) classifyDumpEnd(err error) error {
 	return s.source.dumpFault(s.dump, s.server, end.err)
 }
 
-// Behind implements source.Watched.
+// Behind implements source.LagReporter. It returns the lag in bytes of binlog, and when the stream
+// was last caught up.
 func (s *stream) Behind() (bytes int64, since time.Time) {
 	return s.monitor.lagBytes(), s.monitor.lastCaughtUp()
 }

@@ -185,9 +185,9 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	return d, t.observer.onTableRows(ctx, name, rekeyed)
 }
 
-// shouldOmit reports whether err omits a table while the others continue. It returns false if a
-// rule names the table literally and correcting the config file would be enough. The pipeline then
-// stops, so that the rows can still be read after the correction.
+// shouldOmit reports whether a table with this error is skipped while the other tables continue. It
+// returns false if a rule names the table literally and correcting the config file would be enough.
+// The pipeline then stops, so that the rows can still be read after the correction.
 func (t *tableCache) shouldOmit(table string, err error) bool {
 	var unpublishable *unpublishableError
 	if !errors.As(err, &unpublishable) {

@@ -37,7 +37,8 @@ func (dec *decoder) isBefore(e *endPosition) bool {
 }
 
 // checkCatalogGuesses is called for each statement that may have changed a table's columns. It
-// records a gap if earlier rows were decoded with the definition that this statement produced.
+// records a gap (which triggers a backfill) if earlier rows were decoded with the definition that
+// this statement produced.
 func (dec *decoder) checkCatalogGuesses(ctx context.Context, s ddl.Statement) {
 	tables := []string{dec.foldName(s.Redefined)}
 	if table := dec.foldName(s.Reindexed); dec.guesses[table].substitute {
@@ -51,8 +52,8 @@ func (dec *decoder) checkCatalogGuesses(ctx context.Context, s ddl.Statement) {
 	}
 }
 
-// checkCatalogGuess records a gap if a table's rows were decoded with a definition that was read
-// from the catalog after the current event, which changed the columns.
+// checkCatalogGuess records a gap (which triggers a backfill) if a table's rows were decoded with a
+// definition that was read from the catalog after the current event, which changed the columns.
 func (dec *decoder) checkCatalogGuess(ctx context.Context, table string) {
 	g, ok := dec.guesses[table]
 	delete(dec.guesses, table)

@@ -33,9 +33,9 @@ func (t *tableCache) keyChangeAltersIDs(ctx context.Context, name string, former
 	return t.idColumnsDiffer(info, name, former, named), nil
 }
 
-// substituteKeyAltersIDs is keyChangeAltersIDs for a table whose key columns changed although no
-// statement replaced the primary key. If the table has a primary key, a column was only renamed,
-// and the ids are unchanged.
+// substituteKeyAltersIDs reports whether a table's message ids have changed, when its key columns
+// differ although no statement replaced the primary key. That is possible only if a unique index
+// serves as the key. With a real primary key, a column was only renamed.
 func (t *tableCache) substituteKeyAltersIDs(ctx context.Context, name string, former []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)

@@ -20,7 +20,8 @@ import (
 
 const tracing = "analyzing the query's dependencies"
 
-// Trace implements source.Tracer.
+// Trace implements source.Tracer. It analyzes a query to find which documents a changed row
+// affects.
 func (s *Source) Trace(ctx context.Context, q source.Query) (*source.Trace, error) {
 	session := s.NewTraceSession()
 	defer session.Close(ctx)
@@ -79,7 +80,8 @@ func (c *traceCatalog) explainDocumentQuery(ctx context.Context, s *documentStat
 		}
 		plan, err := c.explainAccesses(ctx, sql)
 		if errors.Is(err, source.ErrLookupFailed) {
-			// The user may not see a view, or the query fails for these rows.
+			// Return the plans so far. EXPLAIN fails if the user may not see a view, or if the
+			// query fails for the sample keys.
 			break
 		} else if err != nil {
 			return nil, err
@@ -119,14 +121,16 @@ func (c *traceCatalog) explainAccesses(ctx context.Context, sql string) ([]trace
 	return plan, nil
 }
 
-// NewFinder implements source.Tracer.
+// NewFinder implements source.Tracer. The Finder runs the queries (lookups) that find the documents
+// affected by changed rows.
 func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
-// Prefixes of the Lookup.Types entries that are not JSON_TABLE column types. Literals cannot be
-// used for any type, because a literal compares by different rules than the column that its value
-// came from.
+// Changed rows are passed to a lookup query through JSON_TABLE. These prefixes mark the
+// Lookup.Types entries whose values need a conversion afterwards. SQL literals are no alternative
+// for any type, because a literal compares by different rules than the column that its value came
+// from.
 const (
 	passedHex       = "hex "      // followed by the type of the hex digits
 	passedTimestamp = "timestamp" // followed by its precision
@@ -172,8 +176,9 @@ func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 	return text
 }
 
-// lookupSQL returns the statement for one page of a lookup. The statement selects each key's cursor
-// and columns. The cursor is a hash, because the server sorts long values by a prefix only.
+// lookupSQL returns the statement for one page of a lookup, the query that finds the keys of the
+// documents affected by changed rows. The statement selects each key's cursor and columns. The
+// cursor is a hash, because the server sorts long values by a prefix only.
 func lookupSQL(page trace.Page) string {
 	var columns, values, parts []string
 	for i, passed := range page.Lookup.Types {
@@ -196,7 +201,8 @@ func lookupSQL(page trace.Page) string {
 		cursor, page.Lookup.SQL, page.After, trace.PageKeys)
 }
 
-// Find implements trace.Conn.
+// Find implements trace.Conn. It returns one page of the keys of the documents that changed rows
+// affect.
 func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
 	s := &documentStatement{c: c}
 	s.schema, _ = source.SplitName(page.Table)

@@ -102,7 +102,7 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 		return nil
 	}
 	rows, err = c.session.queryStrings(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
-	// For example, a missing privilege.
+	// The server may refuse SHOW CREATE VIEW, for example because of a missing privilege.
 	refused := errors.Is(classifyLookupError(err), source.ErrLookupFailed)
 	if err != nil && !refused {
 		return err
@@ -229,7 +229,8 @@ func (c *traceCatalog) addCascades(ctx context.Context, r *trace.Relation, schem
 
 // parseIdentifiers returns all parts of the names in a list that the server has printed.
 func (c *traceCatalog) parseIdentifiers(list string) (names []string) {
-	// On error there are no names, and such a cascade is never considered harmless.
+	// On a lexer error the list is empty, and a cascading foreign key with unknown columns is never
+	// considered harmless.
 	tokens, _ := sqltree.Lex(list, c.dialect.Syntax)
 	for _, t := range tokens {
 		names = append(names, t.Path...)
@@ -245,8 +246,8 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 	}
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
 		"LOWER(ROUTINE_NAME) = "+quoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
-	// A view has the names of stored functions in quotes, and may call one that the user cannot
-	// see.
+	// Treat a quoted name that the catalog does not show as volatile: a view's definition quotes
+	// the names of stored functions, and may call one that the user cannot see.
 	f.Volatile = len(rows) == 0 && t.Word == ""
 	for _, row := range rows {
 		f.Volatile, f.Bodies = f.Volatile || row[0] == "", append(f.Bodies, row[0])

@@ -149,7 +149,7 @@ func (e *Event) verifyChecksum() error {
 	if err != nil {
 		return err
 	}
-	// The checksum may begin in Raw and end in the spool.
+	// The checksum may begin in memory (e.Raw) and end in the temporary file.
 	stored := append(e.Raw[here:len(e.Raw):len(e.Raw)], rest...)
 	if sum != binary.LittleEndian.Uint32(stored) {
 		return fmt.Errorf("the checksum of a binlog event (%s, %d bytes) does not match: "+

@@ -18,8 +18,9 @@ type multiByte struct {
 	exceptions []block
 }
 
-// block maps a rectangle of codes to consecutive characters. For each lead byte from first to last,
-// the trail byte runs from that of first to that of last, skipping 0x7f.
+// block maps a range of two-dimensional character codes (lead byte, trail byte) to consecutive
+// Unicode characters. first and last are opposite corners: both bytes run from their value in first
+// to their value in last. Trail byte 0x7f is skipped.
 type block struct {
 	first, last uint32
 	to          rune

@@ -101,9 +101,9 @@ func textTypes() []Type {
 	long := func(n int) string { return fmt.Sprintf("REPEAT('é', %d)", n) }
 	types := []Type{
 		{Name: "char(5)", Kind: source.Text, Values: printedSamples("''", "'ab'", "'ab  '", "'日本🍵'", "'a b c'")},
-		// Longer than 255 bytes.
+		// The column can hold more than 255 bytes, so a value's length takes two bytes.
 		{Name: "char(255)", Kind: source.Text, Values: printedSamples(long(255), "'x'")},
-		// 256 bytes.
+		// 64 characters of utf8mb4 are 256 bytes, the smallest size with a two-byte length.
 		{Name: "char(64)", Kind: source.Text, Values: printedSamples(long(64), "'x'")},
 		{Name: "char(63)", Kind: source.Text, Values: printedSamples(long(63), "'x'")},
 		{Name: "char(0)", Kind: source.Text, Values: []Sample{{"''", ""}}},
