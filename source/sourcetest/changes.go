@@ -33,8 +33,8 @@ func testChangesInCommitOrder(t *testing.T, h Harness) {
 	checkPositions(t, w, txs)
 }
 
-// checkPositions checks that all changes of a transaction have the same Place, and that no other
-// transaction has it.
+// checkPositions checks that all changes of a transaction have the same log position
+// (Change.Place), and that no other transaction has it.
 func checkPositions(t *testing.T, w fixture, txs []Tx) {
 	t.Helper()
 	f := w.openStream(t, w.head)

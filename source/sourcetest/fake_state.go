@@ -8,10 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// FakeState is a source.Memory that keeps the state of a cluster in one process. Each
-// Notes belongs to one run, with its own epoch.
+// FakeState is an in-process source.Memory, the replicated state that a source keeps between runs.
+// Each FakeState belongs to one run of a pipeline, with its own epoch.
 type FakeState struct {
-	// Lost is the result of Verify.
+	// Lost is the error that Verify returns. Set it to simulate losing the lease to another run.
 	Lost error
 
 	epoch  uint64
@@ -29,16 +29,17 @@ type clusterState struct {
 	gaps     []source.Gap
 }
 
-// NewState returns a memory in which nothing has been declared yet.
+// NewState returns the state of a new cluster, which has not started to set up the database.
 func NewState() *FakeState { return &FakeState{epoch: 1, state: &clusterState{}} }
 
-// NewResumedState returns a memory in which an earlier run has declared its intent, and done
-// nothing else.
+// NewResumedState returns the state after an earlier run has recorded the start of the database
+// setup, and done nothing else.
 func NewResumedState() *FakeState {
 	return &FakeState{epoch: 1, before: true, state: &clusterState{declared: true}}
 }
 
-// NextRun returns the memory of the next run, with the same state and the next epoch.
+// NextRun simulates a restart of the pipeline: the result has the same shared state and the next
+// epoch.
 func (n *FakeState) NextRun() *FakeState {
 	return &FakeState{epoch: n.epoch + 1, before: n.WasSetupEverStarted(), state: n.state}
 }
@@ -54,7 +55,7 @@ func (n *FakeState) MarkSetupStarted(context.Context) error {
 	return nil
 }
 
-// WasSetupEverStarted reports whether this run or an earlier one declared its intent.
+// WasSetupEverStarted reports whether this run or an earlier one has called MarkSetupStarted.
 func (n *FakeState) WasSetupEverStarted() bool {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
@@ -98,15 +99,15 @@ func (n *FakeState) SetEarlierPosition(p source.Position) {
 	n.state.earlier = p
 }
 
-// SetSourceState implements source.Register. Later runs see the position at once, because there are
-// no commits here.
+// SetSourceState implements source.Register. Later runs see the position at once, because this fake
+// does not wait for a checkpoint to be committed.
 func (n *FakeState) SetSourceState(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.intact = p
 }
 
-// Gaps returns the gaps that were added by SaveCapturedTables.
+// Gaps returns the records of missed changes that were passed to SaveCapturedTables.
 func (n *FakeState) Gaps() []source.Gap {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()

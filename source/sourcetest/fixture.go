@@ -19,7 +19,8 @@ type fixture struct {
 	h    Harness
 	db   Database
 	head source.Position
-	// memory is the state of the last run. Each stream gets its own run.
+	// memory is the replicated state as of the last pipeline run. Each opened stream simulates a
+	// new run.
 	memory *FakeState
 }
 

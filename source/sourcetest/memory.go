@@ -16,7 +16,7 @@ import (
 // HookPoint identifies a step at which Memory calls its hook.
 type HookPoint string
 
-// The points, before and after a call has taken effect.
+// The points at which Memory calls its test hook: before and after a method has taken effect.
 const (
 	BeforeHead    HookPoint = "Head, before"
 	AfterHead     HookPoint = "Head, after"
@@ -29,8 +29,8 @@ const (
 	BeforeClose   HookPoint = "Close, before"
 )
 
-// Memory is a database in memory with one replication slot, and also its own source. It keeps its
-// log until that is confirmed, and allows one open stream at a time.
+// Memory is a fake in-memory database with one replication slot. It also implements source.Source.
+// It keeps its log until the reader confirms it, and allows one open stream at a time.
 type Memory struct {
 	limit  int
 	hook   func(HookPoint) error
@@ -58,9 +58,8 @@ type change struct {
 	text     string
 }
 
-// NewMemory returns an empty database with at most limit changes in a
-// batch. The hook is called at every Point; if it returns an error, the call fails
-// with that. The hook may be nil.
+// NewMemory returns an empty database with at most limit changes in a batch. The hook is called at
+// every HookPoint; if it returns an error, the method fails with that error. The hook may be nil.
 func NewMemory(limit int, hook func(HookPoint) error) *Memory {
 	if hook == nil {
 		hook = func(HookPoint) error { return nil }
@@ -72,8 +71,8 @@ func NewMemory(limit int, hook func(HookPoint) error) *Memory {
 	return m
 }
 
-// InSchema qualifies the names of the tables, as rules expect. It has to be called before any other
-// method.
+// InSchema prefixes the table names with a schema, as the table rules of a config file expect. It
+// has to be called before any other method.
 func (m *Memory) InSchema(schema string) *Memory {
 	m.prefix = schema + "."
 	for name, table := range m.tables {

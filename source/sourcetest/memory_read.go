@@ -51,14 +51,16 @@ func (r memoryReader) PlaceholderRow(_ context.Context, table string, b *source.
 	return nil
 }
 
-// asQueriedRow returns a row as a query does: with the present time, and without a transaction.
+// asQueriedRow converts a change to a row as a table scan returns it: stamped with the current
+// time, and without a log position.
 func (c *change) asQueriedRow(b *source.Batch) source.Change {
 	row := c.toSourceChange(b, &transaction{committed: time.Now()}, 0)
 	row.Place = ""
 	return row
 }
 
-// currentRows returns the last change of each row of a table, by a text that sorts like its key.
+// currentRows returns the last change of each row of a table. The map key is the zero-padded
+// primary key, so it sorts in key order.
 func (m *Memory) currentRows(table string) map[string]change {
 	m.mu.Lock()
 	defer m.mu.Unlock()

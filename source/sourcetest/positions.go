@@ -40,7 +40,8 @@ func testResumedSetupAdoptsSlot(t *testing.T, h Harness) {
 	w.openStream(t, adopted).expectChanges(t, after)
 }
 
-// Tables that exist at the first start are covered from the first position on, without a gap.
+// Tables that exist at the first start must be recorded as captured from the first log position on,
+// with no missed changes.
 func testFirstStartRegistersTables(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	var names []string

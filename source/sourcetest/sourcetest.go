@@ -32,11 +32,11 @@ type Harness struct {
 	Prefix string
 	// MaxChanges is the maximum number of changes in a batch.
 	MaxChanges int
-	// Prepares is set if PrepareFirstStart creates something on the server that a later
-	// PrepareFirstStart finds again, such as a replication slot; false for a binlog.
+	// Prepares is set if Source.PrepareFirstStart creates a lasting object on the server, such as a
+	// replication slot. It is false for a binlog.
 	Prepares bool
-	// IdleWithin is how long it may take until a commit without captured
-	// changes moves the position. 0: it need not move.
+	// IdleWithin is how long it may take until a commit without captured changes moves the
+	// position. If it is 0, the stream's position need not move.
 	IdleWithin time.Duration
 }
 

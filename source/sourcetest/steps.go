@@ -22,17 +22,17 @@ func Schema() []string {
 	}
 }
 
-// Row is a row of items or lines, or a whole table if Key is nil.
+// Row is a row of the test table items or order_lines, or a whole table if Key is nil.
 type Row struct {
 	Table string
 	Key   []int64
 	Text  string // name or note; contains no character that must be escaped in SQL
 }
 
-// Item returns a row of items.
+// Item returns a row of the test table items.
 func Item(id int64, name string) Row { return Row{Items, []int64{id}, name} }
 
-// Line returns a row of lines.
+// Line returns a row of the test table order_lines.
 func Line(order, line int64, note string) Row { return Row{Lines, []int64{order, line}, note} }
 
 // Kind is the kind of a Step.
@@ -65,7 +65,7 @@ type Tx []Step
 func (s Step) SQL() string {
 	switch s.Kind {
 	case Insert:
-		// Later columns stay NULL.
+		// Columns that a test has added to the table stay NULL.
 		return fmt.Sprintf("INSERT INTO %s (%s) VALUES (%s, '%s')", s.Row.Table,
 			strings.Join(columnsOf(s.Row.Table), ", "), strings.Join(keyStrings(s.Row.Key), ", "), s.Row.Text)
 	case Update:

@@ -107,7 +107,8 @@ func (l *lexer) lexGroup(closing string, depth int) (Token, error) {
 	}
 }
 
-// skipSpaceAndComments skips white space and comments. If it finds /*ids*/, it sets g.IDs.
+// skipSpaceAndComments skips white space and comments. It sets g.IDs if it finds the comment
+// /*ids*/, which marks the place for the list of document keys.
 func (l *lexer) skipSpaceAndComments(g *Token) error {
 	for l.at < len(l.text) {
 		switch rest := l.text[l.at:]; {

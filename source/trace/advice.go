@@ -16,8 +16,8 @@ func addAdvice(d *source.Dependency, advice source.Advice) {
 	}
 }
 
-// adviseLoadIndexes recommends the indexes that avoid a full scan of an occurrence when documents
-// are loaded.
+// adviseLoadIndexes recommends the indexes that let the document query read the table of a FROM
+// item without a full scan.
 func (a *analysis) adviseLoadIndexes(d *source.Dependency, it *item) {
 	fixes, _ := a.missingIndexes(it, it.guards, expr.asColumnRef, isLinked)
 	for _, fix := range fixes {
@@ -25,8 +25,9 @@ func (a *analysis) adviseLoadIndexes(d *source.Dependency, it *item) {
 	}
 }
 
-// adviseLookupIndexes recommends indexes if a lookup scans a large table. The scanned table need
-// not be the one that lacks an index, because the server may join in the opposite direction.
+// adviseLookupIndexes recommends indexes if a lookup (the query from a changed row to the affected
+// documents) scans a large table. The scanned table need not be the one that lacks an index,
+// because the server may join in the opposite direction.
 func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []Access) {
 	plan = slices.DeleteFunc(slices.Clone(plan), func(step Access) bool { return step.Scanned <= largeTable })
 	scans := func(it *item) bool {
@@ -55,9 +56,9 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 	}
 }
 
-// missingIndexes returns the statements that create the missing indexes for the equalities between
-// an item and known items. Each branch of an OR needs its own index. indexed is set if all indexes
-// exist.
+// missingIndexes returns the CREATE INDEX statements that a table needs for its equality joins with
+// the FROM items that known accepts. Each branch of an OR needs its own index. indexed is set if
+// all indexes exist.
 func (a *analysis) missingIndexes(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (fixes []string, indexed bool) {
 	if constants, links := equalityColumns(it, terms, resolve, known); len(links) > 0 {
 		if hasIndex(it.relation, constants, links) {
@@ -84,8 +85,8 @@ func (a *analysis) missingIndexes(it *item, terms []expr, resolve func(expr) (re
 	return fixes, indexed
 }
 
-// equalityColumns returns the columns of an item that terms compare with constants, and those that
-// they compare with known items.
+// equalityColumns returns the columns of a table that the conditions in terms equate with
+// constants, and those that they equate with columns of the FROM items that known accepts.
 func equalityColumns(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (constants, links []string) {
 	for _, term := range terms {
 		term.forEqualitySides(func(side, other expr) {
@@ -105,8 +106,8 @@ func equalityColumns(it *item, terms []expr, resolve func(expr) (ref, bool), kno
 	return constants, links
 }
 
-// hasIndex reports whether an index begins with a column in links, after any number of columns in
-// constants.
+// hasIndex reports whether an index can serve a join: it begins with one of the join columns
+// (links), after any number of columns that are compared with constants.
 func hasIndex(r *Relation, constants, links []string) bool {
 	return slices.ContainsFunc(r.Indexes, func(index []string) bool {
 		at := slices.IndexFunc(index, func(name string) bool { return !slices.Contains(constants, name) })
@@ -145,9 +146,9 @@ func (a *analysis) createIndexSQL(r *Relation, columns string) string {
 	return "CREATE INDEX CONCURRENTLY ON " + r.SQL + " " + columns + ";"
 }
 
-// misplacedIDFilterWarnings warns about each /*ids*/ filter that excludes rows which the query
-// needs. A filter is safe only if every row that affects a document has the document's key in the
-// filtered columns.
+// misplacedIDFilterWarnings warns about each /*ids*/ filter (the condition that restricts the query
+// to the requested document keys) that excludes rows which the query needs. A filter is safe only
+// if every row that affects a document has the document's key in the filtered columns.
 func (a *analysis) misplacedIDFilterWarnings() (warnings []source.Advice) {
 	for _, holder := range a.items {
 		if holder.query == nil || holder.inCopy {
@@ -171,8 +172,9 @@ func (a *analysis) misplacedIDFilterWarnings() (warnings []source.Advice) {
 	return warnings
 }
 
-// tableNotBoundToKey returns the occurrence that columns belong to, if a row of it can affect a
-// document whose key differs from these columns. Otherwise it returns nil.
+// tableNotBoundToKey returns the table that the filtered columns belong to, if a row of that table
+// can affect a document whose key differs from the row's values in these columns. Otherwise it
+// returns nil.
 func (a *analysis) tableNotBoundToKey(columns []expr) *item {
 	for i, e := range columns {
 		r, ok := e.asColumnRef()

@@ -23,7 +23,7 @@ type binder struct {
 	functions       map[string]Function
 
 	items       []*item
-	copying     bool     // set while block.rebind runs
+	copying     bool     // set while selectBlock.rebind runs
 	volatile    []string // see source.Trace
 	definitions []string // of views and functions, for the fingerprint
 	usedAliases []string // the names that may refer to an alias in a select list
@@ -33,7 +33,7 @@ type binder struct {
 	err     error // returned by the catalog
 }
 
-// cte is a query of a WITH clause. It is bound at each use.
+// cte is a query of a WITH clause. Its names are resolved again for each reference to it.
 type cte struct {
 	*sqltree.CTE
 
@@ -75,8 +75,9 @@ func (b *binder) bindQuery(s *scope, parsed *sqltree.Query) *query {
 	return q
 }
 
-// bindQueryInto binds a query into q. It sets q.names right after the first operand, because a
-// recursive reference in the next operand needs the names.
+// bindQueryInto resolves the names in a query and stores the result in q. It sets the output names
+// right after the first operand of a UNION, because in a recursive CTE the next operand refers to
+// them.
 func (b *binder) bindQueryInto(q *query, s *scope, parsed *sqltree.Query) {
 	s = withCTEs(s, parsed)
 	if parsed.Select != nil {
@@ -177,7 +178,8 @@ func (b *binder) aliasesItself(output sqltree.Output) bool {
 	return len(output.Expr) == 1 && len(path) > 0 && b.sameColumn(path[len(path)-1], output.Alias)
 }
 
-// bindCondition returns the terms of WHERE or ON, except those marked with /*ids*/.
+// bindCondition resolves the names in a WHERE or ON clause and splits it at AND. It omits the
+// conditions marked with /*ids*/, which only select the documents to load.
 func (b *binder) bindCondition(blk *block, s *scope, tokens []sqltree.Token) []expr {
 	return slices.DeleteFunc(b.bindExpr(s, tokens).splitConjuncts(), func(term expr) bool {
 		n := len(term)
@@ -258,14 +260,15 @@ func (b *binder) outputIndex(names []string, inputs []field, entry []sqltree.Tok
 	return -1
 }
 
-// asOrdinalReference rewrites an entry to reference its output by number, because a copy of the
-// query renames the outputs.
+// asOrdinalReference rewrites a GROUP BY, ORDER BY or DISTINCT ON entry to reference its output
+// column by number, because the generated SQL renames the output columns.
 func asOrdinalReference(output int, entry []sqltree.Token) expr {
 	return append(expr{keywordNode(strconv.Itoa(output + 1))}, unboundExpr(entry[1:])...)
 }
 
-// bindExprList binds GROUP BY, ORDER BY or DISTINCT ON. It returns the entries as a copy of the
-// query must write them, and the expressions that they stand for.
+// bindExprList resolves the names in GROUP BY, ORDER BY or DISTINCT ON. It returns the entries in
+// the form for generated SQL, where an output alias becomes a column number, and the expressions
+// that the entries stand for.
 func (b *blockBinder) bindExprList(entries [][]sqltree.Token, inputs []field) (written, values []expr) {
 	for _, entry := range entries {
 		if at := b.outputIndex(b.names, inputs, entry); at >= 0 {

@@ -160,7 +160,7 @@ func (b *binder) bindJoin(blk *block, outer *scope, earlier namespace, j *sqltre
 	return all
 }
 
-// collapseNullableSide turns the nullable side of an outer join into a single item.
+// collapseNullableSide turns the nullable side of an outer join into a single FROM item.
 func (b *binder) collapseNullableSide(side *block, n namespace) (*block, namespace) {
 	if len(side.items) != 1 || len(side.where) > 0 {
 		side, n = b.wrapInDerivedTable(side, n)

@@ -69,8 +69,9 @@ func (b *binder) describeFunction(name *sqltree.Token) Function {
 	return f
 }
 
-// isImpureBody reports whether a function body may read anything but its arguments. It visits every
-// function that the body calls, because their source is part of the fingerprint.
+// isImpureBody reports whether a function body may read anything but its arguments. It does not
+// stop at the first such read, because the source of every called function goes into the hash that
+// detects changes to the query's definition.
 func (b *binder) isImpureBody(tokens []sqltree.Token, called *sqltree.Token) bool {
 	found := false
 	for i := range tokens {

@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// scope holds the names that are visible at one position in a query. It is immutable, so that a
-// block can be bound again.
+// scope holds the names that are visible at one position in a query. It is immutable, so that the
+// names of a SELECT can be resolved a second time.
 type scope struct {
 	parent *scope
 	namespace
@@ -153,8 +153,8 @@ func (b *binder) isKnownColumn(s *scope, name string) bool {
 	return s != nil && (b.findField(s.fields, name) != nil || b.isKnownColumn(s.parent, name))
 }
 
-// opaqueExpr returns an expression that counts as a read of value, but is never copied into a
-// lookup.
+// opaqueExpr returns a placeholder for value that is never copied into generated SQL. The columns
+// in value still count as read by the query.
 func opaqueExpr(value expr) expr {
 	n := parenthesize(value)
 	n.opaque = true
@@ -186,8 +186,8 @@ func (b *binder) bindExpr(s *scope, tokens []sqltree.Token) expr {
 // enclosing parentheses.
 //
 // Expressions are not parsed, so a word can be misclassified in two ways, and both are safe. A
-// keyword that is mistaken for a column produces a lookup that the server rejects. A column that is
-// mistaken for a keyword still counts as read.
+// keyword that is mistaken for a column produces generated SQL that the server rejects. A column
+// that is mistaken for a keyword still counts as read.
 func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, called *sqltree.Token) expr {
 	e := make(expr, 0, len(tokens))
 	for i := range tokens {
@@ -238,8 +238,9 @@ func (b *binder) isColumn(s *scope, row, name *sqltree.Token) bool {
 	return table != nil && b.findField(table.fields, name.Path[0]) != nil
 }
 
-// zeroIsNull reports whether IS NULL may be true for a zero date in an expression. The result
-// depends on the column's constraint and on the clause, so the test must not be copied.
+// zeroIsNull reports whether MySQL's IS NULL may be true for the date 0000-00-00 in an expression.
+// The result depends on the column's constraint and on the clause, so such an IS NULL must not be
+// copied into generated SQL.
 func (e expr) zeroIsNull() bool {
 	c := e.columnInfo()
 	return c != nil && c.ZeroIsNull
@@ -259,7 +260,8 @@ func unboundExpr(tokens []sqltree.Token) (e expr) {
 	return e
 }
 
-// endsOperand reports whether a word that follows an expression cannot be a column.
+// endsOperand reports whether e ends with a complete operand, so that the next word must be a
+// keyword and cannot be a column.
 func endsOperand(e expr) bool {
 	if len(e) == 0 {
 		return false
@@ -283,7 +285,8 @@ func (b *binder) resolveName(s *scope, n node, keyword bool, before *sqltree.Tok
 	case before.Is("::", "as", "collate", "."):
 	case len(n.Path) > 1:
 		if !keyword || b.findTable(s, n.Path[:len(n.Path)-1]) != nil {
-			// Otherwise the name is the type of a literal.
+			// A qualified name in a keyword's position is the type of a literal, unless its
+			// qualifier names a table.
 			value = b.resolveQualified(s, &n.Token)
 		}
 	case n.opaque || n.Is("and", "or", "not", "null", "true", "false", "is", "in", "like", "case", "when", "then", "else", "distinct", "from",
@@ -294,8 +297,8 @@ func (b *binder) resolveName(s *scope, n node, keyword bool, before *sqltree.Tok
 		}
 	case n.Is("between", "symmetric", "end", "by", "partition", "xor", "ilike", "similar", "regexp", "rlike", "interval", "binary", "array") &&
 		!b.isKnownColumn(s, n.Path[0]):
-		// Never treat these words as columns of a table function, because BETWEEN and END
-		// determine where a term ends.
+		// Never treat these words as columns of a table function, because BETWEEN and END determine
+		// where a condition is split at AND.
 	default:
 		value = b.resolveUnqualified(s, n.Path[0])
 	}

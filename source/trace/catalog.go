@@ -54,7 +54,8 @@ type Relation struct {
 	Schema  string // the schema that the field SQL names
 	Columns []Column
 	View    string // the query of a view
-	// Definition replaces View in the fingerprint, if it is set.
+	// Definition, if set, is used instead of View in the hash that detects changes to the query's
+	// definition.
 	Definition string
 	// Unlogged is the kind of relation, such as "a materialized view", if its changes are missing
 	// from the WAL or binlog.
@@ -64,7 +65,7 @@ type Relation struct {
 	Cascades    []Cascade
 	Indexes     [][]string // the columns of each index; "" for an expression
 	// Identity lists the columns whose old values are in the WAL or binlog, unless WholeRow is set.
-	// IdentityFix is the fix that makes the server log whole old rows.
+	// IdentityFix tells the user how to make the server log whole old rows.
 	Identity    []string
 	WholeRow    bool
 	IdentityFix string
@@ -74,8 +75,8 @@ type Relation struct {
 // Column is a column of a relation.
 type Column struct {
 	Name string
-	// Type is the entry for Lookup.Types, or "" if a changed row's value cannot be passed to a
-	// lookup.
+	// Type is the SQL type with which a changed row's value is passed to a lookup query (see
+	// Lookup.Types), or "" if the value cannot be passed.
 	Type string
 	// Family is the same for columns that compare values in the same way. For text it includes the
 	// collation.
@@ -95,8 +96,8 @@ type Column struct {
 	ZeroIsNull bool
 	// Generated is the expression of a generated column that is missing from the WAL or binlog.
 	Generated string
-	// Overridden is set if a partition or a child table has an expression that differs from
-	// Generated.
+	// Overridden is set if a partition or a child table computes this generated column with a
+	// different expression.
 	Overridden bool
 	// Computed is the expression of a generated column that is present in the WAL or binlog.
 	Computed string

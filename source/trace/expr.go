@@ -17,8 +17,9 @@ type node struct {
 	ref   ref   // of a column
 	sub   *item // of a subquery
 
-	// opaque is set if a copy in a lookup might have a different value: for the current time, a
-	// whole row, or a name that could not be resolved with certainty.
+	// opaque is set if the token must not be copied into generated SQL, where it might have a
+	// different value: the current time, a whole row, or a name that could not be resolved with
+	// certainty.
 	opaque    bool
 	aggregate bool // the name of an aggregate or a window function, or OVER
 	expands   bool // the name of a set-returning function
@@ -74,20 +75,22 @@ func (e expr) forEachNode(do func(*node)) { e.anyNode(func(n *node) bool { do(n)
 
 func (e expr) hasSubquery() bool { return e.anyNode(func(n *node) bool { return n.sub != nil }) }
 
-// isOpaque reports whether an expression or one of its subqueries must not be copied into a lookup.
+// isOpaque reports whether an expression or one of its subqueries must not be copied into generated
+// SQL, where it might have a different value, as now() would.
 func (e expr) isOpaque() bool {
 	return e.anyNode(func(n *node) bool {
 		return n.opaque || n.sub != nil && slices.ContainsFunc(n.sub.query.exprs(), expr.isOpaque)
 	})
 }
 
-// isScalar reports whether an expression can be evaluated for one row in a lookup.
+// isScalar reports whether generated SQL can evaluate an expression for a single row: it is safe to
+// copy, and calls no aggregate, window or set-returning function.
 func (e expr) isScalar() bool {
 	return !e.isOpaque() && !e.anyNode(func(n *node) bool { return n.aggregate || n.expands })
 }
 
-// isSubstitutable reports whether an output's expression can be substituted for a reference to the
-// output.
+// isSubstitutable reports whether a subquery's output expression can be inlined where the outer
+// query references that output.
 func (e expr) isSubstitutable() bool { return !e.hasSubquery() && e.isScalar() }
 
 // columnRefs returns the columns that an expression references, except those that are local to its
@@ -315,8 +318,9 @@ func (e expr) asSemiJoin() (sub *item, equals []expr) {
 	return sub, equals
 }
 
-// substitute replaces the references to an item with the item's output expressions. It fails if an
-// output is not plain, or if a subquery references the item.
+// substitute replaces the references to a derived table's columns with the expressions that compute
+// them. It fails if such an expression cannot be inlined, or if a subquery in e references the
+// derived table.
 func (e expr) substitute(it *item, outputs []expr) (expr, bool) {
 	result := slices.Clone(e)
 	for i := range result {

@@ -18,7 +18,7 @@ const (
 	PageKeys = 20000
 )
 
-// Page is a request for one page of a lookup's keys.
+// Page requests one page of the keys of the documents that the changed Rows affect.
 type Page struct {
 	Table  string
 	Lookup *source.Lookup
@@ -46,7 +46,8 @@ func (f *LookupError) Error() string { return fmt.Sprintf("%v: %v", source.ErrLo
 // Unwrap returns source.ErrLookupFailed and the cause.
 func (f *LookupError) Unwrap() []error { return []error{source.ErrLookupFailed, f.Err} }
 
-// Finder implements source.Finder with the connections of a loader.
+// Finder implements source.Finder: it finds the documents that changed rows affect, using the
+// database connections of a document loader.
 type Finder[C Conn] struct{ *documents.Loader[C] }
 
 // Find implements source.Finder.
@@ -62,8 +63,8 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 		case err == nil:
 			rows = rows[n:]
 		case errors.As(err, &failure) && failure.Slow && n > 1 && maxRows == maxBatchRows:
-			// Shrink only once. If such small batches also time out, a reconciliation pass is
-			// cheaper.
+			// Shrink the batch only once. If such small batches also time out, comparing all
+			// documents with the database (a reconciliation pass) is cheaper.
 			maxRows = max(1, n/16)
 		default:
 			return err

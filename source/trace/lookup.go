@@ -9,7 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// lookup is a source.Lookup with the paths from which its SQL was generated.
+// lookup is a query that finds the documents affected by changed rows, together with the joins from
+// which its SQL was generated.
 type lookup struct {
 	source.Lookup
 
@@ -45,7 +46,7 @@ func (a *analysis) loggedInputColumns(it *item, column int) []int {
 	return inputs
 }
 
-// columnsRead returns the columns that the query reads from an occurrence.
+// columnsRead returns the columns that the query reads from the table of a FROM item.
 func (a *analysis) columnsRead(it *item) source.Reads {
 	if it.walk != nil {
 		it = it.walk.of
@@ -66,8 +67,8 @@ func unionReads(a, b source.Reads) source.Reads {
 	return source.Reads{Columns: slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Columns, b.Columns))))}
 }
 
-// joinPaths returns the paths of an occurrence, using only those columns of the changed rows for
-// which has returns true.
+// joinPaths returns the joins that lead from a table's changed rows to the document key. They use
+// only those columns of the changed rows for which has returns true.
 func (a *analysis) joinPaths(it *item, has func(name string) bool) []*path {
 	return findPaths(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
@@ -86,17 +87,18 @@ func comparesText(term expr) bool {
 	return ok && text(left) && text(right)
 }
 
-// lookupForOccurrence returns the lookup of an occurrence for changes to table, which is the
-// occurrence's own table or inherits from it. It returns nil if the occurrence is untraced.
+// lookupForOccurrence builds the query that finds the documents affected by changes to table, which
+// is the FROM item's own table or inherits from it. It returns nil if no such query can be built.
 func (a *analysis) lookupForOccurrence(it *item, table *Relation) *lookup {
 	whole := a.lookupUsingColumns(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
 	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {
 		return whole
 	}
-	// Some inputs have no old values. Dropping their guards is always correct, but what remains may
-	// be as unselective as a tenant id. So the reduced lookup must be direct, identify the row, or
-	// keep all join conditions.
+	// The WAL or binlog lacks the old values of some columns that the lookup uses. Dropping the
+	// conditions on them is always correct, but what remains may be as unselective as a tenant id.
+	// So the reduced lookup must take the key directly from the row, identify the row, or keep all
+	// join conditions.
 	if reduced := a.lookupUsingColumns(it, hasOld); reduced != nil {
 		identifies := !slices.ContainsFunc(table.Identity, func(name string) bool { return !slices.Contains(reduced.Inputs, name) })
 		if reduced.Direct || identifies || reduced.countJoinTerms() == whole.countJoinTerms() {
@@ -107,7 +109,7 @@ func (a *analysis) lookupForOccurrence(it *item, table *Relation) *lookup {
 	return whole
 }
 
-// countJoinTerms counts the terms that join the changed rows with another item.
+// countJoinTerms counts the conditions that join the changed rows with another FROM item.
 func (l *lookup) countJoinTerms() (n int) {
 	for _, p := range l.paths {
 		for _, term := range p.where {
@@ -155,12 +157,12 @@ func (a *analysis) lookupUsingColumns(it *item, has func(name string) bool) *loo
 	return l
 }
 
-// rootColumns returns the columns of the root table that equal the inputs, or nil if the path has
-// any other condition.
+// rootColumns returns the columns of the root table (one row per document) that the join equates
+// with the changed row's columns in inputs, or nil if the join has any other condition.
 func (a *analysis) rootColumns(p *path, inputs []int) (names []string) {
 	root, others := a.key, 0
 	if len(p.items) == 3 && sameTable(p.items[1], a.key) {
-		// The query's own occurrence of the root table, joined on the key.
+		// items[1] is the query's own reference to the root table, joined on the document key.
 		root, others = p.items[1], len(a.keys)
 	}
 	if len(p.where) != len(inputs)+others || slices.ContainsFunc(a.keys, func(e expr) bool {
@@ -206,7 +208,7 @@ func (a *analysis) columnsEqualToKey(paths []*path, fits func(c, key *Column) bo
 }
 
 // columnsEqualTo returns the columns that WHERE makes equal to start. Equality is transitive only
-// within a Family.
+// among columns that compare values in the same way (Column.Family).
 func (p *path) columnsEqualTo(start ref) []ref {
 	class, family := []ref{start}, start.columnInfo().Family
 	for i := 0; i < len(class); i++ {
@@ -224,8 +226,8 @@ func (p *path) columnsEqualTo(start ref) []ref {
 	return class
 }
 
-// affectsOnlyOwnDocument reports whether a row of an occurrence affects only the document with its
-// own key.
+// affectsOnlyOwnDocument reports whether each row that a FROM item reads affects only the document
+// that has the row's own key.
 func (a *analysis) affectsOnlyOwnDocument(it *item, table *Relation) bool {
 	if table.Name != a.key.relation.Name || it.walk != nil {
 		return false

@@ -14,8 +14,9 @@ func identifiersIn(tokens []sqltree.Token) (names []string) {
 	return names
 }
 
-// addMentionedColumns sets Dependency.Mentioned, so that a mistake in name binding cannot cause an
-// update to be skipped. It also records the generated columns that use the current time.
+// addMentionedColumns lists in Dependency.Mentioned every column whose name appears anywhere in the
+// query. Updates of these columns are never skipped, even if name resolution has made a mistake. It
+// also records the generated columns that use the current time.
 func (a *analysis) addMentionedColumns() {
 	for _, it := range a.tableOccurrences() {
 		a.checkVolatileGenerated(it)

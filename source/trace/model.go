@@ -46,8 +46,8 @@ type block struct {
 	rebind func() *block // binds the same SQL again, and returns an independent copy
 }
 
-// item is an entry of a FROM clause: an occurrence of a table, a derived table or a table function.
-// A subquery in an expression is also an item, so that guards can reference its outputs.
+// item is an entry of a FROM clause: a table, a derived table or a table function. A subquery in an
+// expression is also an item, so that join conditions can reference its outputs.
 type item struct {
 	id       int
 	alias    string
@@ -63,12 +63,12 @@ type item struct {
 
 	reads    map[int]bool // the indexes of the columns that the query reads
 	readsAll bool
-	inCopy   bool // created by block.rebind
+	inCopy   bool // created by selectBlock.rebind
 
 	placement
 }
 
-// tables returns the tables whose rows an occurrence reads.
+// tables returns the FROM item's table and, without ONLY, the tables that inherit from it.
 func (it *item) tables() []*Relation {
 	if it.only {
 		return []*Relation{it.relation}
@@ -76,7 +76,7 @@ func (it *item) tables() []*Relation {
 	return append([]*Relation{it.relation}, it.relation.Children...)
 }
 
-// ref is a reference to a column of an item.
+// ref is a reference to a column of a FROM item.
 type ref struct {
 	item   *item
 	column int    // an index into the columns of the relation or the outputs of the query
@@ -145,8 +145,8 @@ func (q *query) freeRefs() []ref {
 	return q.free
 }
 
-// outputColumnInfo returns the description of an output, or nil unless all operands return columns
-// of the same Family.
+// outputColumnInfo returns the description of an output, or nil unless all operands of a set
+// operation return columns that compare values in the same way (Column.Family).
 func (q *query) outputColumnInfo(output int) *Column {
 	var merged *Column
 	for _, b := range q.blocks() {
@@ -177,8 +177,8 @@ func (r ref) columnInfo() *Column {
 	return c
 }
 
-// markRead records that the query reads a column. If an output merely forwards a column, the column
-// counts as read only once the output is.
+// markRead records that the query reads a column. A column that a subquery merely passes through
+// counts as read only if the outer query reads that output.
 func (r ref) markRead() {
 	switch it := r.item; {
 	case it.reads[r.column]:

@@ -5,15 +5,16 @@ import (
 )
 
 const (
-	// maxPaths limits the number of SELECTs in one lookup.
+	// maxPaths limits the number of SELECTs in one query that finds the documents affected by a
+	// change.
 	maxPaths = 16
-	// maxInlined is the maximum number of operands of an inlined set operation. Each operand
-	// becomes a separate path.
+	// maxInlined is the maximum number of operands of a set operation, such as UNION, that is
+	// rewritten as joins. Each operand needs a separate SELECT.
 	maxInlined = 4
 )
 
-// path is a join from the changed rows of one occurrence to the key. It may return more keys than
-// are affected, but never fewer.
+// path is a join from the changed rows of one table to the document key. It may return more keys
+// than are affected, but never fewer.
 type path struct {
 	*pathFinder
 
@@ -22,31 +23,33 @@ type path struct {
 	outer   map[*item]bool // items that are left-joined, with their whole ON clause
 	where   []expr
 
-	// inlined maps each derived table that is replaced by its items to its output expressions.
+	// inlined holds the output expressions of each derived table that was flattened into this join.
 	inlined  map[*item][]expr
 	borrowed map[*item]bool // the items of the inlined tables
-	// optional holds the conditions of the inlined tables. Each is added to the path once it
-	// references an item of the path.
+	// optional holds the WHERE conditions of the flattened subqueries. Each is added to the join
+	// once it references a table that the join contains.
 	optional []expr
 	used     map[ref]bool
 
-	// For each inlined query, choices holds the chosen operand, and options the number of operands.
+	// For each flattened subquery, options holds the number of its operands (as in a UNION), and
+	// choices the index of the operand that this join uses.
 	choices, options []int
 	retry            bool // banned or verbatim has grown, which invalidates this path
 }
 
-// pathFinder builds the paths of one occurrence.
+// pathFinder builds the joins from the changed rows of one table to the document key.
 type pathFinder struct {
 	changed *item
-	// available reports whether a term can use a column of the changed rows.
+	// available reports whether a condition can use a column of the changed rows.
 	available func(term expr, column int) bool
-	// banned items cannot be copied into a lookup. Terms that reference them are dropped.
+	// banned holds the FROM items that cannot be copied into the generated SQL. Conditions that
+	// reference them are dropped.
 	banned   map[*item]bool
 	verbatim map[*item]bool // must not be inlined
 }
 
-// findPaths returns joins that together find all affected keys, or nil if one of the joins does not
-// reach the key.
+// findPaths returns joins that together find the keys of all documents that the changed rows
+// affect, or nil if one of the joins does not reach the document key.
 func findPaths(changed, key *item, available func(expr, int) bool) []*path {
 	f := &pathFinder{changed: changed, available: available, banned: map[*item]bool{}, verbatim: map[*item]bool{}}
 	for _, it := range changed.visibility.hidden {
@@ -67,7 +70,8 @@ func findPaths(changed, key *item, available func(expr, int) bool) []*path {
 	return all
 }
 
-// nextChoices returns the next combination of operands, or nil after the last one.
+// nextChoices returns the next way to choose one operand from each flattened set operation, such as
+// UNION, or nil after the last one.
 func (p *path) nextChoices() []int {
 	for i, options := range slices.Backward(p.options) {
 		if p.choices[i]+1 < options {
@@ -98,8 +102,8 @@ func (f *pathFinder) buildPath(choices []int) *path {
 		if len(p.pending) == 0 {
 			break
 		}
-		// Join the latest read first, so that all terms that reference an item are known by the
-		// time it is joined.
+		// Join the items in the reverse of the planned read order, so that all conditions that
+		// reference an item are known by the time it is joined.
 		it := slices.MaxFunc(p.pending, func(a, b *item) int { return a.seq - b.seq })
 		p.pending = slices.DeleteFunc(p.pending, func(other *item) bool { return other == it })
 		p.joinItem(it)
@@ -115,7 +119,7 @@ func (p *path) addTerms(terms []expr) {
 	}
 }
 
-// addTerm adds a term to WHERE, unless the lookup cannot evaluate it.
+// addTerm adds a condition to the join's WHERE clause, unless the generated SQL cannot evaluate it.
 func (p *path) addTerm(term expr) {
 	sub, equals := term.asSemiJoin()
 	if sub != nil && p.inlineSubquery(sub, equals) {
@@ -132,7 +136,7 @@ func (p *path) canEvaluate(e expr) bool {
 	return !slices.ContainsFunc(e.columnRefs(), func(r ref) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
 }
 
-// addReferencedItems adds the items that an expression references to the path.
+// addReferencedItems adds to the join the FROM items that an expression references.
 func (p *path) addReferencedItems(e expr) {
 	for _, r := range e.columnRefs() {
 		p.used[r] = true
@@ -183,8 +187,9 @@ func (p *path) joinItem(it *item) {
 	p.addReferencedItems(copied)
 }
 
-// inlineDerived replaces a derived table with its items, and drops its grouping, windows and LIMIT.
-// That can only add rows, and it lets the server use the tables' indexes.
+// inlineDerived replaces a derived table with the tables in its FROM clause, and drops its
+// grouping, windows and LIMIT. That can only add rows, and it lets the server use the tables'
+// indexes.
 func (p *path) inlineDerived(it *item) bool {
 	if it.query == nil || p.verbatim[it] {
 		return false
@@ -226,8 +231,9 @@ func (p *path) inlineSubquery(sub *item, equals []expr) bool {
 	return true
 }
 
-// inlineOperand adds the conditions of one operand of a query to the path, and returns the
-// operand's outputs. It returns nil if the query must be copied unchanged.
+// inlineOperand flattens a subquery, or one operand of its set operation, into the join: it adds
+// the SELECT's conditions and returns its outputs. It returns nil if the subquery must be copied
+// unchanged.
 func (p *path) inlineOperand(q *query, used []int, rejectsNull bool) []expr {
 	blocks := q.blocks()
 	if q.recursion != nil || len(blocks) > maxInlined ||
@@ -270,8 +276,8 @@ func (b *block) outputsFromOneInputRow(used []int, rejectsNull bool) []expr {
 	case b.synthetic && (!rejectsNull || extremes != 1 || len(used) != 1), extremes > 1:
 		return nil
 	case extremes == 1:
-		// The row with the minimum or maximum has the values of the other outputs only if all rows
-		// of its group do.
+		// With min or max, the other outputs must be identical in all rows of a group. Otherwise
+		// the row that holds the minimum or maximum may not have their values.
 		for _, i := range used {
 			c := b.outputs[i].columnInfo()
 			if b.outputs[i].isSubstitutable() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].equals)) {

@@ -4,7 +4,8 @@ import (
 	"slices"
 )
 
-// placement is an item's position in the order of reads. The planner sets it.
+// placement is a FROM item's position in the order in which the planner assumes that the tables are
+// read. The item's guards are the conditions that its rows must satisfy to affect a document.
 //
 // The examples in plan.go and plan_pushdown.go come from ruleCases in rules_test.go, which runs
 // them on real servers; the names in quotes are those of the cases. The root table is r, with the
@@ -18,13 +19,14 @@ type placement struct {
 	walk       *walk
 }
 
-// visibility says how the surrounding items look from one position in the query.
+// visibility says which FROM items the conditions at one position in the query may use, and whether
+// outer-joined items can be null-extended there.
 type visibility struct {
 	// hidden items must not be used, because they are read later or because their columns have
 	// different values at this position.
 	hidden []*item
-	// matching are nullable items whose ON clause contains this position. There they stand for real
-	// rows, not for the null-extended result of the outer join.
+	// matching lists the left-joined items whose own ON clause is being planned. Inside ON they
+	// stand for real rows, not for the null-extended result of the outer join.
 	matching []*item
 }
 
@@ -41,16 +43,17 @@ type term struct {
 	settled bool // it has no subqueries, or they are already placed
 }
 
-// planner puts all reads of a query into one order, and assigns each item its guards.
+// planner chooses the order in which a query's tables count as read, and assigns each table its
+// guards: the conditions that a row must satisfy to affect a document.
 type planner struct {
 	placed []*item
 }
 
 func isLinked(it *item) bool { return it.linked }
 
-// appendToReadOrder appends an item to the order of reads. The item is linked if its guards or its
-// body reference a linked item. Otherwise its table is untraced, as a is here ("a table without a
-// link is untraced"):
+// appendToReadOrder makes a FROM item the next one read. The item is linked to the document key if
+// its conditions or its body reference an item that is. Otherwise changed rows cannot be mapped to
+// documents, as for a here ("a table without a link is untraced"):
 //
 //	SELECT r.id, (SELECT max(x) FROM a) AS top FROM r
 func (p *planner) appendToReadOrder(it *item, guards []expr, v visibility) {
@@ -59,7 +62,7 @@ func (p *planner) appendToReadOrder(it *item, guards []expr, v visibility) {
 	it.linked = it.linked || it.body().referencesAny(isLinked) || slices.ContainsFunc(guards, func(g expr) bool { return g.referencesAny(isLinked) })
 }
 
-// addItemToReadOrder makes an item the next read, after the reads inside its subqueries.
+// addItemToReadOrder appends a FROM item to the read order, after the tables of its subqueries.
 func (p *planner) addItemToReadOrder(it *item, guards []expr, v visibility) {
 	p.placeSubqueries(it.call, false, v)
 	if it.query != nil {
@@ -68,7 +71,7 @@ func (p *planner) addItemToReadOrder(it *item, guards []expr, v visibility) {
 	p.appendToReadOrder(it, guards, v)
 }
 
-// blockPlan orders the items of one SELECT.
+// blockPlan chooses the order in which the FROM items of one SELECT are read.
 type blockPlan struct {
 	*planner
 
@@ -78,11 +81,11 @@ type blockPlan struct {
 	unplaced   []*item
 }
 
-// placeFromItems places the items of a block, and the subqueries in its conditions. pushed holds
-// the guards that were pushed down into the block.
+// placeFromItems adds a SELECT's FROM items, and the subqueries in its conditions, to the read
+// order. pushed holds the outer query's conditions that were pushed down into the SELECT.
 //
-// A FULL JOIN keeps the unmatched rows of both sides, so neither side gets guards. Here a and b are
-// untraced ("FULL JOIN guards neither side"):
+// A FULL JOIN keeps the unmatched rows of both sides, so no condition filters either side. Here
+// changes to a and b cannot be mapped to documents ("FULL JOIN guards neither side"):
 //
 //	SELECT r.id, j.y FROM r
 //	JOIN (SELECT a.x, b.y FROM a FULL JOIN b ON a.z = b.z) j ON j.x = r.id
@@ -95,7 +98,7 @@ type blockPlan struct {
 func (p *planner) placeFromItems(b *block, pushed []expr, v visibility) {
 	if b.full {
 		for _, it := range b.items {
-			// Subqueries in ON see each side as an ordinary read without guards.
+			// Subqueries in ON see each side of the FULL JOIN as an ordinary, unfiltered table.
 			it.reduced = true
 			p.addItemToReadOrder(it, nil, v)
 		}
@@ -105,7 +108,8 @@ func (p *planner) placeFromItems(b *block, pushed []expr, v visibility) {
 	bp := &blockPlan{planner: p, visibility: v, pool: newTerms(b.where, false), on: map[*item][]*term{}, unplaced: slices.Clone(b.items)}
 	bp.pool = append(bp.pool, newTerms(pushed, true)...)
 	for _, it := range slices.Backward(b.items) {
-		// Go backward, because the ON of a reduced join can reduce an earlier join.
+		// Go backward: once a left join becomes an inner join, its ON can do the same to an earlier
+		// left join.
 		switch {
 		case !it.outer:
 		case slices.ContainsFunc(bp.pool, func(t *term) bool { return t.rejectsNull(it) }):
@@ -139,7 +143,7 @@ func (e expr) rejectsNull(it *item) (rejects bool) {
 
 func (it *item) staysOuterJoined() bool { return it.outer && !it.reduced }
 
-// placeTermSubqueries places the subqueries of terms.
+// placeTermSubqueries adds the tables of the conditions' subqueries to the read order.
 func (p *blockPlan) placeTermSubqueries(terms []*term, v visibility) {
 	for _, t := range terms {
 		if !t.settled {
@@ -149,7 +153,8 @@ func (p *blockPlan) placeTermSubqueries(terms []*term, v visibility) {
 	}
 }
 
-// candidateGuards returns the terms that can guard an item if it is read next.
+// candidateGuards returns the guards that a FROM item would have if it were read next: the
+// conditions that its rows must satisfy to affect a document.
 //
 // A guard references no later read. Here a is read before b, so b.y = a.z guards only b. If it also
 // guarded a and both rows were deleted, neither lookup would find the other row ("a guard names no
@@ -180,13 +185,13 @@ func (p *blockPlan) candidateGuards(it *item) (terms []*term) {
 	return terms
 }
 
-// referencesUnplaced reports whether an expression references another item of the block that is not
-// placed yet.
+// referencesUnplaced reports whether an expression references another FROM item of the SELECT that
+// is not in the read order yet.
 func (p *blockPlan) referencesUnplaced(it *item, e expr) bool {
 	return e.referencesAny(func(other *item) bool { return other != it && slices.Contains(p.unplaced, other) })
 }
 
-// Ranks of the candidates for the next read, best first.
+// Ranks for choosing the FROM item that is read next, best first.
 const (
 	rankEquality = iota
 	rankOuterEquality
@@ -197,9 +202,9 @@ const (
 	rankWaiting
 )
 
-// rankAsNextRead rates an item as the next read. Items that have an equality with a linked item
-// come first, whatever the order in FROM. Here the order is r, a, b, c, and the lookup for c joins
-// back through b and a ("a lookup follows the guards of earlier items"):
+// rankAsNextRead rates a FROM item as the next one to read. Items with an equality join that leads
+// to the document key come first, whatever the order in FROM. Here the order is r, a, b, c, and the
+// lookup for c joins back through b and a ("a lookup follows the guards of earlier items"):
 //
 //	SELECT r.id, c.z FROM c, b, a, r WHERE a.x = r.id AND b.id = a.y AND c.id = b.y
 func (p *blockPlan) rankAsNextRead(it *item) int {
@@ -231,7 +236,8 @@ func (p *blockPlan) rankAsNextRead(it *item) int {
 	return rankOuter
 }
 
-// placeBestRankedItem places the item with the best rank.
+// placeBestRankedItem appends the best-ranked FROM item to the read order, and assigns its guards:
+// the conditions (terms) that its rows must satisfy to affect a document.
 //
 // A term with a subquery is not a guard, because the subquery is read after the item. Here only a.x
 // = r.y guards a, so the lookup still works if the row of b is deleted too ("a term with a subquery
@@ -278,10 +284,10 @@ func (p *blockPlan) placeBestRankedItem() {
 	}
 }
 
-// linkThroughTableFunction links a table through a function that expands its rows, as JSON_TABLE or
-// unnest do with a list of ids. The function reads nothing else, so both count as one read, and the
-// function's guards apply to the table too. Here j.n = r.id links a ("a function that expands a row
-// links its table"):
+// linkThroughTableFunction links a table to the document key through a function that expands its
+// rows, as JSON_TABLE or unnest do with a list of ids. The function reads nothing else, so both
+// count as one read, and the function's join conditions apply to the table too. Here j.n = r.id
+// links a ("a function that expands a row links its table"):
 //
 //	SELECT r.id, (SELECT count(*) FROM a, unnest(ARRAY[a.x, a.y]) j (n) WHERE j.n = r.id) AS s
 //	FROM r
@@ -311,8 +317,8 @@ func (p *blockPlan) linkThroughTableFunction(table *item) {
 	}
 }
 
-// placeSubqueries places the subqueries of an expression. isTerm is set if the expression is a
-// term, for which false and NULL have the same effect.
+// placeSubqueries adds the tables of an expression's subqueries to the read order. isTerm is set if
+// the expression is a whole condition of WHERE or ON, where false and NULL have the same effect.
 func (p *planner) placeSubqueries(e expr, isTerm bool, v visibility) {
 	for i := range e {
 		sub := e[i].sub
@@ -353,11 +359,12 @@ func conditionForInSubquery(output, value expr, onlyTrue bool) expr {
 	return joinExprs(cases, "or")
 }
 
-// placeOutputSubqueries places the subqueries of the select list and of the clauses after WHERE.
+// placeOutputSubqueries adds to the read order the subqueries of the select list and of the clauses
+// after WHERE.
 //
-// If the block has synthetic rows, these subqueries cannot use its items. Here ROLLUP adds a row in
-// which a.y is NULL, so b.x = 7 matters although no row of a leads to it, and b is untraced ("a
-// subquery above ROLLUP sees NULLs that no row has"):
+// If the SELECT can return a row that matches no input row, these subqueries cannot use its tables.
+// Here ROLLUP adds a row in which a.y is NULL, so b.x = 7 matters although no row of a leads to it,
+// and b is untraced ("a subquery above ROLLUP sees NULLs that no row has"):
 //
 //	SELECT r.id, g.n FROM r, LATERAL (
 //	  SELECT (SELECT count(*) FROM b WHERE b.x = coalesce(a.y, 7)) AS n

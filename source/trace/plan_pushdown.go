@@ -2,9 +2,9 @@ package trace
 
 import "slices"
 
-// placeQuery places the reads of a derived table or a subquery. guards are conditions on its
-// result, which they reference as the item self. A guard is pushed down into the query if filtering
-// the input rows has the same effect as filtering the result.
+// placeQuery adds the tables of a derived table or a subquery to the read order. guards are the
+// outer query's conditions on its result, which they reference as the item self. A guard is pushed
+// down into the query if filtering the input rows has the same effect as filtering the result.
 //
 // The store's query is itself such a derived table, guarded by the key. Here the guard becomes a.x
 // = r.id ("the key enters the query"):
@@ -25,7 +25,7 @@ func (p *planner) placeQuery(q *query, self *item, guards []expr, v visibility) 
 	}
 	if len(q.operands) > 1 {
 		// The server converts the operands to a common type, and may keep any one of several equal
-		// rows. Drop the guards that could detect either.
+		// rows. Do not push down conditions whose result could depend on either.
 		guards = slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
 			return !g.comparesLikeColumn(self) && g.referencesColumn(self, func(output int) bool {
 				c := q.outputColumnInfo(output)
@@ -49,11 +49,11 @@ func (e expr) referencesColumn(it *item, is func(column int) bool) bool {
 	return slices.ContainsFunc(e.columnRefs(), func(r ref) bool { return r.item == it && is(r.column) })
 }
 
-// comparesLikeColumn reports whether a guard is `self.column = other column`, and therefore has the
-// same result for all values that self's column treats as equal. A text column with another
+// comparesLikeColumn reports whether a condition is `self.column = other column`, and therefore has
+// the same result for all values that self's column treats as equal. A text column with another
 // collation could distinguish them, and so can a cast. Here v is a numeric, and 1 and 1.0 are in
-// one group but differ as text, so the guard is not pushed down ("a cast tells apart what GROUP BY
-// takes for equal"):
+// one group but differ as text, so the condition is not pushed down ("a cast tells apart what GROUP
+// BY takes for equal"):
 //
 //	SELECT r.id, g.n FROM r
 //	JOIN (SELECT v, count(*) AS n FROM a GROUP BY v) g ON g.v::text = r.v::text
@@ -67,9 +67,10 @@ func (e expr) comparesLikeColumn(self *item) (alike bool) {
 	return alike
 }
 
-// placeSelect places the reads of one SELECT. It pushes a guard down by replacing each output with
-// its expression, which is impossible for an aggregate. Here a.x = r.x guards a, but g.y = r.y does
-// not ("an aggregate is not substituted"):
+// placeSelect adds the tables of one SELECT to the read order. It pushes down the outer query's
+// conditions (guards) by replacing each output with its expression, which is impossible for an
+// aggregate. Here a.x = r.x is pushed down to a, but g.y = r.y is not ("an aggregate is not
+// substituted"):
 //
 //	SELECT r.id, g.x FROM r
 //	JOIN (SELECT x, sum(y) AS y FROM a GROUP BY x) g ON g.x = r.x AND g.y = r.y
@@ -90,8 +91,9 @@ func (p *planner) placeSelect(b *block, self *item, guards []expr, v visibility)
 	}
 }
 
-// canPushDown reports whether a guard on the result of a block can be pushed down. It can if it has
-// the same value for all input rows that affect each other, such as the rows of one group.
+// canPushDown reports whether a condition on the result of a SELECT can be applied to its input
+// rows instead. It can if it has the same value for all input rows that affect each other, such as
+// the rows of one group.
 //
 // Under LIMIT, all rows affect each other. Here a row of a with any y can displace the first row,
 // so only a.x = r.x guards a ("nothing passes LIMIT"):
@@ -125,7 +127,8 @@ func (b *block) canPushDown(g expr, self *item) bool {
 	})
 }
 
-// commonPartition returns the expressions that are in all partition lists of a block.
+// commonPartition returns the expressions that a SELECT's GROUP BY, DISTINCT ON and PARTITION BY
+// lists all have in common.
 func (b *block) commonPartition() []expr {
 	if len(b.partitions) == 0 {
 		return nil
@@ -136,10 +139,10 @@ func (b *block) commonPartition() []expr {
 	})
 }
 
-// linkByPartition links a block whose guards cannot be pushed below its GROUP BY, DISTINCT ON or
-// windows. A result row that satisfies the guards comes from an input row that does. So a copy of
-// the block reads those input rows first, and the returned terms restrict the block itself to their
-// partitions.
+// linkByPartition connects a SELECT to the document key if the outer conditions (guards) cannot be
+// pushed below its GROUP BY, DISTINCT ON or windows. A result row that satisfies the guards comes
+// from an input row that does. So a copy of the SELECT reads those input rows first, and the
+// returned conditions restrict the SELECT itself to the groups of those rows.
 //
 // Here a row of a with any y can displace the first row for its x. The copy a2 is guarded by a2.y =
 // r.id, and a by a.x = a2.x ("DISTINCT ON passes only its columns"):
@@ -163,7 +166,7 @@ func (p *planner) linkByPartition(b *block, self *item, guards []expr, v visibil
 	first := b.rebind()
 	theirs := first.commonPartition()
 	if len(theirs) != len(common) || len(first.outputs) != len(b.outputs) {
-		// The binder has failed.
+		// The copy differs from the original only if name resolution has failed.
 		return nil
 	}
 	first.partitions = nil

@@ -2,9 +2,10 @@ package trace
 
 import "slices"
 
-// walk makes the lookup of an occurrence recursive. The lookup starts with the changed row's value
-// in the column from. It then repeatedly adds the from value of each row whose column to holds a
-// value that it has found. The occurrence's guard applies to all of these values.
+// walk describes how to find the documents that a changed row affects through a recursive CTE, such
+// as the ancestors in a tree. The search starts with the changed row's value in column `from`. It
+// then repeatedly adds the `from` value of each row whose column `to` holds a value already found.
+// The table's join condition is applied to all of these values.
 type walk struct {
 	of       *item // the occurrence whose columns the query reads
 	from, to int
@@ -18,15 +19,17 @@ type step struct {
 	joined, passed int
 }
 
-// placeRecursiveCTE places the reads of a recursive CTE. If the recursive operand does not have the
-// form of a step, nothing is placed, and the CTE's tables are untraced.
+// placeRecursiveCTE adds the tables of a recursive CTE to the read order. The recursive operand
+// must join one table to the previous iteration by an equality. Otherwise nothing is added, and
+// changes to the CTE's tables cannot be mapped to documents.
 func (p *planner) placeRecursiveCTE(q *query, self *item, guards []expr, v visibility) {
 	s, ok := findRecursiveStep(q)
 	if !ok {
 		return
 	}
 	anchor, recursive := q.operands[0].block, q.operands[1].block
-	// A guard on an output that each step copies unchanged also applies to the anchor.
+	// A condition on an output that each iteration copies unchanged also applies to the anchor, the
+	// CTE's non-recursive SELECT.
 	carried := slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
 		return g.referencesColumn(self, func(at int) bool {
 			return !recursive.outputs[at].equals(columnExpr(ref{item: q.recursion, column: at}))
@@ -35,7 +38,8 @@ func (p *planner) placeRecursiveCTE(q *query, self *item, guards []expr, v visib
 	linked := func(e expr) bool { return e.referencesAny(isLinked) }
 	start := anchor.outputs[s.output]
 	if slices.ContainsFunc(carried, linked) || slices.ContainsFunc(anchor.where, linked) {
-		// The reads go from the anchor along the edges, so the lookup goes back to the anchor.
+		// The document key selects the CTE's starting rows, so the lookup follows the edges
+		// backward from the changed row to a starting row.
 		if start.isSubstitutable() && !anchor.synthetic {
 			p.placeSelect(anchor, self, carried, v)
 			s.table.walk = &walk{of: s.table, from: s.joined, to: s.passed}
@@ -43,8 +47,8 @@ func (p *planner) placeRecursiveCTE(q *query, self *item, guards []expr, v visib
 		}
 		return
 	}
-	// The guards select the last row of a chain. The reads go from there back to the anchor, so the
-	// lookup follows the edges.
+	// The outer conditions select the last row of a chain, not the CTE's starting row. So the
+	// lookup follows the edges forward from the changed row.
 	r, bare := start.asColumnRef()
 	if !bare || !isSimpleBlock(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
 		return
@@ -62,8 +66,8 @@ func sameTable(a, b *item) bool {
 	return a.relation != nil && a.relation.SQL == b.relation.SQL && a.only == b.only
 }
 
-// isSimpleBlock reports whether a block has the given number of items, and only joins and filters
-// them.
+// isSimpleBlock reports whether a SELECT has the given number of FROM items, and only joins and
+// filters them.
 func isSimpleBlock(b *block, items int) bool {
 	return len(b.items) == items && len(b.partitions) == 0 && !b.tail.hasSubquery() &&
 		!slices.ContainsFunc(b.items, func(it *item) bool { return it.outer }) &&

@@ -23,14 +23,15 @@ func WithClause(l *source.Lookup, rows string) string {
 	return "WITH RECURSIVE " + changedRows + " AS ((" + rows + ") UNION " + l.Step + ") "
 }
 
-// printRecursiveStep prints the recursive term of the lookup for a walk.
+// printRecursiveStep prints the recursive SELECT of a WITH RECURSIVE that follows a table's edges,
+// starting at the changed rows.
 func (p *printer) printRecursiveStep(it *item) string {
 	from, to := it.relation.Columns[it.walk.from].Name, it.relation.Columns[it.walk.to].Name
 	return fmt.Sprintf("SELECT e.%s FROM %s w JOIN %s e ON e.%s = w.c1", p.Quote(from), changedRows, tableSQL(it), p.Quote(to))
 }
 
-// printer writes the SQL of a lookup. Each item gets a unique alias, so that no column name can
-// resolve to the wrong table.
+// printer writes the SQL of a lookup, the query that finds the documents affected by changed rows.
+// Each FROM item gets a unique alias, so that no column name can resolve to the wrong table.
 type printer struct {
 	Dialect
 
@@ -97,8 +98,8 @@ func (p *printer) printInputColumn(column int) string {
 	return itemAlias(it) + "." + numberedName("c", slices.Index(p.inputs, column))
 }
 
-// printSubquery prints a copy of a query. The query's derived tables are not inlined in the copy,
-// even if they are inlined elsewhere in the path.
+// printSubquery prints a subquery with its derived tables intact, even those that the enclosing
+// join has flattened.
 func (p *printer) printSubquery(q *query) string {
 	for _, b := range q.blocks() {
 		for _, it := range b.items {
@@ -205,8 +206,8 @@ func (p *printer) printItem(it *item) string {
 	return "(" + p.printSubquery(it.query) + ") " + itemAlias(it)
 }
 
-// printFrom prints the FROM clause of the path. Each item comes after the items that its body or
-// its ON clause references.
+// printFrom prints the FROM clause of the join from the changed rows to the document key. Each item
+// comes after the items that its subquery, function arguments or ON clause reference.
 func (p *printer) printFrom() string {
 	changed := p.path.changed
 	sql := changedRows + " " + itemAlias(changed)
@@ -240,8 +241,8 @@ func (p *printer) printFrom() string {
 	return sql
 }
 
-// printSelects prints the path. A join condition with OR becomes one SELECT per branch, because
-// each branch needs a different index.
+// printSelects prints the join from the changed rows to the document key. A join condition with OR
+// becomes one SELECT per branch, because each branch needs a different index.
 func (p *printer) printSelects(key []expr, maxVariants int) (all []string) {
 	outputs := make([]string, len(key))
 	for i, e := range key {

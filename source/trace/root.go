@@ -13,9 +13,10 @@ func (a *analysis) readsChildTable(it *item) bool {
 	})
 }
 
-// addChildTableLookups reports whether the query reads a table that inherits from the root table. A
-// row of such a table has a document, but no message on the root table's topic. So each of these
-// tables gets a direct lookup by its key, which also finds the document of a deleted row.
+// addChildTableLookups reports whether the query reads a table that inherits from the root table
+// (the one with a row per document). A row of such a child table has a document, but no message on
+// the root table's topic. So each child table gets a lookup that takes the document key from the
+// changed row itself, which also works for a deleted row.
 func (a *analysis) addChildTableLookups(key []string) bool {
 	root := a.key.relation
 	if root == nil || !slices.ContainsFunc(root.Children, func(child *Relation) bool { return a.tables[child.Name] != nil }) {
@@ -36,7 +37,7 @@ func (a *analysis) addChildTableLookups(key []string) bool {
 	return true
 }
 
-// origin describes where the values of an output come from.
+// origin describes which tables the values of a query's key column come from.
 type origin struct {
 	foreign bool // some values may not exist in the root table's key column
 	merged  bool // a UNION or a FULL JOIN combines them from several tables
@@ -75,7 +76,8 @@ func (a *analysis) outputOrigin(q *query, output int, key string) origin {
 	return o
 }
 
-// blockOrigin follows an expression to its table, and to the columns that WHERE makes equal to it.
+// blockOrigin finds out which tables the values of a key expression come from. It also follows the
+// columns that WHERE makes equal to the expression.
 func (a *analysis) blockOrigin(b *block, e expr, key string) origin {
 	start, bare := e.asColumnRef()
 	if !bare { // as COALESCE(a.id, b.id) over a FULL JOIN

@@ -38,7 +38,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// Input is a query that the server has accepted.
+// Input is the argument of Analyze: a SQL query that the database server has accepted.
 type Input struct {
 	Dialect Dialect
 	Table   string // the root table, as the source names it
@@ -58,7 +58,8 @@ type analysis struct {
 	tables map[string]*source.Dependency
 }
 
-// Analyze returns the dependencies of a query. It fails only if a call to the catalog fails.
+// Analyze returns the tables that a query depends on, and for each the way to find the documents
+// that a changed row affects. It fails only if a call to the catalog fails.
 func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, error) {
 	a := &analysis{tables: map[string]*source.Dependency{}, binder: &binder{
 		Dialect: in.Dialect, relations: map[string]*Relation{}, functions: map[string]Function{},
@@ -101,8 +102,9 @@ func ViewFault(view *Relation) error {
 	}
 }
 
-// bindAndPlan binds the query and orders its reads. The root table is read first, and the query is
-// treated as a derived table that is joined to it on the key.
+// bindAndPlan resolves the query's names and chooses the order in which its tables count as read.
+// The root table (one row per document) is read first, and the query is treated as a derived table
+// that is joined to it on the key.
 func (a *analysis) bindAndPlan(in Input) {
 	schema, name := source.SplitName(in.Table)
 	a.key = a.newItem("")
@@ -129,7 +131,8 @@ func (a *analysis) bindAndPlan(in Input) {
 	a.addItemToReadOrder(top, guards, visibility{})
 }
 
-// tableOccurrences returns the items that read a table, whether or not the planner has placed them.
+// tableOccurrences returns the FROM items that are tables, including those that the planner has
+// left out of the read order.
 func (a *analysis) tableOccurrences() []*item {
 	left := slices.DeleteFunc(slices.Clone(a.items), func(it *item) bool { return it.seq > 0 || it.inCopy })
 	return slices.DeleteFunc(slices.Concat(a.placed, left), func(it *item) bool { return it.relation == nil || it == a.key })
@@ -142,8 +145,9 @@ func (a *analysis) dependencyFor(table string) *source.Dependency {
 	return a.tables[table]
 }
 
-// markAllUntraced marks all tables as untraced. It also marks the query as volatile, because the
-// SQL that was not understood may read other tables or call any function.
+// markAllUntraced records for every table that its changes cannot be mapped to documents. It also
+// marks the query as volatile, because the SQL that was not understood may read other tables or
+// call any function.
 func (a *analysis) markAllUntraced() {
 	reason := "kafkasync cannot analyze the query's SQL (" + a.unknown.Error() + ")"
 	a.noteVolatile(reason)

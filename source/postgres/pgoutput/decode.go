@@ -28,20 +28,22 @@ type Catalog interface {
 	Describe(ctx context.Context, table uint32) (source.Definition, error)
 	// BinaryEqualsText reports whether a user-defined type has the same binary and text output.
 	BinaryEqualsText(ctx context.Context, oid uint32) (bool, error)
-	// LastKey returns the latest known primary key that fits accepts, or nil. The table may have
-	// been dropped or have a different key by now. A nil fits accepts every key.
+	// LastKey returns the table's latest known primary key for which fits returns true, or nil. The
+	// table may have been dropped or have a different key by now. A nil fits accepts every key.
 	LastKey(table uint32, fits func(key []string) bool) []string
 }
 
-// SkipPolicy decides which rows of captured tables are skipped, and ensures that a gap is recorded
-// for them.
+// SkipPolicy decides which rows of captured tables are skipped, and ensures that they are recorded
+// as missed changes (a gap).
 type SkipPolicy interface {
-	// Generation returns a number that changes when earlier decisions have to be made again.
+	// Generation returns a number that changes whenever cached results of SkipsTable become
+	// invalid.
 	Generation() uint64
 	// SkipsTable reports whether the rows of a table are skipped.
 	SkipsTable(ctx context.Context, oid uint32, name string) (bool, error)
-	// OnUndecodableRow is called for a row that cannot be decoded; why is a Fault of class Stop. It
-	// returns nil to skip the row, or else the error that ends the stream, usually why.
+	// OnUndecodableRow is called for a row that cannot be decoded; why is the decoding error, which
+	// a retry cannot fix (class Stop). It returns nil to skip the row, or else the error that ends
+	// the stream, usually why.
 	OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error
 }
 
@@ -58,8 +60,8 @@ type Decoder struct {
 	Selector source.Selector
 	Catalog  Catalog
 	Skipped  SkipPolicy // nil: no rows are skipped
-	// Transactions is asked about the savepoints of streamed transactions. nil: they are not
-	// checked.
+	// Transactions is used to check whether savepoints of a streamed transaction were rolled back.
+	// If it is nil, they are not checked.
 	Transactions Transactions
 
 	Binary bool // the server was asked for binary output
@@ -81,8 +83,8 @@ type Decoder struct {
 
 	relations map[uint32]*relation
 	row       *relation // of the message that is being decoded; nil: it has no row
-	// described lists the Relation messages since the last row: the next row's table, then its
-	// partition.
+	// described lists the table OIDs of the Relation messages received since the last row: the next
+	// row's table, then its partition.
 	described     []uint32
 	types         map[uint32]typeName // of user-defined types, also those of extensions
 	committed     time.Time

@@ -7,8 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ignored is the record type that replaces an ignored update in a buffered transaction. The replay
-// needs the row to interpret the Relation messages before it. The server never sends this type.
+// ignored is the record type that replaces, in a buffered transaction, an update that changed only
+// ignored columns. The replay needs this placeholder to tell a partition's Relation message from
+// its parent's. The server never sends this type.
 const ignored = 'i'
 
 // ignoredMask returns, for each column, whether changes to it are ignored. It returns nil if no

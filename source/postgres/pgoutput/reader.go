@@ -50,7 +50,8 @@ func (r *reader) uint64() uint64 {
 	return 0
 }
 
-// uvarint reads a number of variable length, which only packed rows have.
+// uvarint reads a number of variable length, which occurs only in the buffered rows of streamed
+// transactions, never in the server's messages.
 func (r *reader) uvarint() uint64 {
 	n, size := binary.Uvarint(r.rest)
 	if size <= 0 {

@@ -16,14 +16,16 @@ import (
 //
 // Rows of a partition are sent under the OID of the partitioned table. Before the first one, the
 // server describes the partitioned table and then the partition, although no row is sent under the
-// partition's own OID. So the rules are evaluated only at a relation's first row or truncate.
+// partition's own OID. So the configured capture rules are evaluated only at a relation's first row
+// or truncate.
 type relation struct {
 	message relationMessage
 	arrived uint64 // its number among the Relation messages of the connection
 	// partitions lists the partitions whose rows were sent under this relation, including detached
 	// ones (see storageRelationOIDs).
 	partitions []uint32
-	// root is the relation under which its rows were last sent: itself or a partitioned table.
+	// root is the OID under which the server last sent this table's rows: its own, or that of its
+	// partitioned parent.
 	root       uint32
 	resolved   bool  // the rules were evaluated
 	logsKeys   bool  // requireOldKeysInWAL has found the key in the replica identities
@@ -77,7 +79,8 @@ func parseRelation(r *reader) relationMessage {
 	return m
 }
 
-// applyRules evaluates the rules for the relation, and decides whether its rows are skipped.
+// applyRules applies the configured capture rules to a table: it decides whether the table's rows
+// are captured or skipped, and which columns are decoded.
 func (d *Decoder) applyRules(ctx context.Context, rel *relation) error {
 	name := rel.message.tableName()
 	if !d.Selector.Captures(name) {
@@ -110,7 +113,8 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 		}
 		rel.partitions, rel.logsKeys = append(rel.partitions, oid), false
 		if rel.table != nil && len(source.ReferenceColumns(d.Selector, rel.table.Name))+len(d.observedColumns(rel)) > 0 {
-			// table.LacksOld and table.OldUnknown depend on the replica identity of each partition.
+			// Resolve the table again: which old values the WAL lacks depends on the replica
+			// identity of each partition.
 			rel.resolved = false
 		}
 	}
@@ -168,8 +172,8 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 	return nil
 }
 
-// observedColumns returns the columns of the relation's table that the queries of stores read. The
-// slice belongs to the caller.
+// observedColumns returns the table's columns that the SQL queries of stores (synced search indexes
+// or caches) read. The slice belongs to the caller.
 func (d *Decoder) observedColumns(rel *relation) []string {
 	return slices.Clone(source.ColumnsReadByStores(d.Selector, rel.table.Name, rel.table.Columns))
 }
@@ -246,8 +250,9 @@ func (d *Decoder) lacksOldValues(rel *relation, columns []string) bool {
 	})
 }
 
-// IdentifyingColumns returns the columns whose old values a message needs if a row is deleted or
-// its key changes: the message's key, and the columns of the primary key that are in its payload.
+// IdentifyingColumns returns the columns whose old values a Kafka message needs if a row is deleted
+// or its key changes: the message's key, and the columns of the primary key that are in its
+// payload.
 func IdentifyingColumns(key, primary, wanted []string) []string {
 	columns := slices.Clone(key)
 	for _, name := range primary {
@@ -282,7 +287,7 @@ func (m *relationMessage) requireInReplicaIdentity(name string, columns []string
 // primaryKey returns the primary key in key order. The WAL has the replica identity's columns but
 // not their order, and nothing about a primary key that is not the replica identity. The catalog
 // has both, but may be newer than the WAL, so its key is checked against the WAL where possible.
-// The caller ignores a mismatch error if the rule does not need the primary key.
+// The caller ignores a mismatch error if the table's configuration does not need the primary key.
 func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string, error) {
 	identity := m.identityColumns()
 	if m.identity == 'd' && len(identity) < 2 {
@@ -297,7 +302,8 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 	case m.identity == 'd' && !sameSet(key, identity):
 		key = d.Catalog.LastKey(m.oid, func(key []string) bool { return sameSet(key, identity) })
 	case len(key) == 0 || !m.hasColumns(key):
-		// If there is none, the selector fails unless the rule names the key itself.
+		// If no earlier key fits either, choosing the columns fails, unless the table's
+		// configuration lists the key columns.
 		key = d.Catalog.LastKey(m.oid, m.hasColumns)
 	}
 	if m.identity == 'd' && !sameSet(key, identity) {
@@ -362,5 +368,6 @@ func (d *Decoder) failWithoutBinaryDecoder(*source.Batch, []byte) (source.Value,
 	return source.Value{}, ErrNoBinary
 }
 
-// ErrNoBinary is the error for a column that can be decoded only from text. It is of class Retry.
+// ErrNoBinary is the error for a column that can be decoded only from text. The stream is then
+// retried in text format.
 var ErrNoBinary = errors.New("the column's type can be decoded only as text, so the next attempt reads all columns as text")

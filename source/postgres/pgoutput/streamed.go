@@ -36,7 +36,8 @@ type transaction struct {
 	// discards everything after its start, because subtransactions nest.
 	savepoints []savepoint
 	tables     map[uint32]*streamedTable // by OID
-	// table is the table of the last row in the spool. If it is 0, the next row names its table.
+	// table is the table OID of the last buffered row; a row record repeats the OID only when it
+	// changes. 0 forces the next row to include it.
 	table         uint32
 	afterRelation bool  // the last record is a Relation message
 	abandoned     error // why buffering was given up, or nil
@@ -181,9 +182,9 @@ func (t *transaction) abandonBuffering(why error) {
 	t.savepoints, t.tables, t.abandoned = nil, nil, why
 }
 
-// bufferRelation appends a Relation message and its layout to record, unless the transaction
-// already has an identical one: after each rollback to a savepoint, the server describes all tables
-// again.
+// bufferRelation appends a Relation message and the mask of its buffered columns to record, unless
+// the transaction already has an identical one: after each rollback to a savepoint, the server
+// describes all tables again.
 func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byte {
 	message := r.rest
 	m := parseRelation(r)
@@ -205,9 +206,9 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 	return appendLengthPrefixed(record, message)
 }
 
-// bufferRow appends a packed row to record. Rows that no rule captures are omitted, except the
-// first after a Relation message, which shows whether that message described a partition or a
-// standalone table.
+// bufferRow appends a packed row to record. Rows of tables that are not captured are omitted,
+// except the first after a Relation message, which shows whether that message described a partition
+// or a standalone table.
 func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, error) {
 	oid := r.uint32()
 	table := t.tables[oid]

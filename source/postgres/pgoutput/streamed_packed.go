@@ -132,9 +132,10 @@ func unpackColumn(dst []byte, r *reader) []byte {
 	return append(dst, value...)
 }
 
-// predictLayout returns the layout for a table's rows. It is a prediction: the rules and the
-// catalog are evaluated only after the commit, and a wanted column that was omitted is then an
-// error. If neither the WAL nor Catalog.LastKey gives the primary key, all columns are kept.
+// predictLayout chooses which columns of a table to buffer for an uncommitted transaction. It is a
+// prediction: the capture rules and the catalog are evaluated only after the commit, and a wanted
+// column that was omitted is then an error. If neither the WAL nor Catalog.LastKey gives the
+// primary key, all columns are kept.
 func (d *Decoder) predictLayout(m *relationMessage) *layout {
 	columns, identity := make([]string, len(m.columns)), []string(nil)
 	for i, c := range m.columns {

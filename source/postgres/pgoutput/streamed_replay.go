@@ -14,8 +14,8 @@ import (
 )
 
 // replay decodes a streamed transaction after its commit. The server sends separate Relation
-// messages for such a transaction, so the replay starts with none, and saves the decoder's own in
-// relations.
+// messages for such a transaction, so the replay starts with an empty relation cache, and keeps the
+// decoder's cache in relations until it ends.
 type replay struct {
 	*transaction
 	end       pglogrepl.LSN
@@ -157,9 +157,9 @@ func (p *replay) unpackNextMessage() {
 	}
 }
 
-// endReplay ends the transaction and merges its relations with the saved ones. The server does not
-// describe a table again for later transactions unless it has changed, so the description that
-// arrived last wins.
+// endReplay ends the transaction and merges its Relation messages into the decoder's cache from
+// before the replay. The server does not describe a table again for later transactions unless it
+// has changed, so the description that arrived last wins.
 func (d *Decoder) endReplay() {
 	p := d.streams.replay
 	if p.relations == nil {
