@@ -30,5 +30,6 @@ func (s *Source) MarkLogEnd(ctx context.Context, checkpoint source.Position) (fu
 	}, nil
 }
 
-// CoverageReadAt implements source.CoveragePoller.
+// CoverageReadAt implements source.CoveragePoller. It returns when the catalog was last polled for
+// changes to the tables and the publication.
 func (s *Source) CoverageReadAt() time.Time { return *cmp.Or(s.coverageReadAt.Load(), &time.Time{}) }

@@ -44,7 +44,8 @@ type index struct {
 	Generated  bool // a column is generated
 }
 
-// table is a table that a rule can match. It is never a partition.
+// table is an ordinary or partitioned table, which a table rule in the config file can match. It is
+// never a partition.
 type table struct {
 	heap
 	Columns []attribute
@@ -98,7 +99,7 @@ func (t *table) storageRelations() []heap {
 }
 
 // identityColumns returns the columns that the WAL contains for every deleted row: those in the
-// replica identity of all heaps.
+// replica identity of the table, or of all its partitions.
 func (t *table) identityColumns() []string {
 	var columns []string
 	for _, c := range t.Columns {
@@ -119,10 +120,11 @@ func (h *heap) inReplicaIdentity(column string) bool {
 }
 
 // hasUsableReplicaIdentity reports whether the application can still run UPDATE and DELETE on the
-// table once it is published. replicaIdentityProblem gives the reason for a single heap.
+// table once it is published. replicaIdentityProblem gives the reason for a single partition.
 func (t *table) hasUsableReplicaIdentity() bool { return t.firstWithBadIdentity() == nil }
 
-// firstWithBadIdentity returns the first heap with an replicaIdentityProblem, or nil.
+// firstWithBadIdentity returns the table or its first partition whose replica identity would make
+// UPDATE and DELETE fail once it is published, or nil.
 func (t *table) firstWithBadIdentity() *heap {
 	for _, h := range t.storageRelations() {
 		if h.replicaIdentityProblem() != "" {
@@ -138,8 +140,8 @@ func (t *table) isUnlogged() bool {
 	return slices.ContainsFunc(t.storageRelations(), func(h heap) bool { return h.Persistence == 'u' })
 }
 
-// replicaIdentityProblem returns why the application's UPDATE and DELETE would fail once
-// the heap is published, or "".
+// replicaIdentityProblem returns why the application's UPDATE and DELETE would fail once the table
+// or partition is published, or "".
 func (h *heap) replicaIdentityProblem() string {
 	if h.Unsent != 0 {
 		return "its replica identity includes a generated column, which the publication does not send"
@@ -278,7 +280,7 @@ const leavesSQL = `WITH RECURSIVE tree (root, oid) AS (
 	WHERE c.relkind <> 'p'
 	ORDER BY n.nspname, c.relname`
 
-// rootedHeap is a heap with the OID of its partition root.
+// rootedHeap is a table or partition, with the OID of its partition root.
 type rootedHeap struct {
 	heap
 	root uint32

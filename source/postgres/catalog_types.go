@@ -33,7 +33,7 @@ func (t *table) columnTypes(ctx context.Context, conn *pgx.Conn) (map[string]sou
 	for i := range t.Columns {
 		a := &t.Columns[i]
 		var precision, scale int
-		// Both stay 0 for every other type.
+		// precision and scale stay 0 unless the type is numeric(p,s).
 		_, _ = fmt.Sscanf(a.TypeName, "numeric(%d,%d)", &precision, &scale)
 		types[a.Name] = pgoutput.TypeOf(cmp.Or(bases[a.TypeOID].oid, a.TypeOID), precision, scale)
 	}

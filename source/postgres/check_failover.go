@@ -111,7 +111,8 @@ func (c *checker) checkSynchronizedSlots(replicated bool, physical []physicalSlo
 			alive = append(alive, p.Name)
 		}
 	}
-	// If no standby is alive, this sets an empty list, so that the server sends changes again.
+	// waitFor returns the advice to list the live standbys in synchronized_standby_slots. If none
+	// is alive, the list is empty, so that the server sends changes again.
 	waitFor := func(remark string) string {
 		return c.server.settingFix(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark}).Text
 	}
@@ -242,7 +243,8 @@ func (c *checker) checkSlotCopies(standbys []standby) {
 	}
 }
 
-// The consequence of a slot that no standby has a copy of, and the fix before Postgres 17.
+// User-visible texts for a slot that no standby has a copy of: what a failover would cause, and the
+// remedy before Postgres 17.
 const (
 	whyUncopied = "after a failover, the slot is missing on the new primary, so changes are missed and all tables have to be resent"
 	fixUncopied = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +

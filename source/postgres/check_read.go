@@ -13,7 +13,7 @@ import (
 )
 
 // tablesToRead returns the captured tables that the pipeline SELECTs from: all that produce
-// messages if backfills are enabled, otherwise only those that the rules re-read.
+// messages if backfills are enabled, otherwise only those that a table rule has to query.
 func (c *checker) tablesToRead() []table {
 	rules, knows := c.sel.(interface{ HasNoOwnMessages(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
@@ -38,10 +38,10 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkConditions checks that the role can read everything that the WHERE conditions of the touches
-// setting refer to, such as a table in a subquery, by requesting an empty page. Only privilege
-// errors are reported: others may be caused by the NULL that replaces the values of the changed
-// row.
+// checkConditions checks the WHERE conditions of the touches setting, which select the related rows
+// to republish when a row changes. It requests an empty page, to test that the role can read all
+// that they refer to, such as a table in a subquery. Only privilege errors are reported: others may
+// be caused by the NULL that replaces the values of the changed row.
 func (c *checker) checkConditions(ctx context.Context, found []table) {
 	rules, ok := c.sel.(interface{ RelatedRowConditions(table string) []string })
 	if !ok {
@@ -80,7 +80,7 @@ func (c *checker) checkKeyOrderIndex() {
 	for i := range found {
 		t := &found[i]
 		if key := c.sel.Key(t.Name, t.primaryKey()); len(key) > 0 && t.paginationColumns(key) == nil {
-			// A table without any key is reported as T03 instead.
+			// A table without any key does not get here: another check (T03) reports it.
 			f := t.noUsableIndexFault(key)
 			c.Warnf("P33", findings.BackfillImpossible, f.Fix, "%s", f.What)
 		}

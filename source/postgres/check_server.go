@@ -131,7 +131,7 @@ func (c *checker) checkServer() bool {
 		return false
 	}
 	if s.ReadOnly {
-		// The pipeline still starts, because an administrator may have created the publication.
+		// The pipeline can still start on a read-only server, if the publication already exists.
 		fix := "ALTER SYSTEM RESET default_transaction_read_only; -- first fix the reason why it was set, " +
 			"such as a full disk or a failover\nSELECT pg_reload_conf(); -- " + orHosted
 		if p := s.detectProvider(); p.name != "" {
@@ -200,13 +200,13 @@ func (c *checker) checkRetention() {
 	c.Okf("P21", "the server keeps an inactive slot for at least a day")
 }
 
-// retentionFix returns the fix that sets max_slot_wal_keep_size.
+// retentionFix returns the advice for the operator to set max_slot_wal_keep_size.
 func (s *serverFacts) retentionFix(megabytes int, remark string) string {
 	return s.settingFix(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark}).Text
 }
 
-// reportConnectError reports a failed connection: as P05 if a connection pooler caused it,
-// otherwise as P04.
+// reportConnectError reports a failed connection: under check ID P05 if a connection pooler caused
+// it, otherwise under P04.
 func (c *checker) reportConnectError(err error) {
 	if errors.Is(err, errPooled) || hasSQLState(err, "08P01") {
 		// 08P01 here means that a parameter was rejected that every Postgres server accepts.
@@ -227,7 +227,7 @@ func (c *checker) checkReplication(ctx context.Context) bool {
 	}
 	var fault *kafkasync.Fault
 	if hasSQLState(err, "42501") && errors.As(err, &fault) {
-		// The server's facts identify the provider even if the host name does not.
+		// The queried server state identifies the hosting provider even if the host name does not.
 		fix := c.server.detectProvider().grantReplicationFix(c.server.Role)
 		fault.Fix, fault.SQL = fix.Text, fix.SQL
 	}

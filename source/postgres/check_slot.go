@@ -40,7 +40,8 @@ func (c *checker) checkSlot() {
 	case s.ActivePID == 0:
 		c.Okf("P17", "slot %s is inactive", s.Name)
 	case strings.HasPrefix(s.Application, applicationPrefix):
-		// This is a running node, or an earlier run that the next run will evict.
+		// The slot's reader is a running kafkasync node, or a stale connection that the pipeline
+		// terminates when it next starts.
 		c.Okf("P17", "slot %s is read by %s", s.Name, s.Application)
 	default:
 		c.reportFault("P17", s.slotInUseFault(""))
@@ -87,7 +88,7 @@ const checkpointWait = 2 * time.Second
 // the slot, then the checkpoint, which is never behind the slot, then the end of the WAL.
 func (c *checker) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 	if c.opts.Checkpoint == nil || c.identity.system == "" {
-		// If the server could not be identified, P04 has reported why.
+		// If the server could not be identified, the connection check (P04) has reported why.
 		if c.slot != nil {
 			c.Okf("P18", "the slot was not compared with the checkpoint: the checkpoint is available only from a running node")
 		}
@@ -144,7 +145,7 @@ func (c *checker) fetchCheckpoint(ctx context.Context) (walPosition, bool) {
 	return at, true
 }
 
-// withPipelineName inserts the pipeline's name into a fix.
+// withPipelineName replaces the placeholder in a suggested remedy with the pipeline's name.
 func (c *checker) withPipelineName(fix string) string {
 	return faults.InsertPipelineName(fix, c.opts.Pipeline)
 }

@@ -43,9 +43,9 @@ func (c *checker) checkDecodingSpill(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	if spilled > total/10 && !raised {
-		// The counters persist after the setting is raised, and only a superuser can reset them. We
-		// also accept the setting as a URL parameter, but only the options parameter works with
-		// every client.
+		// The spill counters persist after logical_decoding_work_mem is raised, and only a
+		// superuser can reset them. We also accept that setting as a URL parameter, but only the
+		// options parameter works with every client.
 		c.Warnf("P25", "large transactions are decoded more slowly, and fill the server's disk while they are read",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
@@ -63,7 +63,7 @@ const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 // checkHeartbeat writes a heartbeat and waits until the slot delivers it, either to a running node
 // or to this check. The heartbeat takes the same path as every change.
 func (c *checker) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
-	// After one of these errors the heartbeat would only time out.
+	// If one of these checks has already failed, the heartbeat would only time out.
 	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby {
 		return
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// checkRules compares the rules with the tables that exist.
+// checkRules compares the config file's table rules with the tables that exist.
 func (c *checker) checkRules(ctx context.Context, conn *pgx.Conn) {
 	var left []string
 	for _, t := range c.tables {
@@ -61,7 +61,7 @@ func (c *checker) checkTables() {
 		c.hintAtPartitionKeys(t)
 	}
 	for i := range c.tables {
-		// A publication may hold more than the rules ask for.
+		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
 			c.reportFault("P11", c.withRisk(t, c.source.unpublishFault(c.pub, t)))
 		}
@@ -74,8 +74,8 @@ func (c *checker) checkTables() {
 	c.Okf("P14", "the tables are WAL-logged")
 }
 
-// withRisk sets the Risk of a table's Fault according to whether the table is already published.
-// The pipeline still starts as long as it can publish another table.
+// withRisk sets f.Risk, the consequence shown to the operator, according to whether the table is
+// already published. The pipeline still starts as long as it can publish another table.
 func (c *checker) withRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
 	case c.isInPublication(t) && !t.hasUsableReplicaIdentity():
@@ -178,8 +178,8 @@ func (c *checker) checkIgnoredColumns(t *table) {
 	}
 }
 
-// checkComparedColumns checks that the WAL contains the full old row, which touches[].changed
-// needs.
+// checkComparedColumns checks that the WAL contains the full old row. The touches[].changed setting
+// needs it, to republish related rows only when certain columns change.
 func (c *checker) checkComparedColumns(t *table) {
 	rules, ok := c.sel.(interface{ ComparedColumns(table string) []string })
 	if !ok || len(rules.ComparedColumns(t.Name)) == 0 {
@@ -282,7 +282,8 @@ func (c *checker) nonEmptyChild(ctx context.Context, conn *pgx.Conn, t *table, c
 // checkPublication checks that the publication includes all changes of the captured tables, or that
 // the pipeline can extend it.
 func (c *checker) checkPublication() {
-	// Include tables whose rule is still wrong, so that the operator has to run the fix only once.
+	// Include tables whose config rule is still wrong, so that the operator has to run the
+	// suggested statement only once.
 	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.hasUsableReplicaIdentity() || t.isUnlogged() })
 	name, p := c.source.cfg.Publication, c.pub
 	switch {

@@ -287,7 +287,8 @@ func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 // LogValue is String for a logger.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
-// errOtherServer is the connection error of pinToServer settings that reach another server.
+// errOtherServer is returned when a connection that is pinned to one server (see pinToServer)
+// reaches a different one.
 var errOtherServer = errors.New("the connection reached a server other than the one whose WAL is being read")
 
 // pinToServer returns settings that connect only to the given server, the one that the stream

@@ -72,7 +72,8 @@ func requireDedicatedBackends(ctx context.Context, settings *pgx.ConnConfig) err
 		if err != nil {
 			return err
 		}
-		// Keep both open, or the second could legitimately reuse the backend of the first.
+		// Keep both connections open, or the second could legitimately reuse the backend of the
+		// first.
 		defer closeConn(ctx, conn)
 		for range 2 {
 			var pid uint32

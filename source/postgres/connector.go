@@ -14,12 +14,12 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Connector opens the connections of a store's target. They have the same URL syntax,
-// authentication and text formats as the connections of a Source.
+// Connector opens connections to a Postgres database that a store (a sink) writes to. They have the
+// same URL syntax, authentication and text formats as the connections of a Source.
 type Connector struct{ conn *pgx.ConnConfig }
 
-// durableSQL replaces the synchronous_commit that sessionSQL sets. A target must not lose a write
-// that it has acknowledged, so it also waits for a synchronous standby.
+// durableSQL replaces the synchronous_commit that sessionSQL sets. A destination database must not
+// lose a write that it has acknowledged, so commits also wait for a synchronous standby.
 const durableSQL = `SELECT set_config(name, CASE reset_val WHEN 'off' THEN 'local' ELSE reset_val END, false)
 	FROM pg_settings WHERE name = 'synchronous_commit'`
 
@@ -62,7 +62,8 @@ func SameDatabase(a, b string) bool {
 	return slices.ContainsFunc(places(a), func(place string) bool { return slices.Contains(others, place) })
 }
 
-// withStoreConfigKeys replaces the source's config keys in an error with those of a store.
+// withStoreConfigKeys rewrites an error that names config keys of the source database, so that it
+// names the corresponding keys of a store (a sink).
 func withStoreConfigKeys(err error) error {
 	if err == nil {
 		return nil

@@ -19,23 +19,24 @@ import (
 )
 
 const (
-	// refreshEvery is the minimum interval between refreshes, which detect new tables.
+	// refreshEvery is the minimum interval between catalog polls, which detect new tables.
 	refreshEvery = 2 * time.Second
 	retryEvery   = 30 * time.Second // pause before a table that could not be covered is tried again
 )
 
-// User-visible gap causes.
+// Reasons shown to the user for a gap, a range of a table's changes that is missing from Kafka.
 const (
 	causeLate        = "capture of the table began later, and earlier changes were not published"
 	causeInterrupted = "the table was temporarily missing from the publication, or the publication temporarily omitted some operations"
 )
 
-// coverageTracker keeps the stored coverage in sync with the database's tables and the publication.
-// It compares them when the stream opens, and every few seconds while streaming.
+// coverageTracker keeps the coverage, the stored list of tables whose changes are all captured, in
+// sync with the database's tables and the publication. It compares them when the stream opens, and
+// every few seconds while streaming.
 //
 // A table is recorded as covered only once all its changes are known to be published, and stays
-// covered until the tracker finds an interruption. So every missed change lies in a recorded gap,
-// even after a crash at any point.
+// covered until the tracker finds an interruption. So every missed change lies in a recorded gap (a
+// range of missed changes), even after a crash at any point.
 type coverageTracker struct {
 	source *Source
 	memory *lockedMemory
@@ -43,11 +44,13 @@ type coverageTracker struct {
 	origin walPosition
 
 	last inventory // of the last refresh
-	// compared holds the entries that were last compared with the stored coverage.
+	// compared holds the database's tables as last compared with the stored list of captured
+	// tables.
 	compared []inventoryEntry
 	shape    string                   // inventory.shape of the same comparison
 	joining  map[string]*joiningTable // by membership
-	// problems holds, by table, why it is not covered, as of the last call to inspectTables.
+	// problems holds, by table, why its changes are not all captured, as of the last call to
+	// inspectTables.
 	problems    map[string]error
 	uncoverable map[string]bool // published tables that cannot be covered
 	skipped     *skippedTables
@@ -75,7 +78,8 @@ func (s *Source) newCoverageTracker(memory source.Memory) *coverageTracker {
 type lockedMemory struct {
 	source.Memory
 
-	// mu is held while coverage is stored, so that addGaps cannot write back an older coverage.
+	// mu is held while the list of captured tables is saved, so that addGaps cannot write back an
+	// older list.
 	mu sync.Mutex
 }
 
@@ -86,7 +90,7 @@ func (r *lockedMemory) SaveCapturedTables(ctx context.Context, covered []source.
 	return r.Memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
-// addGaps stores gaps, and leaves the coverage as it is.
+// addGaps stores gaps (ranges of missed changes), and keeps the list of captured tables unchanged.
 func (r *lockedMemory) addGaps(ctx context.Context, gaps []source.Gap) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,7 +98,7 @@ func (r *lockedMemory) addGaps(ctx context.Context, gaps []source.Gap) error {
 }
 
 // initialSync runs the first comparison of the tables and the publication. It returns the published
-// tables, or an error if the WAL lacks changes that the pipeline is supposed to cover.
+// tables, or an error if the WAL lacks changes that the pipeline is supposed to capture.
 func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
 	ct.origin = at
 	ct.restoreRewriteState()
@@ -122,8 +126,8 @@ func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at w
 	if err != nil {
 		return nil, err
 	}
-	// A pipeline without rules has no tables once its last store is dropped. It keeps reading, or
-	// its slot would retain WAL.
+	// A pipeline without table rules captures tables only for stores (sinks), so it has none once
+	// its last store is dropped. It keeps reading, or its slot would retain WAL.
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasRules(ct.source.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
@@ -191,7 +195,8 @@ func (ct *coverageTracker) refresh(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// applyChanges updates coverage and publication after the tables or the publication have changed.
+// applyChanges updates the stored list of captured tables, and the publication, after the catalog
+// has changed.
 func (ct *coverageTracker) applyChanges(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
 	found, err := ct.inspectTables(ctx, conn, inv)
 	if err != nil {
@@ -200,7 +205,8 @@ func (ct *coverageTracker) applyChanges(ctx context.Context, conn *pgx.Conn, inv
 	if err := ct.syncCoverage(ctx, conn, inv); err != nil {
 		return err
 	}
-	// publishTables may replace these with newer ones, which the next refresh must still compare.
+	// publishTables may reload inv. Remember the version that was compared, so that the next poll
+	// still notices what changed in between.
 	compared, shape := inv.entries, inv.shape
 	if _, err := ct.publishTables(ctx, conn, inv, found); err != nil {
 		return err
@@ -224,8 +230,8 @@ func (ct *coverageTracker) isRetryDue(inv *inventory, now time.Time) bool {
 	})
 }
 
-// syncCoverage compares the stored coverage with the inventory, and stores the differences. It
-// returns a Fault if the publication is missing or omits operations.
+// syncCoverage compares the stored list of captured tables with the catalog state inv, and stores
+// the differences. It returns a Fault if the publication is missing or omits operations.
 func (ct *coverageTracker) syncCoverage(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
 	if inv.publication == nil {
 		return missingPublicationError(ct.source.cfg.Publication)
@@ -261,8 +267,8 @@ func (ct *coverageTracker) syncCoverage(ctx context.Context, conn *pgx.Conn, inv
 	return incomplete
 }
 
-// updateTableCoverage returns the updated coverage of one table, and whether to keep its entry.
-// complete is false if the publication omits operations.
+// updateTableCoverage updates c, the stored capture state of one table, from the catalog, and
+// reports whether to keep the entry. complete is false if the publication omits operations.
 func (ct *coverageTracker) updateTableCoverage(ctx context.Context, c source.Coverage, inv *inventory, complete bool) (_ source.Coverage, stays bool, _ error) {
 	membership, _ := splitCoverageID(c.ID)
 	e := inv.byMembership(membership)
@@ -275,7 +281,8 @@ func (ct *coverageTracker) updateTableCoverage(ctx context.Context, c source.Cov
 	case e == nil && dropped:
 		return c, true, nil
 	case e == nil:
-		// Keep the entry: it holds the key order for the table's rows that are still in the WAL.
+		// Keep the dropped table's entry: it holds the order of the primary key columns, which is
+		// needed to decode the table's rows that are still in the WAL.
 		log.InfoContext(ctx, "a captured table was dropped", "table", c.Table)
 		if known, ok := ct.source.selector.(topicAssigner); ok {
 			known.Release(c.Table)
@@ -326,9 +333,9 @@ func (ct *coverageTracker) positionAt(lsn pglogrepl.LSN) source.Position {
 	return at.position()
 }
 
-// requireRule returns a Fault if no rule mentions a covered table any more. Usually the rule was
-// mistyped or deleted by accident, and the table's changes would be lost once the position
-// advances.
+// requireRule returns a Fault if no rule in the config file mentions a captured table any more.
+// Usually the rule was mistyped or deleted by accident, and the table's changes would be lost once
+// the position advances.
 func (ct *coverageTracker) requireRule(table string) error {
 	book, ok := ct.source.selector.(findings.Rules)
 	if ok && book.AnyRuleMatches(table) {

@@ -33,7 +33,8 @@ type inventoryEntry struct {
 	Membership string // see coverageID; "" if it is not published
 }
 
-// The results of these queries change whenever a table or a membership changes.
+// These queries list the tables. Their results change whenever a table changes, or enters or leaves
+// the publication.
 const (
 	inventoryColumns = `SELECT c.oid, n.nspname, c.relname, coalesce(pr.oid, 0), `
 	inventoryTables  = `
@@ -55,7 +56,7 @@ const (
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
 )
 
-// takeInventory reads the current inventory from the catalog.
+// takeInventory reads all user tables, and whether each is in the publication, from the catalog.
 func takeInventory(ctx context.Context, conn *pgx.Conn, publication string) (inventory, error) {
 	lsn, err := endOfWAL(ctx, conn)
 	if err != nil {
@@ -130,7 +131,7 @@ func coverageID(kind byte, by, table uint32, version string) string {
 	return string(kind) + strconv.FormatUint(uint64(by), 10) + "." + strconv.FormatUint(uint64(table), 10) + "@" + version
 }
 
-// tableOIDOfCoverage returns the OID of the table in a coverageID.
+// tableOIDOfCoverage extracts the table's OID from the ID of a stored entry (see coverageID).
 func tableOIDOfCoverage(id string) uint32 {
 	// Avoid splitCoverageID, which also parses the key: with many tables this is a hot path.
 	membership, _, _ := strings.Cut(id, "[")
@@ -143,7 +144,7 @@ func tableOIDOfCoverage(id string) uint32 {
 	return uint32(oid)
 }
 
-// byMembership returns the table of that membership, or nil.
+// byMembership returns the table with that publication membership ID (see coverageID), or nil.
 func (inv *inventory) byMembership(id string) *inventoryEntry {
 	return inv.lookupEntry(inv.memberships, id)
 }

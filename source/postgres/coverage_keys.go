@@ -19,7 +19,8 @@ import (
 // last known key is stored in the table's coverage ID, after the membership:
 // t16411.16385["tenant","id"].
 
-// joinCoverageID returns the coverage ID made of a membership and a primary key.
+// joinCoverageID builds the ID under which a captured table is stored, from its publication
+// membership ID and its primary key columns.
 func joinCoverageID(membership string, key []string) (string, error) {
 	if len(key) == 0 {
 		return membership, nil
@@ -31,8 +32,8 @@ func joinCoverageID(membership string, key []string) (string, error) {
 	return membership + string(order), nil
 }
 
-// splitCoverageID splits a coverage ID into membership and primary key. The key is nil if it is not
-// known, or cannot be read.
+// splitCoverageID splits the stored ID of a captured table into its publication membership ID and
+// its primary key columns. The key is nil if it is not known, or cannot be read.
 func splitCoverageID(id string) (membership string, key []string) {
 	at := strings.IndexByte(id, '[')
 	if at < 0 {
@@ -99,9 +100,9 @@ func (ct *coverageTracker) loadPrimaryKeys() {
 	}
 }
 
-// storePrimaryKeys stores the current primary keys of the tables. If a table's message keys have
-// changed, it records a gap up to the end of the WAL, because consumers hold the rows under the old
-// keys.
+// storePrimaryKeys stores the current primary keys of the tables. If a table's Kafka message keys
+// have changed, consumers hold its rows under the old keys. So it records a gap (missed changes,
+// which a backfill repairs) up to the end of the WAL.
 func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
 	keys, err := queryKeyColumns(ctx, conn, found)
 	if err != nil {
@@ -143,8 +144,9 @@ func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn,
 	return nil
 }
 
-// appendGapUnlessEmpty appends a gap for a covered table whose rows changed without row changes in
-// the WAL. An empty table gets no gap, because the removal of its rows is in the WAL.
+// appendGapUnlessEmpty appends a gap (a record of missed changes) for a captured table whose rows
+// changed without row changes in the WAL. An empty table gets no gap, because the removal of its
+// rows is in the WAL.
 func (ct *coverageTracker) appendGapUnlessEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its coverage is interrupted; the gap is recorded when it joins again
@@ -156,7 +158,7 @@ func (ct *coverageTracker) appendGapUnlessEmpty(ctx context.Context, conn *pgx.C
 	return ct.appendGapUntilNow(ctx, conn, gaps, c, cause)
 }
 
-// appendGapUntilNow appends a gap that ends at the end of the WAL.
+// appendGapUntilNow appends a record that a table's changes were missed up to the end of the WAL.
 func (ct *coverageTracker) appendGapUntilNow(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	end, err := endOfWAL(ctx, conn) // after the migration, which is already visible in the catalog
 	if err != nil {
@@ -167,7 +169,7 @@ func (ct *coverageTracker) appendGapUntilNow(ctx context.Context, conn *pgx.Conn
 	return append(gaps, source.Gap{Table: c.Table, To: ct.positionAt(end), Cause: cause}), nil
 }
 
-// causeMoved is the user-visible gap cause for a changed primary key.
+// causeMoved tells the user why a table must be resent after its primary key changed.
 const causeMoved = "the table's primary key moved to another column, so its rows have new ids"
 
 // keyColumns identifies the columns of a table's primary key.

@@ -14,12 +14,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// causeRenamed is the user-visible gap cause for a renamed table.
+// causeRenamed tells the user why a renamed table must be resent.
 const causeRenamed = "the table was renamed, and its existing rows were not published under the new name"
 
-// resolveRenames adjusts after, the coverage that updateTableCoverage returned, so that each name
-// has exactly one entry, which describes the table that now has the name. before is the previous
-// coverage. It also returns the gaps of the renamed tables.
+// resolveRenames adjusts after, the updated list of captured tables, so that each name has exactly
+// one entry, which describes the table that now has the name. before is the previous list. It also
+// returns the gaps (missed changes) of the renamed tables.
 func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
 	gaps, err := ct.gapsForRenamedTables(ctx, conn, before, renamed)
@@ -29,7 +29,7 @@ func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, b
 	complete, registered := make([]source.Coverage, 0, len(after)), map[string]bool{}
 	for _, c := range after {
 		if id, taken := renamed[c.Table]; taken && id != c.ID {
-			// This is the dropped table that previously had the name.
+			// Omit the entry of a dropped table whose name a renamed table has taken.
 			continue
 		}
 		complete = append(complete, c)
@@ -48,9 +48,8 @@ func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, b
 }
 
 // withoutTopicConflicts removes renamed tables whose topic belongs to another table: one that was
-// already covered, or one that now has the old name, as when an application archives its events
-// table and creates a new one. From then on their rows are skipped, like those of any uncovered
-// table.
+// already captured, or one that now has the old name, as when an application archives its events
+// table and creates a new one. From then on the rows of the removed tables are skipped.
 func (ct *coverageTracker) withoutTopicConflicts(inv *inventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
 	known, ok := ct.source.selector.(topicAssigner)
@@ -62,9 +61,9 @@ func (ct *coverageTracker) withoutTopicConflicts(inv *inventory, before, after [
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 
-// restoreOriginalNames prepares the coverage for the next comparison. A rename and a CREATE TABLE
-// with the old name may be seen by different refreshes. restoreOriginalNames gives the renamed
-// table its old name back, so that both changes are compared together.
+// restoreOriginalNames gives a renamed table its old name back in the list of captured tables, if a
+// new table has taken that name and needs the same topic. The rename and the CREATE TABLE may be
+// seen by different catalog polls; this way the next comparison sees both changes together.
 func (ct *coverageTracker) restoreOriginalNames(inv *inventory, covered []source.Coverage) []source.Coverage {
 	known, ok := ct.source.selector.(topicAssigner)
 	for i := range covered {
@@ -81,8 +80,9 @@ func (ct *coverageTracker) restoreOriginalNames(inv *inventory, covered []source
 	return covered
 }
 
-// renamedTables returns, by name, the coverage ID of each table that was renamed since the last
-// comparison. A name with two entries counts too: earlier releases stored both tables under it.
+// renamedTables returns, by name, the stored ID of each captured table that was renamed since the
+// last comparison. A name with two entries counts too: earlier releases stored both tables under
+// it.
 func renamedTables(before, after []source.Coverage) map[string]string {
 	was, entries := make(map[string]string, len(before)), make(map[string]int, len(after))
 	for _, c := range before {
@@ -100,8 +100,9 @@ func renamedTables(before, after []source.Coverage) map[string]string {
 	return renamed
 }
 
-// gapsForRenamedTables returns a gap for each renamed table. An empty table needs none, unless
-// another table had its new name before, because consumers still hold that table's rows.
+// gapsForRenamedTables returns a gap (a record of missed changes) for each renamed table, whose
+// rows were not published under the new name. An empty table needs none, unless another table had
+// its new name before, because consumers still hold that table's rows.
 func (ct *coverageTracker) gapsForRenamedTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
 	var gaps []source.Gap
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
@@ -125,7 +126,7 @@ func (ct *coverageTracker) gapsForRenamedTables(ctx context.Context, conn *pgx.C
 	return gaps, nil
 }
 
-// User-visible gap causes.
+// Reasons shown to the user when a table's rows changed without row changes in the WAL.
 const (
 	causeRewritten = "ALTER TABLE rewrote the table's rows, and logical decoding does not report the new values"
 	causeTruncated = "a single partition was truncated, which logical decoding does not report"
@@ -146,7 +147,8 @@ type rewriteState struct {
 // restoreRewriteState takes over the state of the previous run if it is recent. A rewrite can
 // itself end a run, for example by changing a column's type.
 func (ct *coverageTracker) restoreRewriteState() {
-	// After a longer time, VACUUM FULL followed by ANALYZE may look like TRUNCATE.
+	// Older state is not used: over a longer time, VACUUM FULL followed by ANALYZE may look like
+	// TRUNCATE.
 	const moment = time.Minute
 	last := ct.source.rewrites.Load()
 	if last != nil && last.server.system == ct.origin.system && last.server.timeline == ct.origin.timeline && time.Since(last.at) < moment {
@@ -254,8 +256,8 @@ func collectTableOIDs(rows pgx.Rows) (map[uint32]bool, error) {
 	return found, err
 }
 
-// detectRewrites records a gap for each covered table that was rewritten, or had a partition
-// truncated, since the last call.
+// detectRewrites records a gap (missed changes) for each captured table that ALTER TABLE rewrote,
+// or that had a partition truncated, since the last call.
 func (ct *coverageTracker) detectRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
 	now := time.Now()
 	files, err := queryRelfilenodes(ctx, conn)
@@ -302,7 +304,8 @@ func (ct *coverageTracker) recordRewriteGaps(ctx context.Context, conn *pgx.Conn
 		case rewritten[table]:
 			gaps, err = ct.appendGapUnlessEmpty(ctx, conn, gaps, c, causeRewritten)
 		case truncated[table] && c.Until == "":
-			// Record the gap even if the table is now empty, because consumers still hold its rows.
+			// Record the missed changes even if the table is now empty, because consumers still
+			// hold its rows.
 			gaps, err = ct.appendGapUntilNow(ctx, conn, gaps, c, causeTruncated)
 		}
 		if err != nil {

@@ -13,10 +13,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// joiningTable is a published table that is not covered yet. A transaction that was open when the
-// table was added to the publication may have written rows that the server does not send, and may
-// commit at any later time. So coverage starts only at the LSN where all such transactions have
-// ended. Earlier changes are published if the server sends them.
+// joiningTable is a table that is in the publication, but does not count as captured yet. A
+// transaction that was open when the table was added may have written rows that the server does not
+// send, and may commit at any later time. So capture is complete only from the LSN where all such
+// transactions have ended. Earlier changes are published if the server sends them.
 type joiningTable struct {
 	// barrier is a transaction ID allocated after the table was published. All transactions with a
 	// lower ID must end first.
@@ -26,11 +26,11 @@ type joiningTable struct {
 	empty        bool   // the table had no rows when it was already published, so none are missing
 }
 
-// explainWaitAfter is how long a candidate waits before the blocking transaction is logged.
+// explainWaitAfter is how long a new table waits for an open transaction before that is logged.
 const explainWaitAfter = 5 * time.Second
 
-// coverPendingTables turns pending tables into candidates, and marks a candidate as covered once
-// the transactions that predate it have ended.
+// coverPendingTables records each table that is new in the publication as captured, once the
+// transactions that were open when it was added have ended.
 func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Conn) error {
 	covered := ct.memory.CapturedTables()
 	pending := ct.pendingTables(covered)
@@ -38,7 +38,7 @@ func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Con
 		clear(ct.joining)
 		return nil
 	}
-	// The transaction ID must be allocated after the inventory has shown the tables as published.
+	// The transaction ID must be allocated after the catalog has shown the tables as published.
 	oldest, own, err := ct.transactionBarrier(ctx, conn, pending)
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Con
 	}
 	ready, later, err := ct.invalidateServerCache(ctx, conn, ready)
 	for _, e := range later {
-		// Without a barrier, the candidate is ready at the next refresh.
+		// With no transaction ID to wait for, the table is tried again at the next catalog poll.
 		ct.joining[e.Membership] = &joiningTable{since: time.Now(), empty: empty[e.OID]}
 	}
 	if err != nil || len(ready) == 0 {
@@ -79,8 +79,8 @@ func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Con
 		empty[e.OID] = !ct.skipped.takeSkipped(e.OID) && empty[e.OID]
 	}
 	ct.skipped.invalidate()
-	// The end of the WAL is read after all these transactions have ended, so no change that commits
-	// after it is missing.
+	// The end of the WAL is read after all transactions older than the tables' publication have
+	// ended, so no change that commits after that LSN is missing.
 	end, err := endOfWAL(ctx, conn)
 	if err != nil {
 		return err
@@ -91,8 +91,8 @@ func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Con
 	return ct.recordGapsForSkippedRows(ctx, conn, ready)
 }
 
-// recordGapsForSkippedRows records a gap for each table whose rows the decoder skipped while its
-// coverage was being stored. That happens if the table loses its key at that moment.
+// recordGapsForSkippedRows records a gap (missed changes) for each table whose rows the decoder
+// skipped while it was being stored as captured. That happens if it loses its key at that moment.
 func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) error {
 	ct.skipped.invalidate()
 	ready = slices.DeleteFunc(ready, func(e inventoryEntry) bool { return !ct.skipped.takeSkipped(e.OID) })
@@ -192,7 +192,7 @@ func hasStaleCacheBug(version int) bool {
 	return false
 }
 
-// coveredMemberships returns the memberships of the tables whose coverage is not interrupted.
+// coveredMemberships returns the publication membership IDs of the tables now being captured.
 func coveredMemberships(covered []source.Coverage) map[string]bool {
 	list := make(map[string]bool, len(covered))
 	for _, c := range covered {
@@ -204,7 +204,7 @@ func coveredMemberships(covered []source.Coverage) map[string]bool {
 	return list
 }
 
-// pendingTables returns the published tables that can be covered but are not yet.
+// pendingTables returns the published tables that can be captured but are not stored as such yet.
 func (ct *coverageTracker) pendingTables(covered []source.Coverage) []inventoryEntry {
 	known := coveredMemberships(covered)
 	var pending []inventoryEntry
@@ -216,8 +216,8 @@ func (ct *coverageTracker) pendingTables(covered []source.Coverage) []inventoryE
 	return pending
 }
 
-// markCovered stores the tables in ready as covered starting at since, with a gap for each table
-// that may have missed earlier changes.
+// markCovered stores the tables in ready as captured from the position since, with a gap (a record
+// of missed changes) for each table that may lack earlier changes.
 func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, since source.Position) error {
 	// Both maps are keyed by table name; joining holds the OIDs.
 	gaps, joining := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
@@ -232,7 +232,7 @@ func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Cov
 	covered = slices.DeleteFunc(covered, func(c source.Coverage) bool {
 		oid, joins := joining[c.Table]
 		if joins {
-			// Record a gap even for an empty table: consumers may still hold rows deleted since.
+			// Record missed changes even for an empty table: consumers may still hold deleted rows.
 			cause := causeInterrupted
 			if oid != tableOIDOfCoverage(c.ID) {
 				cause = source.Recreated
@@ -270,8 +270,8 @@ func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Cov
 	return nil
 }
 
-// transactionBarrier returns the ID of the oldest open transaction. If pending contains a new
-// candidate, it also allocates a transaction ID, own; otherwise own is 0.
+// transactionBarrier returns the ID of the oldest open transaction. If a table in pending is seen
+// for the first time, it also allocates a transaction ID, own; otherwise own is 0.
 func (ct *coverageTracker) transactionBarrier(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, own int64, err error) {
 	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.joining[e.Membership] == nil }) {
 		return oldestAndNewXID(ctx, conn)
@@ -305,8 +305,8 @@ const emptySQL = `WITH RECURSIVE part (oid) AS (
 	SELECT coalesce(sum(pg_relation_size(oid)), 0) = 0 FROM part`
 
 // isTableEmpty reports whether a table takes no space, so that it has never had a row or was
-// truncated. This query needs no SELECT privilege and is cheap. isEmpty returns false while the
-// table is locked.
+// truncated. This query needs no SELECT privilege and is cheap. It returns false for a locked
+// table.
 func isTableEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err error) {
 	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = 100"); err != nil {
@@ -320,7 +320,7 @@ func isTableEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool
 	return empty, classifyError(err, "checking whether a table is empty")
 }
 
-// logBlockingTransaction logs which transaction a table waits for, once for each transaction.
+// logBlockingTransaction logs, once each, the open transactions that delay a new table's capture.
 func (ct *coverageTracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *joiningTable) {
 	if time.Since(c.since) < explainWaitAfter {
 		return
@@ -334,7 +334,7 @@ func (ct *coverageTracker) logBlockingTransaction(ctx context.Context, conn *pgx
 		"table", e.Name, "transaction", holder)
 }
 
-// loggedProblems remembers which problems of uncovered tables were logged. It outlives a run,
+// loggedProblems remembers the logged reasons why tables cannot be captured. It outlives a run,
 // because each retry of a waiting pipeline finds the same problems.
 type loggedProblems struct {
 	mu     sync.Mutex
@@ -362,8 +362,8 @@ func (n *loggedProblems) prune(problems map[string]error) {
 	maps.DeleteFunc(n.logged, func(table, _ string) bool { return problems[table] == nil })
 }
 
-// CaptureProblems returns, by table, why a captured table is not fully covered, as of the last
-// refresh. It is empty if all captured tables are covered.
+// CaptureProblems returns, by table, why not all changes of a configured table are captured, as of
+// the last catalog poll. It is empty if there is no such table.
 func (s *Source) CaptureProblems() map[string]error {
 	if why := s.uncovered.Load(); why != nil {
 		return maps.Clone(*why)
@@ -371,7 +371,7 @@ func (s *Source) CaptureProblems() map[string]error {
 	return nil
 }
 
-// storeUncovered stores the result of the last refresh for CaptureProblems.
+// storeUncovered saves, for CaptureProblems, why tables were not captured at the last catalog poll.
 func (ct *coverageTracker) storeUncovered() {
 	why := maps.Clone(ct.problems)
 	for _, e := range ct.last.entries {
@@ -382,7 +382,7 @@ func (ct *coverageTracker) storeUncovered() {
 	ct.source.uncovered.Store(&why)
 }
 
-// describeWait describes the transactions that have to end before the table is covered.
+// describeWait describes the transactions that have to end before the table's capture starts.
 func (c *joiningTable) describeWait() string {
 	if c.loggedHolder == "" {
 		return "the transactions that were open when the table was added have ended"

@@ -7,9 +7,9 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// addToPublication adds new tables to the publication. A table that cannot be added stays
-// uncovered, and the reason is logged once. It must not block the others, or retained WAL would
-// fill the server's disk.
+// addToPublication adds new tables to the publication. A table that cannot be added is not
+// captured, and the reason is logged once. It must not block the others, or retained WAL would fill
+// the server's disk.
 func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) error {
 	clear(ct.uncoverable)
 	registered := ct.memory.CapturedTables()
@@ -49,8 +49,8 @@ func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn,
 	if err != nil {
 		return err
 	}
-	// The next refresh detects any other change since inv was taken, because it compares against
-	// the earlier entries.
+	// The next catalog poll detects any other change since inv was read, because it compares
+	// against the earlier list of tables.
 	now.lsn = inv.lsn
 	*inv = now
 	if now.publication == nil {
@@ -59,7 +59,7 @@ func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn,
 	return nil
 }
 
-// logProblem records why a table is not covered, and logs it unless that was logged before.
+// logProblem records why a table is not captured, and logs the reason unless it was logged before.
 func (ct *coverageTracker) logProblem(ctx context.Context, table string, err error) {
 	ct.problems[table] = err
 	if ct.source.logged.record(table, err.Error()) {

@@ -16,42 +16,42 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// skippedTables implements pgoutput.Skipped. The decoder skips the rows of a published table that
-// is not covered and cannot be. Such a table is in the publication through FOR ALL TABLES or its
-// schema; an example is a table that a dump restore fills before adding its key. Its rows must not
-// block other tables, and are missing until it is covered.
+// skippedTables implements pgoutput.Skipped. The decoder skips the rows of a table that is in the
+// publication, through FOR ALL TABLES or its schema, but cannot be captured. An example is a table
+// that a dump restore loads before adding its key. Its rows must not block other tables, and are
+// missing until its capture starts.
 //
-// The decoder and the coverageTracker run concurrently. The tracker first calls invalidate, so that
-// the decoder decides again, and only then reads the position at which coverage starts. So rows
-// skipped earlier fall in the table's gap. Rows skipped between then and the storing of the
-// coverage get a separate gap.
+// The decoder and the coverageTracker run concurrently. The tracker increments generation, so that
+// the decoder decides again, and only then reads the position at which capture starts. So rows
+// skipped earlier fall in the table's gap (its recorded range of missed changes). Rows skipped
+// between then and the storing of the table as captured get a separate gap.
 type skippedTables struct {
 	source  *Source
 	memory  *lockedMemory
 	catalog *catalogClient
-	// generation is incremented when the decoder must decide again, because a table may soon be
-	// covered.
+	// generation is incremented when the decoder must decide again which tables to skip, because
+	// the capture of a table may soon start.
 	generation atomic.Uint64
 
 	mu sync.Mutex
-	// coverable holds the published tables that can be covered, as of the last call to
+	// coverable holds the published tables that can be captured, as of the last call to
 	// addToPublication.
 	coverable map[uint32]bool
 	skipped   map[uint32]bool // tables of which rows were skipped
 
-	// Only the stream's goroutine uses these.
-	// covered holds the names of the tables that were covered in generation coveredIn.
+	// Only the stream's goroutine uses the fields below. covered caches the names of the captured
+	// tables, and coveredIn is the value of generation at which it was built.
 	covered   map[uint32]string
 	coveredIn uint64
-	// gaveUp holds, for each uncovered table, the generation in which its rows were skipped, plus
-	// 1.
+	// gaveUp holds, for each uncaptured table whose rows were skipped, the value of the generation
+	// counter at that time, plus 1 so that 0 means never.
 	gaveUp map[uint32]uint64
 	lost   lostRows
 }
 
-// coveredName returns the name under which a table is covered, or "". It caches the covered tables
-// for one generation, because listing them for each table would be quadratic. The tracker starts a
-// new generation when a table loses its coverage.
+// coveredName returns the name under which a table is stored as captured, or "". The names are
+// cached until o.generation changes, because listing them for each table would be quadratic. The
+// tracker increments o.generation when a table stops being captured.
 func (o *skippedTables) coveredName(oid uint32) string {
 	now := o.generation.Load()
 	if o.coveredIn == now && o.covered[oid] != "" {
@@ -61,8 +61,8 @@ func (o *skippedTables) coveredName(oid uint32) string {
 	return o.covered[oid]
 }
 
-// coveredNamesByOID returns the names of the tables that are covered, so that their changes have to
-// be published.
+// coveredNamesByOID returns the names of the tables that are stored as captured, whose changes have
+// to be published.
 func (o *skippedTables) coveredNamesByOID() map[uint32]string {
 	all := map[uint32]string{}
 	for _, c := range o.memory.CapturedTables() {
@@ -73,7 +73,7 @@ func (o *skippedTables) coveredNamesByOID() map[uint32]string {
 	return all
 }
 
-// OnUndecodableRow implements pgoutput.Skipped. A row of a covered table is skipped only if a
+// OnUndecodableRow implements pgoutput.Skipped. A row of a captured table is skipped only if a
 // backfill can resend the table.
 func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	now := o.generation.Load() + 1 // never 0
@@ -103,8 +103,8 @@ func (o *skippedTables) SkipsTable(ctx context.Context, oid uint32, name string)
 	return skips, err
 }
 
-// decideSkip implements SkipsTable for a table that is uncovered, or covered under a different
-// name, registered.
+// decideSkip implements SkipsTable for a table that is not stored as captured under its current
+// name. registered is the name under which it is stored, or "".
 func (o *skippedTables) decideSkip(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	var others []string // captured tables that may be covered first, and take the same topic
 	exist := map[string]bool{}
@@ -130,9 +130,9 @@ func (o *skippedTables) decideSkip(ctx context.Context, conn *pgx.Conn, oid uint
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
-// requireFreeTopic returns an error if a table was renamed since the last refresh and its new topic
-// belongs to an existing covered table. The next run starts with a refresh, and then skips the
-// rows.
+// requireFreeTopic returns an error if a table was renamed since the last catalog poll and its new
+// topic belongs to another captured table. The pipeline then restarts, polls the catalog, and skips
+// the renamed table's rows.
 func (o *skippedTables) requireFreeTopic(name string, exist map[string]bool) error {
 	known, ok := o.source.selector.(topicAssigner)
 	if !ok {
@@ -141,14 +141,14 @@ func (o *skippedTables) requireFreeTopic(name string, exist map[string]bool) err
 	exists := func(other string) bool { return exist[other] }
 	others := slices.DeleteFunc(registeredTables(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
 	if why := known.Refused(append(others, name))[name]; why != nil {
-		// Do not wrap why: as a Fault, it would prevent the restart.
+		// Do not wrap the error why: it is a Fault, which would keep the pipeline from restarting.
 		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
 			"the pipeline restarts and skips the table: %s", name, why.Error())
 	}
 	return nil
 }
 
-// isCoverable reports whether the tracker found that the table can be covered.
+// isCoverable reports whether the last catalog poll found that the table can be captured.
 func (o *skippedTables) isCoverable(oid uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -161,9 +161,9 @@ func (o *skippedTables) setCoverable(fit map[uint32]bool) {
 	o.coverable = fit
 }
 
-// markSkipped records that rows of a table are skipped, and returns false if the table has become
-// covered. It writes the record before reading the coverage, so a tracker that covers the table
-// after that read sees the record.
+// markSkipped records that rows of a table are skipped, and returns false if the table's capture
+// has started meanwhile. It writes the record before it reads the list of captured tables, so a
+// coverageTracker that adds the table after that read sees the record.
 func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
 	o.mu.Lock()
 	first := !o.skipped[oid]
@@ -197,20 +197,20 @@ func (o *skippedTables) takeSkipped(oid uint32) bool {
 	return missed
 }
 
-// minGapInterval is the minimum time between two writes of gaps for undecodable rows. Each write is
-// a Raft command that contains the whole coverage.
+// minGapInterval is the minimum time between two writes of gaps (records of missed changes) for
+// undecodable rows. Each write is a Raft command that lists all captured tables.
 const minGapInterval = time.Second
 
-// lostRows tracks rows of covered tables that were skipped because they cannot be decoded. The
-// stream's position does not pass them until their gaps are stored.
+// lostRows tracks rows of captured tables that were skipped because they cannot be decoded. The
+// stream's position does not pass them until the loss is stored as a gap, for a backfill to repair.
 type lostRows struct {
 	tables       map[string]string // since the last registration: by name, the cause
 	readable     map[uint32]bool   // tables that a backfill can read
 	registeredAt time.Time
 }
 
-// skipUndecodableRow skips a row of the covered table name. It returns why if the pipeline must
-// stop instead, because no backfill could close the gap.
+// skipUndecodableRow skips a row of a captured table. If no backfill could resend the row, it
+// returns an error instead (normally why, the decoding error), and the pipeline stops.
 func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	published := !source.IsCapturedOnlyForStores(o.source.selector, name)
 	if published && !o.source.skips {
@@ -258,7 +258,8 @@ func (s *Source) probeTableRead(ctx context.Context, table string) error {
 	return err
 }
 
-// gapsDueAt returns when the pending gaps may be stored, or the zero time if there are none.
+// gapsDueAt returns when the skipped rows may next be stored as gaps (missed changes), or the zero
+// time if there are none.
 func (l *lostRows) gapsDueAt() time.Time {
 	if len(l.tables) == 0 {
 		return time.Time{}
@@ -266,8 +267,8 @@ func (l *lostRows) gapsDueAt() time.Time {
 	return l.registeredAt.Add(minGapInterval)
 }
 
-// register stores a gap for each table with rows skipped since the last call. to is the end of the
-// last transaction read.
+// register stores a gap (a record of missed changes) for each table with rows skipped since the
+// last call. to is the end of the last transaction read.
 func (o *skippedTables) register(ctx context.Context, to source.Position) error {
 	if len(o.lost.tables) == 0 {
 		return nil

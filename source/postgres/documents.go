@@ -18,7 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// documentConn implements documents.Conn.
+// documentConn implements documents.Conn: a connection that runs the SQL queries whose result rows
+// become the documents of a search index or cache.
 type documentConn struct {
 	*pageReader
 
@@ -27,8 +28,9 @@ type documentConn struct {
 	prefersIndexes bool         // preferIndexesSQL has run
 }
 
-// NewLoader returns a loader of documents; it does not connect. checkpoint returns the committed
-// position of the pipeline, or "" if any primary will do.
+// NewLoader returns a loader that runs SQL queries for the documents of a search index or cache; it
+// does not connect. checkpoint returns the committed position of the pipeline, or "" if any primary
+// will do.
 func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 	return s.newLoader(checkpoint)
 }
@@ -72,8 +74,8 @@ func (s *Source) openDocumentReader(ctx context.Context, settings *pgx.ConnConfi
 		"jit":                             "off",
 		"max_parallel_workers_per_gather": "0",
 	})
-	// Each analysis runs dozens of catalog queries, and so does the first load after a few idle
-	// seconds. Planning those queries takes much longer than running them.
+	// Each analysis of a user's query runs dozens of catalog queries, and so does the first
+	// document load after a few idle seconds. Planning them takes much longer than running them.
 	settings.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
 	reader, err := (&Source{conn: settings, selector: documents.KeyColumns{Selector: s.selector}}).Read(ctx)
 	pages, _ := reader.(*pageReader)
@@ -100,7 +102,8 @@ type txSnapshot struct {
 	end     pglogrepl.LSN
 }
 
-// watchCommits implements documents.Database.Watch.
+// watchCommits implements documents.Database.Watch. It returns a function that tests whether the
+// commits are visible to queries on a connection, or nil if none has a transaction ID.
 func watchCommits(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
 	if !slices.ContainsFunc(commits, func(c source.Commit) bool { return c.Xid != 0 }) {
 		return nil

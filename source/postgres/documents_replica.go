@@ -11,7 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// readReplica returns the functions for Config.ReadURL, or nil if it is not set.
+// readReplica returns the callbacks that connect to the read replica and compare its WAL position
+// with the primary's, or nil if Config.ReadURL is not set.
 func (s *Source) readReplica() *documents.Replica[*documentConn] {
 	if s.cfg.ReadURL == "" {
 		return nil
@@ -37,7 +38,8 @@ func (s *Source) replicaConfig() (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Of several hosts, connConfig would choose the primary.
+	// If the URL has several hosts, connConfig would choose the primary, so parse it again as
+	// written.
 	asWritten, err := pgconn.ParseConfig(s.cfg.ReadURL)
 	if err != nil {
 		return nil, classifyError(err, "reading source.postgres.url")
@@ -46,8 +48,8 @@ func (s *Source) replicaConfig() (*pgx.ConnConfig, error) {
 	return conn, nil
 }
 
-// visiblePositionSQL returns a walPosition that includes all visible commits. Its system also
-// identifies the database.
+// visiblePositionSQL returns a walPosition that includes all visible commits. The database's OID is
+// appended to the system identifier.
 //
 // No function returns a standby's timeline. The WAL receiver shows it only to pg_read_all_stats,
 // and the control file can lag until the next restartpoint.
@@ -66,9 +68,10 @@ func (c *documentConn) visiblePosition(ctx context.Context) (walPosition, error)
 	return parsePosition(source.Position(row[0]))
 }
 
-// primaryPosition implements documents.Replica.Mark. The flush LSN would omit asynchronous commits.
-// But an idle server sends WAL up to its insert LSN only with the next commit, so the function
-// allocates a transaction ID, whose commit waits for neither the disk nor a standby.
+// primaryPosition implements documents.Replica.Mark: it returns the position that a replica must
+// replay to see all commits so far. That is the insert LSN, because the flush LSN would omit
+// asynchronous commits. An idle server sends WAL up to that LSN only with the next commit, so the
+// function allocates a transaction ID, whose commit waits for neither the disk nor a standby.
 func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
 	at, err := c.visiblePosition(ctx)
 	if err != nil {
@@ -78,7 +81,8 @@ func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, er
 	return at.position(), classifyError(err, "flushing the WAL")
 }
 
-// replicaPosition implements documents.Replica.Replayed.
+// replicaPosition implements documents.Replica.Replayed. It returns how far the replica has
+// replayed the WAL, and whether that includes the position mark.
 func (c *documentConn) replicaPosition(ctx context.Context, mark source.Position) (source.Position, bool, error) {
 	wanted, err := parsePosition(mark)
 	if err != nil {
@@ -88,7 +92,8 @@ func (c *documentConn) replicaPosition(ctx context.Context, mark source.Position
 	return at.position(), at.includes(wanted), err
 }
 
-// containsPosition implements documents.Replica.Contains.
+// containsPosition implements documents.Replica.Contains. It reports whether this server's WAL
+// includes the position that a replica has replayed.
 func (c *documentConn) containsPosition(ctx context.Context, replayed source.Position) (bool, error) {
 	at, err := parsePosition(replayed)
 	if err != nil {

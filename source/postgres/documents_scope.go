@@ -19,10 +19,10 @@ const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inher
 		UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace`
 
-// setChildTableScope counts the rows of inheriting tables as rows of the table, unless the query
-// reads none of these tables, as with FROM ONLY. Listing their keys could then scan a large table
-// without an index. A table without children is listed without ONLY, so that its first child is not
-// missed.
+// setChildTableScope decides whether listing the keys of t includes its inheritance children. It
+// does, unless the user's query reads none of them, as with FROM ONLY: listing their keys could
+// then scan a large table without an index. A table without children is listed without ONLY, so
+// that a child created later is not missed.
 func (s *documentStatement) setChildTableScope(ctx context.Context, t *table) error {
 	if s.scope.Children = true; t.Kind == 'p' {
 		return nil
@@ -44,7 +44,8 @@ func (s *documentStatement) setChildTableScope(ctx context.Context, t *table) er
 	return err
 }
 
-// executeWithoutKeysSQL returns the SQL that executes the statement for no key, for EXPLAIN.
+// executeWithoutKeysSQL returns an EXECUTE of the prepared statement with empty key arrays, for
+// EXPLAIN.
 func (s *documentStatement) executeWithoutKeysSQL() string {
 	return "EXECUTE " + s.name + "('{}'" + strings.Repeat(", '{}'", len(s.key)-1) + ")"
 }

@@ -81,7 +81,8 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	return s, nil
 }
 
-// prepare prepares the main statement and the shape statement.
+// prepare prepares two statements: the one that loads documents by key, and one that detects a
+// change of the query's columns (see shapeSuffix).
 func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	conn := s.c.conn.PgConn()
 	// Prepare the bare query first, so that the message and position of an error refer to the

@@ -12,14 +12,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// User-visible risks and fixes.
+// Texts of errors shown to the operator: what is at risk, and the suggested remedy.
 const (
 	riskSlotGone        = "changes made after the last checkpoint and before a new slot is created can no longer be read"
 	pipelinePlaceholder = faults.Pipeline // replaced by Source.explain
 	fixNewSlot          = faults.NewSlot
 	fixAdoptSlot        = "kafkasync recover " + pipelinePlaceholder + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
 		"the affected tables are then resent, unless backfills are disabled"
-	// fixSkipTransaction skips a single transaction; see stream.unsendableTxFault.
+	// fixSkipTransaction is the advice to skip a single transaction; see stream.unsendableTxFault.
 	fixSkipTransaction = "kafkasync recover " + pipelinePlaceholder + " --skip-to %s --accept-gap # skips this one transaction; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
@@ -31,7 +31,7 @@ const (
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
 
-// withPipelineName puts the pipeline's name into the fix of a Fault. It returns err.
+// withPipelineName puts the pipeline's name into the suggested remedy of a Fault. It returns err.
 func (s *Source) withPipelineName(err error) error { return faults.WithPipelineName(err, s.pipeline) }
 
 // firstFault returns the first non-nil Fault as an error. If there is none, it returns an untyped
@@ -114,8 +114,8 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 			return &kafkasync.Fault{What: "the server's lock table is full", Fix: fixLocks}
 		}
 	case "58P01":
-		// This may be any file. For example, pgoutput.so is missing for a moment while its package
-		// is upgraded.
+		// The missing file may be any. For example, pgoutput.so is missing for a moment while its
+		// package is upgraded.
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a file is missing on the server", Fix: "check the server's installation and the server log"}
 	}
 	if fault := faultForSQLState(pg.Code); fault.What != "" {
@@ -246,8 +246,9 @@ func faultForSQLState(code string) kafkasync.Fault {
 	return kafkasync.Fault{}
 }
 
-// objectStateFault distinguishes the causes of 55000 by words of the message. Names of settings and
-// terms of the protocol are not translated. An unknown cause is of class Wait.
+// objectStateFault distinguishes the causes of SQLSTATE 55000 (object not in prerequisite state) by
+// words of the message. Names of settings and terms of the protocol are not translated. For an
+// unknown cause, the pipeline waits (class Wait).
 func objectStateFault(pg *pgconn.PgError) *kafkasync.Fault {
 	text := pg.Message + " " + pg.Detail
 	has := func(words ...string) bool {

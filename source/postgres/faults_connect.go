@@ -49,7 +49,8 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	switch pg.Code {
 	case "08P01":
 		if strings.Contains(pg.Message, "startup parameter") {
-			// Postgres itself accepts all parameters that we send.
+			// Postgres itself accepts all startup parameters that we send, so a pooler rejected
+			// one.
 			return faults.WaitFault("the URL points to a connection pooler, not to Postgres itself", fixPooler)
 		}
 	case "28P01":

@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// repairIdentityFix returns the cheapest statement that makes UPDATE and DELETE work while the heap
-// is in publication p.
+// repairIdentityFix returns the cheapest statement that makes UPDATE and DELETE work while the
+// table or partition is in publication p.
 func (h *heap) repairIdentityFix(p *publication) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
 		return faults.Fix{Text: publishGeneratedFix(p.Name) + otherPublicationsNote}
@@ -18,16 +18,16 @@ func (h *heap) repairIdentityFix(p *publication) faults.Fix {
 	return h.identityFix(nil)
 }
 
-// otherPublicationsNote is appended to publishGeneratedFix when UPDATE and DELETE depend on that
-// fix.
+// otherPublicationsNote is appended to the advice to publish generated columns, when UPDATE and
+// DELETE fail until every publication does so.
 const otherPublicationsNote = " -- repeat this for every other publication that includes the table"
 
 func publishGeneratedFix(publication string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", quoteName(publication))
 }
 
-// identityFix returns the cheapest statement that adds the columns to the heap's replica identity.
-// If columns is empty, any usable replica identity will do.
+// identityFix returns the cheapest statement that adds the columns to the replica identity of the
+// table or partition. If columns is empty, any usable replica identity will do.
 func (h *heap) identityFix(columns []string) faults.Fix {
 	if fix := h.identityIndexFix(columns); fix.SQL != "" {
 		return fix
@@ -45,7 +45,8 @@ func (h *heap) identityFix(columns []string) faults.Fix {
 	return h.identityFullFix().Append("; adding a primary key instead would generate less WAL")
 }
 
-// brokenByFull says what REPLICA IDENTITY FULL may do to a heap with UnsentIfFull.
+// brokenByFull is the warning for a table on which REPLICA IDENTITY FULL may break UPDATE and
+// DELETE (see heap.UnsentIfFull).
 const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
 	"omits a generated column"
 
@@ -53,8 +54,8 @@ func (h *heap) identityFullFix() faults.Fix {
 	return faults.SQLFix("ALTER TABLE "+h.quotedName()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
 }
 
-// identityIndexFix returns the identityFix that uses an existing index, or the zero Fix if none
-// fits.
+// identityIndexFix returns the statement that makes an existing index with these columns the
+// replica identity, or the zero Fix if no index fits.
 func (h *heap) identityIndexFix(columns []string) faults.Fix {
 	alter := "ALTER TABLE " + h.quotedName() + " REPLICA IDENTITY "
 	fits := func(x index) bool {
@@ -77,7 +78,8 @@ func (h *heap) identityIndexFix(columns []string) faults.Fix {
 	return faults.Fix{}
 }
 
-// oldRowFix returns the fix for a rule setting, named by key, that needs full old rows in the WAL.
+// oldRowFix returns the advice for a table whose WAL lacks the full old rows that the config
+// setting named key needs.
 func (h *heap) oldRowFix(key string) faults.Fix {
 	or := "remove " + key + " from the rule"
 	if h.UnsentIfFull {

@@ -76,9 +76,9 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	if err := s.ensurePublication(ctx, conn, tablesRequiredForNewSlot(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
-	// Store the coverage before creating the slot. Then, if the next run finds the slot after a
-	// crash, a table published in the meantime has no coverage. Its membership is newer than the
-	// slot, so it has to join late.
+	// Store the list of captured tables before creating the slot. If the next run finds the slot
+	// after a crash, a table published in the meantime is then not in the list. That is correct:
+	// the slot may lack its earlier changes, so it must be treated as a new table.
 	if err := s.storeInitialCoverage(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}
@@ -86,10 +86,9 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	return server.position(), err
 }
 
-// tablesRequiredForNewSlot returns the tables that are currently covered, which must be in the
-// publication before a new slot is created, or all tables if none is covered. The others join once
-// streaming has started. Otherwise a missing privilege on a new table would block the creation of
-// the slot.
+// tablesRequiredForNewSlot returns the tables that must be in the publication before a new slot is
+// created: those already captured, or all tables if none is. The others are added once streaming
+// has started. Otherwise a missing privilege on a new table would block the creation of the slot.
 func tablesRequiredForNewSlot(found []table, before []source.Coverage) []table {
 	covered := make(map[uint32]bool, len(before))
 	for _, c := range before {
@@ -103,10 +102,10 @@ func tablesRequiredForNewSlot(found []table, before []source.Coverage) []table {
 	return found
 }
 
-// storeInitialCoverage stores the published tables in found as covered. If coverage is already
-// stored, by an interrupted run or from before `recover` skipped changes, it adds no table: a table
-// without coverage lacks more than the skipped changes, so it joins later with a gap over its whole
-// history. An interrupted or dropped table keeps that state until it joins again.
+// storeInitialCoverage stores the published tables in found as captured. If a list is already
+// stored, by an interrupted run or from before `recover` skipped changes, it adds no table: an
+// unlisted table lacks more than the skipped changes, so it is added later, with its whole history
+// recorded as missed. An interrupted or dropped table keeps that state until it is added again.
 func (s *Source) storeInitialCoverage(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
@@ -129,8 +128,8 @@ func (s *Source) storeInitialCoverage(ctx context.Context, conn *pgx.Conn, memor
 	return memory.SaveCapturedTables(ctx, covered, nil)
 }
 
-// buildCoverage returns the coverage of the tables that wants accepts, given the stored coverage
-// before. See storeInitialCoverage.
+// buildCoverage returns the list of captured tables to store, limited to those that wants accepts.
+// before is the list stored so far. See storeInitialCoverage.
 func (s *Source) buildCoverage(ctx context.Context, conn *pgx.Conn, before []source.Coverage, wants func(table string) bool) (covered []source.Coverage, err error) {
 	inv, err := takeInventory(ctx, conn, s.cfg.Publication)
 	if err != nil {
@@ -174,10 +173,10 @@ func (s *Source) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// initialTables returns the captured tables that can be published at the first start. The others
-// are logged when the stream opens, and join later. It fails if no table can be published, or if a
-// rule names a missing table, which is usually a typo. A missing table is accepted if coverage is
-// already stored, because the table may have been dropped.
+// initialTables returns the configured tables that can be published at the first start. The others
+// are logged when the stream opens, and added later. It fails if no table can be published, or if a
+// rule names a missing table, which is usually a typo. A missing table is accepted if a list of
+// captured tables is already stored, because the table may have been dropped.
 func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
 	all, err := listTables(ctx, conn, func(string) bool { return true })
 	if err != nil {
@@ -279,7 +278,7 @@ func (s *Source) foreignSlotFault(slot *slotState) error {
 }
 
 // adoptSlot takes over an existing slot, either left by an interrupted PrepareFirstStart or adopted
-// with `recover --adopt-slot`. Only in the second case is the stored coverage empty.
+// with `recover --adopt-slot`. Only in the second case is no list of captured tables stored yet.
 func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.Memory) (source.Position, error) {
 	if err := s.requireUsableSlot(slot); err != nil {
 		return "", err
@@ -302,10 +301,10 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 	return at.position(), s.storeInterruptedCoverage(ctx, conn, memory, at)
 }
 
-// storeInterruptedCoverage stores the published tables as interrupted at the start of the WAL, so
-// that they join late, with a gap up to the point where they join. The slot may be older than a
-// table's membership in the publication, and the server sends no changes from before the
-// membership.
+// storeInterruptedCoverage stores the published tables as not captured since the start of the WAL.
+// Each is later added like a new table, and its changes until then are recorded as missed. This is
+// needed because an adopted slot may be older than a table's entry in the publication, and the
+// server sends no changes from before that entry.
 func (s *Source) storeInterruptedCoverage(ctx context.Context, conn *pgx.Conn, memory source.Memory, at walPosition) error {
 	covered, err := s.buildCoverage(ctx, conn, nil, s.selector.Captures)
 	if err != nil {

@@ -141,7 +141,8 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 	}
 }
 
-// refreshCoverage calls coverageTracker.refresh, and ends the stream if its error demands that.
+// refreshCoverage polls the catalog for changes to the tables and the publication. It ends the
+// stream if that fails with an error that is not retryable.
 func (m *monitor) refreshCoverage(ctx context.Context, conn *pgx.Conn) error {
 	limited, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()

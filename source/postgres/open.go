@@ -115,9 +115,9 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	return st, nil
 }
 
-// recordLostWALEnd records a gap for all covered tables when the server's WAL ends before the
-// checkpoint. This is detectable only now: once the server has written enough, its WAL reaches the
-// checkpoint again, with different changes, and the next run resumes there.
+// recordLostWALEnd records a gap (missed changes) for all captured tables when the server's WAL
+// ends before the checkpoint. This is detectable only now: once the server has written enough, its
+// WAL reaches the checkpoint again, with different changes, and the next run resumes there.
 func recordLostWALEnd(ctx context.Context, memory source.Memory, at walPosition) error {
 	const cause = "the server's WAL ends before the position that was already read: " +
 		"the server was restored to an earlier point, or lost the end of its WAL"
@@ -140,7 +140,7 @@ func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosit
 	if slot == nil {
 		return nil, s.missingSlotFault(ctx, conn, at, before)
 	}
-	// Report this even if streaming cannot start, because the retained WAL keeps growing.
+	// Update the retained WAL size even if streaming cannot start, because it keeps growing.
 	s.retained.Store(slot.Retained)
 	return slot, s.requireUsableSlot(slot)
 }

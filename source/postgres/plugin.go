@@ -56,7 +56,7 @@ func (s *Source) canUseBinary(ctx context.Context, conn *pgx.Conn, published []t
 
 // wantedColumnTypes returns the types of the columns that the rules ask for.
 func (s *Source) wantedColumnTypes(t *table) []uint32 {
-	// The decoder reports a rule that does not fit the table.
+	// The error can be ignored here: the decoder reports a config rule that does not fit the table.
 	wanted, err := s.selector.Columns(t.Name, attributeNames(t.Columns), t.primaryKey())
 	if err != nil {
 		return nil
@@ -150,9 +150,9 @@ func (s *Source) streamingOptions(ctx context.Context, conn *pgconn.PgConn, star
 	return []string{"streaming 'on'"}, nil
 }
 
-// reenableStreaming ends a run that has streaming disabled, so that the next run enables it. It
-// waits until the slot's restart_lsn has reached Source.unstreamed, which means that all earlier
-// transactions have ended and are confirmed.
+// reenableStreaming ends a run that has the streaming of in-progress transactions disabled, so that
+// the next run enables it. It waits until the slot's restart_lsn has reached Source.unstreamed,
+// which means that all earlier transactions have ended and are confirmed.
 func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglogrepl.LSN) error {
 	if !m.withoutStreaming || m.lagBytes(at) > 0 {
 		// Wait until caught up: a partly read transaction would be sent again.

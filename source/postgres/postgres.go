@@ -63,8 +63,8 @@ type Options struct {
 	// If empty, the system's default is used.
 	TempDir string
 	Slots   []string // of all pipelines in the config file
-	// Skips makes the stream skip unreadable rows and record a gap for a backfill to close.
-	// Otherwise the stream ends with a Fault of class Stop.
+	// Skips makes the stream skip unreadable rows and record them as missed, so that a backfill
+	// resends the table. Otherwise the stream ends with a Fault of class Stop.
 	Skips bool
 }
 
@@ -77,12 +77,13 @@ type Source struct {
 	selector    source.Selector
 	log         *slog.Logger
 	conn        *pgx.ConnConfig
-	// reconnectAt holds, by membership, the tables that our role could not drop from the
-	// publication and add again, with the LSN from which a new connection is needed (see
-	// coverageTracker.invalidateServerCache). Only the tracker of the running stream uses it.
+	// reconnectAt holds the tables whose stale entry in the walsender's cache only a new connection
+	// can clear, because our role could not drop them from the publication and add them again. It
+	// maps the publication membership ID to the LSN from which to reconnect (see
+	// invalidateServerCache). Only the coverageTracker of the running stream uses it.
 	reconnectAt map[string]pglogrepl.LSN
-	// originalNames holds, by OID, the names under which renamed tables were first covered. Only
-	// the tracker of the running stream uses it.
+	// originalNames holds, by OID, the names under which renamed tables were first captured. Only
+	// the coverageTracker of the running stream uses it.
 	originalNames map[uint32]string
 	published     atomic.Pointer[[]string]
 	retained      atomic.Int64

@@ -28,7 +28,7 @@ type provider struct {
 	drops            string // when it drops a slot by itself; "": never
 }
 
-// Providers that need special handling beyond the wording of a fix.
+// Hosting providers that need special handling, beyond different wording in the advice.
 const (
 	rds     = "Amazon RDS"
 	aurora  = "Amazon Aurora"
@@ -107,7 +107,7 @@ type setting struct {
 	remark      string // "": none
 }
 
-// settingFix returns the fix that changes a setting on this server.
+// settingFix returns the instructions for the operator to change a setting on this server.
 func (s *serverFacts) settingFix(to setting) faults.Fix {
 	p, remarks := s.detectProvider(), []string{to.remark}
 	if to.restart {
@@ -121,7 +121,8 @@ func (s *serverFacts) settingFix(to setting) faults.Fix {
 	}
 	switch {
 	case p.name == patroni && to.name == "synchronized_standby_slots":
-		// With one value for the whole cluster, a promoted standby would wait for itself.
+		// Advise a value per member: with one synchronized_standby_slots for the whole cluster, a
+		// promoted standby would wait for itself.
 		return faults.Fix{Text: p.formatAdvice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
 			"to the slots of the other members (on the primary: " +
 			quoteText(to.value) + "), then run patronictl reload"))}
@@ -145,7 +146,7 @@ func (s *serverFacts) settingFix(to setting) faults.Fix {
 	return faults.SQLFix("ALTER SYSTEM SET "+assign+";", reload+" -- "+strings.Join(append(remarks, orHosted), "; "))
 }
 
-// formatAdvice formats a provider-specific fix.
+// formatAdvice formats instructions that are specific to the hosting provider.
 func (p provider) formatAdvice(text string) string {
 	return fmt.Sprintf("%s: %s; see %s", p.name, text, hostedPage)
 }

@@ -31,8 +31,8 @@ type topicAssigner interface {
 	Release(table string)
 }
 
-// uncoverableTables returns, by name, why tables in found cannot be covered. If several tables map
-// to the same topic, it goes to the first one in before (the tables already covered), or else to
+// uncoverableTables returns, by name, why tables in found cannot be captured. If several tables map
+// to the same topic, it goes to the first one in before (the tables already captured), or else to
 // the oldest one in found. p is nil if there is no publication yet.
 func (s *Source) uncoverableTables(p *publication, before []string, found []table) map[string]error {
 	fit, why := s.splitPublishable(p, found)
@@ -65,8 +65,9 @@ func (s *Source) splitPublishable(p *publication, found []table) (fit []table, w
 	return fit, why
 }
 
-// registeredTables returns the names in the stored coverage; these tables have priority for their
-// topics. A dropped table is omitted, unless another table now has its name.
+// registeredTables returns the names of the tables stored as captured, which keep their topics if
+// another table maps to the same one. A dropped table is omitted, unless another table has its
+// name.
 func registeredTables(covered []source.Coverage, exists func(name string) bool) []string {
 	names := make([]string, 0, len(covered))
 	for _, c := range covered {
@@ -219,8 +220,8 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 	return hidden
 }
 
-// markGeneratedColumnsSent clears Unsent in the tables' heaps if the publication sends these
-// generated columns. p may be nil.
+// markGeneratedColumnsSent clears the Unsent flag of each table and partition if the publication
+// does send the generated columns of its replica identity. p may be nil.
 func (p *publication) markGeneratedColumnsSent(found []table) {
 	for i := range found {
 		t := &found[i]
@@ -257,7 +258,8 @@ func dropFromPublicationSQL(publication, quoted string) string {
 }
 
 // inspectTables reads the definitions of the captured and the published tables, and returns the
-// captured ones. It withdraws tables on which being published makes UPDATE and DELETE fail.
+// captured ones. It removes a table from the publication if being in it makes UPDATE and DELETE
+// fail.
 func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *inventory) ([]table, error) {
 	captures := ct.source.selector.Captures
 	all, err := listTables(ctx, conn, func(name string) bool {
@@ -315,7 +317,7 @@ func (s *Source) UnpublishUnwritableTables(ctx context.Context, from source.Posi
 	if why == nil {
 		why = map[string]error{}
 	}
-	// Skip topic conflicts: topic ownership is known only while streaming.
+	// Do not check whether two tables map to the same topic: that is known only while streaming.
 	_, uncoverable := s.splitPublishable(inv.publication, found)
 	maps.Copy(why, uncoverable)
 	maps.Copy(why, ct.problems)

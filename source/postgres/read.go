@@ -45,7 +45,7 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	}
 	// Fail rather than omit rows that row-level security hides.
 	settings.RuntimeParams["row_security"] = "off"
-	// The WHERE conditions of the touches setting contain quoted values.
+	// The user's WHERE conditions for related rows (the touches setting) contain quoted values.
 	settings.RuntimeParams["standard_conforming_strings"] = "on"
 	settings.RuntimeParams["lock_timeout"] = strconv.FormatInt(pageLockTimeout.Milliseconds(), 10)
 	conn, err := connectReadOnly(ctx, settings)

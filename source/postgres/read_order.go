@@ -49,7 +49,7 @@ func (h *heap) uniqueIndexOn(columns []string) []string {
 	return nil
 }
 
-// noUsableIndexFault returns the Fault for a table without a paginationColumns.
+// noUsableIndexFault returns the Fault for a table that has no unique index to paginate by.
 func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	what := fmt.Sprintf("the rows of %s cannot be read page by page: the table's key (%s) "+
 		"must be NOT NULL and have a unique index", t.Name, strings.Join(key, ", "))

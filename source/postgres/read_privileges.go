@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// maxTablesInFix limits the number of tables that a fix lists.
+// maxTablesInFix limits the number of tables listed in the statements suggested to the operator.
 const maxTablesInFix = 20
 
 // privilegesSQL returns the privileges that the role lacks to read the given columns. $1 to $3 have
@@ -123,7 +123,7 @@ func privilegesFault(role string, all []table, found []missingPrivilege) *kafkas
 		role, findings.JoinNames(names), strings.Join(lacks, ", and ")))
 }
 
-// fixBypass lets a role read all rows of tables with row-level security.
+// fixBypass is the suggested statement that lets a role read all rows despite row-level security.
 const fixBypass = "ALTER ROLE %s BYPASSRLS; -- or make the role a member of the tables' owner role"
 
 // deniedObject extracts the object's kind and name from an English "permission denied" message.

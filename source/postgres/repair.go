@@ -200,8 +200,8 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 	return true, left, err
 }
 
-// publishesAnyOf reports whether the publication contains any covered table, compared by membership
-// ID.
+// publishesAnyOf reports whether the publication contains any table in covered, another pipeline's
+// captured tables. It compares the IDs of their publication memberships, not their names.
 func (s *Source) publishesAnyOf(ctx context.Context, covered []source.Coverage) (bool, error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {

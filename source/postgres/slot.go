@@ -157,8 +157,8 @@ func (s *slotState) requireValid() error {
 	return nil
 }
 
-// missingSlotFix returns the fix for a missing slot, given the inactive slots. If the slot name in
-// the config file was changed, one of them is the pipeline's previous slot and still has all
+// missingSlotFix returns the advice for a missing slot, given the inactive slots. If the slot name
+// in the config file was changed, one of them is the pipeline's previous slot and still has all
 // changes.
 func missingSlotFix(inactive []string) string {
 	if len(inactive) == 0 {

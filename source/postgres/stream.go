@@ -75,8 +75,8 @@ type stream struct {
 	pendingErr error
 
 	opened time.Time
-	// received is receivedAt for other goroutines, in nanoseconds since opened. It is -1 while no
-	// call to Next is reading.
+	// received is the time of the server's last message, in nanoseconds since opened, for other
+	// goroutines to read. It is -1 while no call to Next is reading.
 	received atomic.Int64
 }
 
@@ -218,8 +218,8 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 	if err := s.conn.Conn().SetReadDeadline(deadline); err != nil {
 		return fmt.Errorf("reading the WAL: %w", err)
 	}
-	// SetReadDeadline overwrites an earlier wake, but the checks below then see the reason for that
-	// wake. A wake after these checks interrupts the read.
+	// SetReadDeadline may have undone an earlier interruptRead, but the checks below then see the
+	// reason for it. An interruptRead after these checks does interrupt the read.
 	select {
 	case <-stop:
 		return errStopped

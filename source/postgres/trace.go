@@ -20,7 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// Trace implements source.Tracer.
+// Trace implements source.Tracer. It analyzes which tables a SQL query depends on.
 func (s *Source) Trace(ctx context.Context, q source.Query) (*source.Trace, error) {
 	session := s.NewTraceSession()
 	defer session.Close(ctx)
@@ -32,8 +32,8 @@ func (s *Source) NewTraceSession() source.TraceSession {
 	return traceSession{s.newLoader(func() source.Position { return "" }), s}
 }
 
-// traceSession implements source.TraceSession. The loader is its own, because an
-// analysis changes the planner's settings.
+// traceSession implements source.TraceSession. It does not share a connection with other loaders,
+// because analyzing a query's dependencies changes the planner's settings.
 type traceSession struct {
 	*documents.Loader[*documentConn]
 
@@ -124,7 +124,8 @@ type planStep struct {
 	limited bool // directly below a LIMIT, so it reads few rows
 }
 
-// relationScans returns the steps that read a relation, and sets their field limited.
+// relationScans returns the plan nodes that read a relation. It also sets limited on each node that
+// has no filter and is directly below a Limit node.
 func (s *planStep) relationScans() (all []*planStep) {
 	if s.Relation != "" {
 		all = append(all, s)
@@ -205,14 +206,14 @@ func (c *traceCatalog) explainAccesses(ctx context.Context, sql string) (all []t
 	return all, nil
 }
 
-// NewFinder implements source.Tracer.
+// NewFinder implements source.Tracer. The Finder looks up the documents that a changed row affects.
 func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
-// lookupSQL returns the statement for one page of a lookup, which selects each key's cursor and
-// columns. array returns the SQL for the values of one input, as a text[] of at most count
-// elements.
+// lookupSQL returns the statement for one page of a lookup, the query that finds the keys of the
+// documents affected by changed rows. It selects each key's cursor and columns. array returns the
+// SQL for the values of one input, as a text[] of at most count elements.
 func lookupSQL(l *source.Lookup, array func(input int) string, count int, after string) string {
 	var arrays, names, typed []string
 	for i, typeName := range l.Types {

@@ -37,7 +37,8 @@ func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, 
 	return fault
 }
 
-// inputWithoutPlan returns the input of the analysis for a query that cannot be prepared.
+// inputWithoutPlan returns the input for the dependency analysis of a query that the server refuses
+// to prepare, so that there is no query plan.
 func (s *Source) inputWithoutPlan(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
 	in := trace.Input{Table: q.Table}
 	t, _, err := findTable(ctx, conn, q.Table, fixDroppedTable)

@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxNewPartitions bounds source.Trace.Earlier. Creating more partitions between two analyses costs
-// a reconciliation pass.
+// maxNewPartitions is how many new, empty partitions count as harmless DDL (source.Trace.Earlier).
+// If more are created between two analyses of a query, all its documents are compared again.
 const maxNewPartitions = 64
 
 // relationRowsSQL describes the catalog rows of some tables and of their partitions and children,
@@ -34,9 +34,9 @@ const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 			THEN coalesce(pg_relation_size(c.oid) = 0, false) ELSE false END
 	FROM tree t JOIN pg_class c ON c.oid = t.oid ORDER BY c.oid DESC, t.link`
 
-// fingerprintTables sets the Identity of a trace. Tables that the WAL omits are left out: they get
-// regular reconciliation passes anyway, and each refresh of a materialized view gives the view a
-// new file.
+// fingerprintTables sets t.Identity to a hash of the catalog rows of a query's tables, to detect
+// DDL that the WAL does not report. Tables that the WAL omits are left out: their documents are
+// reconciled regularly anyway, and each refresh of a materialized view gives the view a new file.
 func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error {
 	var schemas, names []string
 	for i := range t.Tables {

@@ -81,7 +81,7 @@ func (w *messageReader) nextMessage() (kind byte, body []byte, ok bool, err erro
 	return kind, body, true, nil
 }
 
-// messageSize returns the size of the message at from, with its type byte.
+// messageSize returns the size of the message that starts at w.from, including its type byte.
 func (w *messageReader) messageSize() (int, error) {
 	size := int(binary.BigEndian.Uint32(w.buf[w.from+1:])) + 1
 	if size < 5 || size > maxFrame {

@@ -14,7 +14,8 @@ import (
 // decoded values show. See source.Change.Concealed.
 func (l *Layout) HasHiddenChange() bool { return l.concealed }
 
-// detectHiddenChange compares the raw bytes of the two images that were decoded last.
+// detectHiddenChange reports whether the last decoded update changed more than its decoded values
+// show, by comparing the raw bytes of its before and after images.
 func (l *Layout) detectHiddenChange() bool {
 	for i := range l.columns {
 		c := &l.columns[i]

@@ -99,8 +99,8 @@ func (d *jsonPrinter) printOpaque(kind byte, raw []byte) error {
 	return nil
 }
 
-// printTemporal prints a date, a time or both. The value is packed as in a row, above 24 bits of
-// microseconds.
+// printTemporal prints a date, a time or both. The low 24 bits of packed are the microseconds; the
+// higher bits hold the other fields, packed as in a binlog row.
 func (d *jsonPrinter) printTemporal(kind byte, packed int64) {
 	d.bytes = append(d.bytes, '"')
 	if packed < 0 {

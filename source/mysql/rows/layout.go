@@ -20,7 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ErrPartial is the error for a wanted JSON column whose update was logged as a diff.
+// ErrPartial is the error for a selected JSON column whose update the binlog holds only as a diff.
 var ErrPartial = errors.New("the binlog contains only a partial update of the value")
 
 // Layout decodes the rows of one version of a table. It decodes the wanted columns, and skips the
@@ -83,7 +83,7 @@ func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*La
 	return l, l.selectColumns(info, wanted)
 }
 
-// selectColumns gives the wanted columns their slots and decoders.
+// selectColumns gives each wanted column its decoder and its index in the decoded row.
 func (l *Layout) selectColumns(info *TableInfo, wanted []int) error {
 	for slot, i := range wanted {
 		if i < 0 {

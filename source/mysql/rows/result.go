@@ -57,8 +57,8 @@ func (r *Result) Add(f *mysql.Field, dataType string) error {
 }
 
 // Row decodes a row that has the given number of columns. wire excludes the packet's header byte.
-// The row is valid until the buffer is reused. If the row has one more column than the result, that
-// column is a condition, and meets reports whether it is true.
+// The row is valid until the buffer is reused. The SELECT may have one extra column, the boolean
+// value of a filter condition; meets then reports whether that value is true.
 func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, meets bool, err error) {
 	const reserved = 2 // unused bits at the start of the NULL bitmap
 	rest := rowReader{rest: wire}
@@ -94,8 +94,8 @@ func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, m
 	return b.row, columns == len(r.cells) || rest.byte() != 0, nil
 }
 
-// Key returns one key column of the last decoded row, as text for a condition. It is valid until
-// the buffer is reused.
+// Key returns one key column of the last decoded row, as text for the WHERE clause that selects the
+// next page. It is valid until the buffer is reused.
 func (r *Result) Key(b *Buffer, part int) ([]byte, error) {
 	b.reset()
 	value, err := r.cells[r.keyIndexes[part]].decodeKey(&b.arena, r.rawKey[part])

@@ -14,7 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// cell is a result column in the binary protocol. Text arrives in the column's own charset.
+// cell describes a column of a SELECT result in the binary protocol. Text arrives in the column's
+// own charset.
 type cell struct {
 	width     int // in bytes; 0 if the value is length-prefixed
 	decode    decoder
@@ -24,8 +25,8 @@ type cell struct {
 	timestamp bool    // a TIMESTAMP, which is sent in the session's time zone
 }
 
-// newCell returns the cell for a column with the given DATA_TYPE. It decodes to the same values as
-// the binlog decoder (see decoderOf).
+// newCell describes a result column with the given DATA_TYPE. The column decodes to the same values
+// as it does from the binlog (see decoderOf).
 func newCell(f *mysql.Field, dataType string) (cell, error) {
 	fixed := func(width int, d decoder) (cell, error) {
 		return cell{width: width, decode: d, blank: make([]byte, width)}, nil
@@ -65,7 +66,7 @@ func newCell(f *mysql.Field, dataType string) (cell, error) {
 	return newTextCell(f, dataType)
 }
 
-// newTextCell makes the cell of a column that is sent as a string.
+// newTextCell describes a result column that the server sends as a string.
 func newTextCell(f *mysql.Field, dataType string) (c cell, err error) {
 	charset := CharsetOf(uint64(f.Charset))
 	switch dataType {
@@ -96,7 +97,7 @@ func newTextCell(f *mysql.Field, dataType string) (c cell, err error) {
 	return c, err
 }
 
-// readRawValue consumes the cell's value from a row.
+// readRawValue reads this column's undecoded value from a row.
 func (c *cell) readRawValue(r *rowReader) []byte {
 	if c.width > 0 {
 		return r.take(c.width)
@@ -196,8 +197,8 @@ func decodeResultTime(a *arena, wire []byte) (source.Value, error) {
 	return a.durationValue(c, negative)
 }
 
-// keyDecoder returns a decoder that produces the exact value for a key condition. Text stays in its
-// charset.
+// keyDecoder returns a decoder that prints a key column exactly, for comparison in a WHERE clause.
+// Text stays in its charset.
 func keyDecoder(f *mysql.Field, decode decoder) decoder {
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,

@@ -222,7 +222,8 @@ func collationAt(common, each []uint64, n int) uint64 {
 func enumOrSetInfo(m *replication.TableMapEvent, n int, lists [][][]byte, listIndex int) (charset string, elements []string, err error) {
 	charset = CharsetOf(collationAt(m.EnumSetDefaultCharset, m.EnumSetColumnCharset, n))
 	if listIndex >= len(lists) || !isKnownCharset(charset) {
-		// enumOrSetLabels returns an error if the column is wanted.
+		// The labels are unknown. That is an error only if the column has to be decoded, and
+		// enumOrSetLabels reports it then.
 		return charset, nil, nil
 	}
 	convert, err := textDecoder(charset)

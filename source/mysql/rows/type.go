@@ -38,7 +38,7 @@ func TypeFromCatalog(dataType, columnType string) source.Type {
 	return sourceTypeOf(field{code: codes[0], meta: uint16(size<<8 | scale), width: (size + 7) / 8}, &info)
 }
 
-// sourceTypeOf returns the type of the values that decoderOf gives.
+// sourceTypeOf returns the source.Type of a binlog column's decoded values (see decoderOf).
 func sourceTypeOf(f field, info *ColumnInfo) source.Type {
 	base := source.TypeText
 	switch f.code {
