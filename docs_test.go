@@ -62,7 +62,7 @@ func TestDocs_LinksResolve(t *testing.T) {
 }
 
 // The examples' tests run these files, so the manual must show them unchanged.
-func TestTestingPage_ShowsTheExamplesFiles(t *testing.T) {
+func TestDocs_TestingPageQuotesExampleFilesUnchanged(t *testing.T) {
 	page, err := os.ReadFile("docs/testing.md")
 	if err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func TestFault_ErrorIncludesRiskAndFix(t *testing.T) {
 	}
 }
 
-func TestClassOf_UsesFirstFault(t *testing.T) {
+func TestClassOf_UsesFirstFaultInErrorChain(t *testing.T) {
 	stop := &kafkasync.Fault{Class: kafkasync.Stop, What: "gone"}
 	wait := &kafkasync.Fault{Class: kafkasync.Wait, What: "in use", Err: stop}
 	tests := []struct {
@@ -59,7 +59,7 @@ func TestFault_UnwrapsToCause(t *testing.T) {
 	}
 }
 
-func TestFaultOf_SplitsPrefixFromFault(t *testing.T) {
+func TestFaultOf_SeparatesWrapperTextFromWrappedFault(t *testing.T) {
 	gone := &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Risk: "changes", Fix: "make one; to fix: nothing", Err: io.EOF}
 	tests := []struct {
 		name  string

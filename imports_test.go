@@ -226,7 +226,7 @@ type listedPackage struct {
 	Imports    []string
 }
 
-func TestImports_MatchTable(t *testing.T) {
+func TestImports_EveryPackageImportsOnlyAllowedPackages(t *testing.T) {
 	pkgs := listPackages(t)
 	if len(pkgs) < 3 || !slices.ContainsFunc(pkgs, func(p listedPackage) bool { return p.ImportPath == module }) {
 		t.Fatalf("go list found %d packages, want the whole module", len(pkgs))
@@ -276,7 +276,7 @@ func TestCheckImports_DetectsViolations(t *testing.T) {
 
 // A wrong row in the table could allow a violation. This test holds the rules that the table itself
 // must obey.
-func TestImportTable_KeepsLayers(t *testing.T) {
+func TestAllowedImports_RespectArchitectureLayers(t *testing.T) {
 	table := mayImport()
 	adapters := []string{"source/postgres", "source/mysql", "sink/kafka", "raftstate"}
 	for pkg, allowed := range table {

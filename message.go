@@ -135,7 +135,7 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 func (m *Message) SetHeader(key string, value []byte) error {
 	switch key {
 	case "op":
-		return m.setOp(value)
+		return m.setOpFromHeader(value)
 	case "pipeline":
 		m.Pipeline = string(value)
 	case "table":
@@ -145,12 +145,12 @@ func (m *Message) SetHeader(key string, value []byte) error {
 	case "for":
 		m.For = string(value)
 	case "seq", "ts", "delay", "delayed", "sweep", "xid":
-		return m.setNumber(key, value)
+		return m.setNumericHeader(key, value)
 	}
 	return nil
 }
 
-func (m *Message) setOp(value []byte) error {
+func (m *Message) setOpFromHeader(value []byte) error {
 	if len(value) == 1 {
 		switch op := Op(value[0]); op {
 		case Created, Updated, Deleted, Truncated, Refreshed:
@@ -161,7 +161,7 @@ func (m *Message) setOp(value []byte) error {
 	return fmt.Errorf("header op has the invalid value %q: expected one of c, u, d, t, r", value)
 }
 
-func (m *Message) setNumber(key string, value []byte) error {
+func (m *Message) setNumericHeader(key string, value []byte) error {
 	maxValue := int64(maxSeq)
 	switch key {
 	case "delay", "delayed":

@@ -216,7 +216,7 @@ func FuzzSetHeader(f *testing.F) {
 	})
 }
 
-func TestAppendHeaders_PutsExtraLast(t *testing.T) {
+func TestAppendHeaders_PutsExtraHeadersAfterKnownOnes(t *testing.T) {
 	m := kafkasync.Message{Op: kafkasync.Updated, Seq: 1, Extra: []kafkasync.Header{{Key: "trace", Value: []byte("x")}}}
 	headers, _ := m.AppendHeaders(nil, nil)
 	if last := headers[len(headers)-1]; last.Key != "trace" || string(last.Value) != "x" {

@@ -17,7 +17,7 @@ const defaultBackfillRate = 20000
 // compareBackfills measures a backfill of the whole table, which reads and publishes it page by
 // page. For comparison it measures the two halves of that work: reading all ids in one statement,
 // and producing the same records without a database.
-func (b *bench) compareBackfills(ctx context.Context, round int, r *result) error {
+func (b *bench) compareBackfills(ctx context.Context, round int, r *benchReport) error {
 	name := fmt.Sprintf("all %d rows that exist", b.o.rows)
 	// Otherwise the node would first read the WAL or binlog that was written while other programs
 	// were measured.
@@ -33,10 +33,10 @@ func (b *bench) compareBackfills(ctx context.Context, round int, r *result) erro
 			return fmt.Errorf("%s: %w", reader, err)
 		}
 		b.progressf("round %d: %s: %s", round, reader, s)
-		r.add(workload, reader, s)
+		r.addSample(workload, reader, s)
 		return nil
 	}
-	err := measure(idsAlone, name, b.readIDs)
+	err := measure(idsAlone, name, b.measureReadingAllIDs)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (b *bench) compareBackfills(ctx context.Context, round int, r *result) erro
 	return nil
 }
 
-func (b *bench) readIDs(ctx context.Context) (s sample, err error) {
+func (b *bench) measureReadingAllIDs(ctx context.Context) (s sample, err error) {
 	before, err := readCPUUsage(os.Getpid(), 0)
 	if err != nil {
 		return s, err
@@ -75,19 +75,19 @@ func (b *bench) readIDs(ctx context.Context) (s sample, err error) {
 // measureBackfill makes a node publish the whole table, and measures from the first row to the
 // end-of-backfill message that follows the last row.
 func (b *bench) measureBackfill(ctx context.Context) (s sample, err error) {
-	run, err := b.start(ctx, b.program)
+	run, err := b.startNode(ctx, b.program)
 	if err != nil {
 		return s, err
 	}
 	defer func() { err = errors.Join(err, run.stop()) }()
-	if _, err := b.awaitReader(ctx, databaseName, run.checkAlive); err != nil {
+	if _, err := b.awaitReplicationConn(ctx, databaseName, run.checkAlive); err != nil {
 		return s, err
 	}
 	before, err := readCPUUsage(run.PID(), 0)
 	if err != nil {
 		return s, err
 	}
-	done, err := b.publishTable(ctx, run, 0)
+	done, err := b.runBackfill(ctx, run, 0)
 	if err != nil {
 		return s, err
 	}
@@ -107,20 +107,20 @@ func (b *bench) measureBackfill(ctx context.Context) (s sample, err error) {
 // repeatBackfills runs one backfill after the other until ctx ends.
 func (b *bench) repeatBackfills(ctx context.Context, node process, rate int) error {
 	for ctx.Err() == nil {
-		if _, err := b.publishTable(ctx, node, rate); err != nil && ctx.Err() == nil {
+		if _, err := b.runBackfill(ctx, node, rate); err != nil && ctx.Err() == nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// publishTable runs a backfill at up to rate rows per second (0 means unlimited), and returns it
+// runBackfill runs a backfill at up to rate rows per second (0 means unlimited), and returns it
 // once it is done.
-func (b *bench) publishTable(ctx context.Context, node process, rate int) (done api.Backfill, err error) {
+func (b *bench) runBackfill(ctx context.Context, node process, rate int) (done api.Backfill, err error) {
 	var started api.Result
 	// retries until the node knows the table
 	err = pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
-		code, err := b.program.call(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.names().table, Rate: rate}, &started)
+		code, err := b.program.callHTTPAPI(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.reportLabels().table, Rate: rate}, &started)
 		return code == http.StatusOK, errors.Join(node.checkAlive(), err)
 	})
 	if err != nil || len(started.Backfills) != 1 {
@@ -129,7 +129,7 @@ func (b *bench) publishTable(ctx context.Context, node process, rate int) (done 
 	id := started.Backfills[0].ID
 	err = pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
 		var all []api.Backfill
-		if _, err := b.program.call(ctx, http.MethodGet, "/api/backfills", nil, &all); err != nil {
+		if _, err := b.program.callHTTPAPI(ctx, http.MethodGet, "/api/backfills", nil, &all); err != nil {
 			return false, errors.Join(node.checkAlive(), err)
 		}
 		for _, done = range all {
@@ -140,7 +140,7 @@ func (b *bench) publishTable(ctx context.Context, node process, rate int) (done 
 		return false, fmt.Errorf("backfill %d is gone", id)
 	})
 	if ctx.Err() != nil { // otherwise the next node would resume it during the next measurement
-		_, canceled := b.program.call(context.WithoutCancel(ctx), http.MethodPost, fmt.Sprintf("/api/backfills/%d/cancel", id), nil, &started)
+		_, canceled := b.program.callHTTPAPI(context.WithoutCancel(ctx), http.MethodPost, fmt.Sprintf("/api/backfills/%d/cancel", id), nil, &started)
 		err = errors.Join(err, canceled)
 	}
 	return done, err

@@ -102,14 +102,14 @@ func TestPercentile_ReturnsMeasuredValue(t *testing.T) {
 
 // The rounds differ by a factor of ten, the readers within a round by two, so the ratio must be
 // two.
-func TestRatio_ComparesWithinRound(t *testing.T) {
-	r := newResult(nil)
+func TestThroughputRatio_ComparesSamplesOfSameRound(t *testing.T) {
+	r := newBenchReport(nil)
 	for _, took := range []time.Duration{time.Second, 10 * time.Second, 3 * time.Second} {
-		r.add("bulk", recvlogical, sample{rows: 1000, took: 2 * took})
-		r.add("bulk", ours, sample{rows: 1000, took: took})
-		r.add(sameRecords, bareProducer, sample{rows: 1000, took: took / 2})
+		r.addSample("bulk", recvlogical, sample{rows: 1000, took: 2 * took})
+		r.addSample("bulk", ours, sample{rows: 1000, took: took})
+		r.addSample(sameRecords, bareProducer, sample{rows: 1000, took: took / 2})
 	}
-	if got := r.line("bulk", ours).ratio(r.line("bulk", recvlogical)); got != 2 {
+	if got := r.seriesFor("bulk", ours).medianRateRatio(r.seriesFor("bulk", recvlogical)); got != 2 {
 		t.Errorf("got %v, want 2", got)
 	}
 	if got := r.markdown(); !strings.Contains(got, "| bulk | kafkasync to Kafka | 333 (100 to 1000) | 2.00 (2.00 to 2.00) | 0.50 (0.50 to 0.50) |") {
@@ -119,12 +119,12 @@ func TestRatio_ComparesWithinRound(t *testing.T) {
 
 // Rows/s are better when they are higher, all else when it is lower. The rounds differ by a factor
 // of ten.
-func TestReport_ComparesPeersWithinRound(t *testing.T) {
-	r := newResult(nil)
+func TestReport_ComparesCompetitorsUsingSamplesOfSameRound(t *testing.T) {
+	r := newBenchReport(nil)
 	r.programs = []string{ours, "peer"}
 	for _, n := range []time.Duration{1, 10, 3} {
-		r.add(commitToLast, ours, sample{rows: 1000, took: n * time.Second, cpu: n * time.Millisecond, peak: 50e6})
-		r.add(commitToLast, "peer", sample{rows: 1000, took: 4 * n * time.Second, cpu: 5 * n * time.Millisecond, peak: 100e6})
+		r.addSample(commitToLast, ours, sample{rows: 1000, took: n * time.Second, cpu: n * time.Millisecond, peak: 50e6})
+		r.addSample(commitToLast, "peer", sample{rows: 1000, took: 4 * n * time.Second, cpu: 5 * n * time.Millisecond, peak: 100e6})
 		r.latencies["peer"] = append(r.latencies["peer"], latency{p50: 6 * n * time.Millisecond, p99: 14 * n * time.Millisecond})
 		r.latencies[ours] = append(r.latencies[ours], latency{p50: n * time.Millisecond, p99: 2 * n * time.Millisecond})
 	}
@@ -136,8 +136,8 @@ func TestReport_ComparesPeersWithinRound(t *testing.T) {
 	}
 }
 
-func TestStoresReport_ComparesWithinRound(t *testing.T) {
-	got := storesReport(10, []side{{name: "ours"}, {name: "limit"}}, [][]figures{
+func TestStoresReport_ComputesRatiosFromSamplesOfSameRound(t *testing.T) {
+	got := storesReport(10, []scenario{{name: "ours"}, {name: "limit"}}, [][]metricValues{
 		{{fillRate: 100, storeMemory: 7}, {fillRate: 900, storeMemory: 9}, {fillRate: 200, storeMemory: 8}},
 		{{fillRate: 200}, {fillRate: 1000}, {fillRate: 800}},
 	})
@@ -148,12 +148,12 @@ func TestStoresReport_ComparesWithinRound(t *testing.T) {
 	}
 }
 
-func TestMedian_AveragesEvenCount(t *testing.T) {
-	l := &line{}
+func TestMedian_AveragesMiddleValuesOfEvenCount(t *testing.T) {
+	l := &sampleSeries{}
 	for _, n := range []int{400, 100, 300, 200} {
 		l.samples = append(l.samples, sample{rows: n, took: time.Second})
 	}
-	if got := l.median(sample.rate); got != 250 {
+	if got := l.median(sample.rowsPerSecond); got != 250 {
 		t.Errorf("got %v, want 250", got)
 	}
 }
@@ -166,12 +166,12 @@ func TestParse_RejectsInconsistentFlags(t *testing.T) {
 		"-many 40", "-many 0x5", "-restarts 4x", "-brokers redpanda", "-only many -source mysql",
 		"-products 199", "-only stores,background", "-only stores -products 0", "-only stores -source mysql", "-peer pgsync -only commit", "-peer pgsync -only edits",
 	} {
-		if o, err := parse(strings.Fields(args), io.Discard); err == nil {
+		if o, err := parseFlags(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("got %+v for %s, want an error", o, args)
 		}
 	}
 	for _, args := range []string{"", "-only latency", "-only commit -peer debezium", "-rows 20001 -txs 0", "-only commit -rows 10", "-source mariadb", "-only stores -peer pgsync", "-only edits", "-only background", "-only many,restarts -many 3x5,4x1 -brokers embedded"} {
-		if _, err := parse(strings.Fields(args), io.Discard); err != nil {
+		if _, err := parseFlags(strings.Fields(args), io.Discard); err != nil {
 			t.Errorf("got %v for %q", err, args)
 		}
 	}
@@ -215,7 +215,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			o, err := parse(append(strings.Fields(tt.args), "-binary", binary), io.Discard)
+			o, err := parseFlags(append(strings.Fields(tt.args), "-binary", binary), io.Discard)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -14,13 +14,13 @@ import (
 type database interface {
 	session
 
-	names() names
+	reportLabels() databaseLabels
 	// versionAndRowSize returns the version, with the settings that differ from the defaults, and
 	// the average size of a row in bytes.
 	versionAndRowSize(ctx context.Context) (version string, width float64, err error)
 	sourceConfig() string   // the source's text in kafkasync's config file
 	debeziumConfig() string // the source's properties in Debezium's config
-	create(ctx context.Context, rows int) error
+	createProductsTable(ctx context.Context, rows int) error
 	connect(ctx context.Context) (session, error)
 
 	runMaintenance(ctx context.Context) error
@@ -33,11 +33,11 @@ type database interface {
 	// senderThreadID returns the ID of the server process or thread that streams the log to a
 	// pipeline, or 0 if there is none yet.
 	senderThreadID(ctx context.Context, pipeline string) (tid int, err error)
-	// endReaders returns once the server no longer streams to any stopped node.
-	endReaders(ctx context.Context) error
-	// resumesAfter reports whether a restarted kafkasync would start decoding the WAL or binlog
+	// endReplicationConns returns once the server no longer streams to any stopped node.
+	endReplicationConns(ctx context.Context) error
+	// wouldResumeAfter reports whether a restarted kafkasync would start decoding the WAL or binlog
 	// after the position target, given that its checkpoint has reached target.
-	resumesAfter(ctx context.Context, target logPosition) (bool, error)
+	wouldResumeAfter(ctx context.Context, target logPosition) (bool, error)
 	// discardOldLog discards the existing WAL or binlog: a baseline reader such as pg_recvlogical
 	// will not get it, and the server may remove it.
 	discardOldLog(ctx context.Context) error
@@ -53,9 +53,9 @@ type session interface {
 	close(ctx context.Context) error
 }
 
-// names holds the database's name for the report, and the values of the message headers that differ
-// between database systems.
-type names struct {
+// databaseLabels holds the database's name for the report, and the values of the message headers
+// that differ between database systems.
+type databaseLabels struct {
 	server     string // in the report
 	table, pos string // the values of the headers
 }
@@ -64,14 +64,14 @@ type names struct {
 // GTID on MySQL and MariaDB.
 type logPosition uint64
 
-// kind is a database system.
-type kind struct {
+// databaseKind is a database system.
+type databaseKind struct {
 	component devstack.Component
 	start     func(ctx context.Context) (database, error)
 }
 
-func databaseKinds() map[string]kind {
-	return map[string]kind{
+func databaseKinds() map[string]databaseKind {
+	return map[string]databaseKind{
 		"postgres": {devstack.ComponentPostgres, startPostgres},
 		"mysql":    {devstack.ComponentMySQL, startMySQL},
 		"mariadb":  {devstack.ComponentMariaDB, startMariaDB},

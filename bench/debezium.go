@@ -63,7 +63,7 @@ plugin.name=pgoutput
 slot.name=%s
 publication.name=%[4]s
 publication.autocreate.mode=filtered
-`, host, port, databaseName, slotOf(peerDebezium))
+`, host, port, databaseName, replicationSlotName(peerDebezium))
 }
 
 func (m *mysql) debeziumConfig() string {
@@ -86,15 +86,15 @@ func (b *bench) debeziumPublisher(tuned bool) publisher {
 	if tuned {
 		name, heap = name+", tuned", "1g"
 	}
-	return publisher{name, func(ctx context.Context) (*publishing, error) { return b.startDebezium(ctx, heap, tuned) }}
+	return publisher{name, func(ctx context.Context) (*publisherRun, error) { return b.startDebezium(ctx, heap, tuned) }}
 }
 
-func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*publishing, error) {
-	if err := errors.Join(b.db.runMaintenance(ctx), b.db.endReaders(ctx)); err != nil {
+func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*publisherRun, error) {
+	if err := errors.Join(b.db.runMaintenance(ctx), b.db.endReplicationConns(ctx)); err != nil {
 		return nil, err
 	}
-	table := b.db.names().table
-	p := &publishing{pipeline: peerDebezium, topic: "debezium." + table}
+	table := b.db.reportLabels().table
+	p := &publisherRun{pipeline: peerDebezium, topic: "debezium." + table}
 	if err := b.createTopic(ctx, p.topic); err != nil {
 		return nil, err
 	}
@@ -147,9 +147,9 @@ func (b *bench) debeziumCommand(ctx context.Context, heap, table string, tuned b
 }
 
 // warmDebezium returns once Debezium has published some changes and waits for more.
-func (b *bench) warmDebezium(ctx context.Context, p *publishing) error {
+func (b *bench) warmDebezium(ctx context.Context, p *publisherRun) error {
 	began := time.Now()
-	if _, err := b.awaitReader(ctx, p.pipeline, p.checkAlive); err != nil {
+	if _, err := b.awaitReplicationConn(ctx, p.pipeline, p.checkAlive); err != nil {
 		return err
 	}
 	before, err := b.countTopicRecords(ctx, p.topic)

@@ -37,9 +37,9 @@ func (l latency) String() string {
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// timestamps holds, by row ID, when each row was committed and when its message arrived, in Unix
+// rowTimestamps holds, by row ID, when each row was committed and when its message arrived, in Unix
 // nanoseconds. Different goroutines write the two slices.
-type timestamps struct {
+type rowTimestamps struct {
 	committed, seen []atomic.Int64
 	arrived         atomic.Int64
 }
@@ -48,10 +48,10 @@ type timestamps struct {
 // a statement that changes a row. Each row changes once, so a message identifies its commit. beside
 // runs during the measurement, until its context ends; it may be nil.
 func (b *bench) measureLatency(
-	ctx context.Context, start func(context.Context) (*publishing, error), change func(id int64) string, beside func(context.Context, process) error,
+	ctx context.Context, start func(context.Context) (*publisherRun, error), change func(id int64) string, beside func(context.Context, process) error,
 ) (l latency, err error) {
 	n := b.o.latencyUpdateCount()
-	t := &timestamps{committed: make([]atomic.Int64, n+1), seen: make([]atomic.Int64, n+1)}
+	t := &rowTimestamps{committed: make([]atomic.Int64, n+1), seen: make([]atomic.Int64, n+1)}
 	run, err := start(ctx)
 	if err != nil {
 		return l, err
@@ -60,7 +60,7 @@ func (b *bench) measureLatency(
 	ctx, stop := context.WithCancelCause(ctx)
 	read, warm := make(chan error, 1), make(chan struct{}, 1)
 	go func() {
-		failed := b.consume(ctx, run.topic, t, warm)
+		failed := b.recordMessageArrivals(ctx, run.topic, t, warm)
 		stop(failed) // aborts all waits for messages
 		read <- failed
 	}()
@@ -70,7 +70,7 @@ func (b *bench) measureLatency(
 			err = failed
 		}
 	}()
-	if err := b.warmUp(ctx, run.process, warm); err != nil {
+	if err := b.warmUpConnections(ctx, run.process, warm); err != nil {
 		return l, err
 	}
 	if beside != nil {
@@ -88,10 +88,10 @@ func (b *bench) measureLatency(
 	if err != nil {
 		return l, err
 	}
-	if err := t.await(ctx); err != nil {
+	if err := t.awaitAllMessages(ctx); err != nil {
 		return l, err
 	}
-	l = t.summary()
+	l = t.latencySummary()
 	l.rate, l.cpu = float64(n)/took.Seconds(), (after-before).Seconds()/took.Seconds()
 	l.peak, err = peakMemory(run.PID())
 	return l, err
@@ -106,17 +106,17 @@ func (b *bench) measureParentRowLatency(ctx context.Context, table string) (l la
 	if err := b.createTopic(ctx, table); err != nil {
 		return l, err
 	}
-	notes := strings.TrimSuffix(b.db.names().table, "products") + table
-	p, err := b.configure(ctx, table, table, notes)
+	notes := strings.TrimSuffix(b.db.reportLabels().table, "products") + table
+	p, err := b.writeNodeConfig(ctx, table, table, notes)
 	if err != nil {
 		return l, err
 	}
-	start := func(ctx context.Context) (*publishing, error) {
-		run, err := b.start(ctx, p)
+	start := func(ctx context.Context) (*publisherRun, error) {
+		run, err := b.startNode(ctx, p)
 		if err != nil {
 			return nil, err
 		}
-		return &publishing{run, table, table, func(context.Context) error { return run.stop() }}, nil
+		return &publisherRun{run, table, table, func(context.Context) error { return run.stop() }}, nil
 	}
 	l, err = b.measureLatency(ctx, start, func(id int64) string { return fmt.Sprintf("INSERT INTO %s VALUES (%d, %[2]d)", table, id) }, nil)
 	return l, errors.Join(err, b.db.removePipeline(ctx, table), b.db.exec(ctx, "DROP TABLE "+table))
@@ -155,9 +155,9 @@ func occupyCores(ctx context.Context, _ process) error {
 	return nil
 }
 
-// consume records when each message arrives. It signals the channel warm for each message about the
-// row that warmUp changes.
-func (b *bench) consume(ctx context.Context, topic string, t *timestamps, warm chan<- struct{}) error {
+// recordMessageArrivals records when each message arrives. It signals the channel warm for each
+// message about the row that warmUpConnections changes.
+func (b *bench) recordMessageArrivals(ctx context.Context, topic string, t *rowTimestamps, warm chan<- struct{}) error {
 	return tail.Run(ctx, tail.Options{Brokers: []string{b.kafka.Brokers()}, Topic: topic}, func(m kafkasync.Message) error {
 		if m.Op == kafkasync.Refreshed {
 			return nil // a message of a backfill
@@ -181,9 +181,9 @@ func (b *bench) consume(ctx context.Context, topic string, t *timestamps, warm c
 	})
 }
 
-// warmUp changes the last row until the consumer gets a message about it, so that the measurement
-// begins with open connections.
-func (b *bench) warmUp(ctx context.Context, run process, warm <-chan struct{}) error {
+// warmUpConnections changes the last row until the consumer gets a message about it, so that the
+// measurement begins with open connections.
+func (b *bench) warmUpConnections(ctx context.Context, run process, warm <-chan struct{}) error {
 	return pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
 		select {
 		case <-warm:
@@ -196,7 +196,7 @@ func (b *bench) warmUp(ctx context.Context, run process, warm <-chan struct{}) e
 
 // writeSteadily updates rows on a fixed schedule, which late writes do not shift. It returns the
 // total duration.
-func (b *bench) writeSteadily(ctx context.Context, t *timestamps, change func(id int64) string) (time.Duration, error) {
+func (b *bench) writeSteadily(ctx context.Context, t *rowTimestamps, change func(id int64) string) (time.Duration, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var conns []session
@@ -245,8 +245,8 @@ func execAtTime(ctx context.Context, conn session, at time.Time, statement strin
 	return nil
 }
 
-// await waits until the messages of all changes have arrived.
-func (t *timestamps) await(ctx context.Context) error {
+// awaitAllMessages waits until the messages of all changes have arrived.
+func (t *rowTimestamps) awaitAllMessages(ctx context.Context) error {
 	want := int64(len(t.seen) - 1)
 	ctx, cancel := context.WithTimeoutCause(ctx, 30*time.Second, errors.New("no more messages for 30 s"))
 	defer cancel()
@@ -257,7 +257,7 @@ func (t *timestamps) await(ctx context.Context) error {
 	return nil
 }
 
-func (t *timestamps) summary() latency {
+func (t *rowTimestamps) latencySummary() latency {
 	took := make([]time.Duration, 0, len(t.seen))
 	for id := 1; id < len(t.seen); id++ {
 		took = append(took, time.Duration(t.seen[id].Load()-t.committed[id].Load()))

@@ -19,7 +19,7 @@ import (
 // describeEnvironment returns the machine, the versions and the settings of the measurement, for
 // the report.
 func (b *bench) describeEnvironment(ctx context.Context) ([][2]string, error) {
-	revision, err := b.version(ctx)
+	revision, err := b.kafkasyncRevision(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -37,15 +37,15 @@ func (b *bench) describeEnvironment(ctx context.Context) ([][2]string, error) {
 		{"load average before", loadAverage()},
 	}
 	version, width, err := b.db.versionAndRowSize(ctx)
-	about = append(about, [2]string{b.db.names().server, version})
-	if len(b.o.parts()) > 0 {
+	about = append(about, [2]string{b.db.reportLabels().server, version})
+	if len(b.o.selectedBenchmarks()) > 0 {
 		about = append(about, [2]string{"rows", fmt.Sprintf("%d of %.0f bytes in 11 columns", b.o.rows, width)})
 	}
 	return about, err
 }
 
-// version returns the revision from which kafkasync was built.
-func (b *bench) version(ctx context.Context) (string, error) {
+// kafkasyncRevision returns the revision from which kafkasync was built.
+func (b *bench) kafkasyncRevision(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, b.binary, "version").Output()
 	if err != nil {
 		return "", fmt.Errorf("asking kafkasync for its version: %w", err)
@@ -109,10 +109,10 @@ const tick = 10 * time.Millisecond
 
 // cpuTime returns the CPU time of a process, including threads that have exited.
 func cpuTime(pid int) (time.Duration, error) {
-	return readStat(fmt.Sprintf("/proc/%d/stat", pid))
+	return readProcStatCPUTime(fmt.Sprintf("/proc/%d/stat", pid))
 }
 
-func readStat(path string) (time.Duration, error) {
+func readProcStatCPUTime(path string) (time.Duration, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return 0, fmt.Errorf("reading processor times: %w", err)
@@ -169,9 +169,9 @@ func parseBusyCPUTime(text string) (time.Duration, error) {
 	return sum, nil
 }
 
-// librdkafkaTime returns the CPU time of librdkafka's threads in a process. Their names
+// librdkafkaCPUTime returns the CPU time of librdkafka's threads in a process. Their names
 // are rdk:main, rdk:broker1 and so on.
-func librdkafkaTime(pid int) (time.Duration, error) {
+func librdkafkaCPUTime(pid int) (time.Duration, error) {
 	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/[0-9]*", pid))
 	if err != nil {
 		return 0, err
@@ -182,7 +182,7 @@ func librdkafkaTime(pid int) (time.Duration, error) {
 		if err != nil || !strings.HasPrefix(string(name), "rdk:") {
 			continue // the thread may have exited
 		}
-		used, err := readStat(filepath.Join(task, "stat"))
+		used, err := readProcStatCPUTime(filepath.Join(task, "stat"))
 		if err != nil {
 			return 0, err
 		}
@@ -212,7 +212,7 @@ func peakMemory(pid int) (int64, error) {
 // walSenderCPUTime returns the CPU time of the WAL sender or binlog dump thread, or 0 if it has
 // exited.
 func walSenderCPUTime(tid int) time.Duration {
-	used, err := readStat(fmt.Sprintf("/proc/%d/task/%[1]d/stat", tid))
+	used, err := readProcStatCPUTime(fmt.Sprintf("/proc/%d/task/%[1]d/stat", tid))
 	if err != nil {
 		return 0
 	}
@@ -234,7 +234,7 @@ func readCPUUsage(pid, server int) (u usage, err error) {
 	if u.all, err = cpuTime(pid); err != nil {
 		return u, err
 	}
-	if u.librdkafka, err = librdkafkaTime(pid); err != nil {
+	if u.librdkafka, err = librdkafkaCPUTime(pid); err != nil {
 		return u, err
 	}
 	if server != 0 {

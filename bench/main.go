@@ -43,7 +43,7 @@ type options struct {
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	o, err := parse(os.Args[1:], os.Stderr)
+	o, err := parseFlags(os.Args[1:], os.Stderr)
 	if err == nil {
 		err = run(ctx, o, os.Stdout, os.Stderr)
 	}
@@ -55,7 +55,7 @@ func main() {
 	}
 }
 
-func parse(args []string, out io.Writer) (options, error) {
+func parseFlags(args []string, out io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(out)
@@ -68,7 +68,7 @@ func parse(args []string, out io.Writer) (options, error) {
 	flags.DurationVar(&o.rest, "rest", 30*time.Second, "how `long` to wait at most, before each measurement, for a machine that does nothing else; 0: not at all")
 	flags.StringVar(&o.source, "source", "postgres", "the `database` whose log is read: "+sources)
 	flags.StringVar(&o.format, "format", "json", "the `format` of the values, in all parts but stores: json, avro, protobuf or json_schema")
-	flags.StringVar(&o.only, "only", "", "measure these `parts` alone, with commas between: "+strings.Join(partNames(), ", "))
+	flags.StringVar(&o.only, "only", "", "measure these `parts` alone, with commas between: "+strings.Join(benchmarkNames(), ", "))
 	flags.StringVar(&o.shares, "shares", "100%,1%", "the `values` of background_share in the part "+partBackground+", which runs only alone")
 	flags.StringVar(&o.manySizes, "many", "40x2000,200x20", "the `sizes` of the part "+partMany+", as STORESxROWS with commas between")
 	flags.StringVar(&o.restartSizes, "restarts", "40x2000", "the `sizes` of the part "+partRestarts+", like -many")
@@ -86,10 +86,10 @@ func parse(args []string, out io.Writer) (options, error) {
 		}
 		o.command += " " + a
 	}
-	return o, errors.Join(o.check(), o.checkManyStoresFlags())
+	return o, errors.Join(o.validate(), o.checkManyStoresFlags())
 }
 
-func (o options) check() error {
+func (o options) validate() error {
 	if o.rows < 1 || o.rounds < 1 || o.rate < 1 || o.txs < 0 || o.latency < 0 || o.rest < 0 {
 		return errors.New("sizes must be positive")
 	}
@@ -101,20 +101,20 @@ func (o options) check() error {
 		return fmt.Errorf("-format is %q: want json, avro, protobuf or json_schema", o.format)
 	case o.products != 0 && o.products < minProducts:
 		return fmt.Errorf("-products is %d: want 0, or at least %d", o.products, minProducts)
-	case o.measuresPart(partBackground) && o.only != partBackground:
+	case o.runsBenchmark(partBackground) && o.only != partBackground:
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partBackground)
-	case o.measuresPart(partEmbeddings) && o.only != partEmbeddings:
+	case o.runsBenchmark(partEmbeddings) && o.only != partEmbeddings:
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partEmbeddings)
 	case o.peer != "" && o.peer != peerDebezium && o.peer != peerPGSync:
 		return fmt.Errorf("-peer is %q: want %s or %s", o.peer, peerDebezium, peerPGSync)
-	case o.peer == peerDebezium && !o.measuresPart(partCommit) && !o.measuresPart(partLatency):
+	case o.peer == peerDebezium && !o.runsBenchmark(partCommit) && !o.runsBenchmark(partLatency):
 		return fmt.Errorf("-peer is measured in the parts %s and %s: want one of them in -only", partCommit, partLatency)
-	case o.peer == peerPGSync && !o.measuresPart(partStores):
+	case o.peer == peerPGSync && !o.runsBenchmark(partStores):
 		return fmt.Errorf("-peer is measured in the part %s: want it in -only, on Postgres and with -products", partStores)
-	case o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), func(name string) bool { return !o.measuresPart(name) }):
-		return fmt.Errorf("-only is %s: want of %s, and a source and sizes that leave none of them out", o.only, strings.Join(partNames(), ", "))
+	case o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), func(name string) bool { return !o.runsBenchmark(name) }):
+		return fmt.Errorf("-only is %s: want of %s, and a source and sizes that leave none of them out", o.only, strings.Join(benchmarkNames(), ", "))
 	}
-	for _, p := range o.parts() {
+	for _, p := range o.selectedBenchmarks() {
 		if p.name == partReaders && o.txs > o.rows || (p.name == partLatency || p.name == partBackfill) && o.latencyUpdateCount() >= o.rows {
 			return fmt.Errorf("-txs (%d) and -rate times -latency (%d) take one row each: want more -rows than %d", o.txs, o.latencyUpdateCount(), o.rows)
 		}
@@ -131,7 +131,7 @@ func run(ctx context.Context, o options, out, progress io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.close(ctx)) }()
-	text, err := b.compare(ctx)
+	text, err := b.measureAllAndReport(ctx)
 	if err != nil {
 		return err
 	}

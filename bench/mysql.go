@@ -19,20 +19,20 @@ import (
 type mysql struct {
 	mysqlSession
 	server *devstack.MySQL
-	labels names
+	labels databaseLabels
 	thread string // the query for a thread's OS ID, without its condition
 }
 
 func startMySQL(ctx context.Context) (database, error) {
 	return openMySQL(ctx, devstack.StartMySQL, "innodb_redo_log_capacity", &mysql{
-		labels: names{server: "MySQL", pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"},
+		labels: databaseLabels{server: "MySQL", pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"},
 		thread: "SELECT thread_os_id FROM performance_schema.threads WHERE processlist_",
 	})
 }
 
 func startMariaDB(ctx context.Context) (database, error) {
 	return openMySQL(ctx, devstack.StartMariaDB, "innodb_log_file_size", &mysql{
-		labels: names{server: "MariaDB", pos: "0-1-100"},
+		labels: databaseLabels{server: "MariaDB", pos: "0-1-100"},
 		thread: "SELECT tid FROM information_schema.processlist WHERE ",
 	})
 }
@@ -63,7 +63,7 @@ func (m *mysql) close(ctx context.Context) error {
 	return errors.Join(m.mysqlSession.close(ctx), m.server.Close())
 }
 
-func (m *mysql) names() names { return m.labels }
+func (m *mysql) reportLabels() databaseLabels { return m.labels }
 
 func (m *mysql) versionAndRowSize(ctx context.Context) (version string, width float64, err error) {
 	if err := m.exec(ctx, "ANALYZE TABLE products"); err != nil {
@@ -82,8 +82,8 @@ func (m *mysql) sourceConfig() string {
 	return fmt.Sprintf("{%s: {url: %q}}", m.server.Flavour(), m.server.URL(""))
 }
 
-// create creates the same table as for Postgres.
-func (m *mysql) create(ctx context.Context, rows int) error {
+// createProductsTable creates the same table as for Postgres.
+func (m *mysql) createProductsTable(ctx context.Context, rows int) error {
 	statements := []string{mysqlTable, fmt.Sprintf(mysqlProcedure, updateSQL("WHERE id = i")), fmt.Sprintf(mysqlRows, "SELECT 1 n")}
 	for n := 1; n < rows; n *= 2 { // each statement doubles the number of rows
 		statements = append(statements, fmt.Sprintf(mysqlRows, fmt.Sprintf("SELECT id + %d n FROM products WHERE id <= %d", n, rows-n)))
@@ -217,9 +217,9 @@ func (m *mysql) senderThreadID(ctx context.Context, _ string) (tid int, err erro
 	return strconv.Atoi(rows[0][0])
 }
 
-// endReaders kills the binlog dump threads: the server notices a closed connection only when it
-// next sends an event.
-func (m *mysql) endReaders(ctx context.Context) error {
+// endReplicationConns kills the binlog dump threads: the server notices a closed connection only
+// when it next sends an event.
+func (m *mysql) endReplicationConns(ctx context.Context) error {
 	err := pollEvery(ctx, 20*time.Millisecond, func() (bool, error) {
 		rows, err := m.server.Query(ctx, "", "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")
 		for _, row := range rows {
@@ -237,8 +237,8 @@ func (m *mysql) endReaders(ctx context.Context) error {
 	return nil
 }
 
-// resumesAfter always returns true, because a node starts reading exactly at its checkpoint.
-func (m *mysql) resumesAfter(context.Context, logPosition) (bool, error) { return true, nil }
+// wouldResumeAfter always returns true, because a node starts reading exactly at its checkpoint.
+func (m *mysql) wouldResumeAfter(context.Context, logPosition) (bool, error) { return true, nil }
 
 // discardOldLog purges the binlog files before the current one, which runMaintenance has started.
 func (m *mysql) discardOldLog(ctx context.Context) error {

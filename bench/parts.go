@@ -16,79 +16,81 @@ const (
 	partLatency  = "latency"
 )
 
-// part is one named benchmark, which runs once in each round.
-type part struct {
+// benchmarkPart is one named benchmark, which runs once in each round.
+type benchmarkPart struct {
 	name    string
-	measure func(b *bench, ctx context.Context, round int, r *result) error
+	measure func(b *bench, ctx context.Context, round int, r *benchReport) error
 }
 
-func allParts() []part {
-	return []part{
-		{partReaders, (*bench).compareReaders},
-		{partCommit, (*bench).compareCommit},
+func pipelineBenchmarks() []benchmarkPart {
+	return []benchmarkPart{
+		{partReaders, (*bench).compareLogReaders},
+		{partCommit, (*bench).compareBulkUpdateLatency},
 		{partBackfill, (*bench).compareBackfills},
-		{partLatency, (*bench).addLatency},
+		{partLatency, (*bench).measureLatencyRound},
 	}
 }
 
-func partNames() []string {
+func benchmarkNames() []string {
 	var names []string
-	for _, p := range allParts() {
+	for _, p := range pipelineBenchmarks() {
 		names = append(names, p.name)
 	}
 	return append(names, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts)
 }
 
-// parts returns the per-round benchmarks that the command-line flags do not exclude.
-func (o options) parts() []part {
-	var parts []part
-	for _, p := range allParts() {
-		if o.selectsPart(p.name) && (p.name != partLatency || o.latency > 0) {
+// selectedBenchmarks returns the per-round benchmarks that the command-line flags do not exclude.
+func (o options) selectedBenchmarks() []benchmarkPart {
+	var parts []benchmarkPart
+	for _, p := range pipelineBenchmarks() {
+		if o.onlyFlagAllows(p.name) && (p.name != partLatency || o.latency > 0) {
 			parts = append(parts, p)
 		}
 	}
 	return parts
 }
 
-func (o options) selectsPart(name string) bool {
+func (o options) onlyFlagAllows(name string) bool {
 	return o.only == "" || slices.Contains(strings.Split(o.only, ","), name)
 }
 
-// measuresPart reports whether the named benchmark runs with these command-line flags.
-func (o options) measuresPart(name string) bool {
+// runsBenchmark reports whether the named benchmark runs with these command-line flags.
+func (o options) runsBenchmark(name string) bool {
 	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
-		return o.selectsPart(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
+		return o.onlyFlagAllows(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
-	return slices.ContainsFunc(o.parts(), func(p part) bool { return p.name == name })
+	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
 }
 
-func (o options) hasStores() bool { return o.hasSingleStorePart() || len(o.manyStoresParts()) > 0 }
-
-// hasSingleStorePart reports whether the flags select a benchmark of a single store (an index or
-// table that is kept in sync with a query).
-func (o options) hasSingleStorePart() bool {
-	return o.measuresPart(partStores) || o.measuresPart(partEdits) || o.measuresPart(partBackground) || o.measuresPart(partEmbeddings)
+func (o options) runsStoreBenchmarks() bool {
+	return o.runsSingleStoreBenchmark() || len(o.manyStoresBenchmarks()) > 0
 }
 
-// compare runs all selected benchmarks and returns the report.
-func (b *bench) compare(ctx context.Context) (string, error) {
+// runsSingleStoreBenchmark reports whether the flags select a benchmark of a single store (an index
+// or table that is kept in sync with a query).
+func (o options) runsSingleStoreBenchmark() bool {
+	return o.runsBenchmark(partStores) || o.runsBenchmark(partEdits) || o.runsBenchmark(partBackground) || o.runsBenchmark(partEmbeddings)
+}
+
+// measureAllAndReport runs all selected benchmarks and returns the report.
+func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 	about, err := b.describeEnvironment(ctx)
 	if err != nil {
 		return "", err
 	}
-	r := newResult(about)
-	if len(b.o.parts()) > 0 {
+	r := newBenchReport(about)
+	if len(b.o.selectedBenchmarks()) > 0 {
 		if err := b.measureRounds(ctx, r); err != nil {
 			return "", err
 		}
 	}
 	var table string
-	if b.o.measuresPart(partTable) {
+	if b.o.runsBenchmark(partTable) {
 		if table, err = b.compareTableWithView(ctx); err != nil {
 			return "", err
 		}
 	}
-	if !b.o.hasStores() {
+	if !b.o.runsStoreBenchmarks() {
 		return r.markdown() + table, nil
 	}
 	stores, err := b.compareStores(ctx)
@@ -97,7 +99,7 @@ func (b *bench) compare(ctx context.Context) (string, error) {
 
 // measureRounds runs the benchmarks of each round. Each round begins with the baseline, a Kafka
 // producer without a database, which the others are compared with.
-func (b *bench) measureRounds(ctx context.Context, r *result) error {
+func (b *bench) measureRounds(ctx context.Context, r *benchReport) error {
 	for _, p := range b.publishers() {
 		r.programs = append(r.programs, p.name)
 	}
@@ -111,7 +113,7 @@ func (b *bench) measureRounds(ctx context.Context, r *result) error {
 		if err := b.compareProducer(ctx, round, r); err != nil {
 			return fmt.Errorf("round %d of %s: %w", round, bareProducer, err)
 		}
-		for _, p := range b.o.parts() {
+		for _, p := range b.o.selectedBenchmarks() {
 			if err := p.measure(b, ctx, round, r); err != nil {
 				return fmt.Errorf("round %d of the %s: %w", round, p.name, err)
 			}
@@ -123,10 +125,10 @@ func (b *bench) measureRounds(ctx context.Context, r *result) error {
 // runWarmUpRound runs the benchmarks once as a warm-up. Streaming sends Kafka other requests than
 // bulk producing does, and the JVM takes a core from everything else while it compiles their code.
 func (b *bench) runWarmUpRound(ctx context.Context) error {
-	for _, p := range b.o.parts() {
+	for _, p := range b.o.selectedBenchmarks() {
 		if p.name != partCommit {
 			// measured rounds start at 1
-			if err := p.measure(b, ctx, 0, newResult(nil)); err != nil {
+			if err := p.measure(b, ctx, 0, newBenchReport(nil)); err != nil {
 				return fmt.Errorf("rehearsing the %s: %w", p.name, err)
 			}
 		}
@@ -137,16 +139,17 @@ func (b *bench) runWarmUpRound(ctx context.Context) error {
 // commitToLast is the report label of the benchmark "commit", which times a bulk UPDATE.
 const commitToLast = "one UPDATE, from its COMMIT to the last message"
 
-// compareCommit measures, for each CDC program, the time from the COMMIT of a bulk UPDATE until its
-// last message is in Kafka. The program is already streaming when the UPDATE starts.
-func (b *bench) compareCommit(ctx context.Context, round int, r *result) error {
+// compareBulkUpdateLatency measures, for each CDC program, the time from the COMMIT of a bulk
+// UPDATE until its last message is in Kafka. The program is already streaming when the UPDATE
+// starts.
+func (b *bench) compareBulkUpdateLatency(ctx context.Context, round int, r *benchReport) error {
 	return b.forEachPublisherRotated(round, func(p publisher) error {
 		s, err := b.measureBulkUpdate(ctx, p)
 		if err != nil {
 			return err
 		}
 		b.progressf("round %d: %s: %s: %s", round, commitToLast, p.name, s)
-		r.add(commitToLast, p.name, s)
+		r.addSample(commitToLast, p.name, s)
 		return nil
 	})
 }
@@ -164,7 +167,7 @@ func (b *bench) measureBulkUpdate(ctx context.Context, p publisher) (s sample, e
 	return b.measureCommitToKafka(ctx, run, b.o.rows, updateSQL(""))
 }
 
-func (b *bench) addLatency(ctx context.Context, round int, r *result) error {
+func (b *bench) measureLatencyRound(ctx context.Context, round int, r *benchReport) error {
 	l, err := b.measureParentRowLatency(ctx, fmt.Sprint("notes", round))
 	if err != nil {
 		return fmt.Errorf("touched rows: %w", err)

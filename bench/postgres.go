@@ -51,8 +51,8 @@ func (p *postgres) close(ctx context.Context) error {
 	return errors.Join(p.postgresSession.close(ctx), p.server.Close())
 }
 
-func (p *postgres) names() names {
-	return names{server: "Postgres", table: "public.products", pos: "0/16B3748"}
+func (p *postgres) reportLabels() databaseLabels {
+	return databaseLabels{server: "Postgres", table: "public.products", pos: "0/16B3748"}
 }
 
 func (p *postgres) versionAndRowSize(ctx context.Context) (version string, width float64, err error) {
@@ -67,8 +67,8 @@ func (p *postgres) sourceConfig() string {
 	return fmt.Sprintf("{postgres: {url: %q}}", p.server.URL(databaseName))
 }
 
-// create creates a typical shop table: 11 columns, about 490 bytes per row.
-func (p *postgres) create(ctx context.Context, rows int) error {
+// createProductsTable creates a typical shop table: 11 columns, about 490 bytes per row.
+func (p *postgres) createProductsTable(ctx context.Context, rows int) error {
 	err := p.exec(ctx, fmt.Sprintf(`
 		CREATE TABLE products (
 			id          bigint PRIMARY KEY,
@@ -163,14 +163,15 @@ func (p *postgres) writeMarkerRow(ctx context.Context) error {
 // recvlogicalSlot is the slot of pg_recvlogical.
 const recvlogicalSlot = "alone"
 
-// slotOf returns the name that kafkasync gives to the slot and to the publication of a pipeline.
-func slotOf(pipeline string) string { return "kafkasync_" + pipeline }
+// replicationSlotName returns the name that kafkasync gives to the slot and to the publication of a
+// pipeline.
+func replicationSlotName(pipeline string) string { return "kafkasync_" + pipeline }
 
 // senderThreadID returns the walsender of a pipeline's slot, once the slot has a confirmed
 // position. Before that, the slot is still being created, and may begin after changes that are
 // written now.
 func (p *postgres) senderThreadID(ctx context.Context, pipeline string) (tid int, err error) {
-	return p.walsender(ctx, slotOf(pipeline))
+	return p.walsender(ctx, replicationSlotName(pipeline))
 }
 
 func (p *postgres) walsender(ctx context.Context, slot string) (pid int, err error) {
@@ -182,22 +183,22 @@ func (p *postgres) walsender(ctx context.Context, slot string) (pid int, err err
 	return pid, nil
 }
 
-// endReaders does nothing, because a walsender ends with its connection.
-func (p *postgres) endReaders(context.Context) error { return nil }
+// endReplicationConns does nothing, because a walsender ends with its connection.
+func (p *postgres) endReplicationConns(context.Context) error { return nil }
 
-// resumesAfter nudges the slot's restart_lsn forward, and reports whether it is past target. The
-// confirmed position is not enough, because decoding starts at restart_lsn, which may still precede
-// a large transaction that was just confirmed. A CHECKPOINT logs the running transactions, and
-// restart_lsn advances once the reader confirms a later position: that of the transaction that
+// wouldResumeAfter nudges the slot's restart_lsn forward, and reports whether it is past target.
+// The confirmed position is not enough, because decoding starts at restart_lsn, which may still
+// precede a large transaction that was just confirmed. A CHECKPOINT logs the running transactions,
+// and restart_lsn advances once the reader confirms a later position: that of the transaction that
 // writeMarkerRow commits.
-func (p *postgres) resumesAfter(ctx context.Context, target logPosition) (past bool, err error) {
+func (p *postgres) wouldResumeAfter(ctx context.Context, target logPosition) (past bool, err error) {
 	if err := p.checkpoint(ctx); err != nil {
 		return false, err
 	}
 	if err := p.writeMarkerRow(ctx); err != nil {
 		return false, err
 	}
-	slot := slotOf(databaseName)
+	slot := replicationSlotName(databaseName)
 	err = p.conn.QueryRow(ctx, `SELECT count(*) = 1 FROM pg_replication_slots
 		WHERE slot_name = $1 AND active AND restart_lsn >= $2::pg_lsn AND confirmed_flush_lsn IS NOT NULL`, slot, target.lsn()).Scan(&past)
 	if err != nil {
@@ -234,11 +235,11 @@ func (p *postgres) dropSlot(ctx context.Context, slot string) error {
 }
 
 func (p *postgres) removePipeline(ctx context.Context, pipeline string) error {
-	if err := p.dropSlot(ctx, slotOf(pipeline)); err != nil {
+	if err := p.dropSlot(ctx, replicationSlotName(pipeline)); err != nil {
 		return err
 	}
-	if err := p.exec(ctx, "DROP PUBLICATION "+slotOf(pipeline)); err != nil {
-		return fmt.Errorf("dropping publication %s: %w", slotOf(pipeline), err)
+	if err := p.exec(ctx, "DROP PUBLICATION "+replicationSlotName(pipeline)); err != nil {
+		return fmt.Errorf("dropping publication %s: %w", replicationSlotName(pipeline), err)
 	}
 	return nil
 }
@@ -247,7 +248,7 @@ func (p *postgres) removePipeline(ctx context.Context, pipeline string) error {
 // that of the transaction that writeMarkerRow has committed.
 func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sample, err error) {
 	cmd := p.server.Command(ctx, "pg_recvlogical", "-d", p.server.URL(databaseName), "--slot", recvlogicalSlot, "--start", "--no-loop",
-		"--endpos", end.lsn(), "-o", "proto_version=1", "-o", "publication_names="+slotOf(databaseName), "-f", "/dev/null")
+		"--endpos", end.lsn(), "-o", "proto_version=1", "-o", "publication_names="+replicationSlotName(databaseName), "-f", "/dev/null")
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := cmd.Start(); err != nil {

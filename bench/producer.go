@@ -23,16 +23,16 @@ const sameRecords = "same records, no database"
 
 // compareProducer measures how fast Kafka accepts the records of the bulk UPDATE on this machine:
 // with a loop in C over librdkafka.
-func (b *bench) compareProducer(ctx context.Context, round int, r *result) error {
+func (b *bench) compareProducer(ctx context.Context, round int, r *benchReport) error {
 	if err := b.awaitIdle(ctx); err != nil {
 		return err
 	}
-	s, err := b.produce(ctx, fmt.Sprint("bare", round))
+	s, err := b.measureBareProducer(ctx, fmt.Sprint("bare", round))
 	if err != nil {
 		return err
 	}
 	b.progressf("round %d: %s: %s", round, bareProducer, s)
-	r.add(sameRecords, bareProducer, s)
+	r.addSample(sameRecords, bareProducer, s)
 	return nil
 }
 
@@ -42,15 +42,15 @@ func (b *bench) warmKafka(ctx context.Context) error {
 	const enough, maxRounds = 5_000_000, 5
 	b.progressf("warming Kafka up")
 	for i := range min(maxRounds, (enough+b.o.rows-1)/b.o.rows) {
-		if _, err := b.produce(ctx, fmt.Sprint("warm-up", i)); err != nil {
+		if _, err := b.measureBareProducer(ctx, fmt.Sprint("warm-up", i)); err != nil {
 			return fmt.Errorf("warming Kafka up: %w", err)
 		}
 	}
 	return nil
 }
 
-// produce writes the records of the bulk UPDATE into a new topic.
-func (b *bench) produce(ctx context.Context, into string) (s sample, err error) {
+// measureBareProducer writes the records of the bulk UPDATE into a new topic.
+func (b *bench) measureBareProducer(ctx context.Context, into string) (s sample, err error) {
 	if err := b.createTopic(ctx, into); err != nil {
 		return s, err
 	}
@@ -64,7 +64,7 @@ func (b *bench) produce(ctx context.Context, into string) (s sample, err error) 
 		return s, err
 	}
 	began := time.Now()
-	if err := b.produceAll(ctx, p); err != nil {
+	if err := b.produceRecordPerRow(ctx, p); err != nil {
 		return s, fmt.Errorf("producing: %w", err)
 	}
 	s.rows, s.took = b.o.rows, time.Since(began)
@@ -73,9 +73,9 @@ func (b *bench) produce(ctx context.Context, into string) (s sample, err error) 
 	return s, err
 }
 
-// produceAll writes a record for each row of the table, with the same key, value and headers as
-// kafkasync's, and waits until all are acknowledged.
-func (b *bench) produceAll(ctx context.Context, p *C.producer) error {
+// produceRecordPerRow writes a record for each row of the table, with the same key, value and
+// headers as kafkasync's, and waits until all are acknowledged.
+func (b *bench) produceRecordPerRow(ctx context.Context, p *C.producer) error {
 	headers, free := b.kafkasyncHeadersInC()
 	defer free()
 	const step = 10_000 // ctx is checked between steps
@@ -95,7 +95,7 @@ func (b *bench) produceAll(ctx context.Context, p *C.producer) error {
 
 // kafkasyncHeadersInC returns the headers that kafkasync writes, in C memory.
 func (b *bench) kafkasyncHeadersInC() (headers *[C.MAX_HEADERS]C.header, free func()) {
-	labels := b.db.names()
+	labels := b.db.reportLabels()
 	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: labels.table, Committed: time.Now(), Pos: labels.pos, Delay: noDelay}
 	all, _ := m.AppendHeaders(nil, nil)
 	headers = (*[C.MAX_HEADERS]C.header)(C.calloc(C.MAX_HEADERS, C.sizeof_header))

@@ -45,8 +45,8 @@ type program struct {
 	parsePosition              func(position string) (logPosition, error)
 }
 
-// build builds kafkasync, unless -binary names a program.
-func (b *bench) build(ctx context.Context) (binary string, err error) {
+// buildKafkasync builds kafkasync, unless -binary names a program.
+func (b *bench) buildKafkasync(ctx context.Context) (binary string, err error) {
 	if b.o.binary != "" {
 		return b.o.binary, nil
 	}
@@ -59,15 +59,15 @@ func (b *bench) build(ctx context.Context) (binary string, err error) {
 	return binary, nil
 }
 
-// configure writes the config file of a node with its own data directory and pipeline. notes names
-// a child table whose changes republish the parent row in products, or is "" for none.
-func (b *bench) configure(ctx context.Context, pipeline, topic, notes string) (*program, error) {
+// writeNodeConfig writes the config file of a node with its own data directory and pipeline. notes
+// names a child table whose changes republish the parent row in products, or is "" for none.
+func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, notes string) (*program, error) {
 	p := &program{binary: b.binary, file: filepath.Join(b.dir, pipeline+".yaml"), log: filepath.Join(b.dir, pipeline+".log"), parsePosition: b.db.parsePosition}
 	var err error
 	if p.address, err = devstack.FreeAddress(ctx); err != nil {
 		return nil, err
 	}
-	table := b.db.names().table
+	table := b.db.reportLabels().table
 	var format, registry string // the binary of -binary may predate these keys
 	if b.registry != nil {
 		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())
@@ -85,9 +85,9 @@ func (b *bench) configure(ctx context.Context, pipeline, topic, notes string) (*
 // process is a program that is measured.
 type process struct{ *devstack.Process }
 
-// start starts a node, once the server no longer streams to an earlier one.
-func (b *bench) start(ctx context.Context, p *program) (process, error) {
-	if err := b.db.endReaders(ctx); err != nil {
+// startNode starts a node, once the server no longer streams to an earlier one.
+func (b *bench) startNode(ctx context.Context, p *program) (process, error) {
+	if err := b.db.endReplicationConns(ctx); err != nil {
 		return process{}, err
 	}
 	started, err := devstack.StartProcess("kafkasync", exec.CommandContext(ctx, p.binary, "run", "-c", p.file), p.log)
@@ -121,7 +121,7 @@ func (p *program) fetchCheckpoint(ctx context.Context) (logPosition, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	var status api.Status
-	if _, err := p.call(ctx, http.MethodGet, "/api/status", nil, &status); err != nil {
+	if _, err := p.callHTTPAPI(ctx, http.MethodGet, "/api/status", nil, &status); err != nil {
 		return 0, err
 	}
 	if len(status.Pipelines) != 1 || status.Pipelines[0].State == "stopped" {
@@ -130,8 +130,8 @@ func (p *program) fetchCheckpoint(ctx context.Context) (logPosition, error) {
 	return p.parsePosition(status.Pipelines[0].Position)
 }
 
-// call sends an HTTP request to the node, and decodes the response.
-func (p *program) call(ctx context.Context, method, path string, payload, resp any) (code int, err error) {
+// callHTTPAPI sends an HTTP request to the node, and decodes the response.
+func (p *program) callHTTPAPI(ctx context.Context, method, path string, payload, resp any) (code int, err error) {
 	body, err := json.Marshal(payload)
 	if err != nil {
 		return 0, fmt.Errorf("asking kafkasync: %w", err)

@@ -10,12 +10,12 @@ import (
 // publisher is a program that streams the WAL or binlog and publishes every change: kafkasync, or a
 // peer.
 type publisher struct {
-	name  string                                     // in the report
-	start func(context.Context) (*publishing, error) // returns once the program has caught up
+	name  string                                       // in the report
+	start func(context.Context) (*publisherRun, error) // returns once the program has caught up
 }
 
-// publishing is one run of a publisher.
-type publishing struct {
+// publisherRun is one run of a publisher.
+type publisherRun struct {
 	process
 	pipeline string // the name to pass to database.senderThreadID
 	topic    string
@@ -45,11 +45,11 @@ func (b *bench) forEachPublisherRotated(round int, measure func(publisher) error
 }
 
 // startKafkasync starts a node and waits until it has caught up.
-func (b *bench) startKafkasync(ctx context.Context) (*publishing, error) {
+func (b *bench) startKafkasync(ctx context.Context) (*publisherRun, error) {
 	if err := b.skipReadersToLogEnd(ctx); err != nil {
 		return nil, fmt.Errorf("preparing: %w", err)
 	}
-	run, err := b.start(ctx, b.program)
+	run, err := b.startNode(ctx, b.program)
 	if err != nil {
 		return nil, err
 	}
@@ -60,14 +60,14 @@ func (b *bench) startKafkasync(ctx context.Context) (*publishing, error) {
 	if err != nil {
 		return nil, errors.Join(err, run.stop())
 	}
-	return &publishing{run, databaseName, topic, func(context.Context) error { return run.stop() }}, nil
+	return &publisherRun{run, databaseName, topic, func(context.Context) error { return run.stop() }}, nil
 }
 
 // measureCommitToKafka runs a statement while a program streams, and measures from the
 // acknowledgment of the COMMIT until Kafka has a message for each row. The program's CPU time
 // counts from the start of the statement, because kafkasync reads a large transaction while it is
 // being written.
-func (b *bench) measureCommitToKafka(ctx context.Context, p *publishing, rows int, change string) (s sample, err error) {
+func (b *bench) measureCommitToKafka(ctx context.Context, p *publisherRun, rows int, change string) (s sample, err error) {
 	server, err := b.db.senderThreadID(ctx, p.pipeline)
 	if err != nil {
 		return s, err
@@ -112,7 +112,7 @@ func (b *bench) measureCommitToKafka(ctx context.Context, p *publishing, rows in
 }
 
 // awaitMessages waits until the program's topic has want messages.
-func (b *bench) awaitMessages(ctx context.Context, p *publishing, want int64) error {
+func (b *bench) awaitMessages(ctx context.Context, p *publisherRun, want int64) error {
 	var got int64
 	last := time.Now()
 	return pollEvery(ctx, 10*time.Millisecond, func() (bool, error) {

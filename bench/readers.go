@@ -54,9 +54,9 @@ func (b *bench) runWorkload(ctx context.Context, w workload) (logPosition, error
 	return end, b.db.writeMarkerRow(ctx)
 }
 
-// compareReaders writes each workload once, and measures kafkasync on it. On Postgres,
+// compareLogReaders writes each workload once, and measures kafkasync on it. On Postgres,
 // pg_recvlogical reads the same WAL, and the two alternate in going first.
-func (b *bench) compareReaders(ctx context.Context, round int, r *result) error {
+func (b *bench) compareLogReaders(ctx context.Context, round int, r *benchReport) error {
 	for _, w := range b.workloads() {
 		if err := b.skipReadersToLogEnd(ctx); err != nil {
 			return fmt.Errorf("preparing: %w", err)
@@ -78,7 +78,7 @@ func (b *bench) compareReaders(ctx context.Context, round int, r *result) error 
 				return fmt.Errorf("%s: %s: %w", w.name, reader, err)
 			}
 			b.progressf("round %d: %s: %s: %s", round, w.name, reader, s)
-			r.add(w.name, reader, s)
+			r.addSample(w.name, reader, s)
 		}
 	}
 	return nil
@@ -90,7 +90,7 @@ func (b *bench) measureReader(ctx context.Context, reader string, w workload, en
 		return s, err
 	}
 	if reader == ours {
-		return b.readAndPublish(ctx, w, end)
+		return b.measureKafkasyncCatchUp(ctx, w, end)
 	}
 	s, err = b.db.(*postgres).runRecvlogical(ctx, end)
 	s.rows = w.rows
@@ -106,7 +106,7 @@ func (b *bench) skipReadersToLogEnd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	run, err := b.start(ctx, b.program)
+	run, err := b.startNode(ctx, b.program)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (b *bench) skipReadersToLogEnd(ctx context.Context) error {
 
 // awaitResumeAfter waits until the next node would begin after target.
 func (b *bench) awaitResumeAfter(ctx context.Context, run process, target logPosition) error {
-	if _, err := b.awaitReader(ctx, databaseName, run.checkAlive); err != nil {
+	if _, err := b.awaitReplicationConn(ctx, databaseName, run.checkAlive); err != nil {
 		return err
 	}
 	return pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
@@ -128,13 +128,13 @@ func (b *bench) awaitResumeAfter(ctx context.Context, run process, target logPos
 		if at, err := b.program.fetchCheckpoint(ctx); err != nil || at < target {
 			return false, err
 		}
-		return b.db.resumesAfter(ctx, target)
+		return b.db.wouldResumeAfter(ctx, target)
 	})
 }
 
-// awaitReader waits until the server streams to a pipeline, and returns the ID of the sending
-// process or thread.
-func (b *bench) awaitReader(ctx context.Context, pipeline string, alive func() error) (tid int, err error) {
+// awaitReplicationConn waits until the server streams to a pipeline, and returns the ID of the
+// sending process or thread.
+func (b *bench) awaitReplicationConn(ctx context.Context, pipeline string, alive func() error) (tid int, err error) {
 	err = pollEvery(ctx, 2*time.Millisecond, func() (bool, error) {
 		if err := alive(); err != nil {
 			return false, err
@@ -148,14 +148,14 @@ func (b *bench) awaitReader(ctx context.Context, pipeline string, alive func() e
 	return tid, nil
 }
 
-// readAndPublish measures kafkasync, until its checkpoint has reached end. The checkpoint follows
-// Kafka's acknowledgements with a delay of up to 200 ms.
-func (b *bench) readAndPublish(ctx context.Context, w workload, end logPosition) (sample, error) {
+// measureKafkasyncCatchUp measures kafkasync, until its checkpoint has reached end. The checkpoint
+// follows Kafka's acknowledgements with a delay of up to 200 ms.
+func (b *bench) measureKafkasyncCatchUp(ctx context.Context, w workload, end logPosition) (sample, error) {
 	before, err := b.countTopicRecords(ctx, topic)
 	if err != nil {
 		return sample{}, err
 	}
-	run, err := b.start(ctx, b.program)
+	run, err := b.startNode(ctx, b.program)
 	if err != nil {
 		return sample{}, err
 	}
@@ -177,7 +177,7 @@ func (b *bench) readAndPublish(ctx context.Context, w workload, end logPosition)
 // measureUntilCheckpoint measures from the moment the node connects until its checkpoint has
 // reached end.
 func (b *bench) measureUntilCheckpoint(ctx context.Context, run process, end logPosition) (s sample, err error) {
-	server, err := b.awaitReader(ctx, databaseName, run.checkAlive)
+	server, err := b.awaitReplicationConn(ctx, databaseName, run.checkAlive)
 	if err != nil {
 		return s, err
 	}

@@ -20,31 +20,31 @@ type sample struct {
 	peak   int64 // peak memory in bytes; 0 if unknown
 }
 
-func (s sample) rate() float64 { return float64(s.rows) / s.took.Seconds() }
+func (s sample) rowsPerSecond() float64 { return float64(s.rows) / s.took.Seconds() }
 
-// perRow returns a time divided by the number of rows, in microseconds.
-func (s sample) perRow(d time.Duration) float64 {
+// microsecondsPerRow returns a time divided by the number of rows, in microseconds.
+func (s sample) microsecondsPerRow(d time.Duration) float64 {
 	return float64(d.Nanoseconds()) / 1000 / float64(s.rows)
 }
 
 func (s sample) String() string {
 	return fmt.Sprintf("%.0f rows/s, %.1f us of CPU a row (librdkafka's threads %.1f), the server's sender %.1f, others %.1f, %.0f MB",
-		s.rate(), s.perRow(s.cpu), s.perRow(s.librdkafka), s.perRow(s.sender), s.perRow(s.others), megabytes(s.peak))
+		s.rowsPerSecond(), s.microsecondsPerRow(s.cpu), s.microsecondsPerRow(s.librdkafka), s.microsecondsPerRow(s.sender), s.microsecondsPerRow(s.others), megabytes(s.peak))
 }
 
 func megabytes(n int64) float64 { return float64(n) / 1e6 }
 
-// line holds the measurements of one reader on one workload, round by round.
-type line struct {
+// sampleSeries holds the measurements of one reader on one workload, round by round.
+type sampleSeries struct {
 	workload, reader string
 	samples          []sample
 }
 
-// result holds the content of the report.
-type result struct {
+// benchReport holds the content of the report.
+type benchReport struct {
 	about     [][2]string
 	programs  []string // the publishers, kafkasync first
-	lines     []*line
+	lines     []*sampleSeries
 	latencies map[string][]latency // by program and round; empty if not measured
 	busy      map[string][]latency // the same, while other processes keep all cores busy
 	touched   []latency            // of touched rows
@@ -52,20 +52,20 @@ type result struct {
 	unlimited []latency            // the same, during backfills without a limit
 }
 
-func newResult(about [][2]string) *result {
-	return &result{about: about, latencies: map[string][]latency{}, busy: map[string][]latency{}}
+func newBenchReport(about [][2]string) *benchReport {
+	return &benchReport{about: about, latencies: map[string][]latency{}, busy: map[string][]latency{}}
 }
 
-func (r *result) add(workload, reader string, s sample) {
-	l := r.line(workload, reader)
+func (r *benchReport) addSample(workload, reader string, s sample) {
+	l := r.seriesFor(workload, reader)
 	if l == nil {
-		l = &line{workload: workload, reader: reader}
+		l = &sampleSeries{workload: workload, reader: reader}
 		r.lines = append(r.lines, l)
 	}
 	l.samples = append(l.samples, s)
 }
 
-func (r *result) line(workload, reader string) *line {
+func (r *benchReport) seriesFor(workload, reader string) *sampleSeries {
 	for _, l := range r.lines {
 		if l.workload == workload && l.reader == reader {
 			return l
@@ -75,18 +75,20 @@ func (r *result) line(workload, reader string) *line {
 }
 
 // median returns the median of f over the samples.
-func (l *line) median(f func(sample) float64) float64 {
+func (l *sampleSeries) median(f func(sample) float64) float64 {
 	return medianOfSorted(sortedValues(l.samples, f))
 }
 
-// ratio returns the median of the per-round ratios to base. The ratio of the medians would be
-// noisier, because rounds differ more than the two measurements within a round.
-func (l *line) ratio(base *line) float64 { return medianOfSorted(l.ratios(base)) }
+// medianRateRatio returns the median of the per-round ratios to base. The ratio of the medians
+// would be noisier, because rounds differ more than the two measurements within a round.
+func (l *sampleSeries) medianRateRatio(base *sampleSeries) float64 {
+	return medianOfSorted(l.rateRatiosByRound(base))
+}
 
-func (l *line) ratios(base *line) []float64 {
+func (l *sampleSeries) rateRatiosByRound(base *sampleSeries) []float64 {
 	ratios := make([]float64, 0, len(l.samples))
 	for i := range min(len(l.samples), len(base.samples)) {
-		ratios = append(ratios, l.samples[i].rate()/base.samples[i].rate())
+		ratios = append(ratios, l.samples[i].rowsPerSecond()/base.samples[i].rowsPerSecond())
 	}
 	slices.Sort(ratios)
 	return ratios
@@ -110,7 +112,7 @@ func medianOfSorted(sorted []float64) float64 {
 }
 
 // markdown returns the report.
-func (r *result) markdown() string {
+func (r *benchReport) markdown() string {
 	var text strings.Builder
 	text.WriteString("| | |\n|---|---|\n")
 	for _, a := range r.about {
@@ -131,10 +133,10 @@ func (r *result) markdown() string {
 	return text.String()
 }
 
-func (r *result) writeReadersTable(text *strings.Builder) {
+func (r *benchReport) writeReadersTable(text *strings.Builder) {
 	text.WriteString("| workload | reader | rows/s | ratio | to " + bareProducer + " | CPU us/row | of it librdkafka's threads | the server's sender CPU us/row | all others CPU us/row | peak memory MB |\n")
 	text.WriteString("|---|---|---|---|---|---|---|---|---|---|\n")
-	slices.SortStableFunc(r.lines, func(a, b *line) int {
+	slices.SortStableFunc(r.lines, func(a, b *sampleSeries) int {
 		return cmp.Or(cmp.Compare(b.samples[0].rows, a.samples[0].rows), cmp.Compare(a.workload, b.workload), cmp.Compare(b.reader, a.reader))
 	})
 	for _, l := range r.lines {
@@ -144,17 +146,17 @@ func (r *result) writeReadersTable(text *strings.Builder) {
 
 // baselineOf returns the baseline that l is compared with: pg_recvlogical or a plain read of all
 // ids, on the same workload. It returns nil if there is none.
-func (r *result) baselineOf(l *line) *line {
-	return cmp.Or(r.line(l.workload, recvlogical), r.line(l.workload, idsAlone))
+func (r *benchReport) baselineOf(l *sampleSeries) *sampleSeries {
+	return cmp.Or(r.seriesFor(l.workload, recvlogical), r.seriesFor(l.workload, idsAlone))
 }
 
-func (r *result) writeRow(text *strings.Builder, l *line) {
-	rates := sortedValues(l.samples, sample.rate)
+func (r *benchReport) writeRow(text *strings.Builder, l *sampleSeries) {
+	rates := sortedValues(l.samples, sample.rowsPerSecond)
 	fmt.Fprintf(text, "| %s | %s | %.0f (%.0f to %.0f) |", l.workload, l.reader, medianOfSorted(rates), rates[0], rates[len(rates)-1])
 	r.writeRatioCell(text, l, r.baselineOf(l))
 	// Compare with the bare producer only if both wrote the same number of records, which excludes
 	// the workload of single-row transactions.
-	if p := r.line(sameRecords, bareProducer); p != nil && p != l && l.samples[0].rows == p.samples[0].rows {
+	if p := r.seriesFor(sameRecords, bareProducer); p != nil && p != l && l.samples[0].rows == p.samples[0].rows {
 		r.writeRatioCell(text, l, p)
 	} else {
 		text.WriteString(" |")
@@ -165,18 +167,18 @@ func (r *result) writeRow(text *strings.Builder, l *line) {
 		}
 		text.WriteString(" |")
 	}
-	column("%.1f", func(s sample) float64 { return s.perRow(s.cpu) })
-	column("%.1f", func(s sample) float64 { return s.perRow(s.librdkafka) })
-	column("%.1f", func(s sample) float64 { return s.perRow(s.sender) })
-	column("%.1f", func(s sample) float64 { return s.perRow(s.others) })
+	column("%.1f", func(s sample) float64 { return s.microsecondsPerRow(s.cpu) })
+	column("%.1f", func(s sample) float64 { return s.microsecondsPerRow(s.librdkafka) })
+	column("%.1f", func(s sample) float64 { return s.microsecondsPerRow(s.sender) })
+	column("%.1f", func(s sample) float64 { return s.microsecondsPerRow(s.others) })
 	column("%.0f", func(s sample) float64 { return megabytes(s.peak) })
 	text.WriteString("\n")
 }
 
 // writeRatioCell prints the cell with the ratio of l to base; it is empty if base is nil.
-func (r *result) writeRatioCell(text *strings.Builder, l, base *line) {
+func (r *benchReport) writeRatioCell(text *strings.Builder, l, base *sampleSeries) {
 	if base != nil {
-		ratios := l.ratios(base)
+		ratios := l.rateRatiosByRound(base)
 		fmt.Fprintf(text, " %.2f (%.2f to %.2f)", medianOfSorted(ratios), ratios[0], ratios[len(ratios)-1])
 	}
 	text.WriteString(" |")
@@ -202,32 +204,32 @@ func writeLatencyTable(text *strings.Builder, rounds []latency, meanwhile string
 	fmt.Fprintf(text, "\n\n%d messages a round; the CPU is that of one core.\n", rounds[0].messages)
 }
 
-// measure is one metric, and its column, in the table that compares kafkasync with competing
+// metricColumn is one metric, and its column, in the table that compares kafkasync with competing
 // programs.
-type measure struct {
+type metricColumn struct {
 	title, format string
-	of            func(r *result, program string) []float64 // one value for each round
-	higher        bool                                      // a higher value is better
+	of            func(r *benchReport, program string) []float64 // one value for each round
+	higher        bool                                           // a higher value is better
 }
 
-func reportMeasures() []measure {
-	commit := func(f func(sample) float64) func(*result, string) []float64 {
-		return func(r *result, program string) []float64 {
-			if l := r.line(commitToLast, program); l != nil {
+func reportMetricColumns() []metricColumn {
+	commit := func(f func(sample) float64) func(*benchReport, string) []float64 {
+		return func(r *benchReport, program string) []float64 {
+			if l := r.seriesFor(commitToLast, program); l != nil {
 				return mapValues(l.samples, f)
 			}
 			return nil
 		}
 	}
-	trip := func(f func(latency) float64) func(*result, string) []float64 {
-		return func(r *result, program string) []float64 { return mapValues(r.latencies[program], f) }
+	trip := func(f func(latency) float64) func(*benchReport, string) []float64 {
+		return func(r *benchReport, program string) []float64 { return mapValues(r.latencies[program], f) }
 	}
-	busy := func(f func(latency) float64) func(*result, string) []float64 {
-		return func(r *result, program string) []float64 { return mapValues(r.busy[program], f) }
+	busy := func(f func(latency) float64) func(*benchReport, string) []float64 {
+		return func(r *benchReport, program string) []float64 { return mapValues(r.busy[program], f) }
 	}
-	return []measure{
-		{"rows/s after COMMIT", "%.0f", commit(sample.rate), true},
-		{"CPU us/row", "%.1f", commit(func(s sample) float64 { return s.perRow(s.cpu) }), false},
+	return []metricColumn{
+		{"rows/s after COMMIT", "%.0f", commit(sample.rowsPerSecond), true},
+		{"CPU us/row", "%.1f", commit(func(s sample) float64 { return s.microsecondsPerRow(s.cpu) }), false},
 		{"peak memory MB", "%.0f", commit(func(s sample) float64 { return megabytes(s.peak) }), false},
 		{"p50 ms", "%.1f", trip(func(l latency) float64 { return milliseconds(l.p50) }), false},
 		{"p99 ms", "%.1f", trip(func(l latency) float64 { return milliseconds(l.p99) }), false},
@@ -245,26 +247,26 @@ func mapValues[T any](all []T, f func(T) float64) []float64 {
 }
 
 // writePeersTable prints the comparison with the programs that -peer names, if there are any.
-func (r *result) writePeersTable(text *strings.Builder) {
+func (r *benchReport) writePeersTable(text *strings.Builder) {
 	if len(r.programs) < 2 {
 		return
 	}
 	text.WriteString("\nBeside other programs. In brackets, how many times better kafkasync did: the median of the rounds' ratios.\n\n| program |")
-	for _, m := range reportMeasures() {
+	for _, m := range reportMetricColumns() {
 		text.WriteString(" " + m.title + " |")
 	}
-	text.WriteString("\n|---" + strings.Repeat("|---", len(reportMeasures())) + "|\n")
+	text.WriteString("\n|---" + strings.Repeat("|---", len(reportMetricColumns())) + "|\n")
 	for _, program := range r.programs {
 		text.WriteString("| " + program + " |")
-		for _, m := range reportMeasures() {
-			text.WriteString(m.cell(r, program) + " |")
+		for _, m := range reportMetricColumns() {
+			text.WriteString(m.formatCell(r, program) + " |")
 		}
 		text.WriteString("\n")
 	}
 }
 
-// cell returns the median of a program, and the median of its ratios to kafkasync.
-func (m measure) cell(r *result, program string) string {
+// formatCell returns the median of a program, and the median of its ratios to kafkasync.
+func (m metricColumn) formatCell(r *benchReport, program string) string {
 	values := m.of(r, program)
 	if len(values) == 0 {
 		return ""

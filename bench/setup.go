@@ -35,13 +35,13 @@ type bench struct {
 // setUp starts the servers, fills the table and builds the program.
 func setUp(ctx context.Context, o options, progress io.Writer) (*bench, error) {
 	b := &bench{o: o, progress: progress}
-	if err := b.open(ctx); err != nil {
+	if err := b.startServersAndBuild(ctx); err != nil {
 		return nil, errors.Join(err, b.close(ctx))
 	}
 	return b, nil
 }
 
-func (b *bench) open(ctx context.Context) (err error) {
+func (b *bench) startServersAndBuild(ctx context.Context) (err error) {
 	kind := databaseKinds()[b.o.source]
 	wanted := []devstack.Component{devstack.ComponentKafka, kind.component}
 	if b.o.peer == peerDebezium {
@@ -50,7 +50,7 @@ func (b *bench) open(ctx context.Context) (err error) {
 	if b.o.peer == peerPGSync {
 		wanted = append(wanted, devstack.ComponentRedis)
 	}
-	if b.o.hasStores() {
+	if b.o.runsStoreBenchmarks() {
 		wanted = append(wanted, devstack.ComponentOpenSearch)
 	}
 	if err := devstack.Install(ctx, b.progress, wanted...); err != nil {
@@ -74,20 +74,20 @@ func (b *bench) open(ctx context.Context) (err error) {
 	if err := b.startRegistry(ctx); err != nil {
 		return err
 	}
-	if b.binary, err = b.build(ctx); err != nil {
+	if b.binary, err = b.buildKafkasync(ctx); err != nil {
 		return err
 	}
 	if b.db, err = kind.start(ctx); err != nil {
 		return err
 	}
-	if len(b.o.parts()) == 0 {
+	if len(b.o.selectedBenchmarks()) == 0 {
 		b.o.rows = 1 // the stores have their own tables
 	}
 	b.progressf("filling a table with %d rows", b.o.rows)
-	if err := b.db.create(ctx, b.o.rows); err != nil {
+	if err := b.db.createProductsTable(ctx, b.o.rows); err != nil {
 		return err
 	}
-	b.program, err = b.configure(ctx, databaseName, topic, "")
+	b.program, err = b.writeNodeConfig(ctx, databaseName, topic, "")
 	return err
 }
 

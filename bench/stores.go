@@ -67,13 +67,13 @@ const (
 	otherMemory  = "beside it, that of the node or of Redis, MB"
 )
 
-// figures holds the values that one scenario measured in one round, by the report's row label.
-type figures map[string]float64
+// metricValues holds the values that one scenario measured in one round, by the report's row label.
+type metricValues map[string]float64
 
-// side is one measured scenario, such as kafkasync or a baseline, and a column of the report.
-type side struct {
+// scenario is one measured scenario, such as kafkasync or a baseline, and a column of the report.
+type scenario struct {
 	name    string
-	measure func(context.Context, *shop) (figures, error)
+	measure func(context.Context, *shop) (metricValues, error)
 }
 
 // shop is a test database of products and a search index, which one benchmark scenario has to
@@ -87,34 +87,34 @@ type shop struct {
 	enginePID int
 }
 
-// storeReportColumns returns the columns of the report.
-func (b *bench) storeReportColumns() []side {
-	changes := []step{(*shop).measureVariantUpdates, (*shop).measurePriceUpdate, (*shop).measureCategoryRename, (*shop).measurePeakMemory}
-	operations := []step{(*shop).measureIdleCPU, (*shop).measureStoreWait, (*shop).measureParentRename}
+// storeScenarios returns the columns of the report.
+func (b *bench) storeScenarios() []scenario {
+	changes := []measureStep{(*shop).measureVariantUpdates, (*shop).measurePriceUpdate, (*shop).measureCategoryRename, (*shop).measurePeakMemory}
+	operations := []measureStep{(*shop).measureIdleCPU, (*shop).measureStoreWaitCommand, (*shop).measureSmallCategoryRename}
 	plain := b.kafkasyncStarter(storeSetup{delay: noDelay})
 	// Each bulk change starts from a freshly loaded index. Otherwise only the second would pay for
 	// merging away the documents that the first replaced.
-	edits := side{"edits", b.measureIndexer(plain, (*shop).measureBulkWithoutEdits, (*shop).measureEditsDuringRebuild, (*shop).measureEditsDuringBulk)}
-	if b.o.measuresPart(partBackground) {
+	edits := scenario{"edits", b.measureIndexer(plain, (*shop).measureBulkUpdateAlone, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
+	if b.o.runsBenchmark(partBackground) {
 		return b.backgroundScenarios()
 	}
-	if b.o.measuresPart(partEmbeddings) {
+	if b.o.runsBenchmark(partEmbeddings) {
 		return b.embeddingScenarios()
 	}
-	if !b.o.measuresPart(partStores) {
-		return []side{edits}
+	if !b.o.runsBenchmark(partStores) {
+		return []scenario{edits}
 	}
-	sides := []side{
-		{"kafkasync", b.measureIndexer(plain, slices.Concat([]step{(*shop).measureVerify}, changes, operations)...)},
+	sides := []scenario{
+		{"kafkasync", b.measureIndexer(plain, slices.Concat([]measureStep{(*shop).measureStoreVerifyCommand}, changes, operations)...)},
 		edits,
 		{"`kafka: embedded`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: noDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnreadColumnUpdate, (*shop).measureDelayMessageCost)},
+		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureDelayMessageCost)},
 		{"two joins", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: noDelay, stock: true}), (*shop).measureUpdateTwoJoinsAway)},
 		{"`_bulk` alone", b.measureBulkAPIBaseline},
 		{"the database alone", b.measureDatabaseBaseline},
 	}
 	if b.o.peer == peerPGSync {
-		sides = append(sides, side{"PGSync 7.3", b.measureIndexer(b.startPGSync, changes...)})
+		sides = append(sides, scenario{"PGSync 7.3", b.measureIndexer(b.startPGSync, changes...)})
 	}
 	return sides
 }
@@ -127,12 +127,12 @@ func (b *bench) compareStores(ctx context.Context) (report string, err error) {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
-	if b.o.hasSingleStorePart() {
+	if b.o.runsSingleStoreBenchmark() {
 		if report, err = b.compareIndexers(ctx, engine); err != nil {
 			return "", err
 		}
 	}
-	for _, p := range b.o.manyStoresParts() {
+	for _, p := range b.o.manyStoresBenchmarks() {
 		text, err := b.compareManyStores(ctx, engine, p)
 		if err != nil {
 			return "", err
@@ -145,10 +145,10 @@ func (b *bench) compareStores(ctx context.Context) (report string, err error) {
 // compareIndexers measures all scenarios in each round, and returns the report. Round 0 only warms
 // up the JVMs of Kafka and OpenSearch.
 func (b *bench) compareIndexers(ctx context.Context, engine *devstack.OpenSearch) (string, error) {
-	sides := b.storeReportColumns()
-	rounds := make([][]figures, len(sides))
+	sides := b.storeScenarios()
+	rounds := make([][]metricValues, len(sides))
 	for round := range b.o.rounds + 1 {
-		if round == 0 && b.o.measuresPart(partBackground) { // a pass follows a whole initial load anyway
+		if round == 0 && b.o.runsBenchmark(partBackground) { // a pass follows a whole initial load anyway
 			continue
 		}
 		for turn := range sides {
@@ -172,7 +172,7 @@ func (b *bench) compareIndexers(ctx context.Context, engine *devstack.OpenSearch
 }
 
 // withDatabase creates the database, measures, and removes the database and the indexes.
-func (s *shop) withDatabase(ctx context.Context, measure func(context.Context, *shop) (figures, error)) (_ figures, err error) {
+func (s *shop) withDatabase(ctx context.Context, measure func(context.Context, *shop) (metricValues, error)) (_ metricValues, err error) {
 	if err := s.server.CreateDatabase(ctx, s.name); err != nil {
 		return nil, err
 	}
@@ -213,12 +213,12 @@ type indexer struct {
 	command func(ctx context.Context, args ...string) *exec.Cmd
 }
 
-// step takes one measurement of an indexer whose index is complete.
-type step func(*shop, context.Context, *indexer, figures) error
+// measureStep takes one measurement of an indexer whose index is complete.
+type measureStep func(*shop, context.Context, *indexer, metricValues) error
 
 // measureIndexer returns a function that measures an indexer: its initial load, and then the steps.
-func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, error), steps ...step) func(context.Context, *shop) (figures, error) {
-	return func(ctx context.Context, s *shop) (_ figures, err error) {
+func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, error), steps ...measureStep) func(context.Context, *shop) (metricValues, error) {
+	return func(ctx context.Context, s *shop) (_ metricValues, err error) {
 		p, err := start(ctx, s)
 		if err != nil {
 			return nil, err
@@ -227,7 +227,7 @@ func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, err
 		if err := s.awaitMatchCount(ctx, p, "*", s.products); err != nil {
 			return nil, fmt.Errorf("filling: %w", err)
 		}
-		f := figures{fillRate: float64(s.products) / time.Since(p.began).Seconds()}
+		f := metricValues{fillRate: float64(s.products) / time.Since(p.began).Seconds()}
 		for _, measure := range steps {
 			if err := b.awaitIdle(ctx); err != nil {
 				return nil, err
@@ -240,7 +240,7 @@ func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, err
 	}
 }
 
-func (s *shop) measurePeakMemory(_ context.Context, p *indexer, f figures) error {
+func (s *shop) measurePeakMemory(_ context.Context, p *indexer, f metricValues) error {
 	for line, pid := range map[string]int{storeMemory: p.main, otherMemory: p.other} {
 		if pid == 0 {
 			continue
@@ -256,7 +256,7 @@ func (s *shop) measurePeakMemory(_ context.Context, p *indexer, f figures) error
 
 // measureVariantUpdates updates variants one at a time. The first update is not counted, because it
 // waits for work left over from the initial load.
-func (s *shop) measureVariantUpdates(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureVariantUpdates(ctx context.Context, p *indexer, f metricValues) error {
 	var took []time.Duration
 	for n := range min(200, s.products/20) + 1 {
 		// Pause randomly, or every change would hit a polling program at the same point of its
@@ -269,7 +269,7 @@ func (s *shop) measureVariantUpdates(ctx context.Context, p *indexer, f figures)
 			return fmt.Errorf("changing a variant: %w", err)
 		}
 		committed := time.Now()
-		if err := s.awaitText(ctx, p, variant%s.products+1, sku); err != nil {
+		if err := s.awaitDocumentContains(ctx, p, variant%s.products+1, sku); err != nil {
 			return fmt.Errorf("waiting for a changed variant: %w", err)
 		}
 		took = append(took, time.Since(committed))
@@ -279,7 +279,7 @@ func (s *shop) measureVariantUpdates(ctx context.Context, p *indexer, f figures)
 	return nil
 }
 
-func (s *shop) measurePriceUpdate(ctx context.Context, p *indexer, f figures) (err error) {
+func (s *shop) measurePriceUpdate(ctx context.Context, p *indexer, f metricValues) (err error) {
 	c := bulkChange{query: "price:>=1000", documents: s.products / 2}
 	if c.writesBefore, err = s.countWrites(ctx); err != nil {
 		return err
@@ -288,11 +288,11 @@ func (s *shop) measurePriceUpdate(ctx context.Context, p *indexer, f figures) (e
 		return fmt.Errorf("changing prices: %w", err)
 	}
 	c.committed = time.Now()
-	f[pricesTime], err = s.awaitBulk(ctx, p, c)
+	f[pricesTime], err = s.awaitBulkChangeIndexed(ctx, p, c)
 	return err
 }
 
-func (s *shop) measureCategoryRename(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureCategoryRename(ctx context.Context, p *indexer, f metricValues) error {
 	if err := s.exec(ctx, "UPDATE categories SET name = 'renamed' WHERE id = 1"); err != nil {
 		return fmt.Errorf("renaming a category: %w", err)
 	}
@@ -306,7 +306,7 @@ func (s *shop) measureCategoryRename(ctx context.Context, p *indexer, f figures)
 
 // storesReport returns a table with a column for each scenario in sides. rounds has the measured
 // values of each scenario, round by round.
-func storesReport(products int, sides []side, rounds [][]figures) string {
+func storesReport(products int, sides []scenario, rounds [][]metricValues) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\nA store of %d products in OpenSearch. In brackets, kafkasync's figure divided by this one: the median of the rounds' ratios.\n\n| |", products)
 	for _, s := range sides {
@@ -314,13 +314,13 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 	}
 	text.WriteString("\n|---" + strings.Repeat("|---", len(sides)) + "|\n")
 	for _, line := range storeReportRows() {
-		if !slices.ContainsFunc(rounds, func(all []figures) bool { _, measured := all[0][line.name]; return measured }) {
+		if !slices.ContainsFunc(rounds, func(all []metricValues) bool { _, measured := all[0][line.name]; return measured }) {
 			continue
 		}
 		text.WriteString("| " + line.name + " |")
 		for i, all := range rounds {
 			if _, measured := all[0][line.name]; measured {
-				fmt.Fprintf(&text, line.format, medianOfSorted(sortedValues(all, func(f figures) float64 { return f[line.name] })))
+				fmt.Fprintf(&text, line.format, medianOfSorted(sortedValues(all, func(f metricValues) float64 { return f[line.name] })))
 				var ratios []float64
 				for round, f := range all {
 					ratios = append(ratios, rounds[0][round][line.name]/f[line.name])
@@ -336,11 +336,11 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 	return text.String()
 }
 
-// storeLine is a row of the report table: its label and the printf format of its values.
-type storeLine struct{ name, format string }
+// storeReportRow is a row of the report table: its label and the printf format of its values.
+type storeReportRow struct{ name, format string }
 
-func storeReportRows() []storeLine {
-	return []storeLine{
+func storeReportRows() []storeReportRow {
+	return []storeReportRow{
 		{fillRate, " %.0f"},
 		{variantP50, " %.0f"},
 		{variantP99, " %.0f"},

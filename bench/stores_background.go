@@ -27,17 +27,17 @@ const (
 
 // backgroundScenarios returns a scenario for each value of the flag -shares, the percentages of
 // time that background reconciliation may take.
-func (b *bench) backgroundScenarios() (sides []side) {
+func (b *bench) backgroundScenarios() (sides []scenario) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
 		setup := storeSetup{delay: noDelay, backgroundShare: share}
-		sides = append(sides, side{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncStarter(setup), (*shop).measureBackgroundReconcile)})
+		sides = append(sides, scenario{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncStarter(setup), (*shop).measureBackgroundReconcile)})
 	}
 	return sides
 }
 
 // measureBackgroundReconcile waits for the store's first background comparison of all documents
 // with the database, and records its duration and cost.
-func (s *shop) measureBackgroundReconcile(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureBackgroundReconcile(ctx context.Context, p *indexer, f metricValues) error {
 	before, err := s.serverBusyTime(ctx)
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func (s *shop) measureBackgroundReconcile(ctx context.Context, p *indexer, f fig
 	var pass *api.Reconciliation
 	err = pollEvery(ctx, time.Second, func() (bool, error) {
 		var stores []api.Store
-		if _, err := p.node.call(ctx, http.MethodGet, "/api/stores", nil, &stores); err != nil || len(stores) == 0 {
+		if _, err := p.node.callHTTPAPI(ctx, http.MethodGet, "/api/stores", nil, &stores); err != nil || len(stores) == 0 {
 			return false, errors.Join(err, p.alive())
 		}
 		pass = stores[0].Reconciliation
@@ -71,7 +71,7 @@ func (s *shop) serverBusyTime(ctx context.Context) (time.Duration, error) {
 	if err := s.conn.QueryRow(ctx, active).Scan(&millis); err != nil {
 		return 0, fmt.Errorf("reading the statistics of Postgres: %w", err)
 	}
-	resp, err := s.call(ctx, http.MethodGet, "/_stats/search", nil)
+	resp, err := s.sendRequest(ctx, http.MethodGet, "/_stats/search", nil)
 	if err != nil {
 		return 0, err
 	}

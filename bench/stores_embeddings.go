@@ -32,11 +32,11 @@ const (
 
 const embedConfig = "embed: [{from: name, to: embedding, url: %q, model: bench}], "
 
-func (b *bench) embeddingScenarios() []side {
-	return []side{
+func (b *bench) embeddingScenarios() []scenario {
+	return []scenario{
 		{fmt.Sprint(smallVectors, " dimensions"), b.measureLoadWithVectors(smallVectors)},
 		{"the same documents by `_bulk` alone", b.measureVectorBulkBaseline},
-		{fmt.Sprintf("%d dimensions, 1/%d of the products", largeVectors, largeShare), func(ctx context.Context, s *shop) (figures, error) {
+		{fmt.Sprintf("%d dimensions, 1/%d of the products", largeVectors, largeShare), func(ctx context.Context, s *shop) (metricValues, error) {
 			s.products /= largeShare
 			if err := s.exec(ctx, fmt.Sprintf("TRUNCATE variants; DELETE FROM products WHERE id > %d", s.products)); err != nil {
 				return nil, fmt.Errorf("deleting products: %w", err)
@@ -49,8 +49,8 @@ func (b *bench) embeddingScenarios() []side {
 
 // measureLoadWithVectors returns the measurement of an initial load; without vectors if dimensions
 // is 0.
-func (b *bench) measureLoadWithVectors(dimensions int) func(context.Context, *shop) (figures, error) {
-	return func(ctx context.Context, s *shop) (figures, error) {
+func (b *bench) measureLoadWithVectors(dimensions int) func(context.Context, *shop) (metricValues, error) {
+	return func(ctx context.Context, s *shop) (metricValues, error) {
 		provider, setup := &devembed.Provider{Dimensions: dimensions}, storeSetup{delay: noDelay}
 		server := httptest.NewServer(provider)
 		defer server.Close()
@@ -61,14 +61,14 @@ func (b *bench) measureLoadWithVectors(dimensions int) func(context.Context, *sh
 		if err != nil {
 			return nil, err
 		}
-		cpu := func(s *shop, _ context.Context, p *indexer, f figures) error {
+		cpu := func(s *shop, _ context.Context, p *indexer, f metricValues) error {
 			own, ownErr := cpuTime(p.main)
 			engine, err := cpuTime(s.enginePID)
 			f[storeCPU], f[engineCPU] = s.microsecondsPerProduct(own), s.microsecondsPerProduct(engine-before)
 			return errors.Join(ownErr, err)
 		}
 		f, err := b.measureIndexer(b.kafkasyncStarter(setup), cpu, (*shop).measurePeakMemory)(ctx, s)
-		if texts, _ := provider.TakeCounts(); err == nil && dimensions > 0 && texts != s.products {
+		if texts, _ := provider.ReadAndResetRequestCounts(); err == nil && dimensions > 0 && texts != s.products {
 			err = fmt.Errorf("got %d texts embedded, want %d", texts, s.products)
 		}
 		return f, err
@@ -81,13 +81,13 @@ func (s *shop) microsecondsPerProduct(d time.Duration) float64 {
 
 // measureVectorBulkBaseline sends prebuilt documents with vectors, 1,000 per request on four
 // connections. To save memory, all requests have the same vectors.
-func (b *bench) measureVectorBulkBaseline(ctx context.Context, s *shop) (figures, error) {
+func (b *bench) measureVectorBulkBaseline(ctx context.Context, s *shop) (metricValues, error) {
 	const perRequest, senders = 1000, 4
 	var vectors [perRequest][]byte
 	for i := range vectors {
 		vectors[i], _ = json.Marshal(devembed.Vector("bench", fmt.Sprint(i), smallVectors)) // never fails for finite numbers
 	}
-	_, err := s.call(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`))
+	_, err := s.sendRequest(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`))
 	if err := errors.Join(err, b.awaitIdle(ctx)); err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (b *bench) measureVectorBulkBaseline(ctx context.Context, s *shop) (figures
 					fmt.Fprintf(&body, `{"index":{"_id":"%d"}}`+"\n"+`{"id":%[1]d,"name":"Product number %[1]d","price":%d.99,"category":"Category %d",`+
 						`"skus":["SKU-%[1]d","SKU-1%[1]d"],"embedding":%[4]s}`+"\n", id, id%900, id%100, vectors[id-first])
 				}
-				_, errs[n] = s.call(ctx, http.MethodPost, "/_bulk?filter_path=errors", body.Bytes())
+				_, errs[n] = s.sendRequest(ctx, http.MethodPost, "/_bulk?filter_path=errors", body.Bytes())
 			}
 		})
 	}
@@ -110,5 +110,5 @@ func (b *bench) measureVectorBulkBaseline(ctx context.Context, s *shop) (figures
 	if err = errors.Join(append(errs, err)...); err == nil && got != s.products {
 		err = fmt.Errorf("got %d documents, want %d", got, s.products)
 	}
-	return figures{fillRate: float64(s.products) / time.Since(began).Seconds()}, err
+	return metricValues{fillRate: float64(s.products) / time.Since(began).Seconds()}, err
 }

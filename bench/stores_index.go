@@ -18,8 +18,8 @@ type index struct{ engine, name string }
 // errNotFound means that an index or a document does not exist.
 var errNotFound = errors.New("404 Not Found")
 
-// call sends a request to a path below the index.
-func (x index) call(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+// sendRequest sends a request to a path below the index.
+func (x index) sendRequest(ctx context.Context, method, path string, body []byte) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, method, x.engine+"/"+x.name+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("asking OpenSearch: %w", err)
@@ -45,11 +45,11 @@ func (x index) call(ctx context.Context, method, path string, body []byte) ([]by
 
 // remove deletes the index, or those behind the alias.
 func (x index) remove(ctx context.Context) error {
-	_, err := x.call(ctx, http.MethodDelete, "*", nil)
+	_, err := x.sendRequest(ctx, http.MethodDelete, "*", nil)
 	// after a reindex, the store may delete the previous index between the wildcard match and the
 	// deletion
 	if errors.Is(err, errNotFound) {
-		_, err = x.call(ctx, http.MethodDelete, "*", nil)
+		_, err = x.sendRequest(ctx, http.MethodDelete, "*", nil)
 	}
 	return err
 }
@@ -57,9 +57,9 @@ func (x index) remove(ctx context.Context) error {
 // count refreshes the index and returns how many documents match a query. It returns 0 if there is
 // no index.
 func (x index) count(ctx context.Context, query string) (int, error) {
-	resp, err := x.call(ctx, http.MethodPost, "/_refresh", nil)
+	resp, err := x.sendRequest(ctx, http.MethodPost, "/_refresh", nil)
 	if err == nil {
-		resp, err = x.call(ctx, http.MethodGet, "/_count?q="+url.QueryEscape(query), nil)
+		resp, err = x.sendRequest(ctx, http.MethodGet, "/_count?q="+url.QueryEscape(query), nil)
 	}
 	if errors.Is(err, errNotFound) {
 		return 0, nil
@@ -75,9 +75,9 @@ func (x index) count(ctx context.Context, query string) (int, error) {
 // searchable until it is complete.
 const storeTimeout = 20 * time.Minute
 
-// poll calls done until it reports true. Polling takes CPU from what is measured, so each pause is
-// 5% of the elapsed time.
-func poll(ctx context.Context, p *indexer, minPause time.Duration, done func() (bool, error)) error {
+// pollUntilDone calls done until it reports true. Polling takes CPU from what is measured, so each
+// pause is 5% of the elapsed time.
+func pollUntilDone(ctx context.Context, p *indexer, minPause time.Duration, done func() (bool, error)) error {
 	for began := time.Now(); time.Since(began) < storeTimeout; {
 		if ok, err := done(); ok || err != nil {
 			return err
@@ -91,7 +91,7 @@ func poll(ctx context.Context, p *indexer, minPause time.Duration, done func() (
 
 // awaitMatchCount waits until want documents match a query.
 func (x index) awaitMatchCount(ctx context.Context, p *indexer, query string, want int) error {
-	return poll(ctx, p, 20*time.Millisecond, func() (bool, error) {
+	return pollUntilDone(ctx, p, 20*time.Millisecond, func() (bool, error) {
 		got, err := x.count(ctx, query)
 		if err == nil && got > want {
 			err = fmt.Errorf("got %d documents with %s, want %d", got, query, want)
@@ -102,7 +102,7 @@ func (x index) awaitMatchCount(ctx context.Context, p *indexer, query string, wa
 
 // countWrites returns how many documents the engine has written to the index so far.
 func (x index) countWrites(ctx context.Context) (int, error) {
-	resp, err := x.call(ctx, http.MethodGet, "/_stats/indexing", nil)
+	resp, err := x.sendRequest(ctx, http.MethodGet, "/_stats/indexing", nil)
 	if err != nil {
 		return 0, err
 	}
@@ -128,10 +128,10 @@ type bulkChange struct {
 	committed    time.Time
 }
 
-// awaitBulk returns how many seconds after the commit all documents of a bulk change could be
-// searched. It watches the engine's write counter first, because awaitMatchCount forces a refresh
-// for each count, and dozens of refreshes slow down the writes.
-func (x index) awaitBulk(ctx context.Context, p *indexer, c bulkChange) (float64, error) {
+// awaitBulkChangeIndexed returns how many seconds after the commit all documents of a bulk change
+// could be searched. It watches the engine's write counter first, because awaitMatchCount forces a
+// refresh for each count, and dozens of refreshes slow down the writes.
+func (x index) awaitBulkChangeIndexed(ctx context.Context, p *indexer, c bulkChange) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	err := pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
@@ -147,10 +147,10 @@ func (x index) awaitBulk(ctx context.Context, p *indexer, c bulkChange) (float64
 	return time.Since(c.committed).Seconds(), nil
 }
 
-// awaitText polls a document by ID until it contains text.
-func (x index) awaitText(ctx context.Context, p *indexer, id int, text string) error {
-	return poll(ctx, p, 2*time.Millisecond, func() (bool, error) {
-		body, err := x.call(ctx, http.MethodGet, fmt.Sprint("/_source/", id), nil)
+// awaitDocumentContains polls a document by ID until it contains text.
+func (x index) awaitDocumentContains(ctx context.Context, p *indexer, id int, text string) error {
+	return pollUntilDone(ctx, p, 2*time.Millisecond, func() (bool, error) {
+		body, err := x.sendRequest(ctx, http.MethodGet, fmt.Sprint("/_source/", id), nil)
 		if errors.Is(err, errNotFound) { // the row is new
 			return false, nil
 		}

@@ -157,8 +157,8 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error
 
 // measureBulkAPIBaseline sends prebuilt documents: 5,000 per request, on four connections, to an
 // index that is refreshed only at the end.
-func (b *bench) measureBulkAPIBaseline(ctx context.Context, s *shop) (figures, error) {
-	if _, err := s.call(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`)); err != nil {
+func (b *bench) measureBulkAPIBaseline(ctx context.Context, s *shop) (metricValues, error) {
+	if _, err := s.sendRequest(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`)); err != nil {
 		return nil, err
 	}
 	loaded, err := b.sendDocuments(ctx, s, "true", "*", s.products)
@@ -169,7 +169,7 @@ func (b *bench) measureBulkAPIBaseline(ctx context.Context, s *shop) (figures, e
 		return nil, fmt.Errorf("changing prices: %w", err)
 	}
 	changed, err := b.sendDocuments(ctx, s, "price >= 1000", "price:>=1000", s.products/2)
-	return figures{fillRate: float64(s.products) / loaded, pricesTime: changed}, err
+	return metricValues{fillRate: float64(s.products) / loaded, pricesTime: changed}, err
 }
 
 // sendDocuments indexes the documents that satisfy an SQL condition, and returns the seconds until
@@ -190,7 +190,7 @@ func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query str
 	for n := range errs {
 		senders.Go(func() {
 			for i := n; i < len(bodies) && errs[n] == nil; i += len(errs) {
-				_, errs[n] = s.call(ctx, http.MethodPost, "/_bulk?filter_path=errors", bodies[i])
+				_, errs[n] = s.sendRequest(ctx, http.MethodPost, "/_bulk?filter_path=errors", bodies[i])
 			}
 		})
 	}
@@ -204,7 +204,7 @@ func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query str
 
 // measureDatabaseBaseline reads and discards all documents, on one connection and with a store's
 // statement. It then updates the prices with no replication running.
-func (b *bench) measureDatabaseBaseline(ctx context.Context, s *shop) (f figures, err error) {
+func (b *bench) measureDatabaseBaseline(ctx context.Context, s *shop) (f metricValues, err error) {
 	const load = `SELECT i.n, d.* FROM unnest($1::bigint[]) WITH ORDINALITY i(id, n) CROSS JOIN LATERAL (SELECT * FROM (` + shopQuery + `) q WHERE q.id = i.id OFFSET 0) d`
 	if err := errors.Join(s.exec(ctx, "SET jit = off"), b.awaitIdle(ctx)); err != nil {
 		return nil, err
@@ -221,7 +221,7 @@ func (b *bench) measureDatabaseBaseline(ctx context.Context, s *shop) (f figures
 			return nil, fmt.Errorf("reading documents: got %d, want %d", tag.RowsAffected(), len(ids))
 		}
 	}
-	f = figures{fillRate: float64(s.products) / time.Since(began).Seconds()}
+	f = metricValues{fillRate: float64(s.products) / time.Since(began).Seconds()}
 	f[updateTime], err = s.changePrices(ctx)
 	return f, err
 }

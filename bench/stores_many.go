@@ -49,8 +49,8 @@ const settleTime = 15 * time.Second
 // manyStoresSize is a number of stores, and the number of rows of each.
 type manyStoresSize struct{ stores, rows int }
 
-// parseSizes parses a list such as "40x2000,200x20".
-func parseSizes(list string) (sizes []manyStoresSize, err error) {
+// parseManyStoresSizes parses a list such as "40x2000,200x20".
+func parseManyStoresSizes(list string) (sizes []manyStoresSize, err error) {
 	for text := range strings.SplitSeq(list, ",") {
 		left, right, _ := strings.Cut(text, "x")
 		stores, storesErr := strconv.Atoi(left)
@@ -70,8 +70,8 @@ func (o options) checkManyStoresFlags() error {
 			return fmt.Errorf("-brokers is %q: want kafka, embedded or both", o.brokers)
 		}
 	}
-	_, manyErr := parseSizes(o.manySizes)
-	_, restartErr := parseSizes(o.restartSizes)
+	_, manyErr := parseManyStoresSizes(o.manySizes)
+	_, restartErr := parseManyStoresSizes(o.restartSizes)
 	return errors.Join(manyErr, restartErr)
 }
 
@@ -80,17 +80,17 @@ func (o options) checkManyStoresFlags() error {
 type manyStoresPart struct {
 	name, title, sizes string
 	backfillRate       string // "" for the default
-	lines              []storeLine
-	measure            func(*manyStores, context.Context, figures) error
+	lines              []storeReportRow
+	measure            func(*manyStores, context.Context, metricValues) error
 }
 
-func (o options) manyStoresParts() []manyStoresPart {
-	restarts := []storeLine{{loadTime, " %.1f"}}
+func (o options) manyStoresBenchmarks() []manyStoresPart {
+	restarts := []storeReportRow{{loadTime, " %.1f"}}
 	for _, signal := range []string{"SIGTERM", "SIGKILL"} {
-		restarts = append(restarts, storeLine{signal + restartStop, " %.1f"}, storeLine{signal + restartArrived, " %.1f"},
-			storeLine{signal + restartCurrent, " %.1f"}, storeLine{signal + restartWrites, " %.0f"})
+		restarts = append(restarts, storeReportRow{signal + restartStop, " %.1f"}, storeReportRow{signal + restartArrived, " %.1f"},
+			storeReportRow{signal + restartCurrent, " %.1f"}, storeReportRow{signal + restartWrites, " %.0f"})
 	}
-	many := []storeLine{
+	many := []storeReportRow{
 		{loadTime, " %.1f"},
 		{loadCPU, " %.1f"},
 		{manyIdleCPU, " %.1f"},
@@ -105,22 +105,22 @@ func (o options) manyStoresParts() []manyStoresPart {
 	return slices.DeleteFunc([]manyStoresPart{
 		{partMany, "Many stores on one node", o.manySizes, "", many, (*manyStores).measureSteadyState},
 		{partRestarts, "Restarts, with `backfill_rate: max`", o.restartSizes, "max", restarts, (*manyStores).measureRestarts},
-	}, func(p manyStoresPart) bool { return !o.measuresPart(p.name) })
+	}, func(p manyStoresPart) bool { return !o.runsBenchmark(p.name) })
 }
 
 // compareManyStores runs the benchmark p for each number of stores and kind of broker, and returns
 // the report.
 func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSearch, p manyStoresPart) (string, error) {
-	sizes, err := parseSizes(p.sizes)
+	sizes, err := parseManyStoresSizes(p.sizes)
 	if err != nil {
 		return "", err
 	}
 	var columns []string
-	var results [][]figures // by column and round
+	var results [][]metricValues // by column and round
 	for _, size := range sizes {
 		for broker := range strings.SplitSeq(b.o.brokers, ",") {
 			column := fmt.Sprintf("%d stores of %d rows, %s", size.stores, size.rows, broker)
-			var rounds []figures
+			var rounds []metricValues
 			for round := 1; round <= b.o.rounds; round++ {
 				f := &manyStores{bench: b, manyStoresSize: size, embedded: broker == "embedded", backfillRate: p.backfillRate}
 				f.engine, f.name = engine.URL(), fmt.Sprintf("%s%dr%d", p.name, len(columns), round)
@@ -140,13 +140,13 @@ func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSear
 }
 
 // manyStoresReport returns a table with the medians of the rounds.
-func manyStoresReport(p manyStoresPart, columns []string, results [][]figures) string {
+func manyStoresReport(p manyStoresPart, columns []string, results [][]metricValues) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\n%s:\n\n| | %s |\n|---%s|\n", p.title, strings.Join(columns, " | "), strings.Repeat("|---", len(columns)))
 	for _, line := range p.lines {
 		text.WriteString("| " + line.name + " |")
 		for _, rounds := range results {
-			fmt.Fprintf(&text, line.format+" |", medianOfSorted(sortedValues(rounds, func(f figures) float64 { return f[line.name] })))
+			fmt.Fprintf(&text, line.format+" |", medianOfSorted(sortedValues(rounds, func(f metricValues) float64 { return f[line.name] })))
 		}
 		text.WriteString("\n")
 	}
@@ -155,7 +155,7 @@ func manyStoresReport(p manyStoresPart, columns []string, results [][]figures) s
 
 // measureSteadyState measures the resource usage of idle stores, and then the latency of single-row
 // changes.
-func (f *manyStores) measureSteadyState(ctx context.Context, got figures) error {
+func (f *manyStores) measureSteadyState(ctx context.Context, got metricValues) error {
 	const span = 30 * time.Second
 	if err := sleep(ctx, settleTime); err != nil {
 		return err
@@ -172,7 +172,7 @@ func (f *manyStores) measureSteadyState(ctx context.Context, got figures) error 
 	}
 	got[manyIdleCPU] = 100 * (after.cpu - before.cpu).Seconds() / span.Seconds()
 	got[manyThreads], got[manySessions] = float64(after.threads), sessions
-	if err := f.measureEdits(ctx, got); err != nil {
+	if err := f.measureRowUpdateLatency(ctx, got); err != nil {
 		return err
 	}
 	after, err = f.readResourceUsage()
@@ -180,7 +180,7 @@ func (f *manyStores) measureSteadyState(ctx context.Context, got figures) error 
 	return err
 }
 
-func (f *manyStores) measureEdits(ctx context.Context, got figures) (err error) {
+func (f *manyStores) measureRowUpdateLatency(ctx context.Context, got metricValues) (err error) {
 	// Each edit goes to another store, because a store that has just loaded a row is faster.
 	var took []time.Duration
 	for n := range 21 {
@@ -190,7 +190,7 @@ func (f *manyStores) measureEdits(ctx context.Context, got figures) (err error) 
 			return fmt.Errorf("editing a row: %w", err)
 		}
 		committed := time.Now()
-		if err := f.storeIndex(store).awaitText(ctx, f.indexer, 1, text); err != nil {
+		if err := f.storeIndex(store).awaitDocumentContains(ctx, f.indexer, 1, text); err != nil {
 			return fmt.Errorf("waiting for an edit: %w", err)
 		}
 		took = append(took, time.Since(committed))
@@ -212,26 +212,26 @@ func (f *manyStores) measureEdits(ctx context.Context, got figures) (err error) 
 	if err != nil {
 		return fmt.Errorf("editing a row that all stores read: %w", err)
 	}
-	got[manyWait], err = f.medianLatency(ctx, "UPDATE t0 SET title = '%s' WHERE id = 1", func(string) error { return f.runStoreWait(ctx, 0) })
+	got[manyWait], err = f.medianLatency(ctx, "UPDATE t0 SET title = '%s' WHERE id = 1", func(string) error { return f.awaitStoreCaughtUp(ctx, 0) })
 	return err
 }
 
 // measureRestarts ends the node with each signal, changes one row of each store, and starts the
 // node again.
-func (f *manyStores) measureRestarts(ctx context.Context, got figures) error {
-	if err := errors.Join(f.runStoreWaitForAll(ctx), sleep(ctx, settleTime)); err != nil {
+func (f *manyStores) measureRestarts(ctx context.Context, got metricValues) error {
+	if err := errors.Join(f.awaitAllStoresCaughtUp(ctx), sleep(ctx, settleTime)); err != nil {
 		return err
 	}
-	if err := f.restart(ctx, "SIGTERM", syscall.SIGTERM, got); err != nil {
+	if err := f.measureRestartAfterSignal(ctx, "SIGTERM", syscall.SIGTERM, got); err != nil {
 		return fmt.Errorf("restarting after SIGTERM: %w", err)
 	}
-	if err := f.restart(ctx, "SIGKILL", syscall.SIGKILL, got); err != nil {
+	if err := f.measureRestartAfterSignal(ctx, "SIGKILL", syscall.SIGKILL, got); err != nil {
 		return fmt.Errorf("restarting after SIGKILL: %w", err)
 	}
 	return nil
 }
 
-func (f *manyStores) restart(ctx context.Context, name string, signal syscall.Signal, got figures) error {
+func (f *manyStores) measureRestartAfterSignal(ctx context.Context, name string, signal syscall.Signal, got metricValues) error {
 	all := index{f.engine, f.name + "-*"}
 	before, err := all.countWrites(ctx)
 	if err != nil {
@@ -247,14 +247,14 @@ func (f *manyStores) restart(ctx context.Context, name string, signal syscall.Si
 			return err
 		}
 	}
-	if err := f.start(ctx); err != nil {
+	if err := f.startNode(ctx); err != nil {
 		return err
 	}
 	if err := f.awaitTextInAllStores(ctx, f.rows, "after "+name); err != nil {
 		return err
 	}
 	got[name+restartArrived] = time.Since(f.began).Seconds()
-	if err := f.runStoreWaitForAll(ctx); err != nil {
+	if err := f.awaitAllStoresCaughtUp(ctx); err != nil {
 		return err
 	}
 	got[name+restartCurrent] = time.Since(f.began).Seconds()

@@ -64,7 +64,7 @@ type manyStores struct {
 
 // withLoadedStores creates the database, loads the stores, measures, and removes the database and
 // the indexes.
-func (f *manyStores) withLoadedStores(ctx context.Context, measure func(*manyStores, context.Context, figures) error) (_ figures, err error) {
+func (f *manyStores) withLoadedStores(ctx context.Context, measure func(*manyStores, context.Context, metricValues) error) (_ metricValues, err error) {
 	f.server = f.bench.db.(*postgres).server
 	if err := f.server.CreateDatabase(ctx, f.name); err != nil {
 		return nil, err
@@ -73,17 +73,17 @@ func (f *manyStores) withLoadedStores(ctx context.Context, measure func(*manySto
 		return nil, fmt.Errorf("connecting to Postgres: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.close(ctx), f.server.DropDatabase(ctx, f.name), f.remove(ctx)) }()
-	if err := errors.Join(f.createTables(ctx), f.configure(ctx), f.bench.awaitIdle(ctx)); err != nil {
+	if err := errors.Join(f.createTables(ctx), f.writeNodeConfig(ctx), f.bench.awaitIdle(ctx)); err != nil {
 		return nil, err
 	}
-	if err := f.start(ctx); err != nil {
+	if err := f.startNode(ctx); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, f.process.End(syscall.SIGKILL)) }()
 	if err := f.awaitLoaded(ctx); err != nil {
 		return nil, fmt.Errorf("loading the stores: %w", err)
 	}
-	got := figures{loadTime: time.Since(f.began).Seconds()}
+	got := metricValues{loadTime: time.Since(f.began).Seconds()}
 	used, err := f.readResourceUsage()
 	if err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (f *manyStores) storeIndex(i int) index {
 	return index{f.engine, fmt.Sprintf("%s-s%dx", f.name, i)}
 }
 
-func (f *manyStores) configure(ctx context.Context) error {
+func (f *manyStores) writeNodeConfig(ctx context.Context) error {
 	address, err := devstack.FreeAddress(ctx)
 	if err != nil {
 		return err
@@ -134,8 +134,8 @@ func (f *manyStores) configure(ctx context.Context) error {
 	return nil
 }
 
-// start starts the node, which also runs the stores.
-func (f *manyStores) start(ctx context.Context) error {
+// startNode starts the node, which also runs the stores.
+func (f *manyStores) startNode(ctx context.Context) error {
 	f.began = time.Now()
 	started, err := devstack.StartProcess("kafkasync", exec.CommandContext(ctx, f.bench.binary, "run", "-c", f.file), f.file+".log")
 	if err == nil {
@@ -147,8 +147,8 @@ func (f *manyStores) start(ctx context.Context) error {
 // awaitLoaded waits until every store has its alias, and checks the number of documents.
 func (f *manyStores) awaitLoaded(ctx context.Context) error {
 	all := index{f.engine, f.name + "-*x"}
-	err := poll(ctx, f.indexer, 100*time.Millisecond, func() (bool, error) {
-		aliases, err := index{f.engine, "_cat"}.call(ctx, http.MethodGet, "/aliases/"+all.name+"?h=alias", nil)
+	err := pollUntilDone(ctx, f.indexer, 100*time.Millisecond, func() (bool, error) {
+		aliases, err := index{f.engine, "_cat"}.sendRequest(ctx, http.MethodGet, "/aliases/"+all.name+"?h=alias", nil)
 		return len(bytes.Fields(aliases)) == f.stores, err
 	})
 	if err != nil {
@@ -163,8 +163,8 @@ func (f *manyStores) awaitTextInAllStores(ctx context.Context, id int, text stri
 	for i := range f.stores {
 		pending = append(pending, fmt.Sprintf(`{"_index": %q, "_id": "%d"}`, f.storeIndex(i).name, id))
 	}
-	return poll(ctx, f.indexer, 10*time.Millisecond, func() (bool, error) {
-		body, err := index{f.engine, "_mget"}.call(ctx, http.MethodPost, "", []byte(`{"docs": [`+strings.Join(pending, ",")+`]}`))
+	return pollUntilDone(ctx, f.indexer, 10*time.Millisecond, func() (bool, error) {
+		body, err := index{f.engine, "_mget"}.sendRequest(ctx, http.MethodPost, "", []byte(`{"docs": [`+strings.Join(pending, ",")+`]}`))
 		var found struct{ Docs []json.RawMessage }
 		if err = errors.Join(err, json.Unmarshal(body, &found)); err != nil || len(found.Docs) != len(pending) {
 			return false, errors.Join(err, fmt.Errorf("got %d documents, want %d", len(found.Docs), len(pending)))
@@ -180,10 +180,10 @@ func (f *manyStores) awaitTextInAllStores(ctx context.Context, id int, text stri
 	})
 }
 
-// runStoreWait repeats `store wait` for one store until the wait succeeds.
-func (f *manyStores) runStoreWait(ctx context.Context, store int) error {
-	return poll(ctx, f.indexer, 20*time.Millisecond, func() (bool, error) {
-		code, err := f.node.call(ctx, http.MethodPost, fmt.Sprintf("/api/stores/s%d/wait", store), struct{}{}, &api.Result{})
+// awaitStoreCaughtUp repeats `store wait` for one store until the wait succeeds.
+func (f *manyStores) awaitStoreCaughtUp(ctx context.Context, store int) error {
+	return pollUntilDone(ctx, f.indexer, 20*time.Millisecond, func() (bool, error) {
+		code, err := f.node.callHTTPAPI(ctx, http.MethodPost, fmt.Sprintf("/api/stores/s%d/wait", store), struct{}{}, &api.Result{})
 		if err == nil && code != http.StatusOK && code < http.StatusInternalServerError {
 			err = fmt.Errorf("waiting for store s%d: got the status %d", store, code)
 		}
@@ -191,14 +191,14 @@ func (f *manyStores) runStoreWait(ctx context.Context, store int) error {
 	})
 }
 
-func (f *manyStores) runStoreWaitForAll(ctx context.Context) error {
+func (f *manyStores) awaitAllStoresCaughtUp(ctx context.Context) error {
 	const concurrent = 8
 	errs := make(chan error)
 	for first := range concurrent {
 		go func() {
 			var err error
 			for i := first; i < f.stores && err == nil; i += concurrent {
-				err = f.runStoreWait(ctx, i)
+				err = f.awaitStoreCaughtUp(ctx, i)
 			}
 			errs <- err
 		}()

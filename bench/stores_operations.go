@@ -45,7 +45,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (s *shop) measureIdleCPU(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureIdleCPU(ctx context.Context, p *indexer, f metricValues) error {
 	const span = 30 * time.Second // the kernel counts CPU time in steps of 10 ms
 	used := func() (time.Duration, error) {
 		node, nodeErr := cpuTime(p.other)
@@ -80,34 +80,34 @@ func (s *shop) medianLatency(ctx context.Context, statement string, await func(t
 	return milliseconds(percentile(took, 50)), nil
 }
 
-// storeCommand sends a command about the store to the node.
-func (p *indexer) storeCommand(ctx context.Context, do string) error {
-	code, err := p.node.call(ctx, http.MethodPost, "/api/stores/search/"+do, struct{}{}, &api.Result{})
+// sendStoreCommand sends a command about the store to the node.
+func (p *indexer) sendStoreCommand(ctx context.Context, do string) error {
+	code, err := p.node.callHTTPAPI(ctx, http.MethodPost, "/api/stores/search/"+do, struct{}{}, &api.Result{})
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("store %s: got the status %d", do, code)
 	}
 	return err
 }
 
-func (s *shop) measureStoreWait(ctx context.Context, p *indexer, f figures) (err error) {
-	f[waitP50], err = s.medianLatency(ctx, "UPDATE products SET name = '%s' WHERE id = 1", func(string) error { return p.storeCommand(ctx, "wait") })
+func (s *shop) measureStoreWaitCommand(ctx context.Context, p *indexer, f metricValues) (err error) {
+	f[waitP50], err = s.medianLatency(ctx, "UPDATE products SET name = '%s' WHERE id = 1", func(string) error { return p.sendStoreCommand(ctx, "wait") })
 	return err
 }
 
-func (s *shop) measureParentRename(ctx context.Context, p *indexer, f figures) (err error) {
+func (s *shop) measureSmallCategoryRename(ctx context.Context, p *indexer, f metricValues) (err error) {
 	if err := s.exec(ctx, "INSERT INTO categories VALUES (101, 'small'); UPDATE products SET category_id = 101 WHERE id <= 10"); err != nil {
 		return fmt.Errorf("making a small category: %w", err)
 	}
 	f[parentP50], err = s.medianLatency(ctx, "UPDATE categories SET name = '%s' WHERE id = 101", func(text string) (err error) {
 		for id := 1; id <= 10 && err == nil; id++ {
-			err = s.awaitText(ctx, p, id, text)
+			err = s.awaitDocumentContains(ctx, p, id, text)
 		}
 		return err
 	})
 	return err
 }
 
-func (s *shop) measureVerify(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureStoreVerifyCommand(ctx context.Context, p *indexer, f metricValues) error {
 	began := time.Now()
 	if out, err := p.command(ctx, "store", "verify", "search").CombinedOutput(); err != nil {
 		return fmt.Errorf("verifying: %w\n%s", err, out)
@@ -116,23 +116,23 @@ func (s *shop) measureVerify(ctx context.Context, p *indexer, f figures) error {
 	return nil
 }
 
-// measureEdit runs a statement that writes a new text (%s) to a product (%d), and returns how many
-// seconds after the commit its document had the text.
-func (s *shop) measureEdit(ctx context.Context, p *indexer, statement string, id int) (float64, error) {
+// measureUpdateLatency runs a statement that writes a new text (%s) to a product (%d), and returns
+// how many seconds after the commit its document had the text.
+func (s *shop) measureUpdateLatency(ctx context.Context, p *indexer, statement string, id int) (float64, error) {
 	text := fmt.Sprintf("edit-%d.", rand.Int())
 	if err := s.exec(ctx, fmt.Sprintf(statement, text, id)); err != nil {
 		return 0, fmt.Errorf("editing a product: %w", err)
 	}
 	committed := time.Now()
-	err := s.awaitText(ctx, p, id, text)
+	err := s.awaitDocumentContains(ctx, p, id, text)
 	return time.Since(committed).Seconds(), err
 }
 
-// slowestEdit makes four edits per second until done reports true, and returns the longest latency
-// in seconds.
-func (s *shop) slowestEdit(ctx context.Context, p *indexer, done func() (bool, error)) (slowest float64, err error) {
+// maxUpdateLatencyUntil makes four edits per second until done reports true, and returns the
+// longest latency in seconds.
+func (s *shop) maxUpdateLatencyUntil(ctx context.Context, p *indexer, done func() (bool, error)) (slowest float64, err error) {
 	err = pollEvery(ctx, 250*time.Millisecond, func() (bool, error) {
-		took, err := s.measureEdit(ctx, p, "UPDATE products SET name = '%s' WHERE id = %d", 1+rand.IntN(s.products))
+		took, err := s.measureUpdateLatency(ctx, p, "UPDATE products SET name = '%s' WHERE id = %d", 1+rand.IntN(s.products))
 		if slowest = max(slowest, took); err != nil {
 			return false, err
 		}
@@ -155,18 +155,18 @@ func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err er
 	return c, nil
 }
 
-// measureBulkWithoutEdits measures the baseline of measureEditsDuringBulk, and removes the dead
-// rows that it leaves.
-func (s *shop) measureBulkWithoutEdits(ctx context.Context, p *indexer, f figures) error {
+// measureBulkUpdateAlone measures the baseline of measureLatencyDuringBulkUpdate, and removes the
+// dead rows that it leaves.
+func (s *shop) measureBulkUpdateAlone(ctx context.Context, p *indexer, f metricValues) error {
 	change, err := s.raisePrices(ctx, 5000)
 	if err != nil {
 		return err
 	}
-	f[bulkBaseline], err = s.awaitBulk(ctx, p, change)
+	f[bulkBaseline], err = s.awaitBulkChangeIndexed(ctx, p, change)
 	return errors.Join(err, s.exec(ctx, "VACUUM products"))
 }
 
-func (s *shop) measureEditsDuringBulk(ctx context.Context, p *indexer, f figures) (err error) {
+func (s *shop) measureLatencyDuringBulkUpdate(ctx context.Context, p *indexer, f metricValues) (err error) {
 	change, err := s.raisePrices(ctx, 50_000)
 	if err != nil {
 		return err
@@ -175,7 +175,7 @@ func (s *shop) measureEditsDuringBulk(ctx context.Context, p *indexer, f figures
 	// messages of the bulk UPDATE. The edit is an INSERT: with an existing product, the bulk
 	// UPDATE's message for that product could make the store load the edit earlier.
 	const insert = "INSERT INTO products (name, id, price) VALUES ('%s', %d, 0)"
-	if f[bulkFirstEdit], err = s.measureEdit(ctx, p, insert, s.products+1); err != nil {
+	if f[bulkFirstEdit], err = s.measureUpdateLatency(ctx, p, insert, s.products+1); err != nil {
 		return err
 	}
 	indexed := make(chan error, 1)
@@ -184,10 +184,10 @@ func (s *shop) measureEditsDuringBulk(ctx context.Context, p *indexer, f figures
 	var took float64 // written before the send on indexed
 	go func() {
 		var err error
-		took, err = s.awaitBulk(counting, p, change)
+		took, err = s.awaitBulkChangeIndexed(counting, p, change)
 		indexed <- err
 	}()
-	f[bulkEdit], err = s.slowestEdit(ctx, p, func() (bool, error) {
+	f[bulkEdit], err = s.maxUpdateLatencyUntil(ctx, p, func() (bool, error) {
 		select {
 		case err := <-indexed:
 			f[bulkTime], f[bulkSlowdown] = took, took/f[bulkBaseline]
@@ -199,13 +199,13 @@ func (s *shop) measureEditsDuringBulk(ctx context.Context, p *indexer, f figures
 	return err
 }
 
-func (s *shop) measureEditsDuringRebuild(ctx context.Context, p *indexer, f figures) (err error) {
-	if err := p.storeCommand(ctx, "rebuild"); err != nil {
+func (s *shop) measureLatencyDuringReindex(ctx context.Context, p *indexer, f metricValues) (err error) {
+	if err := p.sendStoreCommand(ctx, "rebuild"); err != nil {
 		return err
 	}
-	f[rebuildEdit], err = s.slowestEdit(ctx, p, func() (bool, error) {
+	f[rebuildEdit], err = s.maxUpdateLatencyUntil(ctx, p, func() (bool, error) {
 		var stores []api.Store
-		_, err := p.node.call(ctx, http.MethodGet, "/api/stores", nil, &stores)
+		_, err := p.node.callHTTPAPI(ctx, http.MethodGet, "/api/stores", nil, &stores)
 		return len(stores) == 1 && stores[0].Filling == nil, err
 	})
 	return err
@@ -217,10 +217,10 @@ type engineWork struct {
 	cpu    time.Duration
 }
 
-// measureEngineWorkAfter pauses, waits for the store to catch up, and returns the search engine's
-// cumulative work.
-func (s *shop) measureEngineWorkAfter(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
-	if err := errors.Join(sleep(ctx, pause), p.storeCommand(ctx, "wait")); err != nil {
+// searchEngineUsageAfterPause pauses, waits for the store to catch up, and returns the search
+// engine's cumulative work.
+func (s *shop) searchEngineUsageAfterPause(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
+	if err := errors.Join(sleep(ctx, pause), p.sendStoreCommand(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
 	writes, err := s.countWrites(ctx)
@@ -230,9 +230,9 @@ func (s *shop) measureEngineWorkAfter(ctx context.Context, p *indexer, pause tim
 
 // measureDelayMessageCost changes a quarter of the prices, and measures the search engine's work
 // for the original messages and for their delayed second copies.
-func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f metricValues) error {
 	// lets the engine merge the segments of the initial load
-	before, err := s.measureEngineWorkAfter(ctx, p, shortDelay/2)
+	before, err := s.searchEngineUsageAfterPause(ctx, p, shortDelay/2)
 	if err != nil {
 		return err
 	}
@@ -243,36 +243,36 @@ func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f figure
 	committed := time.Now()
 	// Segment merges and garbage collection follow the writes. Wait for them, so that they count as
 	// the cost of the original messages and not of the delayed copies.
-	first, err := s.measureEngineWorkAfter(ctx, p, shortDelay-time.Second)
+	first, err := s.searchEngineUsageAfterPause(ctx, p, shortDelay-time.Second)
 	if err != nil {
 		return err
 	}
-	both, err := s.measureEngineWorkAfter(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
+	both, err := s.searchEngineUsageAfterPause(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
 	f[writesPerChange] = float64(both.writes-before.writes) / float64(changed)
 	f[delayCost] = float64(both.cpu-first.cpu) / float64(first.cpu-before.cpu)
 	return err
 }
 
-func (s *shop) measureUnreadColumnUpdate(ctx context.Context, p *indexer, f figures) error {
-	before, err := s.measureEngineWorkAfter(ctx, p, 0)
+func (s *shop) measureUnusedColumnUpdate(ctx context.Context, p *indexer, f metricValues) error {
+	before, err := s.searchEngineUsageAfterPause(ctx, p, 0)
 	if err = errors.Join(err, s.exec(ctx, "UPDATE categories SET visits = visits + 1")); err != nil {
 		return fmt.Errorf("changing an unread column: %w", err)
 	}
-	after, err := s.measureEngineWorkAfter(ctx, p, 0)
+	after, err := s.searchEngineUsageAfterPause(ctx, p, 0)
 	f[unreadWrites] = float64(after.writes - before.writes)
 	return err
 }
 
-func (s *shop) measureUpdateTwoJoinsAway(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureUpdateTwoJoinsAway(ctx context.Context, p *indexer, f metricValues) error {
 	var newest struct {
 		Hits struct{ Hits [1]struct{ Sort [1]int64 } }
 	}
-	resp, err := s.call(ctx, http.MethodGet, "/_search?size=1&sort=kafkasync.v:desc", nil)
+	resp, err := s.sendRequest(ctx, http.MethodGet, "/_search?size=1&sort=kafkasync.v:desc", nil)
 	if err = errors.Join(err, json.Unmarshal(resp, &newest), s.exec(ctx, "UPDATE stock SET quantity = 1")); err != nil {
 		return fmt.Errorf("changing the stock: %w", err)
 	}
 	committed, affected := time.Now(), s.products/5
-	if err := errors.Join(s.awaitMatchCount(ctx, p, "stock:>=1", affected), p.storeCommand(ctx, "wait")); err != nil {
+	if err := errors.Join(s.awaitMatchCount(ctx, p, "stock:>=1", affected), p.sendStoreCommand(ctx, "wait")); err != nil {
 		return fmt.Errorf("waiting for the changed stock: %w", err)
 	}
 	f[stockTime] = time.Since(committed).Seconds()

@@ -40,17 +40,17 @@ const (
 // compareTableWithView measures partTable in each round, and returns its report. The view and the
 // store each get a new database.
 func (b *bench) compareTableWithView(ctx context.Context) (string, error) {
-	var rounds []figures
+	var rounds []metricValues
 	for round := range b.o.rounds + 1 { // round 0 only warms up Kafka
-		f := figures{}
+		f := metricValues{}
 		for turn := range 2 {
 			side := (turn + round) % 2
 			s := &shop{index: index{name: fmt.Sprintf("table%d%d", round, side)}, server: b.db.(*postgres).server, products: b.o.products}
 			if round == 0 {
 				s.products = max(s.products/4, minProducts)
 			}
-			measure := []func(context.Context, *shop, figures) error{b.measureTableStore, b.measureMaterializedView}[side]
-			if _, err := s.withDatabase(ctx, func(ctx context.Context, s *shop) (figures, error) { return f, measure(ctx, s, f) }); err != nil {
+			measure := []func(context.Context, *shop, metricValues) error{b.measureTableStore, b.measureMaterializedView}[side]
+			if _, err := s.withDatabase(ctx, func(ctx context.Context, s *shop) (metricValues, error) { return f, measure(ctx, s, f) }); err != nil {
 				return "", fmt.Errorf("round %d of the part %s: %w", round, partTable, err)
 			}
 		}
@@ -61,12 +61,22 @@ func (b *bench) compareTableWithView(ctx context.Context) (string, error) {
 	}
 	var text strings.Builder
 	fmt.Fprintf(&text, "\nA store of %d products in a table of the source's database. Each line is the median of the rounds.\n\n| | |\n|---|---|\n", b.o.products)
-	for _, line := range []storeLine{
-		{tableP50, "%.1f"}, {tableP99, "%.1f"}, {refreshTime, "%.0f"}, {refreshRatio, "%.0f"}, {tableLoad, "%.0f"}, {insertLoad, "%.0f"},
-		{loadRatio, "%.2f"}, {plainUpdate, "%.2f"}, {storeUpdate, "%.2f"}, {updateRatio, "%.2f"}, {tableCatchUp, "%.1f"},
-		{plainSingle, "%.2f"}, {storeSingle, "%.2f"},
+	for _, line := range []storeReportRow{
+		{tableP50, "%.1f"},
+		{tableP99, "%.1f"},
+		{refreshTime, "%.0f"},
+		{refreshRatio, "%.0f"},
+		{tableLoad, "%.0f"},
+		{insertLoad, "%.0f"},
+		{loadRatio, "%.2f"},
+		{plainUpdate, "%.2f"},
+		{storeUpdate, "%.2f"},
+		{updateRatio, "%.2f"},
+		{tableCatchUp, "%.1f"},
+		{plainSingle, "%.2f"},
+		{storeSingle, "%.2f"},
 	} {
-		fmt.Fprintf(&text, "| %s | "+line.format+" |\n", line.name, medianOfSorted(sortedValues(rounds, func(f figures) float64 { return f[line.name] })))
+		fmt.Fprintf(&text, "| %s | "+line.format+" |\n", line.name, medianOfSorted(sortedValues(rounds, func(f metricValues) float64 { return f[line.name] })))
 	}
 	return text.String(), nil
 }
@@ -84,7 +94,7 @@ func (b *bench) timeStatement(ctx context.Context, s *shop, sql string) (time.Du
 }
 
 // measureMaterializedView measures the database without kafkasync.
-func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f figures) error {
+func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f metricValues) error {
 	// A concurrent refresh compares rows, and json has no equality operator. JIT would slow the
 	// query down.
 	view := strings.Replace(shopQuery, "json_agg", "jsonb_agg", 1)
@@ -112,7 +122,7 @@ func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f figures)
 }
 
 // measureTableStore measures a store whose target is the table named "stored".
-func (b *bench) measureTableStore(ctx context.Context, s *shop, f figures) (err error) {
+func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) (err error) {
 	if err := s.exec(ctx, fmt.Sprintf(copyTable, "stored")); err != nil {
 		return fmt.Errorf("creating the target: %w", err)
 	}

@@ -9,7 +9,7 @@ const awsRegionKey = "aws_iam_region"
 
 // readAWSRegion reads the key that enables AWS IAM authentication. ok is false if the key is
 // missing or invalid.
-func (o *object) readAWSRegion() (t text, ok bool) {
+func (o *yamlMapping) readAWSRegion() (t text, ok bool) {
 	if t, ok = o.readString(awsRegionKey); ok && !awsiam.IsRegion(t.value) {
 		o.reportInvalidValue(awsRegionKey, t, "write the region of the service, such as eu-west-1")
 		return t, false
@@ -17,9 +17,9 @@ func (o *object) readAWSRegion() (t text, ok bool) {
 	return t, ok
 }
 
-// readDatabaseRegion returns the region for RDS IAM tokens, or "". password is the value of the
+// readRDSRegion returns the region for RDS IAM tokens, or "". password is the value of the
 // source's password key.
-func (o *object) readDatabaseRegion(db database, password string) string {
+func (o *yamlMapping) readRDSRegion(db database, password string) string {
 	t, ok := o.readAWSRegion()
 	if ok && (db.password || password != "") {
 		o.r.reportProblem(t.at, o.path+" has both a password and "+awsRegionKey, "remove the password: IAM authentication uses a "+
@@ -29,7 +29,7 @@ func (o *object) readDatabaseRegion(db database, password string) string {
 }
 
 // readKafkaIAM reads the IAM authentication for MSK. c.Properties must have been read.
-func (o *object) readKafkaIAM(c *kafka.Config) {
+func (o *yamlMapping) readKafkaIAM(c *kafka.Config) {
 	t, ok := o.readAWSRegion()
 	if !ok {
 		return

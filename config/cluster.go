@@ -51,7 +51,7 @@ func validName(s string) bool { return names.MatchString(s) }
 
 func validNodeID(s string) bool { return nodeIDs.MatchString(s) }
 
-func (r *reader) readCluster(o *object, c *Config) {
+func (r *reader) readCluster(o *yamlMapping, c *Config) {
 	f, ok := o.get("cluster")
 	if !ok {
 		return
@@ -77,7 +77,7 @@ func (r *reader) readCluster(o *object, c *Config) {
 	}
 }
 
-func (r *reader) readClusterTLS(cluster *object, to *ClusterTLS) {
+func (r *reader) readClusterTLS(cluster *yamlMapping, to *ClusterTLS) {
 	f, ok := cluster.get("tls")
 	if !ok {
 		return
@@ -151,7 +151,7 @@ func isDialable(address string) bool {
 }
 
 // readHostPort reads a host:port.
-func (o *object) readHostPort(key string) (string, bool) {
+func (o *yamlMapping) readHostPort(key string) (string, bool) {
 	t, ok := o.readString(key)
 	if !ok {
 		return "", false
@@ -177,7 +177,7 @@ func splitAddress(s string) (host string, ok bool) {
 	return host, err == nil && n <= 65535
 }
 
-func (r *reader) readHTTP(o *object, c *Config) {
+func (r *reader) readHTTP(o *yamlMapping, c *Config) {
 	f, ok := o.get("http")
 	if !ok {
 		return

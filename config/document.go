@@ -24,15 +24,15 @@ const maxNesting = 100
 // parseDocument parses the file and returns its root, or reports a problem.
 func (r *reader) parseDocument(source string) (field, bool) {
 	source = Decode(source) // the lexer miscounts lines unless they end in \n
-	if at := strings.IndexFunc(source, isControl); at >= 0 {
-		r.reportProblem(tokenAfter(source[:at]), "the config file contains a control character or other non-text character here", "save the file as UTF-8 text")
+	if at := strings.IndexFunc(source, isControlChar); at >= 0 {
+		r.reportProblem(tokenAtEndOfText(source[:at]), "the config file contains a control character or other non-text character here", "save the file as UTF-8 text")
 		return field{}, false
 	}
-	r.view = newView(source)
+	r.view = newRedactedFile(source)
 	if !utf8.ValidString(source) {
-		r.view.revealPlainLines()
+		r.view.markSimpleLinesVisible()
 		valid, _, _ := strings.Cut(strings.ToValidUTF8(source, "\x00"), "\x00")
-		r.reportProblem(tokenAfter(valid), "the config file contains invalid UTF-8 here", "save the file as UTF-8 text")
+		r.reportProblem(tokenAtEndOfText(valid), "the config file contains invalid UTF-8 here", "save the file as UTF-8 text")
 		return field{}, false
 	}
 	tokens := tokenize(source)
@@ -43,7 +43,7 @@ func (r *reader) parseDocument(source string) (field, bool) {
 	}
 	file, err := parseYAML(tokens)
 	if err != nil {
-		r.view.revealPlainLines()
+		r.view.markSimpleLinesVisible()
 		r.reportSyntaxError(err)
 		return field{}, false
 	}
@@ -89,7 +89,7 @@ func (r *reader) reportSyntaxError(err error) {
 	if known, ok := errors.AsType[yaml.Error](err); ok {
 		at = known.GetToken()
 		switch message := known.GetMessage(); {
-		case at != nil && r.view.revealProperties(r.view.line(at.Position.Line)):
+		case at != nil && r.view.markKafkaPropertiesVisible(r.view.line(at.Position.Line)):
 			what = "this line has the syntax of a .properties file, not of YAML"
 			fix = "write \"key: value\""
 		case at != nil && strings.Contains(r.view.line(at.Position.Line)+r.view.line(at.Position.Line-1), "\u00a0"):
@@ -113,7 +113,7 @@ func (r *reader) reportSyntaxError(err error) {
 		case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"):
 			what = "invalid YAML: unquoted text cannot start with this character"
 			fix = "put the text in quotes"
-		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.followsQuote(at):
+		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.tokenFollowsQuote(at):
 			what = "invalid YAML: text continues after a closing quote"
 			fix = "enclose the whole value in the other kind of quotes, as in '\"a.b\".c'"
 		case strings.HasPrefix(message, "found unknown escape character"):
@@ -157,8 +157,8 @@ func decodeUTF16(source string) string {
 	return string(utf16.Decode(units))
 }
 
-// tokenAfter returns a token at the position that follows text.
-func tokenAfter(text string) *token.Token {
+// tokenAtEndOfText returns a token at the position that follows text.
+func tokenAtEndOfText(text string) *token.Token {
 	last := text[strings.LastIndexByte(text, '\n')+1:]
 	return &token.Token{Position: &token.Position{Line: strings.Count(text, "\n") + 1, Column: utf8.RuneCountInString(last) + 1}}
 }
@@ -184,8 +184,8 @@ func maxNestingDepth(tokens token.Tokens) int {
 	return deepest
 }
 
-func isControl(c rune) bool {
-	return c < ' ' && c != '\n' && c != '\t' || c == 0x7f || isEscape(c)
+func isControlChar(c rune) bool {
+	return c < ' ' && c != '\n' && c != '\t' || c == 0x7f || isPlaceholderRune(c)
 }
 
 // collectAnchors returns the values of the file's anchors, by name.
@@ -232,9 +232,9 @@ var (
 	unescape = strings.NewReplacer("\ufdd0", "{", "\ufdd1", "}", "\ufdd2", ":", "\ufdd3", "*", "\ufdd4", "%", "\ufdd5", "@")
 )
 
-// isEscape reports whether c is in the range of noncharacters that escape uses. Unicode reserves
-// them for internal use, so no valid config contains them.
-func isEscape(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef' }
+// isPlaceholderRune reports whether c is in the range of noncharacters that escape uses. Unicode
+// reserves them for internal use, so no valid config contains them.
+func isPlaceholderRune(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef' }
 
 // tokenize splits the file into YAML's tokens.
 func tokenize(source string) token.Tokens {
@@ -287,7 +287,7 @@ func joinBrokerAddressTokens(tokens token.Tokens) token.Tokens {
 		tk := tokens[i]
 		switch tk.Type {
 		case token.SequenceStartType:
-			open = append(open, keyBefore(tokens[:i]) == "brokers")
+			open = append(open, lastMappingKey(tokens[:i]) == "brokers")
 		case token.MappingStartType:
 			open = append(open, false)
 		case token.SequenceEndType, token.MappingEndType:
@@ -304,8 +304,8 @@ func joinBrokerAddressTokens(tokens token.Tokens) token.Tokens {
 	return joined
 }
 
-// keyBefore returns the key at the end of tokens, which comments and an anchor may follow.
-func keyBefore(tokens token.Tokens) string {
+// lastMappingKey returns the key at the end of tokens, which comments and an anchor may follow.
+func lastMappingKey(tokens token.Tokens) string {
 	var last token.Tokens
 	for i := len(tokens) - 1; i >= 0 && len(last) < 4; i-- {
 		if tokens[i].Type != token.CommentType {

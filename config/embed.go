@@ -13,16 +13,16 @@ import (
 // vectorField matches the names that need no quoting in JSON or in a search engine's field list.
 var vectorField = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_]{0,62}$`)
 
-func embedKeys() []string {
+func embeddingConfigKeys() []string {
 	return []string{
 		"from", "to", "url", "api_key", "ca", "model", "dimensions", "revision",
 		"max_bytes", "batch_size", "concurrency", "tokens_per_minute", "tokens_per_day",
 	}
 }
 
-// readEmbedList reads a store's embed list, which configures vector embeddings. The store's target
-// must have been read.
-func (r *reader) readEmbedList(s *object, one *Store) {
+// readEmbeddingConfigs reads a store's embed list, which configures vector embeddings. The store's
+// target must have been read.
+func (r *reader) readEmbeddingConfigs(s *yamlMapping, one *Store) {
 	f, ok := s.get("embed")
 	if !ok {
 		return
@@ -34,8 +34,8 @@ func (r *reader) readEmbedList(s *object, one *Store) {
 	}
 	entries, _ := r.readList(f, "write embed: as a list, in which each entry has from, to, url and model")
 	for _, entry := range entries {
-		o := r.readObject(entry, embedKeys()...)
-		e := o.readEmbedEntry()
+		o := r.readObject(entry, embeddingConfigKeys()...)
+		e := o.readEmbeddingConfig()
 		if e.To != "" && slices.ContainsFunc(one.Embed, func(other embedding.Config) bool { return other.To == e.To }) {
 			r.reportProblem(o.at, fmt.Sprintf("two entries of %s write to the same field", f.path), "give each entry its own field in to")
 		}
@@ -43,7 +43,7 @@ func (r *reader) readEmbedList(s *object, one *Store) {
 	}
 }
 
-func (o *object) readEmbedEntry() (e embedding.Config) {
+func (o *yamlMapping) readEmbeddingConfig() (e embedding.Config) {
 	o.requireKey("from", "name the query's column with the text, such as from: text")
 	o.requireKey("to", "name the field for the vector, such as to: embedding")
 	o.requireKey("url", "set the provider's address, such as url: https://api.openai.com/v1")
@@ -69,7 +69,7 @@ func (o *object) readEmbedEntry() (e embedding.Config) {
 }
 
 // readNumberInRange reads a whole number within a range; 0 if the key is missing.
-func (o *object) readNumberInRange(key string, least, most int) int {
+func (o *yamlMapping) readNumberInRange(key string, least, most int) int {
 	n, ok := o.readPositiveInt(key, false)
 	if ok && (n < least || n > most) {
 		t, _ := o.readString(key)

@@ -14,7 +14,7 @@ import (
 const embeddedPartitions = 4
 
 // readEmbeddedKafka reads kafka: embedded, and reports whether the file has it.
-func (r *reader) readEmbeddedKafka(o *object, c *Config) bool {
+func (r *reader) readEmbeddedKafka(o *yamlMapping, c *Config) bool {
 	f, ok := o.get("kafka")
 	if text, isText := f.node.(*ast.StringNode); !ok || !isText || text.Value != "embedded" {
 		return false
@@ -27,7 +27,7 @@ func (r *reader) readEmbeddedKafka(o *object, c *Config) bool {
 	return true
 }
 
-func (r *reader) readKafka(o *object, c *kafka.Config) {
+func (r *reader) readKafka(o *yamlMapping, c *kafka.Config) {
 	const fix = "write kafka: {brokers: [127.0.0.1:9092]}"
 	f, ok := o.requireKey("kafka", fix+"; or, if you run one node and need Kafka only for stores, write kafka: embedded")
 	if !ok {

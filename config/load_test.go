@@ -57,7 +57,7 @@ func expect(t *testing.T, what string, got, want any) {
 	}
 }
 
-func TestLoad_FullExample(t *testing.T) {
+func TestLoad_ReadsFullExampleFile(t *testing.T) {
 	t.Setenv("KAFKASYNC_TOKEN", "write-token")
 	t.Setenv("READ_TOKEN", "read-token")
 	t.Setenv("PGPASSWORD", "p@ss/word?")
@@ -213,7 +213,7 @@ pipelines:
 }
 
 // The configuration must accept exactly those URLs that the source accepts.
-func TestParse_AgreesWithSourceOnMySQLURLs(t *testing.T) {
+func TestParse_AcceptsSameMySQLURLsAsBinlogReader(t *testing.T) {
 	for url, want := range map[string]bool{
 		"mysql://cdc@db": true,
 		"mariadb://cdc:p%2Fq@db1:1,[::1]:3306,db3/?tls=required": true,
@@ -285,7 +285,7 @@ func TestParse_KeepsPasswordVerbatim(t *testing.T) {
 	}
 }
 
-func TestParse_DelayDurations(t *testing.T) {
+func TestParse_ReadsDelayInAllDurationUnits(t *testing.T) {
 	for written, want := range map[string]time.Duration{
 		"0": 0, "0s": 0, "1s": time.Second, "1500ms": 1500 * time.Millisecond, "1.5s": 1500 * time.Millisecond,
 		"1h30m": 90 * time.Minute, "7d": 7 * 24 * time.Hour, "1d1s": 24*time.Hour + time.Second,
@@ -315,7 +315,7 @@ func TestParse_TopicDelayIsLongestOfAllPipelines(t *testing.T) {
 	expect(t, "longest delay without any", c.Kafka.Topics.Delay, time.Duration(0))
 }
 
-func TestParse_ExpandsReferencesOnce(t *testing.T) {
+func TestParse_DoesNotExpandEnvReferencesRecursively(t *testing.T) {
 	dir := t.TempDir()
 	for name, content := range map[string]string{"unix": "from file\n", "windows": "from file\r\n", "two": "from file\n\n", "bare": "from file", "empty": "\n"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
@@ -387,7 +387,7 @@ func TestProblem_LineAndColumnAreOneBased(t *testing.T) {
 	}
 }
 
-func TestUseNode_SingleNode(t *testing.T) {
+func TestUseNode_AcceptsAnyValidIDWithoutCluster(t *testing.T) {
 	c := mustParse(t, minimal)
 	if err := c.UseNode("b"); err != nil || c.NodeID != "b" {
 		t.Errorf("without cluster: got %v and node %q, want node b", err, c.NodeID)
@@ -407,7 +407,7 @@ func TestUseNode_SingleNode(t *testing.T) {
 	}
 }
 
-func TestUseNode_RequiresChoiceInCluster(t *testing.T) {
+func TestUseNode_RequiresNodeIDIfFileListsSeveralNodes(t *testing.T) {
 	c := mustParse(t, minimal+`cluster:
   nodes:
     - {id: a, raft: "h1:7400", http: "h1:7480"}
@@ -450,7 +450,7 @@ func TestLoad_NamesUnreadableFile(t *testing.T) {
 	}
 }
 
-func TestLoadPart_IgnoresUnusedReferences(t *testing.T) {
+func TestLoadPart_IgnoresUnsetEnvVarsInUnusedKeys(t *testing.T) {
 	data, err := os.ReadFile("testdata/full.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -516,7 +516,7 @@ pipelines:
 }
 
 // The file is valid once all of its references are expanded.
-func TestLoadPart_ReportsNoConflictsWithOmittedValues(t *testing.T) {
+func TestLoadPart_SkippedValuesCauseNoValidationErrors(t *testing.T) {
 	const text = `
 kafka: {brokers: ["127.0.0.1:9092"], topics: {config: {cleanup.policy: compact}}}
 pipelines:

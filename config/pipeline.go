@@ -17,9 +17,9 @@ var (
 	slotNames     = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 )
 
-func validSlot(s string) bool { return slotNames.MatchString(s) }
+func validSlotName(s string) bool { return slotNames.MatchString(s) }
 
-func (r *reader) readPipelines(o *object, cfg *Config) []Pipeline {
+func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 	topics := &cfg.Kafka.Topics
 	const fix = "write pipelines: as a list, in which each entry has name, source and tables"
 	f, ok := o.requireKey("pipelines", fix)
@@ -29,7 +29,7 @@ func (r *reader) readPipelines(o *object, cfg *Config) []Pipeline {
 	entries, _ := r.readList(f, fix)
 	pipelines := make([]Pipeline, 0, len(entries))
 	names := map[string]bool{}
-	taken := claims{slots: map[string]string{}, nodes: max(1, len(cfg.Cluster.Nodes))}
+	taken := usedReplicationIDs{slots: map[string]string{}, nodes: max(1, len(cfg.Cluster.Nodes))}
 	routes := &routes{delays: map[string]bool{}}
 	_, hasStores := o.get("stores")
 	for _, entry := range entries {
@@ -38,10 +38,10 @@ func (r *reader) readPipelines(o *object, cfg *Config) []Pipeline {
 		var c Pipeline
 		c.Name = name.value
 		r.readSource(p, name, cfg.Name, &c, &taken)
-		c.Encoding.BigintAsString = p.isAlternativeChosen("bigint", "number", "string")
-		c.Encoding.BinaryAsBase64 = p.isAlternativeChosen("binary", "hex", "base64")
+		c.Encoding.BigintAsString = p.hasNonDefaultValue("bigint", "number", "string")
+		c.Encoding.BinaryAsBase64 = p.hasNonDefaultValue("binary", "hex", "base64")
 		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundShare()
-		c.ByHand = p.isAlternativeChosen("recover", "auto", "manual")
+		c.ByHand = p.hasNonDefaultValue("recover", "auto", "manual")
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"
 		if !hasStores { // stores need no rules
@@ -62,12 +62,12 @@ func (r *reader) readPipelines(o *object, cfg *Config) []Pipeline {
 	for _, one := range routes.all {
 		topics.Delay = max(topics.Delay, one.rule.Delay)
 	}
-	r.checkTopics(routes)
-	r.checkCompaction(topics, routes)
+	r.checkSharedTopics(routes)
+	r.rejectDelayOnCompactedTopic(topics, routes)
 	return pipelines
 }
 
-func (r *reader) readPipelineName(p *object, names map[string]bool) text {
+func (r *reader) readPipelineName(p *yamlMapping, names map[string]bool) text {
 	p.requireKey("name", "name the pipeline, such as name: shop")
 	name, ok := p.readString("name")
 	if !ok {
@@ -83,8 +83,9 @@ func (r *reader) readPipelineName(p *object, names map[string]bool) text {
 	return name
 }
 
-// claims holds the slots and server ids of the earlier pipelines, which no other pipeline may use.
-type claims struct {
+// usedReplicationIDs holds the slots and server ids of the earlier pipelines, which no other
+// pipeline may use.
+type usedReplicationIDs struct {
 	nodes int // how many nodes the cluster has
 	// slots maps a server and replication slot to the pipeline that uses it. If two pipelines read
 	// one slot, each misses the changes that the other gets.
@@ -93,7 +94,7 @@ type claims struct {
 }
 
 // readSource reads the database of a pipeline. cluster is Config.Name.
-func (r *reader) readSource(p *object, name text, cluster string, c *Pipeline, taken *claims) {
+func (r *reader) readSource(p *yamlMapping, name text, cluster string, c *Pipeline, taken *usedReplicationIDs) {
 	const fix = "write source: {postgres: {url: postgres://USER@HOST/DATABASE}}; for MySQL or MariaDB, use the key mysql or mariadb, " +
 		"and url: mysql://USER@HOST/"
 	f, ok := p.requireKey("source", fix)
@@ -116,13 +117,13 @@ func (r *reader) readSource(p *object, name text, cluster string, c *Pipeline, t
 		r.reportProblem(chosen[1].key, s.path+" names more than one database", "keep one database, and add a separate pipeline for each of the others")
 	case chosen[0].key.Value == "postgres":
 		c.Postgres = r.readPostgres(chosen[0], name)
-		r.claimSlot(chosen[0], c, taken)
+		r.reserveReplicationSlot(chosen[0], c, taken)
 	default:
 		r.readMySQL(chosen[0], cluster, c, taken)
 	}
 }
 
-func (r *reader) claimSlot(f field, c *Pipeline, taken *claims) {
+func (r *reader) reserveReplicationSlot(f field, c *Pipeline, taken *usedReplicationIDs) {
 	db, fault := parseURL(c.Postgres.URL)
 	if fault != "" {
 		return
@@ -146,7 +147,7 @@ type Backfill struct {
 // primary, from which the consumers load each row.
 const defaultBackfillRate = 20_000
 
-func (o *object) readBackfill() Backfill {
+func (o *yamlMapping) readBackfill() Backfill {
 	b := Backfill{Mode: "all", Rate: defaultBackfillRate}
 	if t, ok := o.readString("backfill"); ok {
 		b.Mode = t.value

@@ -79,10 +79,11 @@ func (r *reader) sortedProblems() error {
 	return r.problems
 }
 
-// view is the text of the config file, with the parts that error messages may quote in an excerpt.
-// Every character is hidden until markVisible finds harmless text at exactly its position. So if a
-// token's position is wrong, or the file is not YAML, an excerpt shows too little, never too much.
-type view struct {
+// redactedFile is the text of the config file, with the parts that error messages may quote in an
+// excerpt. Every character is hidden until markVisible finds harmless text at exactly its position.
+// So if a token's position is wrong, or the file is not YAML, an excerpt shows too little, never
+// too much.
+type redactedFile struct {
 	lines [][]rune
 	state [][]visibility
 }
@@ -95,8 +96,8 @@ const (
 	comment
 )
 
-func newView(source string) *view {
-	v := &view{}
+func newRedactedFile(source string) *redactedFile {
+	v := &redactedFile{}
 	for line := range strings.SplitSeq(source, "\n") {
 		runes := []rune(line)
 		v.lines = append(v.lines, runes)
@@ -105,9 +106,9 @@ func newView(source string) *view {
 	return v
 }
 
-// reveal allows error messages to quote text, if the config file has it at this line and column,
-// both counted from 1.
-func (v *view) reveal(line, column int, text string) {
+// markVisible allows error messages to quote text, if the config file has it at this line and
+// column, both counted from 1.
+func (v *redactedFile) markVisible(line, column int, text string) {
 	runes := []rune(text)
 	if line < 1 || line > len(v.lines) || column < 1 || len(v.lines[line-1]) < column-1+len(runes) {
 		return
@@ -123,15 +124,15 @@ func (v *view) reveal(line, column int, text string) {
 }
 
 // line returns the text of a line, counted from 1, without its indentation.
-func (v *view) line(number int) string {
+func (v *redactedFile) line(number int) string {
 	if number < 1 || number > len(v.lines) {
 		return ""
 	}
 	return strings.TrimLeft(string(v.lines[number-1]), " \t")
 }
 
-// followsQuote reports whether a token directly follows a quote.
-func (v *view) followsQuote(at *token.Token) bool {
+// tokenFollowsQuote reports whether a token directly follows a quote.
+func (v *redactedFile) tokenFollowsQuote(at *token.Token) bool {
 	if at == nil || at.Position.Line > len(v.lines) {
 		return false
 	}
@@ -140,7 +141,7 @@ func (v *view) followsQuote(at *token.Token) bool {
 }
 
 // markComment marks the comment that begins at this line and column, so that excerpts leave it out.
-func (v *view) markComment(line, column int) {
+func (v *redactedFile) markComment(line, column int) {
 	if line < 1 || line > len(v.lines) || column < 1 || column > len(v.lines[line-1]) || v.lines[line-1][column-1] != '#' {
 		return
 	}
@@ -151,7 +152,7 @@ func (v *view) markComment(line, column int) {
 
 // excerptAt returns the line with a caret below the column, after the nearest line
 // before it that holds more than a comment.
-func (v *view) excerptAt(line, column int) string {
+func (v *redactedFile) excerptAt(line, column int) string {
 	if v == nil || line > len(v.lines) || len(v.lines[line-1]) > maxExcerpt {
 		return ""
 	}
@@ -169,7 +170,7 @@ func (v *view) excerptAt(line, column int) string {
 
 // renderLine returns the line for an excerpt, and the blanks that put a caret below the
 // column. Each hidden part becomes three stars, so that its length does not show.
-func (v *view) renderLine(line, column int) (text, blanks string) {
+func (v *redactedFile) renderLine(line, column int) (text, blanks string) {
 	var out []rune
 	caret := -1
 	runes, state := v.lines[line-1], v.state[line-1]
@@ -203,7 +204,7 @@ func (v *view) renderLine(line, column int) (text, blanks string) {
 
 // hiddenRunEnd returns the end of the hidden part that starts at i. Blanks inside belong to
 // it, so that the number of words in a secret does not show.
-func (v *view) hiddenRunEnd(line, i int) int {
+func (v *redactedFile) hiddenRunEnd(line, i int) int {
 	runes, state := v.lines[line-1], v.state[line-1]
 	end := i
 	for ; i < len(runes) && state[i] == hidden; i++ {

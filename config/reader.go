@@ -26,7 +26,7 @@ type reader struct {
 	// used reports whether the running command needs a key, such as pipelines.name. If it is nil,
 	// all keys are needed.
 	used     func(key string) bool
-	view     *view
+	view     *redactedFile
 	anchors  map[string]ast.Node
 	problems Problems
 	resolved int  // how many values were read, with aliases expanded
@@ -49,8 +49,8 @@ func (f field) errorToken() *token.Token {
 	return firstToken(f.node)
 }
 
-// object is a YAML mapping whose allowed keys are all known in advance.
-type object struct {
+// yamlMapping is a YAML mapping whose allowed keys are all known in advance.
+type yamlMapping struct {
 	r      *reader
 	path   string
 	at     *token.Token
@@ -60,8 +60,8 @@ type object struct {
 
 // readObject reads a mapping and reports keys that are not in known. An empty value is an
 // empty mapping.
-func (r *reader) readObject(f field, known ...string) *object {
-	o := &object{r: r, path: f.path, at: f.errorToken(), fields: map[string]field{}}
+func (r *reader) readObject(f field, known ...string) *yamlMapping {
+	o := &yamlMapping{r: r, path: f.path, at: f.errorToken(), fields: map[string]field{}}
 	if f.key != nil {
 		o.at = f.key
 	}
@@ -94,7 +94,7 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 		if len(known) > 0 {
 			fix += "; the valid keys here are " + strings.Join(known, ", ")
 		}
-		if text, ok := node.(*ast.StringNode); ok && r.view.revealProperties(text.Value) {
+		if text, ok := node.(*ast.StringNode); ok && r.view.markKafkaPropertiesVisible(text.Value) {
 			fix = "this is the syntax of a .properties file: write each line as \"key: value\""
 		} else if ok && missingSpace.MatchString(text.Value) {
 			fix = "put a space after the colon: \"key: value\""
@@ -109,7 +109,7 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 	for entries := mapping.MapRange(); entries.Next(); {
 		key := entries.Key().GetToken()
 		switch {
-		case !isText(entries.Key()):
+		case !isScalarNode(entries.Key()):
 			r.reportProblem(key, "this key of "+describeKeyPath(f.path)+" is not plain text", "write plain text before the colon; YAML merge keys (<<) and complex keys (?) are not supported")
 		case seen[key.Value]:
 			r.reportProblem(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, describeKeyPath(f.path)), "remove the duplicate")
@@ -176,13 +176,13 @@ func (r *reader) resolveAliases(node ast.Node) (target ast.Node, aliased bool) {
 }
 
 // get returns the field of a key, and whether the file has it.
-func (o *object) get(key string) (field, bool) {
+func (o *yamlMapping) get(key string) (field, bool) {
 	f, ok := o.fields[key]
 	return f, ok
 }
 
 // requireKey returns the field of a key, or reports that it is missing.
-func (o *object) requireKey(key, fix string) (field, bool) {
+func (o *yamlMapping) requireKey(key, fix string) (field, bool) {
 	f, ok := o.fields[key]
 	if !ok && !o.bad {
 		o.r.reportProblem(o.at, fmt.Sprintf("%s is missing the required key %q", describeKeyPath(o.path), key), fix)
@@ -223,7 +223,7 @@ func describeKeyPath(path string) string {
 	return cmp.Or(path, "the config file")
 }
 
-func isText(node ast.Node) bool {
+func isScalarNode(node ast.Node) bool {
 	switch node.(type) {
 	case *ast.StringNode, *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode:
 		return true

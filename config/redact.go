@@ -11,18 +11,18 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// class says how much of a config key's value an error message may quote.
-type class int
+// redactionClass says how much of a config key's value an error message may quote.
+type redactionClass int
 
 const (
-	classSecret  class = iota // nothing: it is a secret, or the key is unknown
-	classGroup                // the keys below it, but no plain value
-	classPlain                // plain values, and the keys below it
-	classURL                  // a URL without a password
-	classColumns              // everything below it: names of tables and columns
+	classSecret  redactionClass = iota // nothing: it is a secret, or the key is unknown
+	classGroup                         // the keys below it, but no plain value
+	classPlain                         // plain values, and the keys below it
+	classURL                           // a URL without a password
+	classColumns                       // everything below it: names of tables and columns
 )
 
-func redactionClassOf(key string) class {
+func redactionClassOf(key string) redactionClass {
 	switch key {
 	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores", "embed":
 		return classGroup
@@ -37,7 +37,7 @@ func redactionClassOf(key string) class {
 	case "payload", "ignore", "touches":
 		return classColumns
 	}
-	if kafka.WhyPropertyForbidden(key) != "" || key != "api_key" && slices.Contains(embedKeys(), key) {
+	if kafka.WhyPropertyForbidden(key) != "" || key != "api_key" && slices.Contains(embeddingConfigKeys(), key) {
 		return classPlain
 	}
 	c, _ := targetRedactionClass(key)
@@ -46,7 +46,7 @@ func redactionClassOf(key string) class {
 
 // targetRedactionClass returns how much an error message may quote below word, and whether word is
 // the name of a store target (such as redis) or one of a target's keys.
-func targetRedactionClass(word string) (_ class, known bool) {
+func targetRedactionClass(word string) (_ redactionClass, known bool) {
 	for _, kind := range targets.All() {
 		if kind.Name == word {
 			return classGroup, true
@@ -66,15 +66,15 @@ func targetRedactionClass(word string) (_ class, known bool) {
 
 // redactor walks the tokens of a valid YAML file, and reveals those that error messages may quote.
 type redactor struct {
-	view  *view
-	depth int    // how many { and [ are open
-	owner class  // the class of the last key
-	scope *scope // nil outside a scope
+	view  *redactedFile
+	depth int            // how many { and [ are open
+	owner redactionClass // the class of the last key
+	scope *scope         // nil outside a scope
 }
 
 // scope is the part of the file below a key whose whole value is hidden, or shown.
 type scope struct {
-	class               class
+	class               redactionClass
 	line, column, depth int
 }
 
@@ -107,19 +107,19 @@ func (s *redactor) visitToken(before, tk, after *token.Token) {
 	case tk.Type == token.MappingKeyType: // "? key", which is not supported
 		s.hideValue(tk)
 	case after != nil && after.Type == token.MappingValueType:
-		if startsEntry(before, tk) {
+		if isMappingKey(before, tk) {
 			s.visitKey(tk)
 		} else {
 			s.hideValue(tk)
 		}
-	case s.scope != nil && s.scope.class == classSecret && !isColonOf(s.scope, before, tk):
-		if isReference(tk.Value) {
-			s.show(tk)
+	case s.scope != nil && s.scope.class == classSecret && !isColonAfterScopeKey(s.scope, before, tk):
+		if isEnvOrFileReference(tk.Value) {
+			s.markTokenVisible(tk)
 		}
 	case isPunctuation(tk):
-		s.show(tk)
+		s.markTokenVisible(tk)
 	case s.mayShowValue(tk) || isAnchorName(before, tk.Value):
-		s.show(tk)
+		s.markTokenVisible(tk)
 	}
 }
 
@@ -128,7 +128,7 @@ func (s *redactor) trackNesting(tk *token.Token) {
 	if tk.Type == token.MappingEndType || tk.Type == token.SequenceEndType {
 		s.depth--
 	}
-	if s.scope != nil && s.endsScope(tk) {
+	if s.scope != nil && s.tokenEndsKeyValue(tk) {
 		s.scope, s.owner = nil, classSecret
 	}
 	if tk.Type == token.MappingStartType || tk.Type == token.SequenceStartType {
@@ -136,7 +136,7 @@ func (s *redactor) trackNesting(tk *token.Token) {
 	}
 }
 
-func (s *redactor) endsScope(tk *token.Token) bool {
+func (s *redactor) tokenEndsKeyValue(tk *token.Token) bool {
 	if s.scope.depth > 0 {
 		return s.depth < s.scope.depth || tk.Type == token.CollectEntryType && s.depth == s.scope.depth
 	}
@@ -154,7 +154,7 @@ func (s *redactor) visitKey(tk *token.Token) {
 	if s.scope != nil && s.scope.class == classSecret {
 		return
 	}
-	s.show(tk)
+	s.markTokenVisible(tk)
 	if s.scope != nil { // names of columns, even if they are also keys of the file
 		return
 	}
@@ -175,7 +175,7 @@ func (s *redactor) hideValue(tk *token.Token) {
 // mayShowValue reports whether a plain value may be shown.
 func (s *redactor) mayShowValue(tk *token.Token) bool {
 	switch {
-	case isReference(tk.Value):
+	case isEnvOrFileReference(tk.Value):
 		return true
 	case strings.Contains(tk.Value, "-----BEGIN"): // a private key pasted in place of its file name
 		return false
@@ -191,7 +191,7 @@ func (s *redactor) mayShowValue(tk *token.Token) bool {
 // sasl_ssl://USER:PASSWORD@HOST:PORT in place of HOST:PORT.
 func mayHoldCredentials(text string) bool { return strings.Contains(text, "@") }
 
-func (s *redactor) show(tk *token.Token) {
+func (s *redactor) markTokenVisible(tk *token.Token) {
 	text := tk.Value
 	switch tk.Type {
 	case token.DoubleQuoteType:
@@ -200,12 +200,12 @@ func (s *redactor) show(tk *token.Token) {
 		text = "'" + text + "'"
 	default:
 	}
-	s.view.reveal(tk.Position.Line, tk.Position.Column, text)
+	s.view.markVisible(tk.Position.Line, tk.Position.Column, text)
 }
 
-// startsEntry reports whether a token before a colon is a key. It is not if it stands in a text
+// isMappingKey reports whether a token before a colon is a key. It is not if it stands in a text
 // that holds a colon: "password: a: b".
-func startsEntry(before, tk *token.Token) bool {
+func isMappingKey(before, tk *token.Token) bool {
 	if before == nil || before.Position.Line != tk.Position.Line {
 		return true
 	}
@@ -217,7 +217,7 @@ func startsEntry(before, tk *token.Token) bool {
 	}
 }
 
-func isColonOf(s *scope, before, tk *token.Token) bool {
+func isColonAfterScopeKey(s *scope, before, tk *token.Token) bool {
 	return tk.Type == token.MappingValueType && before != nil &&
 		before.Position.Line == s.line && before.Position.Column == s.column
 }
@@ -246,16 +246,16 @@ func isPunctuation(tk *token.Token) bool {
 // where a secret is stored, not what it is, so they may be shown.
 var references = regexp.MustCompile(`^(\$\{([A-Za-z_][A-Za-z0-9_]*|file:/[^{}\n]*)\})+$`)
 
-func isReference(text string) bool { return references.MatchString(text) }
+func isEnvOrFileReference(text string) bool { return references.MatchString(text) }
 
 // plainLine matches "key: value" with a value without any character that has a
 // meaning in YAML.
 var plainLine = regexp.MustCompile(`^((?:- )*)([a-z_]+):( [^{}"'#&*!|>%@\x60]*)?$`)
 
-// revealPlainLines reveals lines of a file that does not parse. There a single wrong
+// markSimpleLinesVisible reveals lines of a file that does not parse. There a single wrong
 // quote turns secrets into structure and structure into text, so it reveals only lines
 // that cannot be part of a secret in any context.
-func (v *view) revealPlainLines() {
+func (v *redactedFile) markSimpleLinesVisible() {
 	for i, line := range v.lines {
 		text := strings.TrimLeft(string(line), " \t")
 		indent := len(line) - len([]rune(text))
@@ -266,12 +266,12 @@ func (v *view) revealPlainLines() {
 		case strings.HasPrefix(text, "#"):
 			v.markComment(i+1, indent+1)
 		case m != nil && redactionClassOf(m[2]) == classPlain && !strings.Contains(m[3], ": "):
-			v.reveal(i+1, indent+1, text)
+			v.markVisible(i+1, indent+1, text)
 		default:
 			key, _, _ := strings.Cut(strings.TrimLeft(text, "- "), ":")
 			if isKnownKey(key) {
 				at := strings.Index(text, key)
-				v.reveal(i+1, indent+1, text[:at]+key+":")
+				v.markVisible(i+1, indent+1, text[:at]+key+":")
 			}
 		}
 	}
@@ -284,16 +284,16 @@ var (
 	propertyOfAuth = regexp.MustCompile(`^(bootstrap|security|sasl|ssl)(\.[a-z]+)+`)
 )
 
-// revealProperties reports whether text is written as in a .properties file. If so, it reveals the
-// names in the file that match propertyOfAuth.
-func (v *view) revealProperties(text string) bool {
+// markKafkaPropertiesVisible reports whether text is written as in a .properties file. If so, it
+// reveals the names in the file that match propertyOfAuth.
+func (v *redactedFile) markKafkaPropertiesVisible(text string) bool {
 	if !properties.MatchString(text) {
 		return false
 	}
 	for i, line := range v.lines {
 		text := strings.TrimLeft(string(line), " \t")
 		if properties.MatchString(text) {
-			v.reveal(i+1, len(line)-len([]rune(text))+1, propertyOfAuth.FindString(text))
+			v.markVisible(i+1, len(line)-len([]rune(text))+1, propertyOfAuth.FindString(text))
 		}
 	}
 	return true

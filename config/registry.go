@@ -13,7 +13,7 @@ import (
 )
 
 // readRegistry reads the settings of the schema registry.
-func (r *reader) readRegistry(o *object, c *schema.Config) {
+func (r *reader) readRegistry(o *yamlMapping, c *schema.Config) {
 	f, ok := o.get("registry")
 	if r.hasRegistry = ok; !ok {
 		return
@@ -38,12 +38,13 @@ func (r *reader) readRegistry(o *object, c *schema.Config) {
 	}
 }
 
-// readFormats reads a rule's key and value formats. The rule's key and payload must have been read.
-func (r *reader) readFormats(o *object, one *parsedRule) {
+// readKeyAndValueFormats reads a rule's key and value formats. The rule's key and payload must have
+// been read.
+func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 	rule := &one.rule
 	r.readKeyFormat(o, rule)
-	rule.Format.Bare = o.isAlternativeChosen("schema_id", "prefix", "none")
-	rule.Format.Nullable = o.isAlternativeChosen("avro_unions", "text_fallback", "nullable")
+	rule.Format.Bare = o.hasNonDefaultValue("schema_id", "prefix", "none")
+	rule.Format.Nullable = o.hasNonDefaultValue("avro_unions", "text_fallback", "nullable")
 	rule.Format.Subject = o.readEnum("subject", route.SubjectTopic, route.SubjectRecord, route.SubjectTopicRecord)
 	name := o.readEnum("format", "json", route.Avro, route.Protobuf, route.JSONSchema)
 	at := func(key string) *token.Token { return o.fields[key].key }
@@ -66,7 +67,7 @@ func (r *reader) readFormats(o *object, one *parsedRule) {
 		r.reportProblem(at("format"), fmt.Sprintf("format %s needs a schema registry", name), "add a top-level key registry: {url: https://registry:8081}")
 	}
 	if rule.Format.Bare {
-		r.checkNoSchemaIDRule(o, rule)
+		r.checkRuleWithoutSchemaID(o, rule)
 		return
 	}
 	// Consumers of Avro and Protobuf take the row id from the message key, so the key must contain
@@ -85,12 +86,12 @@ func (r *reader) readFormats(o *object, one *parsedRule) {
 	}
 }
 
-// checkNoSchemaIDRule checks a table rule with schema_id: none. Its messages carry no schema ID, so
-// consumers find the schema by the registry subject at the start of the message key.
-func (r *reader) checkNoSchemaIDRule(o *object, rule *route.Rule) {
+// checkRuleWithoutSchemaID checks a table rule with schema_id: none. Its messages carry no schema
+// ID, so consumers find the schema by the registry subject at the start of the message key.
+func (r *reader) checkRuleWithoutSchemaID(o *yamlMapping, rule *route.Rule) {
 	at := o.fields["schema_id"].key
 	event, _, found := strings.Cut(rule.KeyFormat, "#")
-	_, hasColumn := route.KeyColumns(event)
+	_, hasColumn := route.ColumnsInKeyTemplate(event)
 	switch {
 	case rule.Format.Name != route.Avro:
 		r.reportConflict(at, o.path+".schema_id: none needs format: avro", "write format: avro; for JSON without a schema id, remove format and schema_id")
@@ -105,7 +106,7 @@ func (r *reader) checkNoSchemaIDRule(o *object, rule *route.Rule) {
 
 // readKeyFormat reads key_format, the template of the Kafka message key. The columns that it names
 // become the rule's key columns.
-func (r *reader) readKeyFormat(o *object, rule *route.Rule) {
+func (r *reader) readKeyFormat(o *yamlMapping, rule *route.Rule) {
 	t, ok := o.readString("key_format")
 	if !ok {
 		return
@@ -113,7 +114,7 @@ func (r *reader) readKeyFormat(o *object, rule *route.Rule) {
 	if f, both := o.get("key"); both {
 		r.reportProblem(f.key, o.path+" has both key and key_format", "remove the key setting, because key_format already names the key columns")
 	}
-	columns, err := route.KeyColumns(t.value)
+	columns, err := route.ColumnsInKeyTemplate(t.value)
 	if err != nil {
 		r.reportProblem(t.at, fmt.Sprintf("%s.key_format cannot be %s: %v", o.path, t.quoted, err), `write a template with the key columns in braces, such as "products#{id}"`)
 	}
@@ -121,7 +122,7 @@ func (r *reader) readKeyFormat(o *object, rule *route.Rule) {
 }
 
 // readEnum reads one of several words; "" if the key is missing or has a problem.
-func (o *object) readEnum(key string, words ...string) string {
+func (o *yamlMapping) readEnum(key string, words ...string) string {
 	t, ok := o.readString(key)
 	if word := strings.ToLower(t.value); !ok || slices.Contains(words, word) {
 		return word
@@ -133,7 +134,7 @@ func (o *object) readEnum(key string, words ...string) string {
 
 // checkStoreKeyFormats rejects stores of tables with a key_format, because a store uses the message
 // key as the row id.
-func (r *reader) checkStoreKeyFormats(o *object, c *Config) {
+func (r *reader) checkStoreKeyFormats(o *yamlMapping, c *Config) {
 	before := len(r.problems)
 	for _, s := range c.Stores {
 		at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == s.Pipeline })
@@ -156,7 +157,7 @@ func (r *reader) checkStoreKeyFormats(o *object, c *Config) {
 }
 
 // requireURLScheme requires a url key that starts with one of two schemes.
-func (r *reader) requireURLScheme(e *object, example, plain, secure string) {
+func (r *reader) requireURLScheme(e *yamlMapping, example, plain, secure string) {
 	fix := "write the address, such as url: " + example
 	e.requireKey("url", fix)
 	if t, ok := e.readString("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {

@@ -14,7 +14,7 @@ func withRules(rules string) string {
 	return strings.Replace(minimal, "{match: public.products}", rules, 1)
 }
 
-func TestParse_SetsRuleFormats(t *testing.T) {
+func TestParse_SetsMessageFormatsOfTables(t *testing.T) {
 	c := mustParse(t, "registry: {url: 'https://registry/', username: cdc, password: hunter2, ca: ca.pem}\n"+withRules(
 		`{match: public.a, format: protobuf, subject: topic_record}, {match: public.b, format: json}, `+
 			`{match: public.*, format: avro, schema_id: none, key_format: "{table}#{shop}-{id}"}`))
@@ -37,14 +37,14 @@ func TestParse_AvroUnionsRequiresAvro(t *testing.T) {
 	}
 }
 
-func TestParse_FormatRequiresRegistry(t *testing.T) {
+func TestParse_MessageFormatRequiresSchemaRegistry(t *testing.T) {
 	_, err := config.Parse("kafkasync.yaml", []byte(withRules("{match: public.a, format: avro}")), env())
 	if got := fmt.Sprint(err); !strings.Contains(got, "format avro needs a schema registry") {
 		t.Errorf("got %s, want that the registry is missing", got)
 	}
 }
 
-func TestParse_RejectsStoreOfTableWithKeyFormat(t *testing.T) {
+func TestParse_RejectsStoreWhoseTableHasCustomMessageKey(t *testing.T) {
 	const store = "stores: [{name: search, table: public.%s, opensearch: {url: 'http://search', index: products}}]\n"
 	rules := withRules(`{match: public.a, key_format: "a#{id}"}, {match: public.b}`)
 	c := mustParse(t, rules+fmt.Sprintf(store, "a"))

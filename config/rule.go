@@ -49,7 +49,7 @@ func (r *reader) readRules(f field, fix string, pipeline text, systemSchemas []s
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
 	}
-	r.checkRelatedTables(rules, routes.all[first:])
+	r.checkFanOutTables(rules, routes.all[first:])
 	return rules
 }
 
@@ -68,25 +68,25 @@ func (r *reader) readRule(f field, pipeline text, routes *routes) parsedRule {
 		}
 		return one
 	}
-	r.readTouchesSetting(o, &one)
+	r.readFanOutTables(o, &one)
 	if f, ok := o.get("key"); ok {
 		one.rule.Key = r.readColumnNames(f, "list columns that are NOT NULL and unique together, such as [id], or omit key to use the primary key")
 	}
 	if f, ok := o.get("ignore"); ok {
 		one.rule.Ignore = r.readColumnNames(f, "list columns, such as [updated_at]; an update of only these columns publishes no message")
 	}
-	if r.readPublishFalse(o, &one) {
+	if r.readPublishDisabled(o, &one) {
 		return one
 	}
 	if t, ok := o.readString("topic"); ok {
 		one.topic, one.rule.Topic = t, t.value
 	}
-	r.checkTopic(&one)
+	r.checkTopicName(&one)
 	if f, ok := o.get("payload"); ok {
-		one.rule.Payload = r.readPayload(f)
+		one.rule.Payload = r.readPayloadColumns(f)
 	}
-	r.readFormats(o, &one)
-	if o.isAlternativeChosen("truncate", "send", "skip") {
+	r.readKeyAndValueFormats(o, &one)
+	if o.hasNonDefaultValue("truncate", "send", "skip") {
 		one.rule.Truncate = route.SkipTruncate
 	}
 	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+
@@ -95,7 +95,7 @@ func (r *reader) readRule(f field, pipeline text, routes *routes) parsedRule {
 	return one
 }
 
-func (r *reader) readMatchPattern(o *object, one *parsedRule) bool {
+func (r *reader) readMatchPattern(o *yamlMapping, one *parsedRule) bool {
 	o.requireKey("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
 		r.reportProblem(f.errorToken(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
@@ -106,7 +106,7 @@ func (r *reader) readMatchPattern(o *object, one *parsedRule) bool {
 		return false
 	}
 	one.match, one.rule.Match = t, t.value
-	if why := route.ValidMatch(t.value); why != nil {
+	if why := route.ValidateTablePattern(t.value); why != nil {
 		r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s: %v", joinKeyPath(o.path, "match"), t.quoted, why),
 			`write schema.table; * stands for any text, ? for one character; a name with a dot in it needs quotes, as in public."v1.orders"`)
 		return false
@@ -116,7 +116,7 @@ func (r *reader) readMatchPattern(o *object, one *parsedRule) bool {
 
 // readDelayAndTombstones reads the delay and the tombstones, which exclude each other: in a
 // compacted topic, a delay message after a tombstone would bring the deleted row back.
-func (r *reader) readDelayAndTombstones(o *object, one *parsedRule, routes *routes) {
+func (r *reader) readDelayAndTombstones(o *yamlMapping, one *parsedRule, routes *routes) {
 	delay, ok := defaultDelay, true
 	if _, given := o.get("delay"); given {
 		delay, ok = o.readDuration("delay", minDelay, maxDelay,
@@ -155,9 +155,9 @@ const (
 	maxRefresh = 366 * 24 * time.Hour
 )
 
-// readPayload reads a list of columns. An entry is the name of a column, or a map of new names to
-// columns.
-func (r *reader) readPayload(f field) []route.Column {
+// readPayloadColumns reads a list of columns. An entry is the name of a column, or a map of new
+// names to columns.
+func (r *reader) readPayloadColumns(f field) []route.Column {
 	const fix = "list columns, such as [id], or [id, {new_name: column}] to rename a column; or omit payload to use the primary key"
 	entries, _ := r.readList(f, fix)
 	var columns []route.Column
@@ -214,9 +214,9 @@ func (r *reader) readColumnNames(f field, fix string) []string {
 const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
 	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
-// readTouchesSetting reads a rule's touches setting: the related tables whose rows are republished
-// when a row changes. checkRelatedTables validates them once all rules of the pipeline are known.
-func (r *reader) readTouchesSetting(o *object, one *parsedRule) {
+// readFanOutTables reads a rule's touches setting: the related tables whose rows are republished
+// when a row changes. checkFanOutTables validates them once all rules of the pipeline are known.
+func (r *reader) readFanOutTables(o *yamlMapping, one *parsedRule) {
 	f, ok := o.get("touches")
 	if !ok {
 		return
@@ -234,15 +234,15 @@ func (r *reader) readTouchesSetting(o *object, one *parsedRule) {
 		}
 		pairs, _ := r.readMappingEntries(entry)
 		for _, pair := range pairs {
-			one.rule.Touches = append(one.rule.Touches, r.readRelatedTable(pair))
+			one.rule.Touches = append(one.rule.Touches, r.readFanOutTable(pair))
 			one.touches = append(one.touches, pair)
 		}
 	}
 }
 
-// readRelatedTable reads the columns or the condition of one related table under the touches
+// readFanOutTable reads the columns or the condition of one related table under the touches
 // setting.
-func (r *reader) readRelatedTable(f field) route.Touch {
+func (r *reader) readFanOutTable(f field) route.Touch {
 	t := route.Touch{Table: route.TableName(f.key.Value)}
 	columns, ok := r.readMappingEntries(f)
 	if at := slices.IndexFunc(columns, func(c field) bool { return c.key.Value == "changed" }); at >= 0 {
@@ -268,9 +268,9 @@ func (r *reader) readRelatedTable(f field) route.Touch {
 	return t
 }
 
-// readPublishFalse reads publish: false, with which a rule publishes only the related rows that its
-// touches setting names.
-func (r *reader) readPublishFalse(o *object, one *parsedRule) bool {
+// readPublishDisabled reads publish: false, with which a rule publishes only the related rows that
+// its touches setting names.
+func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 	publish, ok := o.readBool("publish")
 	if !ok || publish {
 		return false
@@ -290,12 +290,12 @@ func (r *reader) readPublishFalse(o *object, one *parsedRule) bool {
 	return true
 }
 
-// checkRelatedTables reports entries of a touches setting (related tables whose rows are
+// checkFanOutTables reports entries of a touches setting (related tables whose rows are
 // republished) that do not fit the table rules of their pipeline.
-func (r *reader) checkRelatedTables(rules []route.Rule, all []parsedRule) {
+func (r *reader) checkFanOutTables(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {
-			if what, fix := route.ValidateTouchesEntry(rules, t); what != "" {
+			if what, fix := route.ValidateRelatedRowRule(rules, t); what != "" {
 				r.reportConflict(one.touches[i].key, fmt.Sprintf("%s cannot list this table under touches: %s", one.path, what), fix)
 			}
 		}

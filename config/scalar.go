@@ -36,7 +36,7 @@ func (t text) quotedAddress() string {
 }
 
 // readString reads the text of a key; false if the key is missing or has a problem.
-func (o *object) readString(key string) (text, bool) {
+func (o *yamlMapping) readString(key string) (text, bool) {
 	f, ok := o.get(key)
 	if !ok {
 		return text{}, false
@@ -45,7 +45,7 @@ func (o *object) readString(key string) (text, bool) {
 }
 
 // readStrings stores the values of those keys that are present.
-func (o *object) readStrings(into map[string]*string) {
+func (o *yamlMapping) readStrings(into map[string]*string) {
 	for key, to := range into {
 		if t, ok := o.readString(key); ok {
 			*to = t.value
@@ -109,7 +109,7 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 }
 
 // readPositiveInt reads a whole number of at least 1; alsoMinusOne allows -1.
-func (o *object) readPositiveInt(key string, alsoMinusOne bool) (int, bool) {
+func (o *yamlMapping) readPositiveInt(key string, alsoMinusOne bool) (int, bool) {
 	t, ok := o.readString(key)
 	if !ok {
 		return 0, false
@@ -127,7 +127,7 @@ func (o *object) readPositiveInt(key string, alsoMinusOne bool) (int, bool) {
 }
 
 // readBool reads true or false.
-func (o *object) readBool(key string) (value, ok bool) {
+func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	t, ok := o.readString(key)
 	if !ok {
 		return false, false
@@ -142,9 +142,9 @@ func (o *object) readBool(key string) (value, ok bool) {
 	return false, false
 }
 
-// isAlternativeChosen reads a key with two allowed values: the default, usual, and other. It
+// hasNonDefaultValue reads a key with two allowed values: the default, usual, and other. It
 // reports whether the value is other. Any third value is a config error.
-func (o *object) isAlternativeChosen(key, usual, other string) bool {
+func (o *yamlMapping) hasNonDefaultValue(key, usual, other string) bool {
 	t, ok := o.readString(key)
 	word := strings.ToLower(t.value)
 	if ok && word != usual && word != other {
@@ -155,7 +155,7 @@ func (o *object) isAlternativeChosen(key, usual, other string) bool {
 
 // readDuration reads a duration in whole milliseconds; false if the key is missing or has a
 // problem. 0 is accepted and means off, unless shortest is below a second.
-func (o *object) readDuration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
+func (o *yamlMapping) readDuration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
 	t, ok := o.readString(key)
 	if !ok {
 		return 0, false
@@ -169,7 +169,7 @@ func (o *object) readDuration(key string, shortest, longest time.Duration, fix s
 }
 
 // reportInvalidValue reports an invalid value.
-func (o *object) reportInvalidValue(key string, t text, fix string) {
+func (o *yamlMapping) reportInvalidValue(key string, t text, fix string) {
 	o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.quoted), fix)
 }
 
@@ -201,8 +201,8 @@ var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // index matches a list index in the path of a field.
 var index = regexp.MustCompile(`\[[0-9]+\]`)
 
-// isValueUsed reports whether the running command needs a config value: see LoadPart.
-func (r *reader) isValueUsed(f field) bool {
+// commandUsesField reports whether the running command needs a config value: see LoadPart.
+func (r *reader) commandUsesField(f field) bool {
 	return r.used == nil || r.used(index.ReplaceAllString(f.path, ""))
 }
 
@@ -227,11 +227,11 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 		name, after, closed := strings.Cut(rest[at+2:], "}")
 		var value, what, fix string
 		if closed {
-			value, what, fix = r.dereference(name)
+			value, what, fix = r.resolveEnvOrFileRef(name)
 		} else {
 			what, fix = "a ${ in the value has no closing }", "add the }, or write $${ for a literal ${"
 		}
-		if (what != "" || value == "") && !r.isValueUsed(f) {
+		if (what != "" || value == "") && !r.commandUsesField(f) {
 			r.omitted = true
 			return "", false
 		}
@@ -239,7 +239,7 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 			if strings.HasSuffix(f.path, ".topic") && slices.Contains([]string{"pipeline", "schema", "table"}, name) {
 				fix = fmt.Sprintf("write {%s} without the $; the ${ } syntax is only for environment variables", name)
 			}
-			if secret && !isReference(raw) {
+			if secret && !isEnvOrFileReference(raw) {
 				what = "a ${ } reference in the value cannot be expanded"
 				fix = "check the names inside ${ }, or write $${ for a literal ${"
 			}
@@ -252,9 +252,9 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 	return out.String(), true
 }
 
-// dereference returns the value of one ${NAME} or ${file:PATH} reference, or else what is wrong and
-// a suggested remedy.
-func (r *reader) dereference(name string) (value, what, fix string) {
+// resolveEnvOrFileRef returns the value of one ${NAME} or ${file:PATH} reference, or else what is
+// wrong and a suggested remedy.
+func (r *reader) resolveEnvOrFileRef(name string) (value, what, fix string) {
 	if path, ok := strings.CutPrefix(name, "file:"); ok {
 		value, err := readSecret(path)
 		if err != nil {
@@ -278,7 +278,7 @@ func (r *reader) dereference(name string) (value, what, fix string) {
 func readSecret(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
-		return "", withoutPath(err)
+		return "", unwrapPathError(err)
 	}
 	if !info.Mode().IsRegular() {
 		return "", errors.New("it is not a regular file")
@@ -288,14 +288,14 @@ func readSecret(path string) (string, error) {
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return "", withoutPath(err)
+		return "", unwrapPathError(err)
 	}
 	return strings.TrimSuffix(strings.TrimSuffix(string(data), "\n"), "\r"), nil
 }
 
-// withoutPath returns the cause of an error of package os, without the path, which the problem
+// unwrapPathError returns the cause of an error of package os, without the path, which the problem
 // names already.
-func withoutPath(err error) error {
+func unwrapPathError(err error) error {
 	var wrapped interface{ Unwrap() error }
 	if errors.As(err, &wrapped) {
 		return wrapped.Unwrap()

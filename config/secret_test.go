@@ -73,7 +73,7 @@ func leak(text string) string {
 }
 
 // To YAML these are a tag and an anchor, and the parser takes the following lines for their value.
-func TestProblems_PasswordWithYAMLIndicatorIsReportedAlone(t *testing.T) {
+func TestParse_PasswordStartingWithYAMLSyntaxGivesOneError(t *testing.T) {
 	for _, password := range []string{"!Za1Za2", "!!Za1Za2", "&Za1Za2", "*Za1Za2"} {
 		text := "kafka: {brokers: [k:9092]}\npipelines:\n  - name: shop\n    source:\n      postgres:\n        url: postgres://cdc@db/shop\n        password: " +
 			password + "\n    tables:\n      - match: public.*\n"
@@ -130,7 +130,7 @@ func TestProblems_NeverLeakSecrets(t *testing.T) {
 	}
 }
 
-func TestProblems_NameUnknownURLParameterUnlessSecret(t *testing.T) {
+func TestParse_ErrorNamesUnknownURLParameterUnlessItMayBeSecret(t *testing.T) {
 	for url, named := range map[string]string{
 		"mysql://cdc@db/?tls=required&charset=utf8":    "charset",
 		"mysql://cdc:one@db/?pool=5&timeout=two":       "pool",

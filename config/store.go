@@ -69,7 +69,7 @@ func (s *Store) Files() []string {
 
 // readStores reads the stores. Their problems are kept separate, because a mistake in a store must
 // not keep a node from running its pipelines.
-func (r *reader) readStores(o *object, c *Config) {
+func (r *reader) readStores(o *yamlMapping, c *Config) {
 	before := len(r.problems)
 	defer func() {
 		if found := slices.Clone(r.problems[before:]); len(found) > 0 {
@@ -109,11 +109,11 @@ func (r *reader) readStores(o *object, c *Config) {
 			}
 		}
 		if t, ok := s.readString("query"); ok {
-			one.Query, one.QueryAt = t.value, r.positionOf(t)
+			one.Query, one.QueryAt = t.value, r.filePositionOf(t)
 		}
 		one.PassShare = s.readReconcileShare()
-		r.readTarget(s, &one, c.Embedded)
-		r.readEmbedList(s, &one)
+		r.readStoreTarget(s, &one, c.Embedded)
+		r.readEmbeddingConfigs(s, &one)
 		destinations = append(destinations, one.Target.Destination())
 		if at := slices.Index(destinations, destinations[len(c.Stores)]); at < len(c.Stores) && destinations[at] != "" {
 			r.reportProblem(s.at, fmt.Sprintf("the stores %s and %s write to the "+
@@ -124,7 +124,7 @@ func (r *reader) readStores(o *object, c *Config) {
 }
 
 // readReconcileShare reads reconcile_share.
-func (o *object) readReconcileShare() float64 {
+func (o *yamlMapping) readReconcileShare() float64 {
 	t, ok := o.readString("reconcile_share")
 	share := parsePercentage(t.value)
 	if ok && share == 0 {
@@ -134,7 +134,7 @@ func (o *object) readReconcileShare() float64 {
 }
 
 // readBackgroundShare reads a pipeline's background_share.
-func (o *object) readBackgroundShare() float64 {
+func (o *yamlMapping) readBackgroundShare() float64 {
 	t, ok := o.readString("background_share")
 	if !ok {
 		return 0.01
@@ -156,7 +156,7 @@ func parsePercentage(text string) float64 {
 }
 
 // readStorePipeline returns the pipeline whose table a store follows.
-func (r *reader) readStorePipeline(s *object, c *Config) string {
+func (r *reader) readStorePipeline(s *yamlMapping, c *Config) string {
 	var names []string
 	for _, p := range c.Pipelines {
 		names = append(names, p.Name)
@@ -173,9 +173,9 @@ func (r *reader) readStorePipeline(s *object, c *Config) string {
 	return t.value
 }
 
-// positionOf returns where a scalar begins in the file. A block scalar (| or >) begins on the next
-// line.
-func (r *reader) positionOf(t text) Place {
+// filePositionOf returns where a scalar begins in the file. A block scalar (| or >) begins on the
+// next line.
+func (r *reader) filePositionOf(t text) Place {
 	at := Place{File: r.file, Line: 1, Column: 1}
 	if t.at == nil || t.at.Position == nil {
 		return at
@@ -197,8 +197,8 @@ func (r *reader) positionOf(t text) Place {
 	return at
 }
 
-// readTarget reads the one target of a store.
-func (r *reader) readTarget(s *object, one *Store, embedded bool) {
+// readStoreTarget reads the one target of a store.
+func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 	for _, kind := range targets.All() {
 		f, ok := s.get(kind.Name)
 		if !ok {
@@ -230,7 +230,7 @@ func (r *reader) readTarget(s *object, one *Store, embedded bool) {
 }
 
 // readTargetKey validates one key of a target, and stores its value.
-func (r *reader) readTargetKey(o *object, key targets.Key, into *targets.Config) {
+func (r *reader) readTargetKey(o *yamlMapping, key targets.Key, into *targets.Config) {
 	if key.Required {
 		o.requireKey(key.Name, key.Fix)
 	}

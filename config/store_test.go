@@ -62,7 +62,7 @@ func TestParse_ReconcileShareIsPercentage(t *testing.T) {
 	}
 }
 
-func TestParse_RecordsQueryPosition(t *testing.T) {
+func TestParse_RecordsLineAndColumnOfStoreQuery(t *testing.T) {
 	const store = "  - name: s\n    table: public.products\n    http: {url: http://s}\n    query: "
 	for text, want := range map[string]config.Place{
 		"SELECT 1":                  {File: "f.yaml", Line: 11, Column: 12},
@@ -77,7 +77,7 @@ func TestParse_RecordsQueryPosition(t *testing.T) {
 	}
 }
 
-func TestParse_EmbeddedKafka(t *testing.T) {
+func TestParse_AcceptsEmbeddedKafkaOnlyWithoutCluster(t *testing.T) {
 	file := strings.Replace(oneTable, "{brokers: [127.0.0.1:9092]}", "embedded", 1)
 	const store = "  - {name: s, table: a.b, http: {url: http://s}}\n"
 	cfg, err := config.Parse("f.yaml", []byte(file+store), nil)

@@ -15,15 +15,15 @@ func (one parsedRule) quotedTopic() string {
 	if one.topic.at != nil {
 		return one.topic.quoted
 	}
-	if topic, known := one.firstTopic(); known && one.match.plain && one.pipeline.plain {
+	if topic, known := one.exampleTopic(); known && one.match.plain && one.pipeline.plain {
 		return fmt.Sprintf("%q", topic)
 	}
 	return `"{table}"`
 }
 
-// firstTopic returns a topic name that the rule may produce, and whether the config file alone
+// exampleTopic returns a topic name that the rule may produce, and whether the config file alone
 // determines that name.
-func (one parsedRule) firstTopic() (topic string, known bool) {
+func (one parsedRule) exampleTopic() (topic string, known bool) {
 	if one.badMatch {
 		one.rule.Match = "*.*"
 	}
@@ -31,10 +31,10 @@ func (one parsedRule) firstTopic() (topic string, known bool) {
 	return topic, known && !one.badMatch
 }
 
-// checkTopic reports a topic that cannot exist in Kafka.
-func (r *reader) checkTopic(one *parsedRule) {
+// checkTopicName reports a topic that cannot exist in Kafka.
+func (r *reader) checkTopicName(one *parsedRule) {
 	const fix = "use at most 249 characters from a-z, A-Z, 0-9, ., _ and -, and the placeholders {pipeline}, {schema} and {table}"
-	topic, _ := one.firstTopic()
+	topic, _ := one.exampleTopic()
 	switch {
 	case route.IsValidTopicName(topic):
 	case one.topic.at == nil && strings.Contains(one.rule.Match, "%"):
@@ -48,13 +48,13 @@ func (r *reader) checkTopic(one *parsedRule) {
 	}
 }
 
-// checkTopics reports topics that two tables share by accident. Two tables may
+// checkSharedTopics reports topics that two tables share by accident. Two tables may
 // share a topic only if both rules name it, and never with tombstones: a tombstone
 // for row 42 of one table would remove row 42 of the other.
-func (r *reader) checkTopics(routes *routes) {
+func (r *reader) checkSharedTopics(routes *routes) {
 	first := map[string]parsedRule{}
 	for _, one := range routes.all {
-		topic, known := one.firstTopic()
+		topic, known := one.exampleTopic()
 		if one.rule.Skip || one.rule.Unpublished || !known {
 			continue
 		}
@@ -62,7 +62,7 @@ func (r *reader) checkTopics(routes *routes) {
 		if at == nil {
 			at = one.match.at
 		}
-		if _, _, literal := route.ParseMatch(one.rule.Match); one.rule.Tombstones && !literal {
+		if _, _, literal := route.ParseTablePattern(one.rule.Match); one.rule.Tombstones && !literal {
 			r.reportConflict(at, fmt.Sprintf("%s sends tombstones to %s, but several tables may share that topic", one.path, one.quotedTopic()),
 				"use topic: \"{table}\", or write a separate rule for each table, each with its own topic")
 		}
@@ -80,10 +80,10 @@ func (r *reader) checkTopics(routes *routes) {
 	}
 }
 
-// checkCompaction reports a rule with a delay if kafka.topics.config makes new topics compacted.
-// Truncate messages are incompatible with compaction too, but the first release accepted them and
-// most tables are never truncated, so only 'kafkasync check' reports them.
-func (r *reader) checkCompaction(topics *kafka.Topics, routes *routes) {
+// rejectDelayOnCompactedTopic reports a rule with a delay if kafka.topics.config makes new topics
+// compacted. Truncate messages are incompatible with compaction too, but the first release accepted
+// them and most tables are never truncated, so only 'kafkasync check' reports them.
+func (r *reader) rejectDelayOnCompactedTopic(topics *kafka.Topics, routes *routes) {
 	if !strings.Contains(topics.Config["cleanup.policy"], "compact") {
 		return
 	}
@@ -99,9 +99,9 @@ func (r *reader) checkCompaction(topics *kafka.Topics, routes *routes) {
 // checkRuleReachable reports a rule that is never reached, because an earlier rule matches all of
 // its tables.
 func (r *reader) checkRuleReachable(earlier []parsedRule, one parsedRule) {
-	schema, _, _ := route.ParseMatch(one.rule.Match)
+	schema, _, _ := route.ParseTablePattern(one.rule.Match)
 	for _, before := range earlier {
-		if wide, _, _ := route.ParseMatch(before.rule.Match); wide != schema && slices.Contains(one.rule.Spares, schema) {
+		if wide, _, _ := route.ParseTablePattern(before.rule.Match); wide != schema && slices.Contains(one.rule.Spares, schema) {
 			continue
 		}
 		if !one.badMatch && !before.badMatch && route.PatternIncludes(before.rule.Match, one.rule.Match) {

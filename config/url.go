@@ -133,7 +133,7 @@ func paramAbsentOrOneOf(query url.Values, key string, values ...string) bool {
 // urlHoldsNoSecret reports whether an error message may quote a URL. A URL that does not parse may
 // hold a password anywhere.
 func urlHoldsNoSecret(s string) bool {
-	known := mysqlSettings()
+	known := allowedMySQLURLParams()
 	db, fault := parseMySQLURL(s)
 	if fault != "" {
 		known = []string{"sslmode", "target_session_attrs", "connect_timeout", "application_name", "host", "port", "user", "dbname"}
@@ -164,11 +164,11 @@ func (r *reader) readPostgres(f field, pipeline text) postgres.Config {
 		}
 	}
 	c.Password = p.readPassword(db)
-	c.AWSRegion = p.readDatabaseRegion(db, c.Password)
+	c.AWSRegion = p.readRDSRegion(db, c.Password)
 	c.ReadURL, c.ReadPassword = p.readReplicaURL(db, c.Password, c.AWSRegion, urlForm, parseURL)
 	if t, ok := p.readString("slot"); ok {
 		c.Slot = t.value
-		if !validSlot(t.value) {
+		if !validSlotName(t.value) {
 			r.reportProblem(t.at, t.quoted+" is not a valid replication slot name", "use 1 to 63 characters from a-z, 0-9 and _")
 		}
 	}
@@ -182,7 +182,7 @@ func (r *reader) readPostgres(f field, pipeline text) postgres.Config {
 }
 
 // readPassword reads the password key of a source, and reports a second password in the URL.
-func (o *object) readPassword(db database) string {
+func (o *yamlMapping) readPassword(db database) string {
 	t, ok := o.readString("password")
 	if ok && db.password {
 		o.r.reportProblem(t.at, "the password is set both here and in the URL", "remove the password from the URL")
@@ -193,8 +193,8 @@ func (o *object) readPassword(db database) string {
 const mysqlForm = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas between multiple hosts, and put the password " +
 	"in the separate password key"
 
-// mysqlSettings returns the parameters that a URL may have.
-func mysqlSettings() []string { return []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"} }
+// allowedMySQLURLParams returns the parameters that a URL may have.
+func allowedMySQLURLParams() []string { return []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"} }
 
 // parseMySQLURL parses the URL of a MySQL or MariaDB server. The second result is its problem, or
 // "". The URL may hold a password, so the problem quotes at most the name of a parameter.
@@ -227,11 +227,11 @@ func parseMySQLURL(s string) (database, string) {
 		return db, "has an ssl-cert parameter, which has no effect with tls=disabled"
 	}
 	if name := unknownParameter(s); name != "" {
-		return db, "has the unknown parameter " + name + ": the supported parameters are " + strings.Join(mysqlSettings(), ", ")
+		return db, "has the unknown parameter " + name + ": the supported parameters are " + strings.Join(allowedMySQLURLParams(), ", ")
 	}
 	for name, values := range given {
-		if !slices.Contains(mysqlSettings(), name) {
-			return db, "has an unknown parameter: the supported parameters are " + strings.Join(mysqlSettings(), ", ")
+		if !slices.Contains(allowedMySQLURLParams(), name) {
+			return db, "has an unknown parameter: the supported parameters are " + strings.Join(allowedMySQLURLParams(), ", ")
 		}
 		if len(values) != 1 || values[0] == "" {
 			return db, "has a parameter that is repeated or has no value"
@@ -253,7 +253,7 @@ func unknownParameter(s string) string {
 	}
 	for one := range strings.SplitSeq(query, "&") {
 		name, _, hasValue := strings.Cut(one, "=")
-		if slices.Contains(mysqlSettings(), name) {
+		if slices.Contains(allowedMySQLURLParams(), name) {
 			continue
 		}
 		if hasValue && parameterName.MatchString(name) {
@@ -272,7 +272,7 @@ type mysqlReader struct {
 }
 
 // readMySQL reads the settings of a MySQL or MariaDB source. The name of the key is the flavour.
-func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *claims) {
+func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *usedReplicationIDs) {
 	m := r.readObject(f, "url", "read_url", "password", "server_id", awsRegionKey)
 	c.MySQL = mysql.Config{Flavour: f.key.Value, ServerID: derivedServerID(cluster, c.Name)}
 	m.requireKey("url", mysqlForm)
@@ -285,14 +285,14 @@ func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *claims) 
 		}
 	}
 	c.MySQL.Password = m.readPassword(db)
-	c.MySQL.AWSRegion = m.readDatabaseRegion(db, c.MySQL.Password)
+	c.MySQL.AWSRegion = m.readRDSRegion(db, c.MySQL.Password)
 	c.MySQL.ReadURL, c.MySQL.ReadPassword = m.readReplicaURL(db, c.MySQL.Password, c.MySQL.AWSRegion, mysqlForm, parseMySQLURL)
 	m.readServerID(&c.MySQL.ServerID, taken.nodes)
-	r.claimServerID(f, db, c.MySQL.ServerID, taken)
+	r.reserveMySQLServerID(f, db, c.MySQL.ServerID, taken)
 }
 
 // readServerID reads the server id of the first node; each further node has the next one.
-func (o *object) readServerID(id *uint32, nodes int) {
+func (o *yamlMapping) readServerID(id *uint32, nodes int) {
 	t, ok := o.readString("server_id")
 	if !ok {
 		return
@@ -308,9 +308,9 @@ func (o *object) readServerID(id *uint32, nodes int) {
 	*id = uint32(n)
 }
 
-// claimServerID reports two pipelines that read a server with the same id: the server would close
-// the connection of one when the other connects.
-func (r *reader) claimServerID(f field, db database, first uint32, taken *claims) {
+// reserveMySQLServerID reports two pipelines that read a server with the same id: the server would
+// close the connection of one when the other connects.
+func (r *reader) reserveMySQLServerID(f field, db database, first uint32, taken *usedReplicationIDs) {
 	one := mysqlReader{first: first}
 	for host := range strings.SplitSeq(strings.ToLower(db.hosts), ",") {
 		if host != "" {

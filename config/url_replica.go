@@ -10,7 +10,7 @@ import (
 // readReplicaURL reads the URL of a source's read replica, and returns it with its password. The
 // replica inherits the password and the parameters of the primary, so it never gets weaker TLS by
 // omission. password is the value of the source's password key.
-func (o *object) readReplicaURL(primary database, password, region, form string, parse func(string) (database, string)) (readURL, readPassword string) {
+func (o *yamlMapping) readReplicaURL(primary database, password, region, form string, parse func(string) (database, string)) (readURL, readPassword string) {
 	t, ok := o.readString("read_url")
 	if !ok {
 		return "", ""

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 )
 
-func TestParse_ReadURLInheritsPasswordAndParameters(t *testing.T) {
+func TestParse_ReplicaURLInheritsPrimaryPasswordAndParameters(t *testing.T) {
 	for source, want := range map[string]string{
 		"postgres: {url: 'postgres://cdc@db/shop', password: Za1}": " ",
 		"postgres: {url: 'postgres://cdc@db/shop?sslmode=verify-full&options=-c%20a&target_session_attrs=primary', password: Za1, " +
@@ -26,7 +26,7 @@ func TestParse_ReadURLInheritsPasswordAndParameters(t *testing.T) {
 	}
 }
 
-func TestParse_InvalidReadURLShowsNoPassword(t *testing.T) {
+func TestParse_InvalidReplicaURLErrorHidesPassword(t *testing.T) {
 	for source, want := range map[string]string{
 		"postgres: {url: 'postgres://cdc@db/shop', read_url: 'postgres://cdc:Za1@r/'}":               "names no database",
 		"mysql: {url: 'mysql://cdc@db/', read_url: 'postgres://cdc:Za1@r/shop'}":                     "a different type of database",

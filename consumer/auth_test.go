@@ -70,7 +70,7 @@ func TestAuthentication_FailureIsNotReportedAsOutage(t *testing.T) {
 
 // Every client of the package must get tokens: the member, the admin clients, the observer and the
 // producer.
-func TestToken_AuthenticatesEveryClient(t *testing.T) {
+func TestOAuthToken_AuthenticatesEveryKafkaClient(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "dead"))
 	if err != nil {
 		t.Fatal(err)

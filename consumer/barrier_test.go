@@ -93,7 +93,7 @@ func TestBarrier_WaitsOnlyForNamedConsumerAndExistingMessages(t *testing.T) {
 }
 
 // The barrier keeps waiting when a process handles some of the messages and exits.
-func TestBarrier_OutlivesConsumerProcess(t *testing.T) {
+func TestBarrier_KeepsWaitingWhenConsumerProcessExits(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	cfg := s.config()

@@ -14,13 +14,13 @@ import (
 type batch struct {
 	todo   []kafkasync.Message // deduplicated by row, in order
 	broken []undecodable
-	marks  map[int64]mark // failures marked with Failed, by offset
-	next   int64          // offset after the last record and any transaction markers that follow it
+	marks  map[int64]messageFailure // failures marked with Failed, by offset
+	next   int64                    // offset after the last record and any transaction markers that follow it
 }
 
-// mark records how often the handler has reported a message as failed (see Failed), and the last
-// error.
-type mark struct {
+// messageFailure records how often the handler has reported a message as failed (see Failed), and
+// the last error.
+type messageFailure struct {
 	times int
 	err   error
 }
@@ -49,8 +49,8 @@ func (b *batch) add(d *decoder, r *group.Record) {
 	}
 }
 
-// doneOffset returns the offset before which all messages are done.
-func (b *batch) doneOffset() int64 {
+// firstUnfinishedOffset returns the offset before which all messages are done.
+func (b *batch) firstUnfinishedOffset() int64 {
 	done := b.next
 	if len(b.todo) > 0 {
 		done = b.todo[0].Offset
@@ -77,7 +77,7 @@ func Version(m *kafkasync.Message) int64 {
 // position and inherits the highest Sweep (the end-of-backfill marker). Tombstones and truncates
 // are kept, and nothing collapses across a truncate. The result reuses the backing array of
 // messages.
-func deduplicateByRow(rows *group.Rows, messages []kafkasync.Message) []kafkasync.Message {
+func deduplicateByRow(rows *group.MessageIndexByRow, messages []kafkasync.Message) []kafkasync.Message {
 	rows.Reset()
 	folded := false
 	for i := range messages {

@@ -85,7 +85,7 @@ func New(cfg Config) (*Consumer, error) {
 	if len(cfg.Brokers) == 0 {
 		return nil, errors.New(`consumer: Brokers is empty: set it to broker addresses such as "kafka1:9092"`)
 	}
-	return newOn(cfg, &kafka{cfg}), nil
+	return newWithBroker(cfg, &kafka{cfg}), nil
 }
 
 // NewOn is New with a broker other than Kafka, for package consumertest and the tests of this
@@ -95,10 +95,10 @@ func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	return newOn(cfg, b), nil
+	return newWithBroker(cfg, b), nil
 }
 
-func newOn(cfg Config, b broker.Broker) *Consumer {
+func newWithBroker(cfg Config, b broker.Broker) *Consumer {
 	return &Consumer{
 		cfg: cfg, broker: b, log: cfg.Logger.With("consumer", cfg.Name), status: newStatus(),
 		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{}, lastRead: map[rdkafka.PartitionKey]lastRead{}, running: newHandlers(),
@@ -186,7 +186,7 @@ func (c *Consumer) runMembership(ctx context.Context, h Handler) error {
 			c.missing[topic] = true
 		}
 	}
-	m := newMember(c, joined, h)
+	m := newGroupMember(c, joined, h)
 	m.files, m.worker.letters = files, letters
 	defer m.leaveGroup(ctx)
 	return m.run(ctx)

@@ -73,10 +73,10 @@ func collectFailures(err error, found map[int64]*failure) bool {
 	}
 }
 
-// keepFailed removes all messages from the batch except those that err marks as failed, and counts
-// their failures. If err contains anything but such marks, all messages stay. It returns the error
-// to report.
-func (b *batch) keepFailed(err error) error {
+// keepOnlyFailedMessages removes all messages from the batch except those that err marks as failed,
+// and counts their failures. If err contains anything but such marks, all messages stay. It returns
+// the error to report.
+func (b *batch) keepOnlyFailedMessages(err error) error {
 	failures := failedMessages(err)
 	if failures == nil {
 		return err
@@ -91,10 +91,10 @@ func (b *batch) keepFailed(err error) error {
 		return fmt.Errorf("retrying the whole batch, because the handler called consumer.Failed for a message outside the batch: %w", err)
 	}
 	if b.marks == nil {
-		b.marks = map[int64]mark{}
+		b.marks = map[int64]messageFailure{}
 	}
 	for _, m := range failed {
-		b.marks[m.Offset] = mark{b.marks[m.Offset].times + 1, failures[m.Offset].err}
+		b.marks[m.Offset] = messageFailure{b.marks[m.Offset].times + 1, failures[m.Offset].err}
 	}
 	b.todo = failed
 	return err

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestFailedMessages_AcceptsOnlyErrorsFromFailed(t *testing.T) {
+func TestFailedMessages_ReturnsNilUnlessAllErrorsArePerMessage(t *testing.T) {
 	msgs := []kafkasync.Message{{Topic: "a", Offset: 3}, {Topic: "a", Offset: 4}, {Topic: "a", Offset: 5}}
 	other := errors.New("the index is away")
 	tests := []struct {
@@ -28,7 +28,7 @@ func TestFailedMessages_AcceptsOnlyErrorsFromFailed(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			b := batch{todo: append([]kafkasync.Message{}, msgs...), next: 6}
-			if err := b.keepFailed(tt.err); !errors.Is(err, tt.err) {
+			if err := b.keepOnlyFailedMessages(tt.err); !errors.Is(err, tt.err) {
 				t.Errorf("got %v, want what was wrong", err)
 			}
 			var left []int64
@@ -38,8 +38,8 @@ func TestFailedMessages_AcceptsOnlyErrorsFromFailed(t *testing.T) {
 			if fmt.Sprint(left) != fmt.Sprint(tt.left) {
 				t.Errorf("got offsets %v left, want %v", left, tt.left)
 			}
-			if b.doneOffset() != tt.left[0] {
-				t.Errorf("got offset %d done, want %d", b.doneOffset(), tt.left[0])
+			if b.firstUnfinishedOffset() != tt.left[0] {
+				t.Errorf("got offset %d done, want %d", b.firstUnfinishedOffset(), tt.left[0])
 			}
 		})
 	}

@@ -198,7 +198,7 @@ func ask(url string, question, answer any) error {
 
 // A process loads a row and is frozen for longer than its session. When it wakes up, another
 // process has stored a newer row.
-func TestVersion_ProtectsStoreFromFrozenProcess(t *testing.T) {
+func TestVersion_PreventsStaleWriteByPausedProcess(t *testing.T) {
 	tests := []struct {
 		name string
 		next func(s *kafkaFixture, first kafkasync.Message) kafkasync.Message

@@ -25,7 +25,7 @@ import (
 // tag that names it. A tombstone has only a key: its parts are read in the order of the fields. The
 // key of an Avro or Protobuf message is read the same way, so ID needs no schema registry.
 func ID[T comparable](m *kafkasync.Message) (T, error) {
-	plan, err := idPlanFor[T]()
+	plan, err := idDecoderFor[T]()
 	if err != nil {
 		var none T
 		return none, err
@@ -36,7 +36,7 @@ func ID[T comparable](m *kafkasync.Message) (T, error) {
 // IDs returns the ids of a batch, deduplicated and in order. T is as for ID. A truncate has no id
 // and is an error: check Op first.
 func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
-	plan, err := idPlanFor[T]()
+	plan, err := idDecoderFor[T]()
 	if err != nil {
 		return nil, err
 	}
@@ -71,13 +71,13 @@ func readColumn(into reflect.Value, c column) error {
 	if string(c.raw) == "null" {
 		return fmt.Errorf("column %s is null", c.name)
 	}
-	if err := readText(into, c.raw); err != nil {
+	if err := parseColumnValue(into, c.raw); err != nil {
 		return fmt.Errorf("column %s is %.200s, which is not a valid %s: %w", c.name, c.raw, into.Type(), err)
 	}
 	return nil
 }
 
-func readText(into reflect.Value, raw json.RawMessage) error {
+func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 	s := unquotedText(raw)
 	if u, ok := into.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		return u.UnmarshalText([]byte(s))
@@ -91,7 +91,7 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 		into.SetString(s)
 		return nil
 	case reflect.Bool:
-		return readBool(into, s, quoted)
+		return readBoolColumn(into, s, quoted)
 	case reflect.Float32, reflect.Float64:
 		f, err := strconv.ParseFloat(s, into.Type().Bits())
 		if err == nil && f != f {
@@ -100,7 +100,7 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 		into.SetFloat(f)
 		return unwrapNumError(err)
 	case reflect.Array:
-		return readBytes(into, s)
+		return readHexColumn(into, s)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		n, err := strconv.ParseUint(s, 10, into.Type().Bits()) // quoted with `bigint: string`
 		into.SetUint(n)
@@ -121,7 +121,7 @@ func unwrapNumError(err error) error {
 	return err
 }
 
-func readBool(into reflect.Value, s string, quoted bool) error {
+func readBoolColumn(into reflect.Value, s string, quoted bool) error {
 	if quoted || s != "true" && s != "false" {
 		return errors.New("expected true or false")
 	}
@@ -129,8 +129,8 @@ func readBool(into reflect.Value, s string, quoted bool) error {
 	return nil
 }
 
-// readBytes parses hexadecimal digits; a UUID may have dashes.
-func readBytes(into reflect.Value, s string) error {
+// readHexColumn parses hexadecimal digits; a UUID may have dashes.
+func readHexColumn(into reflect.Value, s string) error {
 	const uuid = 16
 	if into.Len() == uuid && len(s) == 2*uuid+4 {
 		s = strings.ReplaceAll(s, "-", "")
@@ -146,8 +146,8 @@ func readBytes(into reflect.Value, s string) error {
 	return nil
 }
 
-// idPlan describes how to read ids of one type.
-type idPlan struct {
+// idDecoder describes how to read ids of one type.
+type idDecoder struct {
 	of     reflect.Type
 	fields []idField // of a composite id; empty if the id is one column
 }
@@ -157,9 +157,9 @@ type idField struct {
 	at     int // index of the struct's field
 }
 
-// idPlanFor returns the plan for T, or an error if T cannot be the type of an id.
-func idPlanFor[T comparable]() (*idPlan, error) {
-	p := &idPlan{of: reflect.TypeFor[T]()}
+// idDecoderFor returns the plan for T, or an error if T cannot be the type of an id.
+func idDecoderFor[T comparable]() (*idDecoder, error) {
+	p := &idDecoder{of: reflect.TypeFor[T]()}
 	if isColumnType(p.of) {
 		return p, nil
 	}
@@ -206,15 +206,15 @@ func isColumnType(t reflect.Type) bool {
 }
 
 // readID reads the id of a message; T is the plan's type.
-func readID[T comparable](p *idPlan, m *kafkasync.Message) (id T, err error) {
+func readID[T comparable](p *idDecoder, m *kafkasync.Message) (id T, err error) {
 	if m.Op == kafkasync.Truncated {
 		return id, fmt.Errorf("the message has no row id, because it reports a TRUNCATE of table %s", m.Table)
 	}
 	value := reflect.ValueOf(&id).Elem()
 	if payload := jsonPayload(m.Value); payload == nil {
-		err = p.fromKey(value, m.Key)
+		err = p.decodeFromKey(value, m.Key)
 	} else {
-		err = p.fromPayload(value, m.Key, payload)
+		err = p.decodeFromPayload(value, m.Key, payload)
 	}
 	if err != nil {
 		return id, fmt.Errorf("reading the message's id: %w", err)
@@ -242,7 +242,7 @@ func jsonPayload(value []byte) []byte {
 	return nil
 }
 
-func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
+func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) error {
 	columns, err := parseColumns(payload)
 	if err != nil {
 		return fmt.Errorf("the payload %.200q is not a JSON object: %w", payload, err)
@@ -287,8 +287,8 @@ func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
 	return nil
 }
 
-// fromKey reads the id of a message that has no JSON payload.
-func (p *idPlan) fromKey(into reflect.Value, key []byte) error {
+// decodeFromKey reads the id of a message that has no JSON payload.
+func (p *idDecoder) decodeFromKey(into reflect.Value, key []byte) error {
 	if len(p.fields) == 0 {
 		quoted, err := json.Marshal(string(key))
 		if err != nil {

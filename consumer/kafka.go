@@ -51,7 +51,7 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 			missing = append(missing, topic)
 		}
 	}
-	member, err := k.cfg.join(admin, max(1, len(found)))
+	member, err := k.cfg.newKafkaGroupClient(admin, max(1, len(found)))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -75,7 +75,7 @@ func (k *kafka) diagnoseTimeout(ctx context.Context, err error) error {
 
 func (c Config) openAdmin() (group.Admin, error) {
 	if c.pool != nil {
-		return c.poolAdmin(), nil
+		return c.pooledAdminClient(), nil
 	}
 	admin, err := rdkafka.NewAdmin("kafkasync-consumer", c.Brokers, c.Kafka, c.Token)
 	if err != nil {
@@ -84,12 +84,12 @@ func (c Config) openAdmin() (group.Admin, error) {
 	return admin, nil
 }
 
-func (c Config) poolAdmin() *group.PoolAdmin {
+func (c Config) pooledAdminClient() *group.PoolAdmin {
 	return c.pool.Admin(c.Brokers, c.Name, c.consumerSettings(1))
 }
 
-// join creates a group member sized for this many partitions.
-func (c Config) join(admin group.Admin, partitions int) (*group.Kafka, error) {
+// newKafkaGroupClient creates a group member sized for this many partitions.
+func (c Config) newKafkaGroupClient(admin group.Admin, partitions int) (*group.Kafka, error) {
 	joined, err := group.Join(admin, c.Brokers, c.Name, partitions, c.consumerSettings(partitions), c.Logger)
 	if err != nil {
 		return nil, c.badPropertiesFault(err)

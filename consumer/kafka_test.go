@@ -256,7 +256,7 @@ func (s *kafkaFixture) generation(t testing.TB) int32 {
 	return 0
 }
 
-func TestDrain_TimesOut(t *testing.T) {
+func TestShutdown_FailsIfHandlerExceedsDrainTimeout(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 1)
 	cfg := s.config()

@@ -53,12 +53,12 @@ const (
 
 // fetchGroupOffsets returns the group's offsets for every partition of c.Topics, including
 // leaderless ones, and the client that fetched them. The caller closes the client.
-func (c Config) fetchGroupOffsets(ctx context.Context) (*observer, []rdkafka.PartitionOffsets, error) {
+func (c Config) fetchGroupOffsets(ctx context.Context) (*offsetClient, []rdkafka.PartitionOffsets, error) {
 	c = c.withDefaults()
 	if err := errors.Join(c.validate(), c.requireBrokers()); err != nil {
 		return nil, nil, err
 	}
-	o, err := c.newObserver()
+	o, err := c.newOffsetClient()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -152,7 +152,7 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 }
 
 // offsetsForReset returns the offsets to commit so that the partitions resume at to.
-func (o *observer) offsetsForReset(ctx context.Context, found []rdkafka.PartitionOffsets, to Start, now time.Time) ([]rdkafka.Position, error) {
+func (o *offsetClient) offsetsForReset(ctx context.Context, found []rdkafka.PartitionOffsets, to Start, now time.Time) ([]rdkafka.Position, error) {
 	counts := map[string]int64{}
 	for i := range found {
 		counts[found[i].Topic]++
@@ -191,7 +191,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 	if err := errors.Join(cfg.validate(), cfg.requireBrokers()); err != nil {
 		return err
 	}
-	o, err := cfg.newObserver()
+	o, err := cfg.newOffsetClient()
 	if err != nil {
 		return err
 	}
@@ -233,25 +233,25 @@ func (c Config) requireBrokers() error {
 	return nil
 }
 
-// observer reads and sets a group's offsets without joining the group.
-type observer struct {
+// offsetClient reads and sets a group's offsets without joining the group.
+type offsetClient struct {
 	*rdkafka.Offsets
 
 	cfg    Config
 	client *group.Kafka // nil with a pool
 }
 
-// newObserver returns a client for the offsets of the group c.Name.
-func (c Config) newObserver() (*observer, error) {
+// newOffsetClient returns a client for the offsets of the group c.Name.
+func (c Config) newOffsetClient() (*offsetClient, error) {
 	if c.pool != nil {
-		admin := c.poolAdmin()
-		return &observer{Offsets: &rdkafka.Offsets{Admin: admin, Consumer: admin}, cfg: c}, nil
+		admin := c.pooledAdminClient()
+		return &offsetClient{Offsets: &rdkafka.Offsets{Admin: admin, Consumer: admin}, cfg: c}, nil
 	}
 	client, err := c.openClient()
 	if err != nil {
 		return nil, err
 	}
-	return &observer{Offsets: client.Offsets, cfg: c, client: client}, nil
+	return &offsetClient{Offsets: client.Offsets, cfg: c, client: client}, nil
 }
 
 // openClient opens a consumer for the group c.Name that does not join the group.
@@ -261,10 +261,10 @@ func (c Config) openClient() (*group.Kafka, error) {
 		return nil, err
 	}
 	c.Instance = "" // the instance ID belongs to a real member
-	return c.join(admin, 1)
+	return c.newKafkaGroupClient(admin, 1)
 }
 
-func (o *observer) Close() {
+func (o *offsetClient) Close() {
 	if o.client != nil {
 		o.client.Close()
 	}
@@ -272,15 +272,15 @@ func (o *observer) Close() {
 
 // commit commits offsets from outside the group, which a broker accepts only while the group has no
 // members.
-func (o *observer) commit(ctx context.Context, positions []rdkafka.Position) error {
+func (o *offsetClient) commit(ctx context.Context, positions []rdkafka.Position) error {
 	if o.client == nil {
-		return o.cfg.poolAdmin().Commit(ctx, positions)
+		return o.cfg.pooledAdminClient().Commit(ctx, positions)
 	}
 	return o.client.Commit(positions, true)
 }
 
 // diagnoseTimeout returns the brokers' authentication or TLS error, or err if they report none.
-func (o *observer) diagnoseTimeout(ctx context.Context, err error) error {
+func (o *offsetClient) diagnoseTimeout(ctx context.Context, err error) error {
 	if o.client == nil {
 		return (&kafka{o.cfg}).diagnoseTimeout(ctx, err)
 	}
@@ -295,7 +295,7 @@ func awaitAuthError(ctx context.Context, client *group.Kafka, err error) error {
 	for until := time.Now().Add(authTimeout); ctx.Err() == nil && time.Now().Before(until); {
 		event, _ := client.Poll(barrierEvery)
 		if kafkaErr, ok := event.(error); ok && isAuthOrTLSError(kafkaErr) {
-			return &rejoin{kafkaErr} // retriable: the brokers' settings may be about to change
+			return &rejoinError{kafkaErr} // retriable: the brokers' settings may be about to change
 		}
 	}
 	return err
@@ -303,7 +303,7 @@ func awaitAuthError(ctx context.Context, client *group.Kafka, err error) error {
 
 // fetchOffsets returns the offsets of all partitions of topics. It retries transient errors until
 // ctx ends, because Kafka briefly cannot answer for a new group or while a broker restarts.
-func (o *observer) fetchOffsets(ctx context.Context, topics []string) ([]rdkafka.PartitionOffsets, error) {
+func (o *offsetClient) fetchOffsets(ctx context.Context, topics []string) ([]rdkafka.PartitionOffsets, error) {
 	for {
 		found, err := o.FetchOffsets(ctx, topics)
 		if err == nil || !rdkafka.IsTransient(err) {

@@ -25,10 +25,10 @@ const (
 	idleEvery = time.Second
 )
 
-// member is one session in the consumer group. A single goroutine owns it and polls, checks idle
-// partitions for records, and commits. Each partition with records gets a worker goroutine, which
-// calls the handler.
-type member struct {
+// groupMember is one session in the consumer group. A single goroutine owns it and polls, checks
+// idle partitions for records, and commits. Each partition with records gets a worker goroutine,
+// which calls the handler.
+type groupMember struct {
 	cfg    *Config
 	log    *slog.Logger
 	status *status
@@ -48,15 +48,15 @@ type member struct {
 	buffers *sync.Pool // of *rdkafka.Records, for nextBatch
 
 	pollInterval time.Duration
-	polls        chan offsetPoll                   // the results of runPolls
+	polls        chan offsetPoll                   // the results of pollOffsetsPeriodically
 	lastRead     map[rdkafka.PartitionKey]lastRead // see Consumer
 	missing      map[string]bool                   // see Consumer
 	// When handleError last warned of each kind of Fault.
 	warned map[string]time.Time
 }
 
-func newMember(c *Consumer, joined group.Client, h Handler) *member {
-	m := &member{
+func newGroupMember(c *Consumer, joined group.Client, h Handler) *groupMember {
+	m := &groupMember{
 		cfg: &c.cfg, log: c.log, status: c.status, group: joined, handlers: c.running,
 		pollInterval: c.pollInterval, polls: make(chan offsetPoll, 1), lastRead: c.lastRead, missing: c.missing, warned: map[string]time.Time{},
 	}
@@ -64,15 +64,15 @@ func newMember(c *Consumer, joined group.Client, h Handler) *member {
 		m.buffers = &c.cfg.pool.Buffers
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
-		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopWorker, Drop: m.dropPartition, Divide: m.divideMemory,
+		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopWorker, Drop: m.dropPartition, Divide: m.divideMemoryAmongPartitions,
 		Explain: m.explainMembershipError, Show: c.status.setError, Grace: c.cfg.Drain, Every: commitEvery, Surveys: 3,
 	}, c.lastKnown, c.log)
-	m.worker = &worker{cfg: m.cfg, handler: h, status: c.status, ended: m.ended, over: m.over, wake: m.wake}
+	m.worker = &worker{cfg: m.cfg, handler: h, status: c.status, ended: m.ended, over: m.over, wake: m.interruptPoll}
 	return m
 }
 
-// wake makes the current Poll return. Any goroutine may call it.
-func (m *member) wake() {
+// interruptPoll makes the current Poll return. Any goroutine may call it.
+func (m *groupMember) interruptPoll() {
 	m.wakeMu.Lock()
 	defer m.wakeMu.Unlock()
 	if !m.groupClosed {
@@ -88,7 +88,7 @@ type recordWaker interface {
 var _ recordWaker = (*group.Kafka)(nil)
 
 // run joins the group and calls workAndPollOnce until ctx ends or an error occurs.
-func (m *member) run(ctx context.Context) error {
+func (m *groupMember) run(ctx context.Context) error {
 	m.idleWait = checkInterval
 	// If the client cannot wake Poll when records arrive, idle partitions are checked every
 	// checkInterval instead.
@@ -98,23 +98,24 @@ func (m *member) run(ctx context.Context) error {
 	if err := m.group.Subscribe(m.cfg.Topics); err != nil {
 		return fmt.Errorf("subscribing to topics: %w", m.cfg.explainKafkaError(err))
 	}
-	stop := context.AfterFunc(ctx, m.wake)
+	stop := context.AfterFunc(ctx, m.interruptPoll)
 	defer stop()
 	polling, end := context.WithCancel(ctx)
 	var poller sync.WaitGroup
-	poller.Go(func() { m.runPolls(polling) })
+	poller.Go(func() { m.pollOffsetsPeriodically(polling) })
 	defer poller.Wait() // before the group is closed
 	defer end()
 	for ctx.Err() == nil {
-		if err := m.step(ctx); err != nil {
+		if err := m.workAndPollOnce(ctx); err != nil {
 			return err
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// step does the work that is due, then waits for the next event of the group and handles it.
-func (m *member) step(ctx context.Context) error {
+// workAndPollOnce does the work that is due, then waits for the next event of the group and handles
+// it.
+func (m *groupMember) workAndPollOnce(ctx context.Context) error {
 	if err := m.handlePendingResults(ctx); err != nil {
 		return err
 	}
@@ -125,7 +126,7 @@ func (m *member) step(ctx context.Context) error {
 	if err := m.Commit(false); err != nil {
 		return err
 	}
-	kafkaErr, err := m.AdvanceAndPoll(ctx, limit)
+	kafkaErr, err := m.ApplyRebalanceAndPoll(ctx, limit)
 	if err != nil || kafkaErr == nil {
 		return err
 	}
@@ -134,7 +135,7 @@ func (m *member) step(ctx context.Context) error {
 
 // handlePendingResults processes the workers that have exited, and the result of the last offset
 // poll.
-func (m *member) handlePendingResults(ctx context.Context) error {
+func (m *groupMember) handlePendingResults(ctx context.Context) error {
 	for {
 		select {
 		case p := <-m.ended:
@@ -142,7 +143,7 @@ func (m *member) handlePendingResults(ctx context.Context) error {
 				return err
 			}
 		case s := <-m.polls:
-			if err := m.handlePoll(s); err != nil {
+			if err := m.handleOffsetPoll(s); err != nil {
 				return err
 			}
 		default:
@@ -152,12 +153,12 @@ func (m *member) handlePendingResults(ctx context.Context) error {
 }
 
 // handleWorkerExit records that a partition's worker has exited. It returns OnGap's error, if any.
-func (m *member) handleWorkerExit(ctx context.Context, p *partition) error {
+func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error {
 	p.busy = false
 	p.cancel(nil)
 	if m.lingering[p.PartitionKey] == p {
 		delete(m.lingering, p.PartitionKey)
-		m.status.clearStuck(p.PartitionKey)
+		m.status.clearStuckHandler(p.PartitionKey)
 		return nil
 	}
 	if p.gap == nil {
@@ -168,8 +169,8 @@ func (m *member) handleWorkerExit(ctx context.Context, p *partition) error {
 
 // startWorkers starts a worker for each idle partition that has records, and restarts the
 // partitions whose offset is no longer valid. It returns how long Poll may wait.
-func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
-	limit := wait.Aligned(idleEvery)
+func (m *groupMember) startWorkers(ctx context.Context) (time.Duration, error) {
+	limit := wait.ClockAlignedPause(idleEvery)
 	var gone []rdkafka.Position
 	for at, p := range m.Partitions {
 		if p.busy || p.stopping || m.lingering[at] != nil {
@@ -208,7 +209,7 @@ const fetchErrorTTL = 5 * time.Second
 
 // showFetchError reports a partition's fetch error in the status and the log. The other partitions
 // continue.
-func (m *member) showFetchError(ctx context.Context, p *partition, took bool) {
+func (m *groupMember) showFetchError(ctx context.Context, p *partition, took bool) {
 	err := p.takeFetchError()
 	switch {
 	case err != nil && !took:
@@ -230,9 +231,9 @@ func (m *member) showFetchError(ctx context.Context, p *partition, took bool) {
 // commit with Config.Instance but without the member ID, which it has discarded. The brokers reject
 // that like a second process with the same Instance. There is no such process, so the member
 // rejoins.
-func (m *member) explainMembershipError(err error) error {
+func (m *groupMember) explainMembershipError(err error) error {
 	if m.Lost && isInstanceTaken(err) {
-		return &rejoin{fmt.Errorf("the session of instance %s in consumer group %s expired while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
+		return &rejoinError{fmt.Errorf("the session of instance %s in consumer group %s expired while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
 	}
 	return m.cfg.explainKafkaError(err)
 }
@@ -241,7 +242,7 @@ func (m *member) explainMembershipError(err error) error {
 const warnEvery = 5 * time.Minute
 
 // handleError handles an error event from Kafka.
-func (m *member) handleError(ctx context.Context, kafkaErr error) error {
+func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
 	if isInstanceTaken(kafkaErr) {
 		return m.explainMembershipError(kafkaErr)
 	}
@@ -253,19 +254,19 @@ func (m *member) handleError(ctx context.Context, kafkaErr error) error {
 	m.log.Log(ctx, level, "Kafka reported an error", "err", err)
 	m.status.setError(err)
 	if renewed := m.files.RestartErrorIfChanged(err); renewed != nil {
-		return &rejoin{renewed}
+		return &rejoinError{renewed}
 	}
 	return nil
 }
 
 // openPartition starts reading a partition.
-func (m *member) openPartition(p *partition, feed group.Feed) {
+func (m *groupMember) openPartition(p *partition, feed group.Feed) {
 	p.feed = feed // it has no worker yet
-	m.status.add(p, m.lingering[p.PartitionKey] != nil)
+	m.status.addPartition(p, m.lingering[p.PartitionKey] != nil)
 }
 
 // offsetsToCommit returns the offsets to commit. See group.Work.
-func (m *member) offsetsToCommit(partitions []*partition) []rdkafka.Position {
+func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Position {
 	positions := make([]rdkafka.Position, len(partitions))
 	for i, p := range partitions {
 		positions[i] = p.offsetToCommit()
@@ -276,21 +277,22 @@ func (m *member) offsetsToCommit(partitions []*partition) []rdkafka.Position {
 // dropPartition forgets a partition and closes its feed of records. If the handler is still
 // running, it is canceled and the partition stays in the map lingering, so that a reassignment
 // waits for that handler to return.
-func (m *member) dropPartition(p *partition) {
+func (m *groupMember) dropPartition(p *partition) {
 	if p.busy {
 		p.cancel(ErrRevoked)
 		m.lingering[p.PartitionKey] = p
 	}
 	p.close()
 	if p.gap == nil { // with a gap, nothing was read
-		m.lastRead[p.PartitionKey] = p.lastRead()
+		m.lastRead[p.PartitionKey] = p.readProgress()
 	}
-	m.status.remove(p)
+	m.status.removePartition(p)
 }
 
-// divideMemory splits Config.Memory among the partitions. An eighth is for the bytes of batches, an
-// eighth for per-message overhead (sizeOfMessage), and the rest for prefetched records.
-func (m *member) divideMemory() {
+// divideMemoryAmongPartitions splits Config.Memory among the partitions. An eighth is for the bytes
+// of batches, an eighth for per-message overhead (sizeOfMessage), and the rest for prefetched
+// records.
+func (m *groupMember) divideMemoryAmongPartitions() {
 	share := max(m.cfg.Memory/8/max(1, len(m.Partitions)), minBatch)
 	for _, p := range m.Partitions {
 		p.setBatchLimits(min(m.cfg.BatchSize, max(1, share/sizeOfMessage)), min(share, maxBatch))
@@ -298,7 +300,7 @@ func (m *member) divideMemory() {
 }
 
 // leaveGroup waits up to Config.Drain for the handlers, commits the offsets and leaves the group.
-func (m *member) leaveGroup(ctx context.Context) {
+func (m *groupMember) leaveGroup(ctx context.Context) {
 	partitions := slices.Collect(maps.Values(m.Partitions))
 	for _, p := range partitions {
 		p.stopWorker()
@@ -316,7 +318,7 @@ func (m *member) leaveGroup(ctx context.Context) {
 
 // awaitHandlers waits up to Config.Drain for the partitions' handlers to return. It keeps polling,
 // so that the process stays in the group.
-func (m *member) awaitHandlers(ctx context.Context, partitions []*partition) {
+func (m *groupMember) awaitHandlers(ctx context.Context, partitions []*partition) {
 	for until := time.Now().Add(m.cfg.Drain); time.Now().Before(until); {
 		if !slices.ContainsFunc(partitions, func(p *partition) bool { return p.busy }) {
 			return
@@ -344,15 +346,15 @@ func (m *member) awaitHandlers(ctx context.Context, partitions []*partition) {
 	}
 }
 
-// rejoin wraps an error that rejoining the consumer group resolves. Run rejoins even if the wrapped
-// error is not transient.
-type rejoin struct{ error }
+// rejoinError wraps an error that rejoining the consumer group resolves. Run rejoins even if the
+// wrapped error is not transient.
+type rejoinError struct{ error }
 
-func (r *rejoin) Unwrap() error { return r.error }
+func (r *rejoinError) Unwrap() error { return r.error }
 
 // isTransient reports whether an error goes away by itself or with a new membership.
 func isTransient(err error) bool {
-	return !errors.As(err, new(*onGapError)) && (errors.As(err, new(*rejoin)) || rdkafka.IsTransient(err))
+	return !errors.As(err, new(*onGapError)) && (errors.As(err, new(*rejoinError)) || rdkafka.IsTransient(err))
 }
 
 // handlers tracks the running handler calls of one Run, also when it rejoins the group: a handler

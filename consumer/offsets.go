@@ -65,7 +65,7 @@ func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (Stored
 
 // withStoredOffset returns a copy of f in which the stored offset, if any, replaces the group's
 // committed offset.
-func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*group.Partition, StoredOffset, error) {
+func (m *groupMember) withStoredOffset(ctx context.Context, f *group.Partition) (*group.Partition, StoredOffset, error) {
 	if m.cfg.LoadOffset == nil {
 		return f, StoredOffset{}, nil
 	}
@@ -93,11 +93,11 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 	return &resumed, stored, nil
 }
 
-// storedGapFault returns Run's error if the messages at the offset in the application's database
-// were deleted. Unlike in retentionGapFault, no Kafka tool can reset that offset. It also applies
-// to a truncated partition, where resuming at the oldest message would repeat the effects of all
-// messages.
-func (c Config) storedGapFault(g *Gap) error {
+// storedOffsetGoneError returns Run's error if the messages at the offset in the application's
+// database were deleted. Unlike in messagesExpiredError, no Kafka tool can reset that offset. It
+// also applies to a truncated partition, where resuming at the oldest message would repeat the
+// effects of all messages.
+func (c Config) storedOffsetGoneError(g *Gap) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the stored offset of consumer %s: %s",
@@ -107,10 +107,10 @@ func (c Config) storedGapFault(g *Gap) error {
 	}
 }
 
-// attemptWithCheckpoint is attemptBatch with Config.LoadOffset. A batch is one transaction, so it
-// succeeds or fails as a whole. The handler is called even for an empty batch: if the stored offset
-// stayed before skipped records, their expiry would look like lost messages.
-func (w *worker) attemptWithCheckpoint(ctx context.Context, p *partition, b *batch) error {
+// attemptBatchWithStoredOffset is attemptBatch with Config.LoadOffset. A batch is one transaction,
+// so it succeeds or fails as a whole. The handler is called even for an empty batch: if the stored
+// offset stayed before skipped records, their expiry would look like lost messages.
+func (w *worker) attemptBatchWithStoredOffset(ctx context.Context, p *partition, b *batch) error {
 	next, broken := b.next, error(nil)
 	// An undecodable record blocks the partition, so the stored offset must not pass it.
 	if len(b.broken) > 0 {

@@ -55,7 +55,7 @@ type partition struct {
 	fetchErr   error      // latest retriable error, until takeFetchError returns it
 	newest     time.Time  // timestamp of the last record taken
 	decode     decoder
-	rows       group.Rows
+	rows       group.MessageIndexByRow
 	buffer     []kafkasync.Message // holds the current batch; the next one reuses it
 	buffers    *sync.Pool          // the member's
 }
@@ -128,9 +128,9 @@ func (p *partition) readError() error {
 	return p.readErr
 }
 
-// invalidate stops nextBatch from returning more records, and sets the reason for readError.
+// stopReading stops nextBatch from returning more records, and sets the reason for readError.
 // Records already taken are still handled, because they may no longer exist anywhere else.
-func (p *partition) invalidate(why error) {
+func (p *partition) stopReading(why error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.readErr == nil {
@@ -178,9 +178,9 @@ func (p *partition) offsetToCommit() rdkafka.Position {
 	return at
 }
 
-// lastRead returns what chooseStartOffsets needs if the partition is assigned to this process
+// readProgress returns what chooseStartOffsets needs if the partition is assigned to this process
 // again.
-func (p *partition) lastRead() lastRead {
+func (p *partition) readProgress() lastRead {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return lastRead{offset: p.done.Load(), outOfRange: rdkafka.IsOutOfRange(p.readErr), newest: p.newest, asked: p.asked}
@@ -221,13 +221,13 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 	for n := 1; ; n++ {
 		err := w.attemptBatch(ctx, p, b)
 		if errors.Is(err, errOffsetMoved) {
-			p.invalidate(err) // startWorkers restarts it
+			p.stopReading(err) // startWorkers restarts it
 			return false
 		}
 		if err != nil && w.letters != nil {
 			err = w.sendDeadLetters(ctx, b, err)
 		}
-		p.done.Store(b.doneOffset())
+		p.done.Store(b.firstUnfinishedOffset())
 		if err == nil {
 			w.status.clearFailure(p)
 			return true
@@ -241,7 +241,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 			level = slog.LevelWarn
 		}
 		w.cfg.Logger.Log(ctx, level, "handling messages failed", "consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
-			"offset", b.doneOffset(), "attempt", n, "again_in", wait.String(), "err", err)
+			"offset", b.firstUnfinishedOffset(), "attempt", n, "again_in", wait.String(), "err", err)
 		select {
 		case <-p.stop:
 			return false
@@ -254,7 +254,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 // remains.
 func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error {
 	if w.cfg.LoadOffset != nil {
-		return w.attemptWithCheckpoint(ctx, p, b)
+		return w.attemptBatchWithStoredOffset(ctx, p, b)
 	}
 	var err error
 	if len(b.todo) > 0 {
@@ -262,7 +262,7 @@ func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error
 			clear(b.todo) // partition.buffer keeps the array, and would keep the messages alive
 			b.todo = nil
 		} else {
-			err = b.keepFailed(err)
+			err = b.keepOnlyFailedMessages(err)
 		}
 	}
 	for i := range b.broken {

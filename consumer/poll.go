@@ -26,11 +26,11 @@ type offsetPoll struct {
 // errRecreated restarts a partition whose next offset belongs to a deleted topic.
 var errRecreated = errors.New("the topic was deleted and created again")
 
-// runPolls fetches the offsets every m.pollInterval until ctx ends, and sends the results to the
-// member's goroutine.
-func (m *member) runPolls(ctx context.Context) {
-	var contact group.Contact
-	for wait.For(ctx, wait.Aligned(m.pollInterval)) {
+// pollOffsetsPeriodically fetches the offsets every m.pollInterval until ctx ends, and sends the
+// results to the member's goroutine.
+func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
+	var contact group.LostBrokerDetector
+	for wait.For(ctx, wait.ClockAlignedPause(m.pollInterval)) {
 		s := offsetPoll{began: time.Now()}
 		var err error
 		s.partitions, err = m.group.FetchOffsets(ctx, m.cfg.Topics)
@@ -39,26 +39,26 @@ func (m *member) runPolls(ctx context.Context) {
 		}
 		select {
 		case m.polls <- s:
-			m.wake()
+			m.interruptPoll()
 		default: // the member has not received the last result yet
 		}
 	}
 }
 
-// handlePoll compares the assigned partitions with the result of an offset poll. It returns an
-// error if a partition is stalled.
-func (m *member) handlePoll(s offsetPoll) error {
+// handleOffsetPoll compares the assigned partitions with the result of an offset poll. It returns
+// an error if a partition is stalled.
+func (m *groupMember) handleOffsetPoll(s offsetPoll) error {
 	if s.lost != nil {
-		return &rejoin{s.lost}
+		return &rejoinError{s.lost}
 	}
-	if err := m.status.errorBefore(s.began); err != nil && m.isErrorObsolete(s, err) {
+	if err := m.status.errorIfSetBefore(s.began); err != nil && m.isErrorObsolete(s, err) {
 		m.status.setError(nil)
 	}
 	for i := range s.partitions {
 		f := &s.partitions[i]
 		p := m.Partitions[f.Key()]
 		if p == nil {
-			m.RememberCommitted(f)
+			m.RememberCommittedOffset(f)
 			continue
 		}
 		if s.began.Before(p.began) { // f may predate p's start offset
@@ -67,7 +67,7 @@ func (m *member) handlePoll(s offsetPoll) error {
 		// librdkafka misses the recreation of a topic if the new topic grows past the offset before
 		// the next metadata refresh. It then continues in the middle of the new topic.
 		if group.TopicRecreated(p.meta.id, f.ID) {
-			p.invalidate(errRecreated) // startWorkers restarts it
+			p.stopReading(errRecreated) // startWorkers restarts it
 			continue
 		}
 		if f.Leaderless { // librdkafka resumes by itself once there is a leader
@@ -75,8 +75,8 @@ func (m *member) handlePoll(s offsetPoll) error {
 			continue
 		}
 		reads := !p.busy && !p.stopping && p.gap == nil && m.lingering[p.PartitionKey] == nil && p.fetchErrs == 0
-		if err := m.CheckProgress(rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load()}, p.end, reads); err != nil {
-			return &rejoin{err}
+		if err := m.CheckPartitionNotStalled(rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load()}, p.end, reads); err != nil {
+			return &rejoinError{err}
 		}
 		p.end = f.End
 	}
@@ -85,7 +85,7 @@ func (m *member) handlePoll(s offsetPoll) error {
 
 // isErrorObsolete reports whether the successful offset poll s proves that err, the error shown in
 // Status, no longer applies.
-func (m *member) isErrorObsolete(s offsetPoll, err error) bool {
+func (m *groupMember) isErrorObsolete(s offsetPoll, err error) bool {
 	if !m.IsIdle() {
 		return false // the pending requests clear the error once they succeed
 	}

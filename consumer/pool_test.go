@@ -53,7 +53,7 @@ func TestAdminPool_KeepsOffsetsOfGroupsSeparate(t *testing.T) {
 	}
 }
 
-func TestPool_ReusesConnections(t *testing.T) {
+func TestAdminPool_ReusesConnections(t *testing.T) {
 	t.Parallel()
 	const groups = 20
 	s, cluster := newKfakeFixture(t, 1)
@@ -78,7 +78,7 @@ func TestPool_ReusesConnections(t *testing.T) {
 }
 
 // The commit metadata holds the topic ID, without which a recreated topic would go unnoticed.
-func TestPool_KeepsCommitMetadata(t *testing.T) {
+func TestAdminPool_PreservesOffsetCommitMetadata(t *testing.T) {
 	s := newKafkaFixture(t, 2)
 	admin := group.NewPool().Admin([]string{s.brokers}, s.topic, group.Settings{})
 	want := []rdkafka.Position{{Topic: s.topic, Offset: 7, Metadata: group.FormatMetadata("id", 2, 0)}, {Topic: s.topic, Partition: 1, Offset: -1}}

@@ -175,9 +175,9 @@ func positionReached(position, pos string) (bool, error) {
 	var example string
 	switch kind {
 	case "mysql":
-		compare, example = reachedMySQL, "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"
+		compare, example = reachedMySQLGTIDSet, "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"
 	case "mariadb":
-		compare, example = reachedMariaDB, "0-1-100"
+		compare, example = reachedMariaDBGTID, "0-1-100"
 	case "file":
 		_, at, _ = strings.Cut(at, ":") // the server's id comes first
 		compare, example = reachedBinlogOffset, "binlog.000003:157"
@@ -210,13 +210,13 @@ func parseLSN(text string) (uint64, bool) {
 
 // reachedBinlogOffset compares two transaction ends, given as binlog file and offset of one server.
 func reachedBinlogOffset(at, pos string) (passed, ok bool) {
-	base, ours, ok := parseOffset(at)
-	other, theirs, fits := parseOffset(pos)
+	base, ours, ok := parseBinlogPosition(at)
+	other, theirs, fits := parseBinlogPosition(pos)
 	order := cmp.Or(cmp.Compare(ours[0], theirs[0]), cmp.Compare(ours[1], theirs[1]))
 	return order >= 0, ok && fits && base == other
 }
 
-func parseOffset(text string) (base string, position [2]uint64, ok bool) {
+func parseBinlogPosition(text string) (base string, position [2]uint64, ok bool) {
 	colon := strings.LastIndexByte(text, ':')
 	dot := strings.LastIndexByte(text[:max(colon, 0)], '.')
 	if dot <= 0 {
@@ -227,15 +227,15 @@ func parseOffset(text string) (base string, position [2]uint64, ok bool) {
 	return text[:dot], [2]uint64{number, offset}, err == nil && err2 == nil
 }
 
-// reachedMariaDB compares MariaDB GTID positions.
-func reachedMariaDB(at, pos string) (passed, ok bool) {
+// reachedMariaDBGTID compares MariaDB GTID positions.
+func reachedMariaDBGTID(at, pos string) (passed, ok bool) {
 	ours, err := gtid.ParseMariaPosition(at)
 	theirs, err2 := gtid.ParseMariaPosition(pos)
 	return ours.Reached(theirs), err == nil && err2 == nil && !theirs.Empty()
 }
 
-// reachedMySQL compares MySQL GTID sets.
-func reachedMySQL(at, pos string) (passed, ok bool) {
+// reachedMySQLGTIDSet compares MySQL GTID sets.
+func reachedMySQLGTIDSet(at, pos string) (passed, ok bool) {
 	ours, err := gtid.ParseSet(at)
 	theirs, err2 := gtid.ParseSet(pos)
 	return ours.Contains(theirs), err == nil && err2 == nil && !theirs.Empty()

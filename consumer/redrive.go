@@ -57,21 +57,21 @@ func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadL
 	for i := range found {
 		positions[i] = rdkafka.Position{Topic: topic, Partition: found[i].Number, Offset: found[i].Begin}
 	}
-	others, err = o.readAll(ctx, positions, each)
+	others, err = o.readAllDeadLetters(ctx, positions, each)
 	if err != nil {
 		return others, cfg.explainKafkaError(err)
 	}
 	return others, nil
 }
 
-// readAll reads each partition to its end, in turn.
-func (o *observer) readAll(ctx context.Context, positions []rdkafka.Position, each func(*DeadLetter) error) (others int, err error) {
+// readAllDeadLetters reads each partition to its end, in turn.
+func (o *offsetClient) readAllDeadLetters(ctx context.Context, positions []rdkafka.Position, each func(*DeadLetter) error) (others int, err error) {
 	partitions, err := o.client.Consumer.Assign(positions)
 	if err != nil {
 		return 0, err
 	}
 	for i, p := range partitions {
-		n, err := o.readPartition(ctx, positions[i], p, each)
+		n, err := o.readPartitionDeadLetters(ctx, positions[i], p, each)
 		others += n
 		if err != nil {
 			return others, err
@@ -80,7 +80,7 @@ func (o *observer) readAll(ctx context.Context, positions []rdkafka.Position, ea
 	return others, nil
 }
 
-func (o *observer) readPartition(ctx context.Context, position rdkafka.Position, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
+func (o *offsetClient) readPartitionDeadLetters(ctx context.Context, position rdkafka.Position, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
 	defer p.Close()
 	var records rdkafka.Records
 	for {
@@ -158,7 +158,7 @@ func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 		byTopic[l.Topic] = append(byTopic[l.Topic], broker.Letter{Key: l.Key, Value: l.Value, Headers: l.Headers})
 	}
 	for _, topic := range topics {
-		if err := cfg.redriveTo(ctx, topic, byTopic[topic]); err != nil {
+		if err := cfg.resendDeadLettersTo(ctx, topic, byTopic[topic]); err != nil {
 			return fmt.Errorf("sending %d messages back to topic %s: %w", len(byTopic[topic]), topic, err)
 		}
 	}
@@ -168,7 +168,7 @@ func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 // redriveBatchSize limits the messages handed to the producer at once, because it copies them.
 const redriveBatchSize = 1000
 
-func (c Config) redriveTo(ctx context.Context, topic string, letters []broker.Letter) error {
+func (c Config) resendDeadLettersTo(ctx context.Context, topic string, letters []broker.Letter) error {
 	c.Name, c.Topics = "kafkasync-dead-letters", []string{topic}
 	c = c.withDefaults()
 	if err := errors.Join(c.validate(), c.requireBrokers()); err != nil {

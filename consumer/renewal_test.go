@@ -24,11 +24,11 @@ func writeFile(t *testing.T, path, text string) {
 }
 
 // A Kafka client reads the ssl.* files only when it is created.
-func TestRenewal_ReplacesMemberWithOldCertificate(t *testing.T) {
+func TestCertRenewal_ReplacesClientThatUsesOldCertificate(t *testing.T) {
 	t.Parallel()
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	writeFile(t, cert, "old")
-	m := &member{
+	m := &groupMember{
 		cfg: &Config{Kafka: map[string]string{"security.protocol": "SSL"}}, log: slog.New(slog.DiscardHandler), status: newStatus(), warned: map[string]time.Time{},
 		files: rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert}),
 	}
@@ -40,12 +40,12 @@ func TestRenewal_ReplacesMemberWithOldCertificate(t *testing.T) {
 		t.Errorf("the status: got %v, want that the certificate may be refused", err)
 	}
 	writeFile(t, cert, "new")
-	if err := m.handleError(t.Context(), refused); !errors.As(err, new(*rejoin)) || !isTransient(err) {
+	if err := m.handleError(t.Context(), refused); !errors.As(err, new(*rejoinError)) || !isTransient(err) {
 		t.Errorf("after the renewal: got %v, want that it joins anew", err)
 	}
 }
 
-func TestRenewal_DeadLettersUseNewCertificate(t *testing.T) {
+func TestCertRenewal_DeadLetterProducerUsesNewCertificate(t *testing.T) {
 	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "dead"))
 	if err != nil {
@@ -76,7 +76,7 @@ func TestRenewal_DeadLettersUseNewCertificate(t *testing.T) {
 }
 
 // Halfway through a renewal, a certificate does not match its key.
-func TestRenewal_MismatchedFilesDoNotEndRun(t *testing.T) {
+func TestCertRenewal_MismatchedCertAndKeyDoNotStopConsumer(t *testing.T) {
 	t.Parallel()
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	writeFile(t, cert, "half of it")

@@ -22,7 +22,7 @@ func TestAwaitReplica_WaitsUntilChangeIsVisible(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closed(t, primary) })
-	replica, err := primary.Standby(t.Context(), devstack.PostgresConfig{})
+	replica, err := primary.StartStandby(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func asking(conn *pgx.Conn) func(context.Context, string) (bool, error) {
 	}
 }
 
-func TestSeenQuery_WorksOnMySQLAndMariaDB(t *testing.T) {
+func TestSeenQuery_TellsIfTransactionIsVisibleOnMySQLAndMariaDB(t *testing.T) {
 	tests := map[string]struct {
 		server   func(testing.TB) *devstack.MySQL
 		position string // of the last transaction
@@ -137,7 +137,7 @@ func TestSeenQuery_WorksOnMySQLAndMariaDB(t *testing.T) {
 	}
 }
 
-func TestSeenQuery_RejectsInvalidPosition(t *testing.T) {
+func TestSeenQuery_RejectsInvalidWALOrBinlogPosition(t *testing.T) {
 	for _, pos := range []string{"", "binlog.000003:1234", "0/16B3748'; DROP TABLE products", "1-2", "3e11fa47:1"} {
 		if query, err := consumer.SeenQuery(pos); err == nil {
 			t.Errorf("%q: got the query %s, want an error", pos, query)

@@ -66,7 +66,7 @@ func chooseStart(p *group.Partition, known map[string]commitMeta, count int64, s
 	origin, found := known[p.Topic]
 	b := startPoint{offset: p.Committed, meta: commitMeta{id: p.ID, count: origin.count, from: origin.from}}
 	if p.Committed >= 0 {
-		b.gap = detectGap(p)
+		b.gap = detectLostMessages(p)
 		if b.gap != nil {
 			b.offset = p.Begin
 		}
@@ -94,9 +94,9 @@ func chooseStart(p *group.Partition, known map[string]commitMeta, count int64, s
 	return b
 }
 
-// detectGap returns the range of messages that were lost between the committed offset and the
-// available messages, or nil.
-func detectGap(p *group.Partition) *Gap {
+// detectLostMessages returns the range of messages that were lost between the committed offset and
+// the available messages, or nil.
+func detectLostMessages(p *group.Partition) *Gap {
 	g := &Gap{Topic: p.Topic, Partition: p.Number, From: p.Committed, To: p.Committed}
 	n, _ := parseCommitMeta(p.Note)
 	switch {
@@ -117,14 +117,14 @@ func detectGap(p *group.Partition) *Gap {
 // deleted by retention.
 func (g *Gap) triggersBackfill() bool { return g.From == g.To }
 
-// retentionGapFault returns Run's error for messages that were deleted before they were read. The
-// suggested command resets all partitions, because usually all of them have a gap. found holds
+// messagesExpiredError returns Run's error for messages that were deleted before they were read.
+// The suggested command resets all partitions, because usually all of them have a gap. found holds
 // every partition of the topics.
-func (c Config) retentionGapFault(g *Gap, found []group.Partition) error {
+func (c Config) messagesExpiredError(g *Gap, found []group.Partition) error {
 	var lost int64
 	var topics []string
 	for i := range found {
-		if one := detectGap(&found[i]); found[i].Committed >= 0 && !found[i].Leaderless && one != nil {
+		if one := detectLostMessages(&found[i]); found[i].Committed >= 0 && !found[i].Leaderless && one != nil {
 			lost += one.To - one.From
 			topics = append(topics, "--topic "+one.Topic)
 		}
@@ -149,11 +149,11 @@ type lastRead struct {
 	asked      time.Time // when OnGap was called for the last accepted gap; zero if none
 }
 
-// rereadFrom returns the time from which a partition must be reread, or zero if it can resume at
-// the committed offset. After a log truncation (an unclean election), librdkafka finds the next
-// offset out of range. By the time the partition restarts, the log may have grown past that offset
-// again, with records that were never read (KIP-320).
-func (l *lastRead) rereadFrom(f *group.Partition) time.Time {
+// rereadTimeAfterTruncation returns the time from which a partition must be reread, or zero if it
+// can resume at the committed offset. After a log truncation (an unclean election), librdkafka
+// finds the next offset out of range. By the time the partition restarts, the log may have grown
+// past that offset again, with records that were never read (KIP-320).
+func (l *lastRead) rereadTimeAfterTruncation(f *group.Partition) time.Time {
 	// A committed offset above l.offset means that another process has read further since.
 	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset {
 		return time.Time{}
@@ -162,8 +162,8 @@ func (l *lastRead) rereadFrom(f *group.Partition) time.Time {
 }
 
 // chooseStartOffsets decides where each partition is read from. See group.Work.
-func (m *member) chooseStartOffsets(ctx context.Context, found []*group.Partition, all []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
-	if err := group.CheckSize(m.group, len(m.Partitions)+len(found)); err != nil {
+func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, all []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
+	if err := group.CheckPartitionsFitBuffers(m.group, len(m.Partitions)+len(found)); err != nil {
 		return nil, nil, err
 	}
 	known, counts := startMetadataByTopic(all), map[string]int64{}
@@ -178,13 +178,13 @@ func (m *member) chooseStartOffsets(ctx context.Context, found []*group.Partitio
 		b := chooseStart(f, known, counts[f.Topic], m.cfg.Start, time.Now())
 		last := m.lastRead[f.Key()]
 		if b.gap == nil && f.Committed >= 0 {
-			b.since = last.rereadFrom(f)
+			b.since = last.rereadTimeAfterTruncation(f)
 		}
 		// The topic did not exist when Run started, so all of its messages are newer than that.
 		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] {
 			b.offset, b.since, b.meta.from = f.Begin, time.Time{}, 0
 		}
-		if err := m.resolveGap(ctx, f, all, &b); err != nil {
+		if err := m.handleLostMessages(ctx, f, all, &b); err != nil {
 			return nil, nil, err
 		}
 		if err := m.resolveStartTime(ctx, f, &b); err != nil {
@@ -192,7 +192,7 @@ func (m *member) chooseStartOffsets(ctx context.Context, found []*group.Partitio
 		}
 		p := &partition{
 			PartitionKey: f.Key(), meta: b.meta, began: time.Now(), stop: make(chan struct{}), gap: b.gap, asked: last.asked,
-			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewRows(), buffers: m.buffers,
+			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewMessageIndexByRow(), buffers: m.buffers,
 			stored: stored, unfolded: m.cfg.LoadOffset != nil,
 		}
 		p.done.Store(b.offset)
@@ -201,13 +201,13 @@ func (m *member) chooseStartOffsets(ctx context.Context, found []*group.Partitio
 	return positions, partitions, nil
 }
 
-// resolveGap decides whether to continue after unread messages were lost. It leaves b.gap set if
-// Config.OnGap must be called.
-func (m *member) resolveGap(ctx context.Context, f *group.Partition, all []group.Partition, b *startPoint) error {
+// handleLostMessages decides whether to continue after unread messages were lost. It leaves b.gap
+// set if Config.OnGap must be called.
+func (m *groupMember) handleLostMessages(ctx context.Context, f *group.Partition, all []group.Partition, b *startPoint) error {
 	switch {
 	case b.gap == nil:
 	case m.cfg.OnGap != nil:
-		answered, err := m.isCoveredByLastOnGap(ctx, f, b.gap)
+		answered, err := m.lossPredatesLastOnGapCall(ctx, f, b.gap)
 		if err != nil {
 			return fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 		}
@@ -215,9 +215,9 @@ func (m *member) resolveGap(ctx context.Context, f *group.Partition, all []group
 			b.gap = nil
 		}
 	case m.cfg.LoadOffset != nil && b.gap.Cause != errRecreated.Error():
-		return m.cfg.storedGapFault(b.gap)
+		return m.cfg.storedOffsetGoneError(b.gap)
 	case !b.gap.triggersBackfill():
-		return m.cfg.retentionGapFault(b.gap, all)
+		return m.cfg.messagesExpiredError(b.gap, all)
 	default:
 		m.log.WarnContext(ctx, "unread messages were lost, and kafkasync resends all rows automatically; resuming at the oldest available message",
 			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "cause", b.gap.Cause)
@@ -227,7 +227,7 @@ func (m *member) resolveGap(ctx context.Context, f *group.Partition, all []group
 }
 
 // resolveStartTime resolves a start time to an offset.
-func (m *member) resolveStartTime(ctx context.Context, f *group.Partition, b *startPoint) error {
+func (m *groupMember) resolveStartTime(ctx context.Context, f *group.Partition, b *startPoint) error {
 	if b.since.IsZero() {
 		return nil
 	}
@@ -248,7 +248,7 @@ func (m *member) resolveStartTime(ctx context.Context, f *group.Partition, b *st
 
 // callOnGap calls Config.OnGap in a goroutine, for one gap at a time. As with a handler, only the
 // partition waits, so the application may refresh its store before it returns.
-func (m *member) callOnGap(ctx context.Context, p *partition) {
+func (m *groupMember) callOnGap(ctx context.Context, p *partition) {
 	all := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
@@ -266,7 +266,7 @@ func (m *member) callOnGap(ctx context.Context, p *partition) {
 
 // handleOnGapResult resumes a partition if Config.OnGap accepted the loss of its unread messages,
 // and returns OnGap's error otherwise.
-func (m *member) handleOnGapResult(ctx context.Context, p *partition) error {
+func (m *groupMember) handleOnGapResult(ctx context.Context, p *partition) error {
 	if p.gapErr != nil {
 		return &onGapError{p.gapErr}
 	}
@@ -278,10 +278,11 @@ func (m *member) handleOnGapResult(ctx context.Context, p *partition) error {
 	return nil
 }
 
-// isCoveredByLastOnGap reports whether the last OnGap call also accounts for newly lost messages.
-// Retention keeps deleting messages while OnGap refreshes the store. If all of them predate the
-// call, the refresh has seen their changes. Without this check, OnGap could be called forever.
-func (m *member) isCoveredByLastOnGap(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
+// lossPredatesLastOnGapCall reports whether the last OnGap call also accounts for newly lost
+// messages. Retention keeps deleting messages while OnGap refreshes the store. If all of them
+// predate the call, the refresh has seen their changes. Without this check, OnGap could be called
+// forever.
+func (m *groupMember) lossPredatesLastOnGapCall(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
 	asked := m.lastRead[f.Key()].asked
 	if asked.IsZero() || g.From == g.To { // From == To means that retention was not the cause.
 		return false, nil

@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-func TestStart_AppliesToNewGroup(t *testing.T) {
+func TestStartPosition_AppliesToNewConsumerGroup(t *testing.T) {
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 3)
 	s.publish(t, 1, 0, 2)
@@ -118,7 +118,7 @@ func (s *kafkaFixture) deleteBefore(t testing.TB, partition int32, offset int64)
 }
 
 // The committed offset is before the oldest record.
-func TestGap_ErrorCountsLostMessages(t *testing.T) {
+func TestLostMessages_ErrorReportsTheirCount(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	var r recorder
@@ -158,7 +158,7 @@ func TestGap_ErrorCountsLostMessages(t *testing.T) {
 
 // Records are deleted while a handler works on the batch before them: the gap is found after the
 // handler.
-func TestGap_DetectedWhileReading(t *testing.T) {
+func TestLostMessages_AreDetectedWhileReading(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	big := s.change(1)
 	big.Value = make([]byte, 600<<10)

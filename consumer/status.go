@@ -72,8 +72,8 @@ func (s *status) setError(err error) {
 	s.err, s.errAt = rdkafka.ErrorToShow(s.err, err), time.Now()
 }
 
-// errorBefore returns the error, unless it was set after t.
-func (s *status) errorBefore(t time.Time) error {
+// errorIfSetBefore returns the error, unless it was set after t.
+func (s *status) errorIfSetBefore(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.errAt.After(t) {
@@ -82,20 +82,20 @@ func (s *status) errorBefore(t time.Time) error {
 	return s.err
 }
 
-func (s *status) add(p *partition, stuck bool) {
+func (s *status) addPartition(p *partition, stuck bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.partitions[p] = &PartitionStatus{Topic: p.Topic, Partition: p.Number, Stuck: stuck}
 }
 
-func (s *status) remove(p *partition) {
+func (s *status) removePartition(p *partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.partitions, p)
 }
 
-// clearStuck records that the handler of an earlier assignment has ended.
-func (s *status) clearStuck(at rdkafka.PartitionKey) {
+// clearStuckHandler records that the handler of an earlier assignment has ended.
+func (s *status) clearStuckHandler(at rdkafka.PartitionKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p, one := range s.partitions {

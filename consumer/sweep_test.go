@@ -107,7 +107,7 @@ func TestStaleRowCleanup_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 
 // A row has changed since the backfill began, and the message about that waits in another
 // partition. The sweep loads the row from a replica that does not show the change yet.
-func TestStaleRowCleanup_IsCorrectedByLaterMessages(t *testing.T) {
+func TestStaleRowCleanup_LaterMessageOverwritesOutdatedReload(t *testing.T) {
 	v := newVersioned()
 	v.hold(7, 20, "before")
 	v.primary[7] = "before"
@@ -124,7 +124,7 @@ func TestStaleRowCleanup_IsCorrectedByLaterMessages(t *testing.T) {
 
 // Sync must not loop for ever if Stale is not set, or if the store has no versions and Stale always
 // returns the same ids.
-func TestStaleRowCleanup_TerminatesWithoutVersions(t *testing.T) {
+func TestStaleRowCleanup_TerminatesIfStoreKeepsNoRowVersions(t *testing.T) {
 	v := newVersioned()
 	v.hold(1, 0, "old")
 	s := v.sync()

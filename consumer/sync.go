@@ -75,7 +75,7 @@ const (
 
 // Validate returns an error if a required field is not set or K cannot be the type of an id.
 func (s Sync[K, Row]) Validate() error {
-	_, err := idPlanFor[K]()
+	_, err := idDecoderFor[K]()
 	errs := []error{err}
 	for name, set := range map[string]bool{"Table": s.Table != "", "Load": s.Load != nil, "Upsert": s.Upsert != nil, "Delete": s.Delete != nil} {
 		if !set {
@@ -87,12 +87,12 @@ func (s Sync[K, Row]) Validate() error {
 
 // Handle implements Handler.
 func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	plan, err := idPlanFor[K]()
+	plan, err := idDecoderFor[K]()
 	if err != nil {
 		return err
 	}
 	var failed []error // failures of individual messages
-	rows := newRows[K]()
+	rows := newChangedRows[K]()
 	for i := range batch {
 		m := &batch[i]
 		switch {
@@ -119,7 +119,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 		if failed = append(failed, err); !hasOnlyMessageFailures(err) {
 			return errors.Join(failed...)
 		}
-		rows = newRows[K]()
+		rows = newChangedRows[K]()
 	}
 	return errors.Join(append(failed, s.apply(ctx, rows))...)
 }
@@ -129,7 +129,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 func hasOnlyMessageFailures(err error) bool { return err == nil || failedMessages(err) != nil }
 
 // syncRows loads rows from the primary, and upserts or deletes them in the store.
-func (s Sync[K, Row]) syncRows(ctx context.Context, rows *rows[K]) error {
+func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error {
 	if len(rows.ids) == 0 {
 		return nil
 	}
@@ -137,7 +137,7 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *rows[K]) error {
 	if err != nil {
 		return err
 	}
-	if again := rows.notYetVisible(func(id K) bool { _, ok := loaded[id]; return ok }); len(again) > 0 {
+	if again := rows.idsPossiblyNotYetVisible(func(id K) bool { _, ok := loaded[id]; return ok }); len(again) > 0 {
 		if !wait.For(ctx, reloadAfter) {
 			return context.Cause(ctx)
 		}
@@ -177,7 +177,7 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *rows[K]) error {
 // an update from Bob to bob, Load returns bob for Bob. To Kafka and most stores they are two rows,
 // and a separate message deletes Bob. Until that message arrives, the row is stored under both ids:
 // if Load itself changed the spelling, no such message comes, and the row must not be lost.
-func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]Row, error) {
+func (s Sync[K, Row]) load(ctx context.Context, rows *changedRows[K], ids []K) (map[K]Row, error) {
 	loaded, err := s.Load(ctx, ids)
 	if err != nil {
 		return nil, err
@@ -195,7 +195,7 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]R
 	if len(others) == 0 {
 		return all, nil
 	}
-	same, asked := newSpellings[K](), map[K][]K{}
+	same, asked := newIDCollator[K](), map[K][]K{}
 	for _, id := range ids {
 		asked[same.collationKey(id)] = append(asked[same.collationKey(id)], id)
 	}
@@ -218,8 +218,8 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]R
 	return all, nil
 }
 
-// rows holds the distinct ids of a batch, with their newest messages.
-type rows[K comparable] struct {
+// changedRows holds the distinct ids of a batch, with their newest messages.
+type changedRows[K comparable] struct {
 	ids    []K
 	newest map[K]*kafkasync.Message
 	sweep  *kafkasync.Message // the message that ends a backfill, or nil
@@ -229,11 +229,13 @@ type rows[K comparable] struct {
 	unrequested error
 }
 
-func newRows[K comparable]() *rows[K] { return &rows[K]{newest: map[K]*kafkasync.Message{}} }
+func newChangedRows[K comparable]() *changedRows[K] {
+	return &changedRows[K]{newest: map[K]*kafkasync.Message{}}
+}
 
 // add adds a message. A batch may have several messages for one row if their payloads differ in
 // non-id columns.
-func (r *rows[K]) add(id K, m *kafkasync.Message) {
+func (r *changedRows[K]) add(id K, m *kafkasync.Message) {
 	other := r.newest[id]
 	if other == nil {
 		r.ids = append(r.ids, id)
@@ -246,9 +248,9 @@ func (r *rows[K]) add(id K, m *kafkasync.Message) {
 	}
 }
 
-// notYetVisible returns the ids that were not loaded although their rows may exist: see
+// idsPossiblyNotYetVisible returns the ids that were not loaded although their rows may exist: see
 // reloadAfter.
-func (r *rows[K]) notYetVisible(loaded func(id K) bool) []K {
+func (r *changedRows[K]) idsPossiblyNotYetVisible(loaded func(id K) bool) []K {
 	var ids []K
 	for _, id := range r.ids {
 		m := r.newest[id]
@@ -264,7 +266,7 @@ func (r *rows[K]) notYetVisible(loaded func(id K) bool) []K {
 const staleRows = 1000
 
 // apply syncs the rows of the messages and, at the end of a backfill, the stale rows.
-func (s Sync[K, Row]) apply(ctx context.Context, rows *rows[K]) error {
+func (s Sync[K, Row]) apply(ctx context.Context, rows *changedRows[K]) error {
 	err := s.syncRows(ctx, rows)
 	if rows.sweep == nil || !hasOnlyMessageFailures(err) {
 		return err
@@ -327,7 +329,7 @@ func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) er
 			before[id] = true
 		}
 		for some := range slices.Chunk(fresh, staleRows) {
-			rows := newRows[K]()
+			rows := newChangedRows[K]()
 			rows.stale = true
 			for _, id := range some {
 				rows.add(id, &m)
@@ -341,16 +343,16 @@ func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) er
 	}
 }
 
-// spellings detects ids that a database may treat as equal. Many collations ignore case, accents
+// idCollator detects ids that a database may treat as equal. Many collations ignore case, accents
 // and trailing spaces.
-type spellings[K comparable] struct{ order *collate.Collator }
+type idCollator[K comparable] struct{ order *collate.Collator }
 
-func newSpellings[K comparable]() spellings[K] {
-	return spellings[K]{collate.New(language.Und, collate.Loose)}
+func newIDCollator[K comparable]() idCollator[K] {
+	return idCollator[K]{collate.New(language.Und, collate.Loose)}
 }
 
 // collationKey returns id with each string replaced by its collation key.
-func (s spellings[K]) collationKey(id K) K {
+func (s idCollator[K]) collationKey(id K) K {
 	for _, text := range stringFields(&id) {
 		text.SetString(string(s.order.KeyFromString(&collate.Buffer{}, strings.TrimRight(text.String(), " "))))
 	}

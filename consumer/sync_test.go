@@ -73,7 +73,7 @@ func with(m kafkasync.Message, value string) kafkasync.Message {
 	return m
 }
 
-func TestSync_FollowsPrimary(t *testing.T) {
+func TestSync_UpsertsOrDeletesRowsToMatchPrimaryDatabase(t *testing.T) {
 	tests := []struct {
 		name  string
 		batch []kafkasync.Message
@@ -136,7 +136,7 @@ func TestSync_ReloadsRecentlyCreatedRow(t *testing.T) {
 	})
 }
 
-func TestSync_SkipsNoMessage(t *testing.T) {
+func TestSync_ReportsUnusableMessagesInsteadOfSkippingThem(t *testing.T) {
 	foreign := change('u', 9, 20)
 	foreign.Table = "public.orders"
 	tb := &table{primary: map[int64]string{1: "one"}}
@@ -165,7 +165,7 @@ func TestSync_SkipsNoMessage(t *testing.T) {
 
 // The primary key has a case-insensitive collation, as is the default in MySQL. An update has
 // changed Bob to bob.
-func TestSync_RespelledIDIsDeletedByItsOwnMessage(t *testing.T) {
+func TestSync_AfterIDCaseChangeOnlyDeleteMessageRemovesOldID(t *testing.T) {
 	for _, tt := range []struct {
 		message kafkasync.Message
 		want    string
@@ -196,7 +196,7 @@ func TestSync_RespelledIDIsDeletedByItsOwnMessage(t *testing.T) {
 }
 
 // database/sql scans a date into a string as a time.
-func TestSync_ReformattedIDsDeleteNothing(t *testing.T) {
+func TestSync_DeletesNothingIfLoadReturnsIDsInOtherFormat(t *testing.T) {
 	type sales struct {
 		Day  string `json:"day"`
 		Shop int64  `json:"shop"`

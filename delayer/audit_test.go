@@ -189,7 +189,7 @@ func complain(t *testing.T, what string, found []string) {
 	}
 }
 
-func TestAudit_DetectsViolations(t *testing.T) {
+func TestSimulationAudit_DetectsViolatedDeliveryGuarantees(t *testing.T) {
 	const delay = time.Minute
 	tests := []struct {
 		name          string

@@ -28,10 +28,12 @@ type batch struct {
 	hasProbe bool // the batch has a message with a broker timestamp
 
 	collapsed map[string]uint64 // number of duplicates dropped, by topic
-	rows      group.Rows
+	rows      group.MessageIndexByRow
 }
 
-func newBatch() *batch { return &batch{collapsed: map[string]uint64{}, rows: group.NewRows()} }
+func newBatch() *batch {
+	return &batch{collapsed: map[string]uint64{}, rows: group.NewMessageIndexByRow()}
+}
 
 func (b *batch) reset(probe bool) {
 	clear(b.messages) // the array would keep the memory of chunks alive
@@ -46,7 +48,7 @@ func (b *batch) reset(probe bool) {
 func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	first := len(b.messages)
 	b.rows.Forget() // messages of different partitions do not collapse
-	for h, c := p.firstUnbatched(); h != nil; h, c = p.firstUnbatched() {
+	for h, c := p.firstUnbatchedMessage(); h != nil; h, c = p.firstUnbatchedMessage() {
 		due, ok := h.dueTime(c.seen, delay, now)
 		if !ok || !b.add(h, due) {
 			break

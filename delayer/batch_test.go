@@ -16,10 +16,10 @@ import (
 // table or pipeline), "r" (backfill message), "one" (addressed to a single consumer) or "created"
 // (CreateTime timestamp). "/" ends a chunk.
 func partitionOf(texts ...string) *partition {
-	p := &partition{chunks: []*chunk{{}}}
+	p := &partition{chunks: []*messageChunk{{}}}
 	for i, text := range texts {
 		if text == "/" {
-			p.chunks = append(p.chunks, &chunk{})
+			p.chunks = append(p.chunks, &messageChunk{})
 			continue
 		}
 		h := heldMessage{Message: kafkasync.Message{Topic: "products", Offset: int64(i), Op: kafkasync.Updated, Pipeline: "shop", Table: "products"}, appended: true}
@@ -67,7 +67,7 @@ func gathered(b *batch, partitions ...*partition) (seqs []int64, collapsed uint6
 	return seqs, b.collapsed["products"]
 }
 
-func TestBatch_CollapsesOnlySameRow(t *testing.T) {
+func TestBatch_DeduplicatesOnlyMessagesOfSameRow(t *testing.T) {
 	tests := []struct {
 		name  string
 		texts []string
@@ -121,7 +121,7 @@ func TestBatch_CollapsesOnlySameRow(t *testing.T) {
 	}
 }
 
-func TestBatch_DoesNotCollapseAcrossPartitions(t *testing.T) {
+func TestBatch_DoesNotDeduplicateAcrossPartitions(t *testing.T) {
 	b := newBatch()
 	one, two := partitionOf("a 1", "a 2"), partitionOf("a 3")
 	got, collapsed := gathered(b, one, two)
@@ -149,11 +149,11 @@ func TestPartition_AdvancesToAcknowledgedOffset(t *testing.T) {
 		{3, 1, 4, 1},
 		{4, 4, 100, 1},
 	}
-	p.advance()
+	p.advanceCommitOffset()
 	for _, step := range steps {
 		b := newBatch()
 		b.addDueMessages(p, 0, clockReading{node: step.now, broker: step.now})
-		p.advance()
+		p.advanceCommitOffset()
 		if len(b.messages) == 0 || p.position.Offset != step.flying {
 			t.Errorf("at %d: got %d messages in flight, the place %d, want %d", step.now, len(b.messages), p.position.Offset, step.flying)
 		}
@@ -254,15 +254,15 @@ func decodeAndGather(tb testing.TB) func() {
 		headers, _ := m.AppendHeaders(nil, nil)
 		records[i] = group.Record{Offset: int64(i), Written: time.UnixMilli(1), Appended: true, Key: m.Key, Value: m.Value, Headers: headersOf(textOf(headers))}
 	}
-	c := &chunk{}
+	c := &messageChunk{}
 	return func() {
 		c.reset(false)
 		for i := range records {
-			if err := d.add(c, "products", 0, &records[i]); err != nil {
+			if err := d.decodeIntoChunk(c, "products", 0, &records[i]); err != nil {
 				tb.Fatal(err)
 			}
 		}
-		p := &partition{chunks: []*chunk{c}}
+		p := &partition{chunks: []*messageChunk{c}}
 		into.reset(false)
 		into.addDueMessages(p, 0, clockReading{node: dueNow, broker: dueNow})
 		if into.removeSuperseded(); len(into.messages) != maxRecords {

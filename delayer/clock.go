@@ -57,7 +57,7 @@ type clockReading struct {
 	known  bool  // the brokers' time has been observed
 }
 
-func (c *Clock) read() clockReading {
+func (c *Clock) readNodeAndBrokerTime() clockReading {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	node := c.base.Add(c.now().Sub(c.base))

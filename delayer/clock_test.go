@@ -29,13 +29,13 @@ func (c *clocks) acknowledge(after time.Duration) {
 
 // behind returns how far the Clock is behind the brokers' clock.
 func (c *clocks) behind() time.Duration {
-	return c.true.Add(c.broker).Sub(time.UnixMilli(c.clock.read().broker))
+	return c.true.Add(c.broker).Sub(time.UnixMilli(c.clock.readNodeAndBrokerTime().broker))
 }
 
 func TestClock_UsesNodeTimeBeforeFirstSample(t *testing.T) {
 	c := newClocks(10*time.Minute, 0)
 	c.true = c.true.Add(time.Hour)
-	if now := c.clock.read(); now.known || now.node != now.broker || now.node != c.true.Add(c.node).UnixMilli() {
+	if now := c.clock.readNodeAndBrokerTime(); now.known || now.node != now.broker || now.node != c.true.Add(c.node).UnixMilli() {
 		t.Errorf("got %+v, want the node's own time", now)
 	}
 }
@@ -47,14 +47,14 @@ func TestClock_IsNeverAheadOfBrokers(t *testing.T) {
 		for range 10_000 {
 			c.acknowledge(time.Duration(random.Int64N(int64(3 * time.Second))))
 			c.true = c.true.Add(time.Duration(random.Int64N(int64(10 * time.Second))))
-			if now := c.clock.read(); c.behind() < 0 || c.behind() > 3*time.Second || !now.known {
+			if now := c.clock.readNodeAndBrokerTime(); c.behind() < 0 || c.behind() > 3*time.Second || !now.known {
 				t.Fatalf("a node %s ahead: got a clock %s behind the brokers', want a little and never less", skew, c.behind())
 			}
 		}
 	}
 }
 
-func TestClock_UsesBestSample(t *testing.T) {
+func TestClock_EstimatesBrokerTimeFromFastestAck(t *testing.T) {
 	c := newClocks(-10*time.Minute, 0)
 	for _, step := range []struct{ after, want time.Duration }{
 		{4 * time.Second, 4 * time.Second},
@@ -82,7 +82,7 @@ func TestClock_UsesBestSample(t *testing.T) {
 	}
 }
 
-func TestClock_FollowsAdjustmentWithinTwoWindows(t *testing.T) {
+func TestClock_FollowsBrokerClockChangeWithinTwoSampleWindows(t *testing.T) {
 	tests := []struct {
 		name  string
 		by    time.Duration

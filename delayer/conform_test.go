@@ -35,7 +35,7 @@ type harness struct {
 	join func(t *testing.T, name string) membership
 }
 
-func TestGroupConformance_Memory(t *testing.T) {
+func TestGroupClient_InMemoryFakePassesConformanceSuite(t *testing.T) {
 	conform(t, func(t *testing.T, run func(*testing.T, harness)) {
 		synctest.Test(t, func(t *testing.T) {
 			m := newMemory()
@@ -66,7 +66,7 @@ func TestGroupConformance_Memory(t *testing.T) {
 	})
 }
 
-func TestGroupConformance_Kafka(t *testing.T) {
+func TestGroupClient_PassesConformanceSuiteOnKafka(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	conform(t, func(t *testing.T, run func(*testing.T, harness)) {
 		run(t, kafkaHarness(t, devtest.Kafka(t).Brokers(), func() string { return devtest.Topic(t) }))
@@ -74,7 +74,7 @@ func TestGroupConformance_Kafka(t *testing.T) {
 }
 
 // kfake is an in-process broker that works with librdkafka and starts instantly.
-func TestGroupConformance_Kfake(t *testing.T) {
+func TestGroupClient_PassesConformanceSuiteOnKfake(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	conform(t, func(t *testing.T, run func(*testing.T, harness)) {
@@ -605,7 +605,7 @@ func claimed(t *testing.T, h harness) {
 	x := enroll(t, h, topic)
 	x.all()
 	free := func(of *testMember) int {
-		left, err := of.Unclaimed(t.Context(), both)
+		left, err := of.UnassignedPartitions(t.Context(), both)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -21,16 +21,17 @@ func newDecoder(delay time.Duration) *decoder {
 	return &decoder{delay: delay, text: strconv.FormatInt(delay.Milliseconds(), 10)}
 }
 
-// add decodes a record into the chunk if the record has this decoder's delay, and skips it
-// otherwise. If the record has the delay but cannot be resent, add skips it and returns an error.
-func (d *decoder) add(c *chunk, topic string, partition int32, r *group.Record) error {
+// decodeIntoChunk decodes a record into the chunk if the record has this decoder's delay, and skips
+// it otherwise. If the record has the delay but cannot be resent, add skips it and returns an
+// error.
+func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32, r *group.Record) error {
 	c.next = r.Offset + 1
 	written := int64(never)
 	if !r.Written.IsZero() {
 		written = min(r.Written.UnixMilli(), never)
 		c.newest = written
 	}
-	hasDelay, truncated := d.classify(r)
+	hasDelay, truncated := d.peekDelayAndTruncate(r)
 	if truncated {
 		c.afterTruncate = true
 	}
@@ -52,10 +53,10 @@ func (d *decoder) add(c *chunk, topic string, partition int32, r *group.Record) 
 	return nil
 }
 
-// classify reports whether a record's delay header matches this decoder's delay, and whether the
-// record is a table truncate. Most records are resent copies already, or have another delay, and
-// need no further decoding.
-func (d *decoder) classify(r *group.Record) (hasDelay, truncated bool) {
+// peekDelayAndTruncate reports whether a record's delay header matches this decoder's delay, and
+// whether the record is a table truncate. Most records are resent copies already, or have another
+// delay, and need no further decoding.
+func (d *decoder) peekDelayAndTruncate(r *group.Record) (hasDelay, truncated bool) {
 	for i := range r.Headers {
 		switch h := &r.Headers[i]; string(h.Name) {
 		case "delay":
@@ -68,7 +69,7 @@ func (d *decoder) classify(r *group.Record) (hasDelay, truncated bool) {
 }
 
 // decodeHeaders decodes a record's headers into m.
-func (d *decoder) decodeHeaders(c *chunk, m *kafkasync.Message, r *group.Record) error {
+func (d *decoder) decodeHeaders(c *messageChunk, m *kafkasync.Message, r *group.Record) error {
 	at := len(c.headers)
 	err := d.Read(m, r.Headers, func(name string, value []byte) {
 		c.headers = append(c.headers, kafkasync.Header{Key: name, Value: value})

@@ -31,13 +31,13 @@ func textOf(headers []kafkasync.Header) string {
 }
 
 // decode adds records with these headers to a chunk, and returns its messages and the last error.
-func decode(texts ...string) (*chunk, error) {
-	c, d := &chunk{}, newDecoder(decodeDelay)
+func decode(texts ...string) (*messageChunk, error) {
+	c, d := &messageChunk{}, newDecoder(decodeDelay)
 	c.reset(false)
 	var last error
 	for i, text := range texts {
 		r := group.Record{Offset: int64(i), Written: time.UnixMilli(1), Appended: true, Key: []byte("42"), Value: []byte(`{"id":42}`), Headers: headersOf(text)}
-		if err := d.add(c, "products", 3, &r); err != nil {
+		if err := d.decodeIntoChunk(c, "products", 3, &r); err != nil {
 			last = err
 		}
 	}
@@ -74,7 +74,7 @@ func TestDecoder_KeepsOriginalHeaders(t *testing.T) {
 
 const ours = "op:u pipeline:shop table:t seq:7 ts:1 "
 
-func TestDecoder_HoldsOnlyRecordsWithItsDelay(t *testing.T) {
+func TestDecoder_SkipsRecordsWithDifferentDelay(t *testing.T) {
 	tests := []struct {
 		name    string
 		headers string
@@ -119,7 +119,7 @@ func TestDecoder_HoldsOnlyRecordsWithItsDelay(t *testing.T) {
 	}
 }
 
-func TestDecoder_MarksMessageAfterTruncate(t *testing.T) {
+func TestDecoder_FlagsMessageThatFollowsTableTruncate(t *testing.T) {
 	const truncate, message, foreign = "op:t pipeline:shop table:t seq:7 ts:1", ours + "delay:300000", "x:1"
 	tests := []struct {
 		name          string
@@ -138,10 +138,10 @@ func TestDecoder_MarksMessageAfterTruncate(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			c, d := &chunk{}, newDecoder(decodeDelay)
+			c, d := &messageChunk{}, newDecoder(decodeDelay)
 			c.reset(tt.afterTruncate)
 			for i, text := range tt.texts {
-				_ = d.add(c, "products", 0, &group.Record{Offset: int64(i), Headers: headersOf(text)}) // other tests check the error
+				_ = d.decodeIntoChunk(c, "products", 0, &group.Record{Offset: int64(i), Headers: headersOf(text)}) // other tests check the error
 			}
 			var got []bool
 			for _, h := range c.held {
@@ -179,8 +179,8 @@ func TestDueTime_UsesTimestampOrReadTime(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			c := &chunk{}
-			if err := newDecoder(decodeDelay).add(c, "products", 0, &group.Record{Written: tt.written, Appended: tt.appended, Headers: headersOf(ours + "delay:300000")}); err != nil {
+			c := &messageChunk{}
+			if err := newDecoder(decodeDelay).decodeIntoChunk(c, "products", 0, &group.Record{Written: tt.written, Appended: tt.appended, Headers: headersOf(ours + "delay:300000")}); err != nil {
 				t.Fatal(err)
 			}
 			got, is := c.held[0].dueTime(seen, delay, tt.now)
@@ -202,12 +202,12 @@ func FuzzDecode(f *testing.F) {
 			name, value, _ := bytes.Cut(field, []byte(":"))
 			headers = append(headers, group.Header{Name: name, Value: value})
 		}
-		c := &chunk{}
+		c := &messageChunk{}
 		r := group.Record{Offset: 7, Key: key, Value: value, Headers: headers}
 		if written >= 0 {
 			r.Written = time.UnixMilli(written)
 		}
-		err := d.add(c, "products", 0, &r)
+		err := d.decodeIntoChunk(c, "products", 0, &r)
 		carries := slices.ContainsFunc(headers, func(h group.Header) bool { return string(h.Name) == "delay" && string(h.Value) == "300000" })
 		if len(c.held) > 0 && (!carries || err != nil) || len(c.held) > 1 || c.next != 8 {
 			t.Fatalf("got %d messages, error %v, from %q, want none that does not carry our delay", len(c.held), err, text)
@@ -224,7 +224,7 @@ func FuzzDecode(f *testing.F) {
 		for i, one := range delayMessage {
 			again[i] = group.Header{Name: []byte(one.Key), Value: one.Value}
 		}
-		if err := d.add(c, "products", 0, &group.Record{Headers: again}); err != nil || len(c.held) != 1 || h.Op == kafkasync.Truncated {
+		if err := d.decodeIntoChunk(c, "products", 0, &group.Record{Headers: again}); err != nil || len(c.held) != 1 || h.Op == kafkasync.Truncated {
 			t.Fatalf("got %d messages, error %v, from the delay message %s, want that it is passed over", len(c.held), err, textOf(delayMessage))
 		}
 	})

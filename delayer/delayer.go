@@ -129,21 +129,21 @@ func (d *Delayer) run(ctx context.Context) error {
 		return err
 	}
 	defer joined.Close()
-	m := &member{
+	m := &groupMember{
 		cfg: d.cfg, delay: d.cfg.Delay.Milliseconds(), clock: d.cfg.Clock, log: d.log, status: d.status,
 		group: joined, files: files, decoder: newDecoder(d.cfg.Delay), outOfRange: d.outOfRange, batch: newBatch(),
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
-		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stop, Drop: m.dropPartition, Divide: m.resizeChunks,
+		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopBatching, Drop: m.dropPartition, Divide: m.resizeMessageBuffers,
 		Explain: d.cfg.explainKafkaError, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: stallPolls,
 	}, d.lastKnown, d.log)
-	m.resizeChunks()
+	m.resizeMessageBuffers()
 	return d.runWorkers(ctx, out, m)
 }
 
 // runWorkers runs the member, the publisher and the poller until one of them fails or ctx ends, and
 // waits for all three.
-func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *member) error {
+func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember) error {
 	ctx, end := context.WithCancel(ctx)
 	flight, endFlight := wait.WithGracePeriod(ctx, flightGrace)
 	defer endFlight()
@@ -151,7 +151,7 @@ func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *member) erro
 	found := make(chan offsetPoll, 1)
 	m.batches, m.acked, m.found = batches, acked, found
 	publish := &publisher{sink: out, wake: m.group.Wake}
-	polls := &poller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, found: found, wake: m.group.Wake}
+	polls := &offsetPoller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, found: found, wake: m.group.Wake}
 
 	var wg sync.WaitGroup
 	var failed error // the publisher's

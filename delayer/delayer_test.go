@@ -60,7 +60,7 @@ func TestRun_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 // The node's clock and the brokers' clock are skewed. Before the first acknowledgement the node has
 // only its own clock, so one message may be sent too early. That message's acknowledgement reveals
 // the skew.
-func TestClockSkew_AtMostOneMessageIsEarly(t *testing.T) {
+func TestClockSkew_AtMostOneMessageIsResentEarly(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	tests := []struct {
 		name         string
@@ -144,7 +144,7 @@ func TestClockSkew_CreateTimeMessageIsNotUsedToMeasureBrokerClock(t *testing.T) 
 	})
 }
 
-func TestClockSkew_PartitionMovesBetweenNodes(t *testing.T) {
+func TestClockSkew_NewPartitionOwnerResendsAtMostOneMessageEarly(t *testing.T) {
 	const delay = 5 * time.Minute
 	for _, by := range []time.Duration{10 * time.Minute, -10 * time.Minute} {
 		simulate(t, func(t *testing.T, w *simulation) {
@@ -308,7 +308,7 @@ func TestRun_BoundsHeldMemory(t *testing.T) {
 	})
 }
 
-func TestRun_SkipsTruncatesAndForeignRecords(t *testing.T) {
+func TestRun_DoesNotResendTruncatesOrRecordsOfOtherProducers(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
@@ -337,7 +337,7 @@ func TestRun_SkipsTruncatesAndForeignRecords(t *testing.T) {
 	})
 }
 
-func TestRun_CollapsesDueMessagesOfOneRow(t *testing.T) {
+func TestRun_DeduplicatesDueMessagesOfSameRow(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
@@ -364,7 +364,7 @@ func TestRun_CollapsesDueMessagesOfOneRow(t *testing.T) {
 
 // A chunk ends after a truncate. The next chunk's messages must still not collapse with earlier
 // ones.
-func TestRun_DoesNotCollapseAcrossTruncateBetweenChunks(t *testing.T) {
+func TestRun_DoesNotDeduplicateAcrossTruncateAtChunkBoundary(t *testing.T) {
 	const delay = 5 * time.Second
 	for _, atOnce := range []int{1, 2, 3, 4, 5} {
 		simulate(t, func(t *testing.T, w *simulation) {

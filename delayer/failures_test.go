@@ -190,7 +190,7 @@ func TestFrozenMember_RepeatsOnlyBatchInFlight(t *testing.T) {
 
 // A member is frozen, for less than its session timeout, between reading the clock and taking
 // records.
-func TestFrozenMember_ReadsClockAfterTake(t *testing.T) {
+func TestFrozenMember_ResendsNothingEarlyIfPausedBeforeReadingRecords(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
@@ -438,7 +438,7 @@ func TestDeletedRecords_HeldMessagesAreStillResent(t *testing.T) {
 	})
 }
 
-func TestDelayedTopics_ChangeWhileRunning(t *testing.T) {
+func TestRun_FollowsChangesToListOfDelayedTopics(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
@@ -466,7 +466,7 @@ func TestDelayedTopics_ChangeWhileRunning(t *testing.T) {
 	})
 }
 
-func TestDelayedTopics_ReusedDelaySkipsRecordsInBetween(t *testing.T) {
+func TestRun_SkipsRecordsWrittenWhileTopicDelayWasDisabled(t *testing.T) {
 	const delay = 5 * time.Second
 	for name, topics := range map[string][]string{"its delayer runs for another topic": {"products", "orders"}, "its delayer has ended": {"products"}} {
 		t.Run(name, func(t *testing.T) {

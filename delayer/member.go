@@ -31,9 +31,9 @@ const (
 // membership is the client of a consumer group.
 type membership = group.Client
 
-// member is one session in the consumer group. A single goroutine owns it and polls, reads records,
-// batches the due messages and commits. The publisher runs in another goroutine.
-type member struct {
+// groupMember is one session in the consumer group. A single goroutine owns it and polls, reads
+// records, batches the due messages and commits. The publisher runs in another goroutine.
+type groupMember struct {
 	cfg     Config
 	delay   int64 // milliseconds
 	clock   *Clock
@@ -53,8 +53,8 @@ type member struct {
 
 	tookAt time.Time // when a record was last taken, or a partition opened
 
-	share, maxRecords int      // maximum size of a chunk, in bytes and in records
-	free              []*chunk // for newChunk
+	share, maxRecords int             // maximum size of a chunk, in bytes and in records
+	free              []*messageChunk // for newChunk
 
 	batches  chan<- *batch
 	acked    <-chan *batch
@@ -68,7 +68,7 @@ type member struct {
 }
 
 // run subscribes to the topics and calls sendReadAndCommitOnce until ctx ends or an error occurs.
-func (m *member) run(ctx context.Context) error {
+func (m *groupMember) run(ctx context.Context) error {
 	changed, err := m.subscribe()
 	if err != nil {
 		return err
@@ -85,11 +85,11 @@ func (m *member) run(ctx context.Context) error {
 			}
 			m.handleBatchAck(b)
 		case found := <-m.found:
-			if err := m.handlePoll(ctx, found); err != nil {
+			if err := m.handleOffsetPoll(ctx, found); err != nil {
 				return err
 			}
 		default:
-			if err := m.step(ctx); err != nil {
+			if err := m.sendReadAndCommitOnce(ctx); err != nil {
 				return err
 			}
 		}
@@ -101,10 +101,10 @@ func (m *member) run(ctx context.Context) error {
 // runWorkers returns that goroutine's error instead.
 var errPublishing = errors.New("the publisher of delay messages has stopped")
 
-// step sends the due messages, reads new records, commits, and then waits for the next group event.
-// It sends first so that publishing overlaps with reading.
-func (m *member) step(ctx context.Context) error {
-	now := m.clock.read()
+// sendReadAndCommitOnce sends the due messages, reads new records, commits, and then waits for the
+// next group event. It sends first so that publishing overlaps with reading.
+func (m *groupMember) sendReadAndCommitOnce(ctx context.Context) error {
+	now := m.clock.readNodeAndBrokerTime()
 	wait := m.sendDueMessages(now)
 	took, err := m.readRecords(ctx)
 	if err != nil {
@@ -117,10 +117,10 @@ func (m *member) step(ctx context.Context) error {
 	}
 	// Publishing needs a recently accepted commit as proof of group membership. So if messages are
 	// due and there is no such commit, commit even unchanged offsets.
-	if err := m.Commit(!m.isConfirmed() && m.hasDueMessage(now)); err != nil {
+	if err := m.Commit(!m.isMembershipConfirmed() && m.hasDueMessage(now)); err != nil {
 		return err
 	}
-	kafkaErr, err := m.AdvanceAndPoll(ctx, wait)
+	kafkaErr, err := m.ApplyRebalanceAndPoll(ctx, wait)
 	if err != nil || kafkaErr == nil {
 		return err
 	}
@@ -128,11 +128,11 @@ func (m *member) step(ctx context.Context) error {
 }
 
 // readRecords fills the free chunks of every partition, and returns how many records it took.
-func (m *member) readRecords(ctx context.Context) (int, error) {
+func (m *groupMember) readRecords(ctx context.Context) (int, error) {
 	sum := 0
 	var ended []rdkafka.Position
 	for _, p := range m.order {
-		n, err := p.fillChunks(m)
+		n, err := p.bufferFetchedRecords(m)
 		sum += n
 		if n > 0 {
 			p.fetchErr = nil
@@ -149,7 +149,7 @@ func (m *member) readRecords(ctx context.Context) (int, error) {
 		}
 		// Restarting an out-of-range partition drops its buffered messages, which may no longer be
 		// in the topic. So wait until they have been resent.
-		if h, _ := p.firstUnbatched(); p.outOfRange && h == nil && !p.inFlight {
+		if h, _ := p.firstUnbatchedMessage(); p.outOfRange && h == nil && !p.inFlight {
 			ended = append(ended, p.position)
 		}
 	}
@@ -158,13 +158,13 @@ func (m *member) readRecords(ctx context.Context) (int, error) {
 
 // sendDueMessages gives the messages that are due to the publisher, unless a batch is in flight. It
 // returns how long Poll may wait.
-func (m *member) sendDueMessages(now clockReading) time.Duration {
+func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 	if m.inFlight {
 		return pollEvery
 	}
 	pause := pollEvery
 	if time.Since(m.tookAt) > idleAfter {
-		pause = wait.Aligned(idlePollEvery)
+		pause = wait.ClockAlignedPause(idlePollEvery)
 	}
 	b := m.batch
 	b.reset(!m.probed && !now.known)
@@ -194,16 +194,16 @@ func (m *member) sendDueMessages(now clockReading) time.Duration {
 	return pollEvery
 }
 
-// handlePoll processes the result of an offset poll. It restarts the partitions of a recreated
-// topic, because librdkafka may not have noticed and would read the new topic at an offset of the
-// old one.
-func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
+// handleOffsetPoll processes the result of an offset poll. It restarts the partitions of a
+// recreated topic, because librdkafka may not have noticed and would read the new topic at an
+// offset of the old one.
+func (m *groupMember) handleOffsetPoll(ctx context.Context, s offsetPoll) error {
 	if s.ended != nil {
 		return s.ended
 	}
 	m.status.SetError(nil) // Kafka is reachable
 	m.showFetchErrors()
-	if err := m.checkProgress(s); err != nil {
+	if err := m.checkForStalledPartitions(s); err != nil {
 		return err
 	}
 	for _, p := range m.order {
@@ -214,7 +214,7 @@ func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 		f := &s.partitions[i]
 		p := m.Partitions[f.Key()]
 		if p == nil {
-			m.RememberCommitted(f)
+			m.RememberCommittedOffset(f)
 			continue
 		}
 		p.topicMissing, p.leaderless = false, f.Leaderless
@@ -222,7 +222,7 @@ func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 		// The topic was recreated. Keep the old topic's end offset in p.end: chooseStart uses it to
 		// count the lost messages.
 		case p.id != f.ID && f.ID != "":
-			if !p.stop() { // otherwise the next offset poll retries
+			if !p.stopBatching() { // otherwise the next offset poll retries
 				others = append(others, p.position)
 			}
 		case f.Leaderless: // its end is not known
@@ -234,8 +234,8 @@ func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 }
 
 // handleBatchAck handles the acknowledgement of the batch in flight.
-func (m *member) handleBatchAck(b *batch) {
-	now := m.clock.read()
+func (m *groupMember) handleBatchAck(b *batch) {
+	now := m.clock.readNodeAndBrokerTime()
 	m.inFlight, m.probed = false, m.probed || b.hasProbe
 	m.status.countAcked(b, now)
 	for _, p := range b.partitions {
@@ -246,17 +246,17 @@ func (m *member) handleBatchAck(b *batch) {
 }
 
 // newChunk returns a chunk to fill, reusing a released one if possible.
-func (m *member) newChunk() *chunk {
+func (m *groupMember) newChunk() *messageChunk {
 	if n := len(m.free); n > 0 {
 		c := m.free[n-1]
 		m.free = m.free[:n-1]
 		return c
 	}
-	return &chunk{}
+	return &messageChunk{}
 }
 
 // recycleChunk keeps a chunk for reuse, unless an oversized record has grown it beyond m.share.
-func (m *member) recycleChunk(c *chunk) {
+func (m *groupMember) recycleChunk(c *messageChunk) {
 	if c.records.Size() <= m.share && len(m.free) < chunksHeld*len(m.order) {
 		m.free = append(m.free, c)
 	}

@@ -66,7 +66,7 @@ func TestKafka_SendsOverdueMessagesAfterOutage(t *testing.T) {
 		})
 	}
 	v := judge(s.read(t), s.delay, outages...)
-	report(t, v)
+	offsetResetReport(t, v)
 	if v.instants != 1010 {
 		t.Errorf("got %d messages, want 1010", v.instants)
 	}
@@ -132,7 +132,7 @@ func TestKafka_CountsRecordsDeletedBeforeDue(t *testing.T) {
 	r = s.run(t, pair)
 	s.drained(t)
 	v := judge(s.read(t), s.delay) // of the records that are left
-	report(t, v)
+	offsetResetReport(t, v)
 	if v.instants != 20 {
 		t.Errorf("got %d messages on the topic, want the 20 that were not deleted", v.instants)
 	}
@@ -299,7 +299,7 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 	}
 }
 
-func TestKafka_StartsAtRegisteredEndOffsetWithoutCommits(t *testing.T) {
+func TestKafka_WithoutCommitsStartsAtOffsetWhereDelayWasEnabled(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 2, time.Second)
 	s.publish(t, 0, 100) // before the pair exists: these messages get no delay messages

@@ -17,7 +17,7 @@ type partition struct {
 	end      int64            // end offset, as of the last offset poll
 	feed     group.Feed
 
-	chunks       []*chunk
+	chunks       []*messageChunk
 	batched      int  // messages already batched, counted from the start of chunks[0]
 	inFlight     bool // has messages in the batch being published
 	outOfRange   bool // the next offset to read no longer exists
@@ -42,9 +42,9 @@ const (
 	takesInARow = 8
 )
 
-// fillChunks moves the fetched records into the partition's free buffers (chunks), and returns the
-// number of records.
-func (p *partition) fillChunks(m *member) (int, error) {
+// bufferFetchedRecords moves the fetched records into the partition's free buffers (chunks), and
+// returns the number of records.
+func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 	sum := 0
 	var err error
 	// Records without the delay are skipped and fill no chunk, so takesInARow bounds the loop to
@@ -56,15 +56,15 @@ func (p *partition) fillChunks(m *member) (int, error) {
 		var unreadable error
 		err = p.feed.Take(&c.records, m.maxRecords, m.share, func(r *group.Record) {
 			n++
-			if problem := m.decoder.add(c, p.position.Topic, p.position.Partition, r); problem != nil {
+			if problem := m.decoder.decodeIntoChunk(c, p.position.Topic, p.position.Partition, r); problem != nil {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
 			}
 		})
 		// Read the clock after Take. Otherwise a process paused between the two calls could take
 		// records written after c.seen, and would resend them too early.
-		c.seen = m.clock.read().node
+		c.seen = m.clock.readNodeAndBrokerTime().node
 		if unreadable != nil {
-			m.status.reportUnreadable(p.position.Topic, p.position.Partition, unreadable)
+			m.status.logUndecodableRecord(p.position.Topic, p.position.Partition, unreadable)
 		}
 		if n > 0 {
 			sum += n
@@ -85,13 +85,13 @@ func (p *partition) fillChunks(m *member) (int, error) {
 			break
 		}
 	}
-	p.advance()
+	p.advanceCommitOffset()
 	return sum, err
 }
 
-// firstUnbatched returns the first message that has not been put into a batch, and its chunk, or
-// nil if there is none.
-func (p *partition) firstUnbatched() (*heldMessage, *chunk) {
+// firstUnbatchedMessage returns the first message that has not been put into a batch, and its
+// chunk, or nil if there is none.
+func (p *partition) firstUnbatchedMessage() (*heldMessage, *messageChunk) {
 	at := p.batched
 	for _, c := range p.chunks {
 		if at < len(c.held) {
@@ -102,14 +102,14 @@ func (p *partition) firstUnbatched() (*heldMessage, *chunk) {
 	return nil, nil
 }
 
-// advance moves the offset to commit up to the first message that has not been resent yet. It does
-// nothing while messages are in flight.
-func (p *partition) advance() {
+// advanceCommitOffset moves the offset to commit up to the first message that has not been resent
+// yet. It does nothing while messages are in flight.
+func (p *partition) advanceCommitOffset() {
 	if p.inFlight {
 		return
 	}
 	p.position.Offset, p.safe = p.taken, p.newest
-	if h, _ := p.firstUnbatched(); h != nil {
+	if h, _ := p.firstUnbatchedMessage(); h != nil {
 		p.position.Offset, p.safe = h.Offset, min(h.written, p.newest)
 	}
 }
@@ -119,29 +119,29 @@ func (p *partition) advance() {
 // block the whole batch.
 func (p *partition) isWritable() bool { return !p.topicMissing && !p.leaderless && !p.stopped }
 
-// stop keeps further messages out of batches, and reports whether some are in flight.
-func (p *partition) stop() (busy bool) {
+// stopBatching keeps further messages out of batches, and reports whether some are in flight.
+func (p *partition) stopBatching() (busy bool) {
 	p.stopped = true
 	return p.inFlight
 }
 
 // markAcked records that the partition's messages in flight are acknowledged, and returns the
 // chunks that are free now.
-func (p *partition) markAcked() (free []*chunk) {
+func (p *partition) markAcked() (free []*messageChunk) {
 	p.inFlight = false
 	for len(p.chunks) > 0 && p.batched >= len(p.chunks[0].held) {
 		p.batched -= len(p.chunks[0].held)
 		free = append(free, p.chunks[0])
 		p.chunks = p.chunks[1:]
 	}
-	p.advance()
+	p.advanceCommitOffset()
 	return free
 }
 
 // nextDueTime returns when the first unbatched message is due (0 if there is none), and the
 // milliseconds until then (0 if it is already due).
 func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) {
-	h, c := p.firstUnbatched()
+	h, c := p.firstUnbatchedMessage()
 	if h == nil {
 		return 0, 0
 	}
@@ -165,9 +165,9 @@ func (p *partition) offsetToCommit(delay int64, now clockReading, used bool) rdk
 	return position
 }
 
-// chunk buffers the messages to resend from one read of a partition (Feed.Take), in order, and the
-// offset at which that read ended. The messages point into the memory of the field records.
-type chunk struct {
+// messageChunk buffers the messages to resend from one read of a partition (Feed.Take), in order,
+// and the offset at which that read ended. The messages point into the memory of the field records.
+type messageChunk struct {
 	records rdkafka.Records
 	held    []heldMessage
 	seen    int64 // the node's time after Take, in Unix milliseconds
@@ -179,7 +179,7 @@ type chunk struct {
 }
 
 // reset empties the chunk. afterTruncate says whether the next message follows a table truncate.
-func (c *chunk) reset(afterTruncate bool) {
+func (c *messageChunk) reset(afterTruncate bool) {
 	clear(c.held) // the array would keep their strings alive, such as Pos
 	clear(c.headers)
 	c.held, c.headers = c.held[:0], c.headers[:0]

@@ -12,9 +12,9 @@ import (
 
 const pollInterval = 2 * time.Second
 
-// poller fetches the whole group's offsets every pollInterval, so that every node can report the
-// backlog, including that of partitions owned by other nodes.
-type poller struct {
+// offsetPoller fetches the whole group's offsets every pollInterval, so that every node can report
+// the backlog, including that of partitions owned by other nodes.
+type offsetPoller struct {
 	cfg     Config
 	offsets membership
 	files   rdkafka.Files // certificate files as of the clients' creation
@@ -24,7 +24,7 @@ type poller struct {
 	ends    map[rdkafka.PartitionKey]int64 // end offsets, as of the last offset poll
 
 	progress map[rdkafka.PartitionKey]progress
-	contact  group.Contact
+	contact  group.LostBrokerDetector
 }
 
 // backlog describes the messages that wait in a topic. Its fields are those of Counts.
@@ -37,14 +37,14 @@ type backlog struct {
 
 // run polls the offsets until ctx ends. Errors only appear in the status, because they are no
 // reason to leave the group.
-func (s *poller) run(ctx context.Context) {
-	for more := true; more; more = wait.For(ctx, wait.Aligned(pollInterval)) {
+func (s *offsetPoller) run(ctx context.Context) {
+	for more := true; more; more = wait.For(ctx, wait.ClockAlignedPause(pollInterval)) {
 		s.pollOffsets(ctx)
 	}
 }
 
 // pollOffsets polls once, and passes the result to the status and the member.
-func (s *poller) pollOffsets(ctx context.Context) {
+func (s *offsetPoller) pollOffsets(ctx context.Context) {
 	known, _ := s.cfg.Pairs()
 	pairs := topicsWithDelay(known, s.cfg.Delay)
 	topics := make([]string, 0, len(pairs))
@@ -56,11 +56,11 @@ func (s *poller) pollOffsets(ctx context.Context) {
 	if err != nil {
 		if ctx.Err() == nil {
 			s.status.setPollError(s.cfg.explainKafkaError(err))
-			s.checkClient(ctx, err)
+			s.stopMemberIfClientUnusable(ctx, err)
 		}
 		return
 	}
-	s.contact = group.Contact{}
+	s.contact = group.LostBrokerDetector{}
 	backlogs := make(map[string]backlog, len(topics))
 	for _, topic := range topics {
 		backlogs[topic] = backlog{settled: true}
@@ -83,14 +83,14 @@ func (s *poller) pollOffsets(ctx context.Context) {
 		}
 		backlogs[p.Topic] = b
 	}
-	now := time.UnixMilli(s.cfg.Clock.read().broker)
+	now := time.UnixMilli(s.cfg.Clock.readNodeAndBrokerTime().broker)
 	for topic, b := range backlogs {
 		if !b.next.IsZero() {
 			b.overdue = now.Sub(b.next)
 			backlogs[topic] = b
 		}
 	}
-	unclaimed := s.findUnownedStalled(ctx, partitions)
+	unclaimed := s.findStalledUnownedPartitions(ctx, partitions)
 	s.ends = ends
 	s.status.setPollResult(backlogs, s.cfg.leaderlessFault(partitions))
 	select {
@@ -107,10 +107,10 @@ func hasPendingMessage(p group.Partition) bool {
 	return ok && n.id == p.ID && n.next != 0
 }
 
-// checkClient stops the member if its clients must be replaced: either the certificates were
-// renewed after the clients were created, or the member's client has permanently lost its brokers
-// although the admin client still reaches Kafka.
-func (s *poller) checkClient(ctx context.Context, err error) {
+// stopMemberIfClientUnusable stops the member if its clients must be replaced: either the
+// certificates were renewed after the clients were created, or the member's client has permanently
+// lost its brokers although the admin client still reaches Kafka.
+func (s *offsetPoller) stopMemberIfClientUnusable(ctx context.Context, err error) {
 	if renewed := s.files.RestartErrorIfChanged(s.cfg.explainKafkaError(err)); renewed != nil {
 		s.stopMember(renewed)
 		return
@@ -120,7 +120,7 @@ func (s *poller) checkClient(ctx context.Context, err error) {
 	}
 }
 
-func (s *poller) stopMember(why error) {
+func (s *offsetPoller) stopMember(why error) {
 	select {
 	case s.found <- offsetPoll{ended: why}:
 		s.wake()
@@ -135,10 +135,10 @@ type progress struct {
 	polls     int // consecutive polls with pending records and an unchanged commit
 }
 
-// findUnownedStalled returns the partitions that have been stalled for stallPolls polls and are not
-// assigned to another member.
-func (s *poller) findUnownedStalled(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
-	now := s.cfg.Clock.read().broker
+// findStalledUnownedPartitions returns the partitions that have been stalled for stallPolls polls
+// and are not assigned to another member.
+func (s *offsetPoller) findStalledUnownedPartitions(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
+	now := s.cfg.Clock.readNodeAndBrokerTime().broker
 	found := make(map[rdkafka.PartitionKey]progress, len(partitions))
 	var stalled []rdkafka.Position
 	for i := range partitions {
@@ -157,7 +157,7 @@ func (s *poller) findUnownedStalled(ctx context.Context, partitions []group.Part
 	if len(stalled) == 0 {
 		return nil
 	}
-	left, err := s.offsets.Unclaimed(ctx, stalled)
+	left, err := s.offsets.UnassignedPartitions(ctx, stalled)
 	if err != nil {
 		s.cfg.Logger.DebugContext(ctx, "cannot determine which group members own the stalled partitions", "err", err)
 	}

@@ -13,10 +13,10 @@ import (
 
 // subscribe joins the group for the topics that have the delay now. changed is closed when the
 // registered topics or delays change again.
-func (m *member) subscribe() (changed <-chan struct{}, err error) {
+func (m *groupMember) subscribe() (changed <-chan struct{}, err error) {
 	pairs, changed := m.cfg.Pairs()
 	m.pairs = topicsWithDelay(pairs, m.cfg.Delay)
-	if err := group.CheckSize(m.group, countPartitions(m.pairs)); err != nil {
+	if err := group.CheckPartitionsFitBuffers(m.group, countPartitions(m.pairs)); err != nil {
 		return nil, err
 	}
 	topics := slices.Sorted(maps.Keys(m.pairs))
@@ -30,7 +30,7 @@ func (m *member) subscribe() (changed <-chan struct{}, err error) {
 }
 
 // handleError handles an error event from Kafka.
-func (m *member) handleError(ctx context.Context, kafkaErr error) error {
+func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
 	if rdkafka.IsTopicMissing(kafkaErr) { // needs no operator action
 		m.log.DebugContext(ctx, "a table rule with a delay names a topic that does not exist", "err", kafkaErr)
 		return nil
@@ -41,15 +41,15 @@ func (m *member) handleError(ctx context.Context, kafkaErr error) error {
 }
 
 // openPartition starts reading a partition.
-func (m *member) openPartition(p *partition, feed group.Feed) {
+func (m *groupMember) openPartition(p *partition, feed group.Feed) {
 	p.feed, m.tookAt = feed, time.Now()
 	m.order = append(m.order, p)
 	delete(m.outOfRange, p.position.Key())
 }
 
 // offsetsToCommit returns the offsets to commit. See group.Work.
-func (m *member) offsetsToCommit(partitions []*partition) []rdkafka.Position {
-	now := m.clock.read()
+func (m *groupMember) offsetsToCommit(partitions []*partition) []rdkafka.Position {
+	now := m.clock.readNodeAndBrokerTime()
 	pairs, _ := m.cfg.Pairs() // m.pairs may be older
 	known := topicsWithDelay(pairs, m.cfg.Delay)
 	positions := make([]rdkafka.Position, len(partitions))
@@ -66,22 +66,22 @@ func (m *member) offsetsToCommit(partitions []*partition) []rdkafka.Position {
 }
 
 // dropPartition forgets a partition and closes its feed.
-func (m *member) dropPartition(p *partition) {
+func (m *groupMember) dropPartition(p *partition) {
 	p.feed.Close()
 	m.order = slices.DeleteFunc(m.order, func(o *partition) bool { return o == p })
 }
 
-// resizeChunks sets the size of the message buffers (chunks), so that those of all partitions
-// together stay within heldBytes.
-func (m *member) resizeChunks() {
+// resizeMessageBuffers sets the size of the message buffers (chunks), so that those of all
+// partitions together stay within heldBytes.
+func (m *groupMember) resizeMessageBuffers() {
 	m.share = min(max(heldBytes/chunksHeld/max(1, len(m.order)), minShare), maxShare)
 	m.maxRecords = max(1, m.share/sizeOfRecord)
-	m.free = slices.DeleteFunc(m.free, func(c *chunk) bool { return c.records.Size() > m.share })
+	m.free = slices.DeleteFunc(m.free, func(c *messageChunk) bool { return c.records.Size() > m.share })
 }
 
 // leaveGroup waits up to revokeGrace for the in-flight batch, commits all offsets and releases all
 // partitions.
-func (m *member) leaveGroup(ctx context.Context) {
+func (m *groupMember) leaveGroup(ctx context.Context) {
 	if m.inFlight && slices.ContainsFunc(m.order, func(p *partition) bool { return p.inFlight }) {
 		timer := time.NewTimer(revokeGrace)
 		defer timer.Stop()
@@ -108,11 +108,11 @@ const (
 	confirmationTTL = sessionTimeout * 2 / 3
 )
 
-// isConfirmed reports whether the group has recently accepted a commit of this member.
-func (m *member) isConfirmed() bool { return time.Since(m.Confirmed) < confirmationTTL }
+// isMembershipConfirmed reports whether the group has recently accepted a commit of this member.
+func (m *groupMember) isMembershipConfirmed() bool { return time.Since(m.Confirmed) < confirmationTTL }
 
 // hasDueMessage reports whether any message is due.
-func (m *member) hasDueMessage(now clockReading) bool {
+func (m *groupMember) hasDueMessage(now clockReading) bool {
 	for _, p := range m.order {
 		if at, left := p.nextDueTime(m.delay, now); at != 0 && left == 0 && p.isWritable() {
 			return true
@@ -124,8 +124,8 @@ func (m *member) hasDueMessage(now clockReading) bool {
 // confirmMembership reports whether the group has recently accepted a commit from this member, and
 // schedules a commit if not. The group rejects commits from an older generation, which keeps a
 // paused process from publishing for partitions that have since been reassigned.
-func (m *member) confirmMembership() bool {
-	if m.isConfirmed() {
+func (m *groupMember) confirmMembership() bool {
+	if m.isMembershipConfirmed() {
 		return true
 	}
 	m.CommitSoon(pollEvery) // limits the retry rate while commits are rejected

@@ -26,12 +26,12 @@ type offsetPoll struct {
 	ended error
 }
 
-// checkProgress returns an error if a partition is stalled in a way that only rejoining the group
-// fixes. Call it before updating the partitions' end offsets from the poll.
-func (m *member) checkProgress(found offsetPoll) error {
+// checkForStalledPartitions returns an error if a partition is stalled in a way that only rejoining
+// the group fixes. Call it before updating the partitions' end offsets from the poll.
+func (m *groupMember) checkForStalledPartitions(found offsetPoll) error {
 	for _, p := range m.order {
 		reads := len(p.chunks) < chunksHeld && !p.outOfRange && !p.stopped && !p.leaderless && p.fetchErr == nil
-		if err := m.CheckProgress(rdkafka.Position{Topic: p.position.Topic, Partition: p.position.Partition, Offset: p.taken}, p.end, reads); err != nil {
+		if err := m.CheckPartitionNotStalled(rdkafka.Position{Topic: p.position.Topic, Partition: p.position.Partition, Offset: p.taken}, p.end, reads); err != nil {
 			return err
 		}
 		// The producer retries a leaderless partition forever, which blocks the whole batch. Only a
@@ -60,7 +60,7 @@ func (m *member) checkProgress(found offsetPoll) error {
 			at.Partition, at.Topic, at.Offset)
 	}
 
-	if m.isConfirmed() || !m.Committing && !m.hasDueMessage(m.clock.read()) {
+	if m.isMembershipConfirmed() || !m.Committing && !m.hasDueMessage(m.clock.readNodeAndBrokerTime()) {
 		m.unconfirmed = 0
 	} else if m.unconfirmed++; m.unconfirmed >= stallPolls {
 		return fmt.Errorf("delay messages are late: this node has been unable to commit offsets for %s, although Kafka is reachable. "+
@@ -72,7 +72,7 @@ func (m *member) checkProgress(found offsetPoll) error {
 
 // recordFetchError records a fetch error for a partition. librdkafka retries by itself, and the
 // other partitions continue.
-func (m *member) recordFetchError(ctx context.Context, p *partition, err error) {
+func (m *groupMember) recordFetchError(ctx context.Context, p *partition, err error) {
 	if rdkafka.IsTopicMissing(err) { // needs no action: the partition is revoked soon
 		return
 	}
@@ -87,7 +87,7 @@ func (m *member) recordFetchError(ctx context.Context, p *partition, err error) 
 // showFetchErrors clears the fetch errors that are resolved and shows a remaining one in the
 // status. librdkafka repeats most errors twice a second, but reports an authorization error only
 // once. While that error lasts, fetch responses carry no end offset.
-func (m *member) showFetchErrors() {
+func (m *groupMember) showFetchErrors() {
 	var last error
 	for _, p := range m.order {
 		if p.fetchErr != nil && time.Since(p.fetchErrAt) > pollInterval && m.group.FetchedEndOffset(p.position.Topic, p.position.Partition) >= 0 {

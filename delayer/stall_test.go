@@ -18,7 +18,7 @@ import (
 
 // Seen in librdkafka after a Kafka outage: one partition stalls without an error while all others
 // continue.
-func TestStall_RejoinsGroup(t *testing.T) {
+func TestStalledPartition_MakesDelayerRejoinGroup(t *testing.T) {
 	const delay = 5 * time.Second
 	tests := []struct {
 		name  string
@@ -94,23 +94,23 @@ func TestRun_EndsWhenOldCertificateIsRejected(t *testing.T) {
 	write("old")
 	files := rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert})
 	quiet, found := slog.New(slog.DiscardHandler), make(chan offsetPoll, 1)
-	m := &member{log: quiet, status: newStatus(quiet), files: files}
-	s := &poller{files: files, found: found, wake: func() {}}
+	m := &groupMember{log: quiet, status: newStatus(quiet), files: files}
+	s := &offsetPoller{files: files, found: found, wake: func() {}}
 	refused := ck.NewError(ck.ErrSsl, "certificate expired", false)
 	if err := m.handleError(t.Context(), refused); err != nil {
 		t.Errorf("with the present certificate: got %v, want it to stay", err)
 	}
-	if s.checkClient(t.Context(), refused); len(found) != 0 {
+	if s.stopMemberIfClientUnusable(t.Context(), refused); len(found) != 0 {
 		t.Error("with the present certificate: a failed survey ends the member")
 	}
 	write("new")
 	if err := m.handleError(t.Context(), refused); !errors.Is(err, refused) {
 		t.Errorf("after the renewal: got %v, want the refusal", err)
 	}
-	s.checkClient(t.Context(), refused)
+	s.stopMemberIfClientUnusable(t.Context(), refused)
 	select {
 	case got := <-found:
-		if err := m.handlePoll(t.Context(), got); !errors.Is(err, refused) {
+		if err := m.handleOffsetPoll(t.Context(), got); !errors.Is(err, refused) {
 			t.Errorf("after a failed survey: got %v, want the refusal", err)
 		}
 	default:
@@ -121,7 +121,7 @@ func TestRun_EndsWhenOldCertificateIsRejected(t *testing.T) {
 // After an authentication failure, librdkafka reports that all brokers are down.
 func TestStatus_KeepsAuthenticationError(t *testing.T) {
 	quiet := slog.New(slog.DiscardHandler)
-	m := &member{log: quiet, status: newStatus(quiet)}
+	m := &groupMember{log: quiet, status: newStatus(quiet)}
 	for _, code := range []ck.ErrorCode{ck.ErrAuthentication, ck.ErrAllBrokersDown} {
 		if err := m.handleError(t.Context(), ck.NewError(code, "", false)); err != nil {
 			t.Fatal(err)

@@ -58,8 +58,8 @@ func parseCommitMeta(text string) (n commitMeta, ok bool) {
 	return n, ok
 }
 
-// start is where reading a partition starts, and why, if that is not the committed offset.
-type start struct {
+// startPoint is where reading a partition starts, and why, if that is not the committed offset.
+type startPoint struct {
 	offset int64
 	since  time.Time // if set, start at the first record at or after this time
 	lost   int64     // upper bound of the messages deleted before they were resent
@@ -89,7 +89,7 @@ const expiredAge = time.Hour
 //
 // outOfRange means that a member hit an offset that no longer existed. A truncated log may have
 // grown past that offset again since.
-func chooseStart(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start {
+func chooseStart(p group.Partition, pair *kafkasync.Pair, outOfRange bool) startPoint {
 	if p.Committed < 0 {
 		return chooseStartWithoutCommit(p, pair)
 	}
@@ -102,34 +102,34 @@ func chooseStart(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start
 	}
 	switch {
 	case group.TopicRecreated(n.id, p.ID):
-		return start{offset: p.Begin, lost: max(0, n.end-p.Committed), cause: recreated}
+		return startPoint{offset: p.Begin, lost: max(0, n.end-p.Committed), cause: recreated}
 	case p.Committed < p.Begin:
-		return start{offset: p.Begin, lost: p.Begin - p.Committed, cause: deleted}
+		return startPoint{offset: p.Begin, lost: p.Begin - p.Committed, cause: deleted}
 	case (outOfRange || p.Committed > p.End) && hasMeta:
-		return start{offset: p.Begin, since: time.UnixMilli(n.at), cause: logTruncated}
+		return startPoint{offset: p.Begin, since: time.UnixMilli(n.at), cause: logTruncated}
 	case p.Committed > p.End:
-		return start{offset: p.Begin, cause: logTruncated}
+		return startPoint{offset: p.Begin, cause: logTruncated}
 	default:
-		return start{offset: p.Committed}
+		return startPoint{offset: p.Committed}
 	}
 }
 
 // chooseStartWithoutCommit is chooseStart for a partition without a committed offset.
-func chooseStartWithoutCommit(p group.Partition, pair *kafkasync.Pair) start {
+func chooseStartWithoutCommit(p group.Partition, pair *kafkasync.Pair) startPoint {
 	if pair != nil && group.TopicRecreated(pair.ID, p.ID) {
 		// The brokers deleted the committed offsets along with the old topic.
-		return start{offset: p.Begin, cause: recreated}
+		return startPoint{offset: p.Begin, cause: recreated}
 	}
 	from := endOffsetAtRegistration(&p, pair)
 	switch {
 	case from < 0:
-		return start{offset: p.Begin}
+		return startPoint{offset: p.Begin}
 	case from < p.Begin:
-		return start{offset: p.Begin, lost: p.Begin - from, cause: deleted}
+		return startPoint{offset: p.Begin, lost: p.Begin - from, cause: deleted}
 	case from < p.End:
-		return start{offset: from, cause: expired}
+		return startPoint{offset: from, cause: expired}
 	default:
-		return start{offset: from}
+		return startPoint{offset: from}
 	}
 }
 
@@ -144,7 +144,7 @@ func endOffsetAtRegistration(p *group.Partition, pair *kafkasync.Pair) int64 {
 
 // setOffsetFromTime sets the start offset of a partition that is to be read from the time s.since.
 // at is the offset of the first record at or after that time.
-func (s *start) setOffsetFromTime(at int64) {
+func (s *startPoint) setOffsetFromTime(at int64) {
 	switch {
 	case s.cause == logTruncated:
 		s.offset = max(at, s.offset)
@@ -154,8 +154,8 @@ func (s *start) setOffsetFromTime(at int64) {
 }
 
 // chooseStartOffsets decides where each partition is read from. See group.Work.
-func (m *member) chooseStartOffsets(ctx context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
-	report := newReport()
+func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
+	report := newOffsetResetReport()
 	for _, f := range found {
 		p, err := m.initPartition(ctx, f, report)
 		if err != nil {
@@ -169,7 +169,7 @@ func (m *member) chooseStartOffsets(ctx context.Context, found []*group.Partitio
 
 // initPartition decides where one partition is read from, and adds what is lost or read again to
 // the report.
-func (m *member) initPartition(ctx context.Context, f *group.Partition, report *report) (*partition, error) {
+func (m *groupMember) initPartition(ctx context.Context, f *group.Partition, report *offsetResetReport) (*partition, error) {
 	n, hasMeta := parseCommitMeta(f.Note)
 	s := chooseStart(*f, m.pairs[f.Topic], n.truncated || m.outOfRange[f.Key()])
 	if s.cause == expired {
@@ -188,13 +188,13 @@ func (m *member) initPartition(ctx context.Context, f *group.Partition, report *
 		p.newest = n.at
 	}
 	p.position = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: s.offset}
-	p.advance()
+	p.advanceCommitOffset()
 	return p, nil
 }
 
-// report collects the partitions that do not resume at their committed offsets, in order to log one
-// line per topic and cause instead of one per partition.
-type report struct {
+// offsetResetReport collects the partitions that do not resume at their committed offsets, in order
+// to log one line per topic and cause instead of one per partition.
+type offsetResetReport struct {
 	topics map[reportKey]*reportTotals
 }
 
@@ -209,9 +209,11 @@ type reportTotals struct {
 	reread     int64 // records read again, which may already have been resent
 }
 
-func newReport() *report { return &report{topics: map[reportKey]*reportTotals{}} }
+func newOffsetResetReport() *offsetResetReport {
+	return &offsetResetReport{topics: map[reportKey]*reportTotals{}}
+}
 
-func (r *report) add(f *group.Partition, s start) {
+func (r *offsetResetReport) add(f *group.Partition, s startPoint) {
 	if s.cause == resumed {
 		return
 	}
@@ -225,14 +227,14 @@ func (r *report) add(f *group.Partition, s start) {
 }
 
 // log counts the lost messages in the status and logs the report.
-func (r *report) log(ctx context.Context, m *member) {
+func (r *offsetResetReport) log(ctx context.Context, m *groupMember) {
 	order := slices.SortedFunc(maps.Keys(r.topics), func(a, b reportKey) int {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.cause, b.cause))
 	})
 	for _, key := range order {
 		s := r.topics[key]
 		if s.lost > 0 {
-			m.status.countLost(key.topic, s.lost)
+			m.status.countLostMessages(key.topic, s.lost)
 		}
 		attrs := []any{"topic", key.topic, "partitions", s.partitions, "records_read_again_at_most", s.reread}
 		if key.cause != recreated || s.lost > 0 { // unknown without the old topic's metadata

@@ -63,36 +63,36 @@ func TestChooseStart_ReturnsStartOffset(t *testing.T) {
 		name      string
 		partition group.Partition
 		pair      *kafkasync.Pair
-		want      start
+		want      startPoint
 	}{
-		{"the group has committed", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, pair, start{offset: 50}},
-		{"everything", group.Partition{ID: "a", End: 100, Committed: 100, Note: noted}, pair, start{offset: 100}},
-		{"without a note", group.Partition{ID: "a", End: 100, Committed: 50}, pair, start{offset: 50}},
-		{"and the pair has left", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, nil, start{offset: 50}},
-		{"the pair is known again after its release", group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: released}, again, start{offset: 80}},
-		{"a node that has not heard of the release", group.Partition{ID: "a", End: 100, Committed: 50, Note: released}, pair, start{offset: 50}},
-		{"the pair is new in a cluster that was made anew", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, again, start{offset: 50}},
-		{"records were deleted", group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: noted}, pair, start{offset: 70, lost: 20, cause: deleted}},
-		{"all records were deleted", group.Partition{ID: "a", Begin: 100, End: 100, Committed: 50, Note: noted}, pair, start{offset: 100, lost: 50, cause: deleted}},
-		{"another topic of the name", group.Partition{ID: "b", End: 100, Committed: 50, Note: noted}, pair, start{lost: 40, cause: recreated}},
-		{"another topic of the name, and all was done", group.Partition{ID: "b", End: 100, Committed: 95, Note: noted}, pair, start{cause: recreated}},
-		{"another topic, whose first records are gone", group.Partition{ID: "b", Begin: 7, End: 8, Committed: 50, Note: noted}, pair, start{offset: 7, lost: 40, cause: recreated}},
-		{"old brokers", group.Partition{End: 100, Committed: 50, Note: anonymous}, old, start{offset: 50}},
-		{"brokers that were old at the last commit", group.Partition{ID: "a", End: 100, Committed: 50, Note: anonymous}, old, start{offset: 50}},
-		{"brokers that are old again", group.Partition{End: 100, Committed: 50, Note: noted}, pair, start{offset: 50}},
-		{"the log is cut back", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50, Note: noted}, pair, start{offset: 10, since: at, cause: logTruncated}},
-		{"the log is cut back, without a note", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50}, pair, start{offset: 10, cause: logTruncated}},
+		{"the group has committed", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 50}},
+		{"everything", group.Partition{ID: "a", End: 100, Committed: 100, Note: noted}, pair, startPoint{offset: 100}},
+		{"without a note", group.Partition{ID: "a", End: 100, Committed: 50}, pair, startPoint{offset: 50}},
+		{"and the pair has left", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, nil, startPoint{offset: 50}},
+		{"the pair is known again after its release", group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: released}, again, startPoint{offset: 80}},
+		{"a node that has not heard of the release", group.Partition{ID: "a", End: 100, Committed: 50, Note: released}, pair, startPoint{offset: 50}},
+		{"the pair is new in a cluster that was made anew", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, again, startPoint{offset: 50}},
+		{"records were deleted", group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 70, lost: 20, cause: deleted}},
+		{"all records were deleted", group.Partition{ID: "a", Begin: 100, End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 100, lost: 50, cause: deleted}},
+		{"another topic of the name", group.Partition{ID: "b", End: 100, Committed: 50, Note: noted}, pair, startPoint{lost: 40, cause: recreated}},
+		{"another topic of the name, and all was done", group.Partition{ID: "b", End: 100, Committed: 95, Note: noted}, pair, startPoint{cause: recreated}},
+		{"another topic, whose first records are gone", group.Partition{ID: "b", Begin: 7, End: 8, Committed: 50, Note: noted}, pair, startPoint{offset: 7, lost: 40, cause: recreated}},
+		{"old brokers", group.Partition{End: 100, Committed: 50, Note: anonymous}, old, startPoint{offset: 50}},
+		{"brokers that were old at the last commit", group.Partition{ID: "a", End: 100, Committed: 50, Note: anonymous}, old, startPoint{offset: 50}},
+		{"brokers that are old again", group.Partition{End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 50}},
+		{"the log is cut back", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50, Note: noted}, pair, startPoint{offset: 10, since: at, cause: logTruncated}},
+		{"the log is cut back, without a note", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50}, pair, startPoint{offset: 10, cause: logTruncated}},
 
-		{"the pair is new", group.Partition{ID: "a", End: 20, Committed: -1}, pair, start{offset: 20}},
-		{"the pair is new, and messages came", group.Partition{ID: "a", End: 25, Committed: -1}, pair, start{offset: 20, cause: expired}},
-		{"each partition has its own end", group.Partition{ID: "a", Number: 1, End: 30, Committed: -1}, pair, start{offset: 30}},
-		{"a partition that came later", group.Partition{ID: "a", Number: 2, Begin: 3, End: 25, Committed: -1}, pair, start{offset: 3}},
-		{"a pair of old brokers", group.Partition{End: 25, Committed: -1}, old, start{offset: 20, cause: expired}},
-		{"a pair that old brokers gave", group.Partition{ID: "a", Begin: 2, End: 25, Committed: -1}, old, start{offset: 2}},
-		{"a pair that is not known any more", group.Partition{ID: "a", Begin: 5, End: 25, Committed: -1}, nil, start{offset: 5}},
-		{"another topic than the pair's", group.Partition{ID: "b", Begin: 5, End: 25, Committed: -1}, pair, start{offset: 5, cause: recreated}},
-		{"records were deleted since the pair became known", group.Partition{ID: "a", Begin: 24, End: 25, Committed: -1}, pair, start{offset: 24, lost: 4, cause: deleted}},
-		{"a log that ends before the pair began", group.Partition{ID: "a", Begin: 1, End: 10, Committed: -1}, pair, start{offset: 1}},
+		{"the pair is new", group.Partition{ID: "a", End: 20, Committed: -1}, pair, startPoint{offset: 20}},
+		{"the pair is new, and messages came", group.Partition{ID: "a", End: 25, Committed: -1}, pair, startPoint{offset: 20, cause: expired}},
+		{"each partition has its own end", group.Partition{ID: "a", Number: 1, End: 30, Committed: -1}, pair, startPoint{offset: 30}},
+		{"a partition that came later", group.Partition{ID: "a", Number: 2, Begin: 3, End: 25, Committed: -1}, pair, startPoint{offset: 3}},
+		{"a pair of old brokers", group.Partition{End: 25, Committed: -1}, old, startPoint{offset: 20, cause: expired}},
+		{"a pair that old brokers gave", group.Partition{ID: "a", Begin: 2, End: 25, Committed: -1}, old, startPoint{offset: 2}},
+		{"a pair that is not known any more", group.Partition{ID: "a", Begin: 5, End: 25, Committed: -1}, nil, startPoint{offset: 5}},
+		{"another topic than the pair's", group.Partition{ID: "b", Begin: 5, End: 25, Committed: -1}, pair, startPoint{offset: 5, cause: recreated}},
+		{"records were deleted since the pair became known", group.Partition{ID: "a", Begin: 24, End: 25, Committed: -1}, pair, startPoint{offset: 24, lost: 4, cause: deleted}},
+		{"a log that ends before the pair began", group.Partition{ID: "a", Begin: 1, End: 10, Committed: -1}, pair, startPoint{offset: 1}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -106,15 +106,15 @@ func TestChooseStart_ReturnsStartOffset(t *testing.T) {
 func TestStart_ResolvesTimeToOffset(t *testing.T) {
 	tests := []struct {
 		name   string
-		start  start
+		start  startPoint
 		at     int64
 		offset int64
 		cause  cause
 	}{
-		{"a log that is cut back goes on at the time", start{offset: 10, cause: logTruncated}, 30, 30, logTruncated},
-		{"but not before its beginning", start{offset: 10, cause: logTruncated}, 5, 10, logTruncated},
-		{"nothing has waited for long", start{offset: 10, cause: expired}, 10, 10, resumed},
-		{"something has waited for long", start{offset: 10, cause: expired}, 11, 10, expired},
+		{"a log that is cut back goes on at the time", startPoint{offset: 10, cause: logTruncated}, 30, 30, logTruncated},
+		{"but not before its beginning", startPoint{offset: 10, cause: logTruncated}, 5, 10, logTruncated},
+		{"nothing has waited for long", startPoint{offset: 10, cause: expired}, 10, 10, resumed},
+		{"something has waited for long", startPoint{offset: 10, cause: expired}, 11, 10, expired},
 	}
 	for _, tt := range tests {
 		if tt.start.setOffsetFromTime(tt.at); tt.start.offset != tt.offset || tt.start.cause != tt.cause {

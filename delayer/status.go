@@ -116,8 +116,8 @@ func (s *Status) countAcked(b *batch, now clockReading) {
 	}
 }
 
-// countLost counts messages that will not be resent.
-func (s *Status) countLost(topic string, n int64) {
+// countLostMessages counts messages that will not be resent.
+func (s *Status) countLostMessages(topic string, n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.countsFor(topic).Lost += uint64(n)
@@ -149,8 +149,9 @@ func (s *Status) setPollResult(found map[string]backlog, leaderless error) {
 // unreadableEvery is the minimum interval between logs of a partition's undecodable records.
 const unreadableEvery = time.Minute
 
-// reportUnreadable logs a record that has the delay but cannot be decoded, and so cannot be resent.
-func (s *Status) reportUnreadable(topic string, partition int32, err error) {
+// logUndecodableRecord logs a record that has the delay but cannot be decoded, and so cannot be
+// resent.
+func (s *Status) logUndecodableRecord(topic string, partition int32, err error) {
 	s.mu.Lock()
 	key := rdkafka.KeyOf(topic, partition)
 	last, logged := s.unreadable[key]

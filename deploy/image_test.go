@@ -97,7 +97,7 @@ func healthCheck(t *testing.T) []string {
 
 // Swarm replaces a container that fails its health check, and the container of the stores has no
 // node to answer one.
-func TestHealthCheck_SkipsStoreContainers(t *testing.T) {
+func TestHealthCheck_PassesInContainerThatRunsOnlyStores(t *testing.T) {
 	check, cmdline := healthCheck(t), filepath.Join(t.TempDir(), "cmdline")
 	script := "kafkasync() { return 1; }; " + swap(t, check[2], "/proc/1/cmdline", cmdline)
 	for command, healthy := range map[string]bool{

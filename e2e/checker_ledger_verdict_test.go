@@ -11,7 +11,7 @@ import (
 )
 
 // A checker that never finds anything would let every run pass.
-func TestVerdict_DetectsEveryViolatedGuarantee(t *testing.T) {
+func TestLedgerChecker_DetectsEveryViolatedDeliveryGuarantee(t *testing.T) {
 	begin := time.UnixMilli(1_700_000_000_000)
 	at := func(ms int) time.Time { return begin.Add(time.Duration(ms) * time.Millisecond) }
 	msg := func(topic, key string, op kafkasync.Op, offset, seq int64, pos string, ms int) message {
@@ -121,7 +121,7 @@ func TestLedger_ResolvesUnknownCommitOutcomes(t *testing.T) {
 	}
 }
 
-func TestGapExemptions_CoverOnlyAlteredTables(t *testing.T) {
+func TestLossChecker_ExcusesMissedChangesOnlyInAlteredTables(t *testing.T) {
 	l := newLoad("", "t", 1)
 	l.interrupt("swapped", 0x5)
 	gap := func(table, from, to string) []api.Gap {

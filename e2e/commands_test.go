@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
-func TestRecover_AfterLostDataDir(t *testing.T) {
+func TestRecover_AdoptsSlotOrStartsAnewAfterDataDirIsLost(t *testing.T) {
 	t.Parallel()
 	forget := func(s *scenario) {
 		s.end()
@@ -235,7 +235,7 @@ func TestCommands_RejectHarmfulRequests(t *testing.T) {
 	s.end()
 }
 
-func TestCommands_ForgetTableAndDropPipeline(t *testing.T) {
+func TestCommands_StopTrackingTableAndDropPipeline(t *testing.T) {
 	t.Parallel()
 	s := newScenario(t, devtest.Postgres(t), "dropped")
 	s.begin()

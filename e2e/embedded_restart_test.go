@@ -115,7 +115,7 @@ func TestEmbeddedBroker_StoresSurviveMixedRestarts(t *testing.T) {
 	}
 }
 
-func TestEmbeddedBroker_RestartWritesOnlyChanges(t *testing.T) {
+func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.load()
@@ -140,7 +140,7 @@ func TestEmbeddedBroker_RestartWritesOnlyChanges(t *testing.T) {
 	}
 }
 
-func TestEmbeddedBroker_ReconciliationReplacesPendingDelayMessages(t *testing.T) {
+func TestEmbeddedBroker_RestartReconcilesIfDelayedMessagesWereUnsent(t *testing.T) {
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.site.write(t, withoutBackgroundPasses(strings.ReplaceAll(w.site.text(t), "delay: 0", "delay: 10m")))

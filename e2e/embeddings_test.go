@@ -136,7 +136,7 @@ func (e *embedFixture) wantTextsEmbedded(after string, want int) {
 			e.t.Fatalf("after %s, store %s: %s", after, name, problem)
 		}
 	}
-	if got, _ := e.provider.TakeCounts(); got != want*len(e.targets) {
+	if got, _ := e.provider.ReadAndResetRequestCounts(); got != want*len(e.targets) {
 		e.t.Errorf("after %s: got %d texts embedded, want %d for each of %d stores", after, got, want, len(e.targets))
 	}
 }
@@ -161,7 +161,7 @@ func TestEmbeddings_EachTextIsSentToProviderOnce(t *testing.T) {
 	e.edit("p.name, c.name", "p.name, clock_timestamp()")
 	e.run("check", 1, "the column text has a different text on every load")
 	e.edit("clock_timestamp()", "c.name")
-	e.provider.TakeCounts()
+	e.provider.ReadAndResetRequestCounts()
 
 	e.node = e.start(t)
 	e.wantTextsEmbedded("the initial load", 600)
@@ -267,10 +267,10 @@ func TestEmbeddings_MatchTextsUnderFaults(t *testing.T) {
 		outage := outages[n%len(outages)]
 		w.runFault(storeFault{faults[i].name + " and " + string(outage), func() func() {
 			provider.Fail(outage)
-			provider.TakeCounts()
+			provider.ReadAndResetRequestCounts()
 			eventually(t, time.Minute, func() string {
 				w.change(50)
-				if _, requests := provider.TakeCounts(); requests == 0 {
+				if _, requests := provider.ReadAndResetRequestCounts(); requests == 0 {
 					return "no request has met the outage"
 				}
 				return ""

@@ -106,7 +106,7 @@ func interruptAndTerminate(t *testing.T, n *node) (code int) {
 	return n.exit(t)
 }
 
-func TestEphemeral_FollowsRecreatedDatabasesAndLeavesNothing(t *testing.T) {
+func TestEphemeralNode_StreamsRecreatedDatabaseAndCleansUpOnExit(t *testing.T) {
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

@@ -77,7 +77,7 @@ func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
 	}}
 	l.standby = func() *standbyServer {
 		old := primary.Load()
-		standby, err := old.Standby(t.Context(), devstack.PostgresConfig{})
+		standby, err := old.StartStandby(t.Context(), devstack.PostgresConfig{})
 		must(t, err)
 		t.Cleanup(func() { noError(t, standby.Close()) })
 		return &standbyServer{
@@ -118,7 +118,7 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 	}}
 	l.standby = func() *standbyServer {
 		old := primary.Load()
-		replica, err := old.Replica(t.Context(), devstack.MySQLConfig{})
+		replica, err := old.StartReplica(t.Context(), devstack.MySQLConfig{})
 		must(t, err)
 		t.Cleanup(func() { noError(t, replica.Close()) })
 		return &standbyServer{

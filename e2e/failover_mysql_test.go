@@ -29,11 +29,11 @@ func newMySQLPair(t *testing.T, flavour string) *mysqlPair {
 	t.Helper()
 	w := &mysqlPair{primary: ownMySQL(t, flavour, nil)}
 	var err error
-	if w.replica, err = w.primary.Replica(t.Context(), devstack.MySQLConfig{}); err != nil {
+	if w.replica, err = w.primary.StartReplica(t.Context(), devstack.MySQLConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { noError(t, w.replica.Close()) })
-	if err := w.primary.SemiSync(t.Context(), true); err != nil {
+	if err := w.primary.SetSemiSync(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
 	executeMySQL(t, w.primary, "", "CREATE DATABASE shop")

@@ -30,7 +30,7 @@ func newPostgresPair(t *testing.T, version string) *postgresPair {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { noError(t, w.primary.Close()) })
-	if w.standby, err = w.primary.Standby(t.Context(), devstack.PostgresConfig{}); err != nil {
+	if w.standby, err = w.primary.StartStandby(t.Context(), devstack.PostgresConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { noError(t, w.standby.Close()) })
@@ -156,7 +156,7 @@ func (w *postgresPair) checkOldPrimaryIgnored(t *testing.T, s *site, n *node, l 
 	}
 }
 
-func TestPostgresFailover_MissingSlotStopsWithWorkingFix(t *testing.T) {
+func TestPostgresFailover_MissingSlotStopsPipelineAndSuggestedCommandWorks(t *testing.T) {
 	t.Parallel()
 	w := newPostgresPair(t, "") // a version that does not sync slots
 	s := newScenarioAt(t, w.standby, "left_behind", w.url)

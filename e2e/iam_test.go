@@ -23,7 +23,7 @@ type rds struct {
 func postgresOnRDS(t *testing.T, account *devaws.Account) rds {
 	server := devtest.Postgres(t)
 	direct := devtest.DatabaseOn(t, server)
-	url := strings.Replace(direct, server.Addr(), account.Postgres(t, server.Addr()), 1) + "?sslmode=require"
+	url := strings.Replace(direct, server.Addr(), account.StartRDSPostgresProxy(t, server.Addr()), 1) + "?sslmode=require"
 	return rds{"postgres", url, "public.products", func(sql string) { execute(t, direct, sql) }}
 }
 
@@ -31,7 +31,7 @@ func mysqlOnRDS(get func(testing.TB) *devstack.MySQL) func(*testing.T, *devaws.A
 	return func(t *testing.T, account *devaws.Account) rds {
 		server := get(t)
 		database := devtest.DatabaseOnMySQL(t, server)
-		url := "mysql://root@" + account.MySQL(t, server.Addr()) + "/?tls=required"
+		url := "mysql://root@" + account.StartRDSMySQLProxy(t, server.Addr()) + "/?tls=required"
 		return rds{server.Flavour(), url, database + ".products", func(sql string) { executeMySQL(t, server, database, sql) }}
 	}
 }
@@ -86,7 +86,7 @@ stores:
 			eventually(t, 2*time.Minute, func() string {
 				sleep(t, 200*time.Millisecond)
 				if n, err := client.Exists(t.Context(), prefix+"1", prefix+"2").Result(); n != 2 {
-					return fmt.Sprintf("got %d documents, %v, want 2; refused: %v", n, err, account.Refusals())
+					return fmt.Sprintf("got %d documents, %v, want 2; refused: %v", n, err, account.SignatureErrors())
 				}
 				all := fmt.Sprint(cluster.PartitionInfo("products", 0).HighWatermark)
 				return contains("consume", s.mustRun(t, "consume", "products", "--from-beginning", "--json", "--limit", all), `"delayed":`)

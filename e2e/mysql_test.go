@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
-func TestRecover_AfterPurgedBinlog(t *testing.T) {
+func TestRecover_ResumesAndRecordsMissedChangesAfterBinlogPurge(t *testing.T) {
 	t.Parallel()
 	for flavour, start := range map[string]func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error){
 		"mysql": devstack.StartMySQL, "mariadb": devstack.StartMariaDB,

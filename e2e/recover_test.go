@@ -75,7 +75,7 @@ func lossCases() []lossCase {
 	}
 }
 
-func TestRecover_PrintedFixWorksAfterSlotOrPublicationLoss(t *testing.T) {
+func TestRecover_SuggestedCommandWorksAfterSlotOrPublicationLoss(t *testing.T) {
 	t.Parallel()
 	for _, a := range lossCases() {
 		t.Run(a.name, func(t *testing.T) {

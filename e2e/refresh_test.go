@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-func TestRefresh_RepairsChangesMissingFromBinlog(t *testing.T) {
+func TestPeriodicBackfill_RepairsChangesMissingFromBinlog(t *testing.T) {
 	tier.Set(t, tier.Soak) // in simulated time: TestRecurringBackfill_RepairsUnloggedChanges
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *sourceDB{

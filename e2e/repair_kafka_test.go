@@ -77,7 +77,7 @@ type lossyKafka struct {
 }
 
 // Every repair must happen without a command.
-func TestRepair_AfterKafkaLosesMessages(t *testing.T) {
+func TestAutoRepair_ResendsRowsAfterKafkaLosesMessages(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	url := devtest.Database(t)

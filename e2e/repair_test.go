@@ -12,7 +12,7 @@ import (
 )
 
 // Each loss leaves deleted rows in the mirror until the backfill removes them.
-func TestRepair_AfterPostgresTablePublicationOrSlotLoss(t *testing.T) {
+func TestAutoRepair_ResyncsConsumerAfterTablePublicationOrSlotLoss(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	p := newPostgresDB(t)
@@ -49,7 +49,7 @@ func TestRepair_AfterPostgresTablePublicationOrSlotLoss(t *testing.T) {
 
 // In each case rows change or disappear without a message, and no command is given. A purged binlog
 // is tested in TestBackfill_LoadsConsumerAndRepairsLostWALOrBinlog.
-func TestRepair_AfterChangesMissingFromBinlog(t *testing.T) {
+func TestAutoRepair_ResyncsConsumerAfterChangesMissingFromBinlog(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *sourceDB{
@@ -89,7 +89,7 @@ func TestRepair_AfterChangesMissingFromBinlog(t *testing.T) {
 }
 
 // Every repair must happen without a command.
-func TestRepair_AfterLostTopicUnreadableRowsAndFailover(t *testing.T) {
+func TestAutoRepair_ResyncsConsumerAfterLostTopicUnreadableRowsAndFailover(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	onEachDatabase(t, "", func(t *testing.T, flavour string, l *failoverDB) {

@@ -130,7 +130,7 @@ func (s *registryFixture) failsRow(id int) (value string) {
 	return value
 }
 
-func TestSchemaRegistry_EveryMessageKindUsesRuleFormat(t *testing.T) {
+func TestSchemaRegistry_EveryMessageKindUsesFormatConfiguredForTable(t *testing.T) {
 	t.Parallel()
 	s := newRegistryFixture(t)
 	s.away.Store(true)

@@ -74,7 +74,8 @@ func firstDifference(got, want map[int64]string) string {
 	return ""
 }
 
-// The time bound is tested in simulated time: TestBackgroundPass_RepairsAndReportsDrift.
+// The time bound is tested in simulated time:
+// TestBackgroundReconcile_RepairsAndReportsStaleDocuments.
 func TestBackgroundReconciliation_RepairsUntrackedChanges(t *testing.T) {
 	t.Parallel()
 	const query = "SELECT p.id, c.name AS text FROM products p JOIN categories c ON c.id = p.category_id"

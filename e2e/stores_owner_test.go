@@ -87,7 +87,7 @@ func (s *site) startEphemeral(t *testing.T) *node {
 	return &node{launch(t, "kafkasync", s.prepare(context.WithoutCancel(t.Context()), "run", "--ephemeral")), s}
 }
 
-func TestTargetOwner_IsReplacedOnlyAfterConfirmation(t *testing.T) {
+func TestStore_TakesOverTargetOfOtherInstallationOnlyAfterConfirmation(t *testing.T) {
 	t.Parallel()
 	x := newSharedTargets(t)
 	production, db := x.install("real")
@@ -140,7 +140,7 @@ func TestTargetOwner_IsReplacedOnlyAfterConfirmation(t *testing.T) {
 	x.show("undisturbed")
 }
 
-func TestTargetOwner_IsRecordedOnTargetsOfEarlierRelease(t *testing.T) {
+func TestUpgrade_RecordsOwnerOnTargetsThatEarlierReleaseCreated(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	x := newSharedTargets(t)

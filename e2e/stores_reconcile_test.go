@@ -103,7 +103,7 @@ func TestStore_FollowsMaterializedViewAndBlocksMassDelete(t *testing.T) {
 	has(1, `{"id":1,"stock":5}`)
 }
 
-func TestStore_BlocksShrinkingQueryOnRedisAndHTTP(t *testing.T) {
+func TestStore_BlocksNewQueryWithFarFewerRowsOnRedisAndHTTPTargets(t *testing.T) {
 	tier.Set(t, tier.Soak) // in simulated time: TestStore_QueryWithFarFewerRowsNeedsConfirmation
 	t.Parallel()
 	db := newPostgresDB(t)
@@ -181,7 +181,7 @@ func TestStoreWait_MakesChangesSearchable(t *testing.T) {
 	}
 }
 
-func TestStore_EditOvertakesBulkUpdate(t *testing.T) {
+func TestStore_SingleRowEditIsAppliedBeforeEarlierBulkUpdateEnds(t *testing.T) {
 	t.Parallel()
 	const rows = 60_000
 	db := newPostgresDB(t)
@@ -220,7 +220,7 @@ func TestStore_NewQueryUpdatesLiveIndexAfterColumnRename(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			if name != "postgres" {
-				// in simulated time: TestStore_NewQueryFeedsOldIndexAfterColumnRename
+				// in simulated time: TestStore_NewQueryKeepsLiveIndexCurrentAfterColumnRename
 				tier.Set(t, tier.Soak)
 			}
 			db := start(t)

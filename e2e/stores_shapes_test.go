@@ -151,7 +151,7 @@ func (l *shapesFixture) capturesCoaches(want bool) {
 	})
 }
 
-func TestStores_FollowAnyQueryShapeWithoutRules(t *testing.T) {
+func TestStores_StayInSyncForAnyQueryShapeWithoutTableRules(t *testing.T) {
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

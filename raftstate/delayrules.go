@@ -75,7 +75,7 @@ func (n *Node) storeDelayRules(ctx context.Context, c state.Name) error {
 }
 
 // UnmatchedDelayedTopics returns the delayed topics (pairs of topic and delay) that no member's
-// delay rules match, sorted by topic and delay, and the revision to pass to ReleaseDelayedTopic.
+// delay rules match, sorted by topic and delay, and the revision to pass to Release.
 // The caller may modify the slice, but not the end offsets (Ends) of its entries.
 func (n *Node) UnmatchedDelayedTopics() (pairs []kafkasync.Pair, revision uint64) {
 	all, named, revision := n.machine.delayState()

@@ -21,7 +21,7 @@ func TestDelayedTopics_SurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		return errors.Join(l.WithConn(ctx, products), l.WithConn(ctx, prices), l.WithConn(ctx, soon))
+		return errors.Join(l.RegisterDelayedTopic(ctx, products), l.RegisterDelayedTopic(ctx, prices), l.RegisterDelayedTopic(ctx, soon))
 	})
 	want := []kafkasync.Pair{prices, soon, products}
 	if got, _ := n.DelayedTopics(); !reflect.DeepEqual(got, want) {
@@ -55,7 +55,7 @@ func TestDelayedTopics_CanBeWatchedBeforeRun(t *testing.T) {
 		defer close(seen)
 		awaitPairs(t, n, []kafkasync.Pair{products})
 	}()
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.WithConn(ctx, products) })
+	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.RegisterDelayedTopic(ctx, products) })
 	<-seen
 	stop()
 	if err := <-ended; err != nil {
@@ -66,10 +66,10 @@ func TestDelayedTopics_CanBeWatchedBeforeRun(t *testing.T) {
 	}
 }
 
-func TestDelayedTopics_RejectedTopicIsNotStored(t *testing.T) {
+func TestDelayedTopics_TopicWithInvalidDelayIsNotStored(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if err := l.WithConn(ctx, kafkasync.Pair{Topic: "t", Delay: time.Microsecond}); err == nil {
+		if err := l.RegisterDelayedTopic(ctx, kafkasync.Pair{Topic: "t", Delay: time.Microsecond}); err == nil {
 			t.Error("got no error for a delay that a header cannot say")
 		}
 		return nil
@@ -79,12 +79,12 @@ func TestDelayedTopics_RejectedTopicIsNotStored(t *testing.T) {
 	}
 }
 
-func TestDelayedTopics_ReleasedWhenNoRuleMatches(t *testing.T) {
+func TestDelayedTopics_CanBeUnregisteredOnceNoDelayRuleMatches(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(
 			n.Name(ctx, []raftstate.DelayRule{{Topics: "shop.pro*", Delay: 5 * time.Minute}, {Topics: "shop.p?????", Delay: 5 * time.Minute}}),
-			l.WithConn(ctx, products), l.WithConn(ctx, prices), l.WithConn(ctx, soon),
+			l.RegisterDelayedTopic(ctx, products), l.RegisterDelayedTopic(ctx, prices), l.RegisterDelayedTopic(ctx, soon),
 		)
 	})
 	unnamed, revision := n.UnmatchedDelayedTopics()
@@ -142,7 +142,7 @@ func TestRegisterDelayRules_IgnoresOrder(t *testing.T) {
 
 // A node may restart with its rules of two versions ago. Their delay patterns can equal those in
 // the snapshot, while the log holds newer ones that are not applied yet.
-func TestRegisterDelayRules_ComparesWithStoredRules(t *testing.T) {
+func TestRegisterDelayRules_WritesOnlyIfStoredRulesDiffer(t *testing.T) {
 	dir := t.TempDir()
 	before, between := []raftstate.DelayRule{{Topics: "a", Delay: time.Second}}, []raftstate.DelayRule{{Topics: "b", Delay: time.Second}}
 	for i, delayRules := range [][]raftstate.DelayRule{nil, before, between, nil, before} {
@@ -155,11 +155,11 @@ func TestRegisterDelayRules_ComparesWithStoredRules(t *testing.T) {
 	}
 }
 
-func TestRegisterDelayRules_WorksOnEveryNode(t *testing.T) {
+func TestRegisterDelayRules_SucceedsOnFollowersToo(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		leader := receive(t, c.compete("shop"))
-		if err := leader.lease.WithConn(t.Context(), products); err != nil {
+		if err := leader.lease.RegisterDelayedTopic(t.Context(), products); err != nil {
 			t.Fatal(err)
 		}
 		for id, n := range c.nodes {

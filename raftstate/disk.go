@@ -47,7 +47,7 @@ func newDisk(file *raftboltdb.BoltStore, c Config) *disk {
 // Close closes the file once the current write has finished. If a timed-out write is still pending,
 // Close returns at once and the directory stays locked until the process exits.
 func (d *disk) Close() error {
-	if d.pending.Load() > 0 && errors.Is(d.writeError(), errWriteTimeout) {
+	if d.pending.Load() > 0 && errors.Is(d.firstWriteError(), errWriteTimeout) {
 		return nil
 	}
 	return d.BoltStore.Close()
@@ -79,7 +79,7 @@ func (d *disk) Set(key, value []byte) error {
 // of its messages reaches another node, and storing a vote in that term fails as well.
 func (d *disk) SetUint64(key []byte, value uint64) error {
 	err := d.write(func() error { return d.BoltStore.SetUint64(key, value) })
-	if err == nil || string(key) != keyTerm || !d.isRunning() {
+	if err == nil || string(key) != keyTerm || !d.hasRaftStarted() {
 		return err
 	}
 	<-d.released
@@ -87,7 +87,7 @@ func (d *disk) SetUint64(key []byte, value uint64) error {
 }
 
 func (d *disk) write(fn func() error) error {
-	if err := d.writeError(); err != nil {
+	if err := d.firstWriteError(); err != nil {
 		return err
 	}
 	err := d.writeWithTimeout(func() error {
@@ -149,15 +149,15 @@ func (d *disk) writeWithTimeout(write func() error) error {
 	}
 }
 
-func (d *disk) writeError() error {
+func (d *disk) firstWriteError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.err
 }
 
-// markRunning records that Raft has started. From then on the Raft library does the writes and does
-// not return their errors to this package, so watchDisk waits on the channel d.failed instead.
-func (d *disk) markRunning() {
+// markRaftStarted records that Raft has started. From then on the Raft library does the writes and
+// does not return their errors to this package, so watchDisk waits on the channel d.failed instead.
+func (d *disk) markRaftStarted() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.running = true
@@ -171,12 +171,12 @@ func (d *disk) enableTimeout(expendable func() bool) {
 	d.expendable = expendable
 }
 
-func (d *disk) isRunning() bool {
+func (d *disk) hasRaftStarted() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.running
 }
 
-// unblockTermWrite unblocks SetUint64. It is called once, when the node has been disconnected or
-// Raft has stopped.
-func (d *disk) unblockTermWrite() { close(d.released) }
+// unblockFailedTermWrite unblocks SetUint64. It is called once, when the node has been disconnected
+// or Raft has stopped.
+func (d *disk) unblockFailedTermWrite() { close(d.released) }

@@ -170,7 +170,7 @@ func TestDisk_TermWriteFailureDoesNotPanic(t *testing.T) {
 		_, ended, _ := c.launch("a")
 		c.awaitVoters("a", "b", "c")
 		eventually(t, "another node to lead", func() bool {
-			return c.nodes["b"].Status().Leader != "a" || c.nodes["b"].Transfer(t.Context(), "b") == nil
+			return c.nodes["b"].Status().Leader != "a" || c.nodes["b"].TransferLeadership(t.Context(), "b") == nil
 		})
 		disk.fail()
 		leader := c.leader()
@@ -179,7 +179,7 @@ func TestDisk_TermWriteFailureDoesNotPanic(t *testing.T) {
 			to = "c"
 		}
 		// A new term, which a has to store.
-		if err := c.nodes[leader].Transfer(t.Context(), to); err != nil {
+		if err := c.nodes[leader].TransferLeadership(t.Context(), to); err != nil {
 			t.Fatal(err)
 		}
 		if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Wait {

@@ -39,7 +39,7 @@ func TestFailover_ResumesAtLastCommit(t *testing.T) {
 	}
 }
 
-func TestFailover_DeposedHolderCannotCommit(t *testing.T) {
+func TestFailover_FormerLeaderCannotCommitUnderOldLease(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
@@ -66,7 +66,7 @@ func TestFailover_DeposedHolderCannotCommit(t *testing.T) {
 			return // a holder that keeps running blocks every other HoldLease
 		}
 		// The same holds when the first node leads again.
-		if err := c.nodes[second.node].Transfer(t.Context(), first.node); err != nil {
+		if err := c.nodes[second.node].TransferLeadership(t.Context(), first.node); err != nil {
 			t.Fatal(err)
 		}
 		third := receive(t, granted)
@@ -180,7 +180,7 @@ func TestFailover_KeepsAcknowledgedCommits(t *testing.T) {
 	})
 }
 
-func TestFailover_WorksWithDefaultTimeout(t *testing.T) {
+func TestFailover_NewLeaderTakesOverWithDefaultElectionTimeout(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"killed", "stopped"} {
 		t.Run("the leader is "+how, func(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// formation decides whether an empty node may bootstrap a new cluster, and explains what the node
-// is waiting for until a cluster exists.
-type formation struct {
+// clusterFormation decides whether an empty node may bootstrap a new cluster, and explains what the
+// node is waiting for until a cluster exists.
+type clusterFormation struct {
 	first      bool
 	self       nodeInfo
 	address    string    // this node's advertised address
@@ -21,7 +21,7 @@ type formation struct {
 }
 
 // mayBootstrap reports whether this node may form a cluster now.
-func (f *formation) mayBootstrap(found pollResult) bool {
+func (f *clusterFormation) mayBootstrap(found pollResult) bool {
 	if !f.first || len(found.missing) > 0 {
 		return false
 	}
@@ -36,8 +36,8 @@ func (f *formation) mayBootstrap(found pollResult) bool {
 // hasNoCluster reports whether a node belongs to no cluster.
 func (info nodeInfo) hasNoCluster() bool { return info.empty && info.cluster == "" }
 
-// checkConflicts returns a Fault if the poll found a problem that only an operator can resolve.
-func (f *formation) checkConflicts(found pollResult, now time.Time, timeout time.Duration) error {
+// checkPeerConflicts returns a Fault if the poll found a problem that only an operator can resolve.
+func (f *clusterFormation) checkPeerConflicts(found pollResult, now time.Time, timeout time.Duration) error {
 	var known *reply // the cluster member with the longest log
 	for i, r := range found.replies {
 		switch {
@@ -81,8 +81,8 @@ func (f *formation) checkConflicts(found pollResult, now time.Time, timeout time
 	return checkMajorityLost(known.members, append(nodeInfos(found), f.self))
 }
 
-// describeWait describes for the operator what the node waits for.
-func (f *formation) describeWait(found pollResult, err error) string {
+// describeWaitReason describes for the operator what the node waits for.
+func (f *clusterFormation) describeWaitReason(found pollResult, err error) string {
 	var missing []string
 	for _, m := range found.missing {
 		where := fmt.Sprintf("%s at %s", m.ID, m.Address)

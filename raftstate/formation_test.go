@@ -24,7 +24,7 @@ func member(id, cluster string, last uint64, voters ...raft.ServerID) reply {
 	return r
 }
 
-func TestFormation_OnlyFirstNodeBootstrapsWhenAllAreEmpty(t *testing.T) {
+func TestBootstrap_OnlyByFirstNodeAndOnlyIfAllDataDirsAreEmpty(t *testing.T) {
 	missing := []Peer{file[2]}
 	another := empty("c")
 	another.listed = file[:2]
@@ -45,14 +45,14 @@ func TestFormation_OnlyFirstNodeBootstrapsWhenAllAreEmpty(t *testing.T) {
 		"one has another file":          {true, pollResult{replies: []reply{empty("b"), another}}, false},
 		"one is somebody else":          {true, pollResult{replies: []reply{empty("b"), misplaced}}, false},
 	} {
-		f := formation{first: tt.first, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
+		f := clusterFormation{first: tt.first, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
 		if got := f.mayBootstrap(tt.found); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}
 }
 
-func TestBootstrap_ConflictingNodesAreFatal(t *testing.T) {
+func TestBootstrap_FailsIfPeersDisagreeOnIDsOrCluster(t *testing.T) {
 	misplaced := empty("c")
 	misplaced.id = "x"
 	another := empty("c")
@@ -75,11 +75,11 @@ func TestBootstrap_ConflictingNodesAreFatal(t *testing.T) {
 		"what knows more is what counts":    {[]reply{member("b", "C", 1, "a#old"), member("c", "C", 9, "a#old", "b#old", "c#old")}, ""},
 		"an incarnation that came and went": {[]reply{empty("b"), member("c", "C", 9, "a#older", "b#new", "c#old")}, ""},
 	} {
-		f := formation{first: true, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
+		f := clusterFormation{first: true, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
 		now := time.Now()
-		err := f.checkConflicts(pollResult{replies: tt.found}, now, time.Second)
+		err := f.checkPeerConflicts(pollResult{replies: tt.found}, now, time.Second)
 		if err == nil {
-			err = f.checkConflicts(pollResult{replies: tt.found}, now.Add(time.Second), time.Second)
+			err = f.checkPeerConflicts(pollResult{replies: tt.found}, now.Add(time.Second), time.Second)
 		}
 		switch {
 		case tt.want == "" && err != nil:

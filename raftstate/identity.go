@@ -27,14 +27,14 @@ const (
 )
 
 func serverID(id, incarnation string) raft.ServerID {
-	return raft.ServerID(withIncarnation(id, incarnation))
+	return raft.ServerID(appendDataDirID(id, incarnation))
 }
 
 func serverAddress(address, incarnation string) raft.ServerAddress {
-	return raft.ServerAddress(withIncarnation(address, incarnation))
+	return raft.ServerAddress(appendDataDirID(address, incarnation))
 }
 
-func withIncarnation(s, incarnation string) string {
+func appendDataDirID(s, incarnation string) string {
 	if incarnation == "" {
 		return s
 	}
@@ -59,7 +59,7 @@ func isAwaitingJoin(s raft.Server) bool {
 	return incarnation == awaited
 }
 
-func newIncarnation() string {
+func newDataDirID() string {
 	var b [8]byte
 	rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
@@ -104,7 +104,7 @@ func (s *storage) loadIdentity() error {
 		return err
 	}
 	if empty {
-		return s.resetIncarnation()
+		return s.assignNewDataDirID()
 	}
 	formed, err := s.wasClusterFormed()
 	if err != nil {
@@ -127,13 +127,13 @@ func (s *storage) loadIdentity() error {
 	return nil
 }
 
-func (s *storage) resetIncarnation() error {
+func (s *storage) assignNewDataDirID() error {
 	for _, key := range []string{keyTerm, keyVoteTerm} {
 		if err := s.log.SetUint64([]byte(key), 0); err != nil {
 			return fmt.Errorf("resetting the Raft term: %w", err)
 		}
 	}
-	s.incarnation = newIncarnation()
+	s.incarnation = newDataDirID()
 	if err := s.log.Set([]byte(keyIncarnation), []byte(s.incarnation)); err != nil {
 		return fmt.Errorf("writing the data directory's unique id: %w", err)
 	}

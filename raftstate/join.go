@@ -28,9 +28,9 @@ const listenTimeouts = 4
 // been known for a long time.
 type discovery struct {
 	cfg         Config
-	caller      *caller
+	caller      *peerClient
 	storage     *storage
-	relocations *relocations
+	relocations *addressOverrides
 	address     string // this node's advertised address
 	process     string // see Node.process
 
@@ -77,7 +77,7 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			return raft.Configuration{}, err
 		}
 	}
-	f := formation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.storage.incarnation, empty: true, listed: s.cfg.Peers}}
+	f := clusterFormation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.storage.incarnation, empty: true, listed: s.cfg.Peers}}
 	for {
 		found := s.caller.pollNodes(ctx, s.otherNodes(nil))
 		if f.mayBootstrap(found) {
@@ -89,7 +89,7 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 			}
 			return raft.Configuration{Servers: servers}, nil
 		}
-		err := f.checkConflicts(found, time.Now(), lostAfter*s.cfg.ElectionTimeout)
+		err := f.checkPeerConflicts(found, time.Now(), lostAfter*s.cfg.ElectionTimeout)
 		if err != nil {
 			return raft.Configuration{}, err
 		}
@@ -102,7 +102,7 @@ func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, er
 				return raft.Configuration{}, err
 			}
 		}
-		s.setWaiting(errors.New(f.describeWait(found, err)))
+		s.setWaiting(errors.New(f.describeWaitReason(found, err)))
 		select {
 		case <-ctx.Done():
 			return raft.Configuration{}, context.Cause(ctx)
@@ -126,7 +126,7 @@ func (s *discovery) detectExistingCluster(ctx context.Context) error {
 	case err := <-s.fatal:
 		return err
 	case member := <-s.staleCallers:
-		return unlistedFault(member)
+		return dialedByUnlistedPeerFault(member)
 	case <-time.After(listenTimeouts * s.cfg.ElectionTimeout):
 		return nil
 	}
@@ -235,7 +235,7 @@ func (s *discovery) requireNoClone(ctx context.Context, members []raft.Server, f
 		cancel()
 		answer := &codec.Reader{Rest: data}
 		if member, process := answer.Text(), answer.Text(); err == nil && answer.End() == nil && member == string(self) && process != s.process {
-			return clonedFault(s.cfg.ID, address)
+			return clonedDataDirFault(s.cfg.ID, address)
 		}
 	}
 	return nil

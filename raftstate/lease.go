@@ -37,7 +37,7 @@ type Lease struct {
 }
 
 func newLease(n *Node, pipeline string, r state.Record) *Lease {
-	intact, earlier := decodePositions(r.Intact)
+	intact, earlier := splitPositionsAtSpace(r.Intact)
 	return &Lease{
 		node:     n,
 		pipeline: pipeline,
@@ -107,7 +107,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 		return nil
 	}
 	l.n++
-	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: encodePositions(l.intact, l.trail.advance(p, time.Now()))}
+	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: joinPositionsWithSpace(l.intact, l.trail.advance(p, time.Now()))}
 	l.mu.Unlock()
 
 	start := time.Now()
@@ -170,12 +170,12 @@ func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverag
 	return nil
 }
 
-// WithConn returns once a quorum has recorded that messages of the topic p.Topic may ask for
-// redelivery after p.Delay. Call it before publishing the first such message. A topic that is
-// already stored with this delay keeps its original end offsets, unless the topic was recreated.
+// RegisterDelayedTopic returns once a quorum has recorded that messages of the topic p.Topic may
+// ask for redelivery after p.Delay. Call it before publishing the first such message. A topic that
+// is already stored with this delay keeps its original end offsets, unless the topic was recreated.
 // Call Node.RegisterDelayRules first: an entry that no member's rules match may be removed while
 // this call is in progress.
-func (l *Lease) WithConn(ctx context.Context, p kafkasync.Pair) error {
+func (l *Lease) RegisterDelayedTopic(ctx context.Context, p kafkasync.Pair) error {
 	if _, err := l.node.propose(ctx, state.Use{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
 		return fmt.Errorf("recording that pipeline %q publishes to topic %q with a delay of %s: %w", l.pipeline, p.Topic, p.Delay, err)
 	}
@@ -229,7 +229,7 @@ func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error
 // zero time resumes it. The change takes effect with the next lease. A member of an old release
 // (feature Level below PausesSince) would ignore the pause.
 func (l *Lease) Pause(ctx context.Context, since time.Time) error {
-	if _, err := l.node.propose(ctx, state.Pauses().Put(l.pipeline, since)); err != nil {
+	if _, err := l.node.propose(ctx, state.PauseTimesBucket().Put(l.pipeline, since)); err != nil {
 		return fmt.Errorf("recording whether pipeline %q is paused: %w", l.pipeline, err)
 	}
 	return nil
@@ -250,12 +250,14 @@ func (l *Lease) SaveSlotOverflowTimes(ctx context.Context, times []time.Time) er
 }
 
 // Topics returns the acknowledged Kafka offsets that SaveTopicOffsets stored last, under any lease.
-func (l *Lease) Topics() []string { return bucketValue(l.node.machine, state.Topics(), l.pipeline) }
+func (l *Lease) Topics() []string {
+	return bucketValue(l.node.machine, state.TopicOffsetsBucket(), l.pipeline)
+}
 
 // SaveTopicOffsets returns once a quorum has stored the offsets that Kafka has acknowledged for the
 // pipeline's topics. See pipeline.Topics.
 func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
-	if _, err := l.node.propose(ctx, state.Topics().Put(l.pipeline, topics)); err != nil {
+	if _, err := l.node.propose(ctx, state.TopicOffsetsBucket().Put(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
@@ -319,14 +321,16 @@ func (t *positionHistory) advance(p source.Position, now time.Time) source.Posit
 	return t.earlier
 }
 
-// encodePositions packs two positions into the Intact field of a commit, separated by a space: the
-// source's state (intact), and the pipeline's position of some minutes ago (earlier). Older
-// releases could not decode a new field. They ignore what follows the space (MySQL), or ignore the
-// whole value, which only makes them overestimate missed changes (Postgres).
+// joinPositionsWithSpace packs two positions into the Intact field of a commit, separated by a
+// space: the source's state (intact), and the pipeline's position of some minutes ago (earlier).
+// Older releases could not decode a new field. They ignore what follows the space (MySQL), or
+// ignore the whole value, which only makes them overestimate missed changes (Postgres).
 
-func encodePositions(intact, earlier source.Position) source.Position { return intact + " " + earlier }
+func joinPositionsWithSpace(intact, earlier source.Position) source.Position {
+	return intact + " " + earlier
+}
 
-func decodePositions(stored source.Position) (intact, earlier source.Position) {
+func splitPositionsAtSpace(stored source.Position) (intact, earlier source.Position) {
 	first, second, _ := strings.Cut(string(stored), " ")
 	return source.Position(first), source.Position(second)
 }

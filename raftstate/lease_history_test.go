@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestPositionHistory_KeepsEarlierPosition(t *testing.T) {
+func TestPositionHistory_ReturnsPositionOfSomeMinutesAgo(t *testing.T) {
 	begin := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
 	var tr positionHistory
 	at := map[source.Position]time.Duration{}
@@ -19,7 +19,7 @@ func TestPositionHistory_KeepsEarlierPosition(t *testing.T) {
 			t.Fatalf("after %v: got the position of %v before, want %v to twice that", second, old, historyInterval)
 		}
 	}
-	intact, earlier := decodePositions(encodePositions("", tr.earlier))
+	intact, earlier := splitPositionsAtSpace(joinPositionsWithSpace("", tr.earlier))
 	if intact != "" || earlier != tr.earlier {
 		t.Errorf("got %q and %q back, want %q alone", intact, earlier, tr.earlier)
 	}

@@ -22,7 +22,7 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	if pipeline == "" {
 		return errors.New("acquiring a pipeline's lease: the pipeline has no name")
 	}
-	leave, err := n.registerHold(pipeline)
+	leave, err := n.reservePipelineLease(pipeline)
 	if err != nil {
 		return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 	}
@@ -50,8 +50,8 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	}
 }
 
-// registerHold registers a HoldLease call for a pipeline, or fails if there is one already.
-func (n *Node) registerHold(pipeline string) (leave func(), err error) {
+// reservePipelineLease registers a HoldLease call for a pipeline, or fails if there is one already.
+func (n *Node) reservePipelineLease(pipeline string) (leave func(), err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.phase >= closing {

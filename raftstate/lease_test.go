@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestLease_CapturedTablesAndGapsSurviveRestart(t *testing.T) {
+func TestLease_CapturedTablesAndMissedRangesSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	covered := []source.Coverage{{Table: "public.a", ID: "1"}, {Table: "public.b", ID: "2", Since: "p1"}}
 	late := source.Gap{Table: "public.b", To: "p1", Cause: "covered late"}

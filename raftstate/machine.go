@@ -16,9 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// machine is the Raft state machine. The library calls Apply, Snapshot and Restore from one
+// stateMachine is the Raft state machine. The library calls Apply, Snapshot and Restore from one
 // goroutine; the other methods may be called from any goroutine.
-type machine struct {
+type stateMachine struct {
 	mu           sync.RWMutex
 	state        state.State
 	pairsChanged chan struct{} // closed, and replaced, when the state's pairs change
@@ -35,13 +35,13 @@ type outcome struct {
 	err    error
 }
 
-func newMachine() *machine {
-	return &machine{state: state.New(), pairsChanged: make(chan struct{}), broken: make(chan struct{})}
+func newStateMachine() *stateMachine {
+	return &stateMachine{state: state.New(), pairsChanged: make(chan struct{}), broken: make(chan struct{})}
 }
 
 // Apply applies a committed entry. It stops permanently at an entry that it cannot decode, because
 // skipping the entry would make this node's state diverge.
-func (m *machine) Apply(entry *raft.Log) any {
+func (m *stateMachine) Apply(entry *raft.Log) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.err != nil {
@@ -68,7 +68,7 @@ func (m *machine) Apply(entry *raft.Log) any {
 
 // haltOnUndecodable halts the machine because this version of kafkasync cannot decode an entry or
 // snapshot. m.mu must be held, and m.err must be nil.
-func (m *machine) haltOnUndecodable(what string, cause error) {
+func (m *stateMachine) haltOnUndecodable(what string, cause error) {
 	m.err = &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  what + " cannot be read by this version of kafkasync",
@@ -80,14 +80,14 @@ func (m *machine) haltOnUndecodable(what string, cause error) {
 
 // notifyDelaysChanged wakes the goroutines that wait for a change of the delayed topics. m.mu is
 // held, so that no reader gets the list from before a change with the channel from after it.
-func (m *machine) notifyDelaysChanged() {
+func (m *stateMachine) notifyDelaysChanged() {
 	close(m.pairsChanged)
 	m.pairsChanged = make(chan struct{})
 }
 
 // Snapshot fails once the machine has stopped at an entry that it could not read: the entry must
 // stay in the log, for a version that can read it.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	if m.err != nil {
@@ -100,7 +100,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 // release it rejects all others, including the older snapshot that the library falls back to at
 // startup: the log after that one contains the entry that this release cannot read. The library
 // closes the reader.
-func (m *machine) Restore(from io.ReadCloser) error {
+func (m *stateMachine) Restore(from io.ReadCloser) error {
 	data, err := io.ReadAll(from)
 	if err != nil {
 		return fmt.Errorf("reading snapshot: %w", err)
@@ -119,26 +119,26 @@ func (m *machine) Restore(from io.ReadCloser) error {
 	return nil
 }
 
-func (m *machine) clusterID() string {
+func (m *stateMachine) clusterID() string {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.ClusterID()
 }
 
 // epoch returns the epoch of the pipeline's newest lease, as far as this node has applied the log.
-func (m *machine) epoch(pipeline string) uint64 {
+func (m *stateMachine) epoch(pipeline string) uint64 {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.Record(pipeline).Epoch
 }
 
-func (m *machine) failure() error {
+func (m *stateMachine) failure() error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.err
 }
 
-func (m *machine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
+func (m *stateMachine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return slices.Clone(m.state.DelayedTopics()), m.pairsChanged
@@ -146,7 +146,7 @@ func (m *machine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 
 // delayRules returns the delay rules (topic glob and delay) that a member has registered. The state
 // never modifies the returned slice.
-func (m *machine) delayRules(member string) []DelayRule {
+func (m *stateMachine) delayRules(member string) []DelayRule {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.DelayRules()[member]
@@ -154,14 +154,14 @@ func (m *machine) delayRules(member string) []DelayRule {
 
 // delayState returns a consistent view of the delayed topics in use, the delay patterns registered
 // by all members, and the revision that covers both.
-func (m *machine) delayState() ([]kafkasync.Pair, []DelayRule, uint64) {
+func (m *stateMachine) delayState() ([]kafkasync.Pair, []DelayRule, uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.DelayedTopics(), slices.Concat(slices.Collect(maps.Values(m.state.DelayRules()))...), m.state.Revision()
 }
 
 // status returns the part of Status that the replicated state holds.
-func (m *machine) status() Status {
+func (m *stateMachine) status() Status {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return Status{
@@ -272,7 +272,7 @@ func translateRaftError(err error) error {
 }
 
 // bucketValue returns the value of a key, as far as this node has applied the log.
-func bucketValue[T any](m *machine, bucket state.Bucket[T], key string) T {
+func bucketValue[T any](m *stateMachine, bucket state.Bucket[T], key string) T {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return bucket.Get(&m.state, key)

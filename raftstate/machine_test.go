@@ -15,7 +15,7 @@ import (
 )
 
 func TestMachine_StopsAtEntryFromNewerRelease(t *testing.T) {
-	m := newMachine()
+	m := newStateMachine()
 	applyCommand(t, m, granted)
 	before := state.EncodeSnapshot(m.state)
 	applyEntry(t, m, []byte{99, 1})
@@ -38,7 +38,7 @@ func TestMachine_StopsAtEntryFromNewerRelease(t *testing.T) {
 }
 
 func TestMachine_StopsAtSnapshotFromNewerRelease(t *testing.T) {
-	m := newMachine()
+	m := newStateMachine()
 	applyCommand(t, m, granted)
 	before := state.EncodeSnapshot(m.state)
 	newer, older := []byte{99, 1}, state.EncodeSnapshot(state.New())
@@ -55,8 +55,8 @@ func TestMachine_StopsAtSnapshotFromNewerRelease(t *testing.T) {
 	}
 }
 
-func TestMachine_ReturnedDelayedTopicsAreNotModified(t *testing.T) {
-	m := newMachine()
+func TestMachine_LaterCommandsDoNotMutateReturnedTopicList(t *testing.T) {
+	m := newStateMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))
 	got, _ := m.delayedTopics()
@@ -78,7 +78,7 @@ func TestMachine_ReturnedDelayedTopicsAreNotModified(t *testing.T) {
 }
 
 func TestMachine_NotifiesOnlyWhenDelayedTopicsChange(t *testing.T) {
-	m := newMachine()
+	m := newStateMachine()
 	steps := []struct {
 		what    string
 		command state.Command
@@ -114,7 +114,7 @@ func TestMachine_NotifiesOnlyWhenDelayedTopicsChange(t *testing.T) {
 // A reader that reads the pairs again whenever the channel is closed must end with the current
 // ones.
 func TestMachine_ReadersSeeLatestDelayedTopics(t *testing.T) {
-	m := newMachine()
+	m := newStateMachine()
 	applyCommand(t, m, granted)
 	const last = 200
 	var readers sync.WaitGroup
@@ -136,7 +136,7 @@ func TestMachine_ReadersSeeLatestDelayedTopics(t *testing.T) {
 }
 
 func TestMachine_RestoreReplacesWholeState(t *testing.T) {
-	replayed, restored := newMachine(), newMachine()
+	replayed, restored := newStateMachine(), newStateMachine()
 	applyCommand(t, restored, state.Grant{Pipeline: "old", Holder: "z", Micros: 1})
 	applyCommand(t, restored, state.Use{Pipeline: "old", Epoch: 1, Pair: testPair("old", time.Second)})
 	applyCommand(t, restored, state.Name{Member: "z", DelayRules: []DelayRule{{Topics: "old", Delay: time.Second}}})
@@ -145,7 +145,7 @@ func TestMachine_RestoreReplacesWholeState(t *testing.T) {
 	if err := restored.Restore(persist(t, replayed)); err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range []*machine{replayed, restored} {
+	for _, m := range []*stateMachine{replayed, restored} {
 		applyCommand(t, m, state.Commit{Pipeline: "shop", Epoch: 1, N: 1, Position: "p1"})
 	}
 	if !reflect.DeepEqual(restored.state, replayed.state) {
@@ -154,7 +154,7 @@ func TestMachine_RestoreReplacesWholeState(t *testing.T) {
 }
 
 func TestMachine_DamagedSnapshotKeepsState(t *testing.T) {
-	m := newMachine()
+	m := newStateMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))
 	applyCommand(t, m, state.Name{Member: "a", DelayRules: []DelayRule{{Topics: "t", Delay: time.Second}}})
@@ -182,7 +182,7 @@ func FuzzApplyEntry(f *testing.F) {
 	f.Add(state.Encode(using(testPair("t", time.Second))))
 	f.Add([]byte{99, 1})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		m := newMachine()
+		m := newStateMachine()
 		applyEntry(t, m, data) // must not panic
 		if _, err := state.Decode(data); (err == nil) != (m.failure() == nil) {
 			t.Errorf("Decode says %v, the machine %v", err, m.failure())
@@ -200,12 +200,12 @@ func testPair(topic string, delay time.Duration) kafkasync.Pair {
 	return kafkasync.Pair{Topic: topic, Delay: delay, ID: "1", Ends: []int64{3, 5}}
 }
 
-func applyCommand(t *testing.T, m *machine, c state.Command) outcome {
+func applyCommand(t *testing.T, m *stateMachine, c state.Command) outcome {
 	t.Helper()
 	return applyEntry(t, m, state.Encode(c))
 }
 
-func applyEntry(t *testing.T, m *machine, data []byte) outcome {
+func applyEntry(t *testing.T, m *stateMachine, data []byte) outcome {
 	t.Helper()
 	out, ok := m.Apply(&raft.Log{Data: data}).(outcome)
 	if !ok {
@@ -215,7 +215,7 @@ func applyEntry(t *testing.T, m *machine, data []byte) outcome {
 }
 
 // persist takes a snapshot the way the library does.
-func persist(t *testing.T, m *machine) io.ReadCloser {
+func persist(t *testing.T, m *stateMachine) io.ReadCloser {
 	t.Helper()
 	snap, err := m.Snapshot()
 	if err != nil {

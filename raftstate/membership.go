@@ -25,8 +25,8 @@ const maintainInterval, maintainAloneInterval = 100 * time.Millisecond, 5 * time
 // membership changes the cluster's members. It is used on the leader only.
 type membership struct {
 	cfg         Config
-	caller      *caller
-	relocations *relocations
+	caller      *peerClient
+	relocations *addressOverrides
 	proposer    proposer
 
 	mu sync.Mutex // held while the Raft configuration is being changed
@@ -172,12 +172,12 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 		}
 		m.relocations.forget(joining.Address)
 	}
-	return m.removeOldIncarnations(ctx, id, joining.ID)
+	return m.removeStaleMembersOfNode(ctx, id, joining.ID)
 }
 
-// removeOldIncarnations removes a node's Raft members other than keep. They are left from data
+// removeStaleMembersOfNode removes a node's Raft members other than keep. They are left from data
 // directories that the node had before. m.mu must be held.
-func (m *membership) removeOldIncarnations(ctx context.Context, id string, keep raft.ServerID) error {
+func (m *membership) removeStaleMembersOfNode(ctx context.Context, id string, keep raft.ServerID) error {
 	r, err := m.proposer.runningRaft()
 	if err != nil {
 		return err
@@ -193,12 +193,12 @@ func (m *membership) removeOldIncarnations(ctx context.Context, id string, keep 
 	return nil
 }
 
-// nonMemberFault returns the Fault for a join request from a non-member: removedFault if the node
-// has data, otherwise notMemberFault.
+// nonMemberFault returns the Fault for a join request from a non-member: nodeRemovedFault if the
+// node has data, otherwise notMemberFault.
 func (m *membership) nonMemberFault(ctx context.Context, id, address string) error {
 	w, err := m.caller.fetchNodeInfo(ctx, address)
 	if err == nil && !w.empty && w.id == id {
-		return removedFault(Peer{ID: id, Address: address})
+		return nodeRemovedFault(Peer{ID: id, Address: address})
 	}
 	return notMemberFault(Peer{ID: id, Address: address}, m.cfg.ID)
 }
@@ -237,11 +237,11 @@ func (m *membership) applyPendingChanges(ctx context.Context, r *raft.Raft, self
 	defer m.mu.Unlock()
 	members := r.GetConfiguration().Configuration().Servers
 	for _, member := range members {
-		last, _ := newestIncarnation(members, nodeIDOf(member.ID))
+		last, _ := newestMemberOfNode(members, nodeIDOf(member.ID))
 		address := member.Address
 		switch {
 		case last.ID != member.ID && !isAwaitingJoin(last):
-			return m.removeOldIncarnations(ctx, nodeIDOf(member.ID), last.ID)
+			return m.removeStaleMembersOfNode(ctx, nodeIDOf(member.ID), last.ID)
 		case member.ID == self.ID && member.Address != self.Address:
 			address = self.Address
 		case last.ID != member.ID || member.Suffrage == raft.Voter || !ready[member.ID]:

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestMembership_AddAndRemove(t *testing.T) {
+func TestMembership_NodeCanBeAddedToAndRemovedFromRunningCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
@@ -241,7 +241,7 @@ func TestAddMember_GrowsSingleNodeIntoCluster(t *testing.T) {
 	})
 }
 
-func TestAsk_ReachesLeaderOrNamedMember(t *testing.T) {
+func TestPeerRequest_ReachesLeaderOrNamedMember(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		c.adjust = func(cfg *raftstate.Config) {
@@ -258,7 +258,7 @@ func TestAsk_ReachesLeaderOrNamedMember(t *testing.T) {
 		c.awaitVoters("a", "b", "c")
 		leader := c.leader()
 		for id, n := range c.nodes {
-			if got, err := n.Ask(t.Context(), []byte("1")); string(got) != leader+" answers 1" || err != nil {
+			if got, err := n.AskLeader(t.Context(), []byte("1")); string(got) != leader+" answers 1" || err != nil {
 				t.Errorf("node %s: got %q, %v, want the leader's answer", id, got, err)
 			}
 			for of := range c.nodes {
@@ -267,7 +267,7 @@ func TestAsk_ReachesLeaderOrNamedMember(t *testing.T) {
 				}
 			}
 			var fault *kafkasync.Fault
-			if _, err := n.Ask(t.Context(), []byte("fail")); !errors.As(err, &fault) || fault.Error() != "it fails: because; to fix: nothing" || fault.Class != kafkasync.Stop {
+			if _, err := n.AskLeader(t.Context(), []byte("fail")); !errors.As(err, &fault) || fault.Error() != "it fails: because; to fix: nothing" || fault.Class != kafkasync.Stop {
 				t.Errorf("node %s: got %v, want the leader's fault", id, err)
 			}
 			if _, err := n.AskNode(t.Context(), "x", nil); !errors.Is(err, raftstate.ErrNotMember) {

@@ -27,8 +27,8 @@ type mux struct {
 	listener net.Listener
 	self     raft.ServerAddress
 	dial     func(address string, timeout time.Duration) (net.Conn, error)
-	greet    func(hello) error // rejects a Raft connection not meant for this node
-	answer   func(net.Conn)    // handles a request
+	greet    func(raftHandshake) error // rejects a Raft connection not meant for this node
+	answer   func(net.Conn)            // handles a request
 	cfg      Config
 
 	accepted chan net.Conn
@@ -71,7 +71,7 @@ func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 		}
 		return dialNode(ctx, cfg, address)
 	}
-	w.greet = n.checkHello
+	w.greet = n.checkRaftHandshake
 	w.answer = func(c net.Conn) { n.servePeerConn(ctx, c) }
 	return w, nil
 }
@@ -150,7 +150,7 @@ func (w *mux) handleConn(raw net.Conn) error {
 	if err != nil {
 		return err
 	}
-	h, err := decodeHello(data)
+	h, err := decodeRaftHandshake(data)
 	if err != nil {
 		return fmt.Errorf("reading the handshake: %w", err)
 	}
@@ -164,21 +164,21 @@ func (w *mux) handleConn(raw net.Conn) error {
 		return nil
 	}
 	select {
-	case w.accepted <- inboundConn{tracked{conn, func() { w.closeConn(raw) }}}:
+	case w.accepted <- inboundConn{trackedConn{conn, func() { w.closeConn(raw) }}}:
 		return nil
 	case <-w.cutOff:
 		return errors.New("this node is disconnected from the cluster")
 	}
 }
 
-// tracked is a connection that unregisters from the mux when it is closed.
-type tracked struct {
+// trackedConn is a connection that unregisters from the mux when it is closed.
+type trackedConn struct {
 	net.Conn
 
 	forget func()
 }
 
-func (t tracked) Close() error {
+func (t trackedConn) Close() error {
 	err := t.Conn.Close()
 	t.forget()
 	return err
@@ -186,10 +186,10 @@ func (t tracked) Close() error {
 
 // inboundConn is an incoming connection of Raft. Every read error becomes io.EOF: the library logs
 // all others as errors, but a connection may end at any moment.
-type inboundConn struct{ tracked }
+type inboundConn struct{ trackedConn }
 
 func (c inboundConn) Read(b []byte) (int, error) {
-	n, err := c.tracked.Read(b)
+	n, err := c.trackedConn.Read(b)
 	if err != nil {
 		err = io.EOF
 	}

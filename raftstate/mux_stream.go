@@ -17,7 +17,7 @@ import (
 // stream implements raft.StreamLayer on top of the mux.
 type stream struct {
 	mux         *mux
-	relocations *relocations
+	relocations *addressOverrides
 	from        func() (cluster string, member raft.ServerID)
 	closed      chan struct{}
 }
@@ -46,7 +46,7 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 		address, incarnation := splitAddress(s.relocations.currentAddress(to))
 		conn, err := s.mux.dial(address, time.Until(deadline))
 		if err == nil {
-			return s.sendHello(conn, incarnation, deadline)
+			return s.sendRaftHandshake(conn, incarnation, deadline)
 		}
 		if time.Until(deadline) < redialAfter {
 			return nil, err
@@ -59,9 +59,9 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	}
 }
 
-func (s *stream) sendHello(conn net.Conn, incarnation string, deadline time.Time) (net.Conn, error) {
+func (s *stream) sendRaftHandshake(conn net.Conn, incarnation string, deadline time.Time) (net.Conn, error) {
 	cluster, member := s.from()
-	h := hello{cluster: cluster, incarnation: incarnation, from: string(member)}
+	h := raftHandshake{cluster: cluster, incarnation: incarnation, from: string(member)}
 	err := conn.SetDeadline(deadline)
 	if err == nil {
 		_, err = conn.Write(putFrame([]byte{forRaft, wireVersion}, h.encode()))
@@ -75,7 +75,7 @@ func (s *stream) sendHello(conn net.Conn, incarnation string, deadline time.Time
 	if !s.mux.trackConn(conn, true) {
 		return nil, net.ErrClosed
 	}
-	return tracked{conn, func() { s.mux.closeConn(conn) }}, nil
+	return trackedConn{conn, func() { s.mux.closeConn(conn) }}, nil
 }
 
 // Close closes all connections of Raft. The library calls it once.
@@ -107,22 +107,22 @@ const (
 	maxFrame = 16 << 20 // far above the size of a full status
 )
 
-// hello is the first frame of a Raft connection. It names the incarnation (data directory ID) that
-// the dialer expects, because another one may be listening at the address: a node that lost its
-// data directory, or one that took over the address.
-type hello struct {
+// raftHandshake is the first frame of a Raft connection. It names the incarnation (data directory
+// ID) that the dialer expects, because another one may be listening at the address: a node that
+// lost its data directory, or one that took over the address.
+type raftHandshake struct {
 	cluster     string
 	incarnation string // of the node that is called
 	from        string // member ID of the caller
 }
 
-func (h hello) encode() []byte {
+func (h raftHandshake) encode() []byte {
 	return codec.PutString(codec.PutString(codec.PutString(nil, h.cluster), h.incarnation), h.from)
 }
 
-func decodeHello(data []byte) (hello, error) {
+func decodeRaftHandshake(data []byte) (raftHandshake, error) {
 	r := &codec.Reader{Rest: data}
-	h := hello{cluster: r.Text(), incarnation: r.Text(), from: r.Text()}
+	h := raftHandshake{cluster: r.Text(), incarnation: r.Text(), from: r.Text()}
 	return h, r.End()
 }
 

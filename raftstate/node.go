@@ -14,10 +14,10 @@ import (
 // ErrStopped; after Run has ended, all of them do.
 type Node struct {
 	cfg         Config
-	machine     *machine
-	caller      *caller
+	machine     *stateMachine
+	caller      *peerClient
 	membership  *membership
-	relocations relocations
+	relocations addressOverrides
 	// process is a random ID that distinguishes this node from a clone of its data directory.
 	process string
 
@@ -68,7 +68,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg:     cfg.withDefaults(),
-		machine: newMachine(),
+		machine: newStateMachine(),
 		process: rand.Text(),
 		changed: make(chan struct{}),
 		held:    map[string]struct{}{},
@@ -79,7 +79,7 @@ func New(cfg Config) (*Node, error) {
 		handovers:     make(chan handover),
 		trackingEnded: make(chan struct{}),
 	}
-	n.caller = &caller{cfg: n.cfg, cluster: n.localClusterID}
+	n.caller = &peerClient{cfg: n.cfg, cluster: n.localClusterID}
 	n.membership = &membership{cfg: n.cfg, caller: n.caller, relocations: &n.relocations, proposer: n}
 	return n, nil
 }
@@ -141,9 +141,9 @@ func (n *Node) setTerm(t *term, cause error) {
 	n.notifyStateChanged()
 }
 
-// advancePhase moves the node to phase to. It returns false and does nothing unless the node is in
-// phase from.
-func (n *Node) advancePhase(from, to phase) bool {
+// advanceLifecyclePhase moves the node to phase to. It returns false and does nothing unless the
+// node is in phase from.
+func (n *Node) advanceLifecyclePhase(from, to phase) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.phase != from {

@@ -62,8 +62,8 @@ func decodeNodeInfo(data []byte) (nodeInfo, error) {
 	return info, r.End()
 }
 
-// ownInfo describes this node.
-func (n *Node) ownInfo() (nodeInfo, error) {
+// ownNodeInfo describes this node.
+func (n *Node) ownNodeInfo() (nodeInfo, error) {
 	n.mu.Lock()
 	s, r := n.storage, n.raft
 	n.mu.Unlock()
@@ -95,21 +95,21 @@ func (n *Node) localClusterID() string {
 	return n.storage.clusterID()
 }
 
-// relocations holds the current addresses of members whose address in the Raft configuration is
-// stale. Only a leader can update the configuration, so when most nodes have moved, they need these
-// addresses to elect one.
+// addressOverrides holds the current addresses of members whose address in the Raft configuration
+// is stale. Only a leader can update the configuration, so when most nodes have moved, they need
+// these addresses to elect one.
 //
 // The leader then updates only its own address. Other members keep their stale address until they
 // become the leader or lose contact with it, because changing the address of a member during
 // replication is a data race (raft 1.7.3: updateLastAppended reads the peer without its lock).
-type relocations struct {
+type addressOverrides struct {
 	mu sync.Mutex
 	to map[raft.ServerAddress]raft.ServerAddress // keyed by the configured address
 }
 
 // updateFromPoll replaces the relocations with the addresses at which the members responded to a
 // poll.
-func (v *relocations) updateFromPoll(members []raft.Server, found pollResult) {
+func (v *addressOverrides) updateFromPoll(members []raft.Server, found pollResult) {
 	to := map[raft.ServerAddress]raft.ServerAddress{}
 	for _, m := range members {
 		for _, r := range found.replies {
@@ -125,14 +125,14 @@ func (v *relocations) updateFromPoll(members []raft.Server, found pollResult) {
 }
 
 // forget deletes the relocation of a member that has moved back to its configured address.
-func (v *relocations) forget(member raft.ServerAddress) {
+func (v *addressOverrides) forget(member raft.ServerAddress) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	delete(v.to, member)
 }
 
 // currentAddress maps a member's address in the Raft configuration to its current address.
-func (v *relocations) currentAddress(member raft.ServerAddress) raft.ServerAddress {
+func (v *addressOverrides) currentAddress(member raft.ServerAddress) raft.ServerAddress {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if to, ok := v.to[member]; ok {
@@ -142,7 +142,7 @@ func (v *relocations) currentAddress(member raft.ServerAddress) raft.ServerAddre
 }
 
 // members returns the members of the Raft configuration with their present addresses.
-func (v *relocations) members(r *raft.Raft) []raft.Server {
+func (v *addressOverrides) members(r *raft.Raft) []raft.Server {
 	members := slices.Clone(r.GetConfiguration().Configuration().Servers)
 	for i, m := range members {
 		members[i].Address = v.currentAddress(m.Address)

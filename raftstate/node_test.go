@@ -78,7 +78,7 @@ func TestLease_FencedByNewerGrant(t *testing.T) {
 			"Commit":  old.Commit(ctx, "p3"),
 			"Raise":   old.RaiseSequenceLimit(ctx, old.SequenceLimit()+1),
 			"Declare": old.MarkSetupStarted(ctx),
-			"Use":     old.WithConn(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
+			"Use":     old.RegisterDelayedTopic(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
 		} {
 			if !errors.Is(err, raftstate.ErrFenced) {
 				t.Errorf("%s: got %v, want ErrFenced", name, err)
@@ -238,7 +238,7 @@ func TestNew_ReportsAllConfigErrors(t *testing.T) {
 	}
 }
 
-func TestRun_RequiresOwnDataDir(t *testing.T) {
+func TestRun_RejectsDataDirInUseOrOwnedByAnotherNode(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "by", "run")
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(context.Context, *raftstate.Lease) error {

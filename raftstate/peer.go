@@ -104,9 +104,9 @@ func decodeAnswer(data []byte) ([]byte, error) {
 		}
 		return nil, errors.Join(r.End(), f)
 	case statusNotLeader:
-		return nil, remoteError(r, ErrLeadershipLost)
+		return nil, decodeRemoteError(r, ErrLeadershipLost)
 	case statusNotMember:
-		return nil, remoteError(r, ErrNotMember)
+		return nil, decodeRemoteError(r, ErrNotMember)
 	case statusFailed:
 		text := r.Text()
 		return nil, errors.Join(r.End(), errors.New(text))
@@ -115,8 +115,8 @@ func decodeAnswer(data []byte) ([]byte, error) {
 	}
 }
 
-// remoteError decodes another node's error so that it wraps the given sentinel error.
-func remoteError(r *codec.Reader, of error) error {
+// decodeRemoteError decodes another node's error so that it wraps the given sentinel error.
+func decodeRemoteError(r *codec.Reader, of error) error {
 	text := strings.TrimPrefix(r.Text(), of.Error())
 	return errors.Join(r.End(), fmt.Errorf("%w%s", of, text))
 }
@@ -151,7 +151,7 @@ func (n *Node) servePeerConn(ctx context.Context, conn net.Conn) {
 // handlePeerRequest executes a request of another node and returns the answer's body.
 func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error) {
 	if q.kind == askNodeInfo {
-		w, err := n.ownInfo()
+		w, err := n.ownNodeInfo()
 		if err != nil {
 			return nil, err
 		}
@@ -161,7 +161,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 		return nil, fmt.Errorf("this node belongs to cluster %q, but the request is for cluster %q", own, q.cluster)
 	}
 	if q.kind == askMember {
-		return n.callAnswerHandler(ctx, q.body)
+		return n.callRequestHandler(ctx, q.body)
 	}
 	if q.kind == askProcess {
 		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.process), nil
@@ -173,7 +173,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 	body := &codec.Reader{Rest: q.body}
 	switch q.kind {
 	case askLeader:
-		return n.callAnswerHandler(ctx, q.body)
+		return n.callRequestHandler(ctx, q.body)
 	case askJoin:
 		id, incarnation, address := body.Text(), body.Text(), body.Text()
 		if err := body.End(); err != nil {
@@ -205,16 +205,17 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 	}
 }
 
-func (n *Node) callAnswerHandler(ctx context.Context, payload []byte) ([]byte, error) {
+func (n *Node) callRequestHandler(ctx context.Context, payload []byte) ([]byte, error) {
 	if n.cfg.Answer == nil {
 		return nil, errors.New("this node does not accept requests from other nodes")
 	}
 	return n.cfg.Answer(ctx, payload)
 }
 
-// checkHello rejects a Raft connection that is not meant for this node. While the node has no
-// cluster, a valid connection comes from a leader that has admitted it, and ends joinOrBootstrap.
-func (n *Node) checkHello(h hello) error {
+// checkRaftHandshake rejects a Raft connection that is not meant for this node. While the node has
+// no cluster, a valid connection comes from a leader that has admitted it, and ends
+// joinOrBootstrap.
+func (n *Node) checkRaftHandshake(h raftHandshake) error {
 	n.mu.Lock()
 	s, r := n.storage, n.raft
 	n.mu.Unlock()

@@ -23,14 +23,14 @@ const (
 	maxPeerTimeout = 28 * time.Second
 )
 
-// caller sends peer protocol requests (see peer.go) to other nodes.
-type caller struct {
+// peerClient sends peer protocol requests (see peer.go) to other nodes.
+type peerClient struct {
 	cfg     Config
 	cluster func() string // this node's cluster ID; "" before it has joined a cluster
 }
 
 // call sends a request to the node at an address and returns its answer.
-func (c *caller) call(ctx context.Context, address string, kind requestKind, body []byte) (_ []byte, err error) {
+func (c *peerClient) call(ctx context.Context, address string, kind requestKind, body []byte) (_ []byte, err error) {
 	limit := maxPeerTimeout
 	if _, bounded := ctx.Deadline(); !bounded {
 		limit = peerTimeout
@@ -86,7 +86,7 @@ func newHangUpError(err error) *hangUpError {
 }
 
 // fetchNodeInfo asks the node at an address for its nodeInfo.
-func (c *caller) fetchNodeInfo(ctx context.Context, address string) (nodeInfo, error) {
+func (c *peerClient) fetchNodeInfo(ctx context.Context, address string) (nodeInfo, error) {
 	data, err := c.call(ctx, address, askNodeInfo, nil)
 	if err != nil {
 		return nodeInfo{}, err
@@ -99,7 +99,7 @@ func (c *caller) fetchNodeInfo(ctx context.Context, address string) (nodeInfo, e
 }
 
 // pollNodes requests the nodeInfo of the given nodes concurrently.
-func (c *caller) pollNodes(ctx context.Context, of []Peer) pollResult {
+func (c *peerClient) pollNodes(ctx context.Context, of []Peer) pollResult {
 	ctx, cancel := context.WithTimeout(ctx, max(4*c.cfg.ElectionTimeout, peerDialTimeout))
 	defer cancel()
 	var (
@@ -144,11 +144,11 @@ type reply struct {
 	asked Peer
 }
 
-// Ask passes the payload to Config.Answer on the leader, which may be this node, and returns its
-// answer. It fails with ErrNoLeader if no leader is known, and with ErrLeadershipLost if the node
-// that was asked no longer leads.
-func (n *Node) Ask(ctx context.Context, payload []byte) ([]byte, error) {
-	answer, err := n.runOnLeader(ctx, askLeader, payload, func(*raft.Raft) ([]byte, error) { return n.callAnswerHandler(ctx, payload) })
+// AskLeader passes the payload to Config.Answer on the leader, which may be this node, and returns
+// its answer. It fails with ErrNoLeader if no leader is known, and with ErrLeadershipLost if the
+// node that was asked no longer leads.
+func (n *Node) AskLeader(ctx context.Context, payload []byte) ([]byte, error) {
+	answer, err := n.runOnLeader(ctx, askLeader, payload, func(*raft.Raft) ([]byte, error) { return n.callRequestHandler(ctx, payload) })
 	if err != nil {
 		return nil, fmt.Errorf("querying the leader: %w", err)
 	}
@@ -159,13 +159,13 @@ func (n *Node) Ask(ctx context.Context, payload []byte) ([]byte, error) {
 // answer.
 func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
 	if id == n.cfg.ID {
-		return n.callAnswerHandler(ctx, payload)
+		return n.callRequestHandler(ctx, payload)
 	}
 	r, err := n.runningRaft()
 	if err != nil {
 		return nil, fmt.Errorf("querying node %q: %w", id, err)
 	}
-	m, ok := newestIncarnation(n.relocations.members(r), id)
+	m, ok := newestMemberOfNode(n.relocations.members(r), id)
 	if !ok {
 		return nil, fmt.Errorf("querying node %q: %w", id, ErrNotMember)
 	}
@@ -195,9 +195,9 @@ func (n *Node) runOnLeader(ctx context.Context, kind requestKind, body []byte, l
 	return n.caller.call(ctx, address, kind, body)
 }
 
-// newestIncarnation returns the most recently added Raft member of a node. A node that has replaced
-// its data directory can briefly have several.
-func newestIncarnation(members []raft.Server, node string) (raft.Server, bool) {
+// newestMemberOfNode returns the most recently added Raft member of a node. A node that has
+// replaced its data directory can briefly have several.
+func newestMemberOfNode(members []raft.Server, node string) (raft.Server, bool) {
 	for _, v := range slices.Backward(members) {
 		if nodeIDOf(v.ID) == node {
 			return v, true

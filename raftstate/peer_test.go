@@ -27,7 +27,7 @@ func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 		got  []byte
 		want string
 	}{
-		{"hello", putFrame([]byte{forRaft, wireVersion}, hello{cluster: "C", incarnation: "1f", from: "b#2f"}.encode()), "520100000013" + "0000000143" + "000000023166" + "0000000462233266"},
+		{"hello", putFrame([]byte{forRaft, wireVersion}, raftHandshake{cluster: "C", incarnation: "1f", from: "b#2f"}.encode()), "520100000013" + "0000000143" + "000000023166" + "0000000462233266"},
 		{"request", putFrame([]byte{forPeer, wireVersion}, request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.encode()), "50010000000f" + "08" + "0000000143" + "00000000000003e8" + "3f"},
 		{"who", w.encode(), "0000000161" + "000000023166" + "0000000143" + "00" + "01" + "0000000461233166" + "0000000000000009" + "0000000000000008" +
 			"0000000000000001" + "0000000161" + "00000003683a31" +
@@ -73,7 +73,7 @@ func TestReadFrame_EnforcesLimit(t *testing.T) {
 	}
 }
 
-func TestPeerProtocol_RejectsForeignInput(t *testing.T) {
+func TestPeerProtocol_RejectsUnknownConnectionTypeOrVersion(t *testing.T) {
 	for _, head := range []string{"", "R", "GE", "R\x02", "P\x00"} {
 		if _, err := readConnType(bytes.NewReader([]byte(head))); err == nil {
 			t.Errorf("%q: got no error", head)
@@ -84,13 +84,13 @@ func TestPeerProtocol_RejectsForeignInput(t *testing.T) {
 func FuzzWhatNodesSend(f *testing.F) {
 	f.Add(nodeInfo{id: "a", listed: []Peer{{ID: "a", Address: "h:1"}}, members: []raft.Server{{ID: "a", Address: "h:1"}}}.encode())
 	f.Add(request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.encode())
-	f.Add(hello{cluster: "C", incarnation: "1f", from: "b#2f"}.encode())
+	f.Add(raftHandshake{cluster: "C", incarnation: "1f", from: "b#2f"}.encode())
 	f.Add(encodeAnswer(nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "w"}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if w, err := decodeNodeInfo(data); err == nil && !bytes.Equal(w.encode(), data) {
 			t.Errorf("who: got %x, want %x", w.encode(), data)
 		}
-		if h, err := decodeHello(data); err == nil && !bytes.Equal(h.encode(), data) {
+		if h, err := decodeRaftHandshake(data); err == nil && !bytes.Equal(h.encode(), data) {
 			t.Errorf("hello: got %x, want %x", h.encode(), data)
 		}
 		if q, err := decodeRequest(data); err == nil && !bytes.Equal(q.encode(), data) && q.wait < time.Hour {

@@ -13,9 +13,9 @@ func TestSuite_DetectsPlantedBugs(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	for bug, finders := range map[string][]string{
-		"ignore_epoch":    {"TestApply_RejectedCommandChangesNothing", "TestState_MatchesModel", "TestLease_FencedByNewerGrant"},
+		"ignore_epoch":    {"TestApply_RejectedCommandChangesNothing", "TestState_MatchesReferenceModelUnderRandomCommands", "TestLease_FencedByNewerGrant"},
 		"skip_barrier":    {"TestFailover_ResumesAtLastCommit"},
-		"deposed_commits": {"TestFailover_DeposedHolderCannotCommit"},
+		"deposed_commits": {"TestFailover_FormerLeaderCannotCommitUnderOldLease"},
 	} {
 		t.Run(bug, func(t *testing.T) {
 			t.Parallel()

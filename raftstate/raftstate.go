@@ -64,7 +64,7 @@ var (
 	// ErrFenced is returned when another lease of the pipeline has been granted
 	// since, or when a commit is not newer than the last one of its lease.
 	ErrFenced = state.ErrFenced
-	// ErrChanged is returned by ReleaseDelayedTopic if the delayed topics or delay rules have
+	// ErrChanged is returned by Release if the delayed topics or delay rules have
 	// changed since the caller read them.
 	ErrChanged = state.ErrChanged
 	// ErrBackfillChanged is returned by StoreBackfill if the backfill was changed or deleted since

@@ -17,10 +17,10 @@ import (
 // returns early with a Fault if the node cannot continue: it was removed, its disk failed, or a
 // majority of the data directories is lost. Run may be called only once.
 func (n *Node) Run(ctx context.Context) (err error) {
-	if !n.advancePhase(idle, opening) {
+	if !n.advanceLifecyclePhase(idle, opening) {
 		return errors.New("the node cannot be run a second time")
 	}
-	defer n.advancePhase(opening, closed) // has an effect only if opening fails
+	defer n.advanceLifecyclePhase(opening, closed) // has an effect only if opening fails
 	s, err := openStorage(n.cfg)
 	if err != nil {
 		return fmt.Errorf("opening node %q: %w", n.cfg.ID, err)
@@ -51,7 +51,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	n.mu.Unlock()
 	defer func() { err = errors.Join(err, n.shutdown(alive, r)) }()
 	defer n.startLeaderWatch(alive, r, w, disc)()
-	n.advancePhase(opening, open)
+	n.advanceLifecyclePhase(opening, open)
 	n.electSoleVoter(r, transport)
 	return n.trackLeadership(ctx, r.LeaderCh())
 }
@@ -100,7 +100,7 @@ func (n *Node) startRaft(ctx context.Context, s *storage, w *mux, disc *discover
 		return nil, nil, errors.Join(err, closeTransport(transport))
 	}
 	// Ignore cancellation: writes must also time out while the node is shutting down.
-	s.log.enableTimeout(func() bool { return n.othersHaveQuorum(context.WithoutCancel(ctx), r) })
+	s.log.enableTimeout(func() bool { return n.hasQuorumWithoutSelf(context.WithoutCancel(ctx), r) })
 	if members := r.GetConfiguration().Configuration().Servers; w == nil && len(members) > 1 {
 		return nil, nil, errors.Join(&kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -115,10 +115,10 @@ func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, f
 	if len(first.Servers) > 0 {
 		if err := s.bootstrap(rc, transport, first); err != nil {
 			// The library does not wrap the disk's Fault, so prefer the original.
-			return nil, cmp.Or(s.log.writeError(), err)
+			return nil, cmp.Or(s.log.firstWriteError(), err)
 		}
 	}
-	s.log.markRunning()
+	s.log.markRaftStarted()
 	var r *raft.Raft
 	err := s.recoverFromDamage(func() (err error) {
 		r, err = raft.NewRaft(rc, n.machine, s.log, s.log, s.snaps, transport)
@@ -131,8 +131,8 @@ func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, f
 	return r, err
 }
 
-// othersHaveQuorum reports whether the other reachable voters form a quorum without this node.
-func (n *Node) othersHaveQuorum(ctx context.Context, r *raft.Raft) bool {
+// hasQuorumWithoutSelf reports whether the other reachable voters form a quorum without this node.
+func (n *Node) hasQuorumWithoutSelf(ctx context.Context, r *raft.Raft) bool {
 	voters, others := 0, []Peer(nil)
 	for _, m := range r.GetConfiguration().Configuration().Servers {
 		if m.Suffrage != raft.Voter {
@@ -151,11 +151,11 @@ func (n *Node) othersHaveQuorum(ctx context.Context, r *raft.Raft) bool {
 func (n *Node) watchDisk(ctx context.Context, d *disk, w *mux) {
 	select {
 	case <-d.failed:
-		n.stopWithError(d.writeError())
+		n.stopWithError(d.firstWriteError())
 		w.closeRaftConns()
 	case <-ctx.Done(): // Raft has ended
 	}
-	d.unblockTermWrite()
+	d.unblockFailedTermWrite()
 }
 
 // startLeaderWatch runs discovery.watchForLeaderLoss in the background if the node has a mux, and
@@ -204,7 +204,7 @@ func (n *Node) electSoleVoter(r *raft.Raft, transport raft.Transport) {
 // shutdown stops lease holders, background tasks, leadership, in-flight operations and Raft, in
 // that order: each depends on those after it.
 func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
-	n.advancePhase(open, closing)
+	n.advanceLifecyclePhase(open, closing)
 	n.holds.Wait()
 	n.tasks.Wait()
 	if r.State() == raft.Leader && len(r.GetConfiguration().Configuration().Servers) > 1 {
@@ -212,7 +212,7 @@ func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
 			n.cfg.Logger.Info("stopping without a leadership transfer", "err", err)
 		}
 	}
-	n.advancePhase(closing, closed)
+	n.advanceLifecyclePhase(closing, closed)
 	// The library does not complete pending futures after Shutdown, which would leak the goroutines
 	// that wait on them. So wait while it is still running.
 	n.inflight.Wait()

@@ -42,7 +42,7 @@ type Member struct {
 // PausedSince returns when the pipeline was paused, or the zero time if it is not paused. The
 // result may be stale, except for a caller that holds the pipeline's lease.
 func (n *Node) PausedSince(pipeline string) time.Time {
-	return bucketValue(n.machine, state.Pauses(), pipeline)
+	return bucketValue(n.machine, state.PauseTimesBucket(), pipeline)
 }
 
 // Status returns a copy of the current state. It does not block.
@@ -73,7 +73,7 @@ func (n *Node) Status() Status {
 // from different data directories, the newest counts.
 func membersOf(servers []raft.Server, leader raft.ServerID) (members []Member) {
 	for _, server := range servers {
-		if last, _ := newestIncarnation(servers, nodeIDOf(server.ID)); last.ID != server.ID {
+		if last, _ := newestMemberOfNode(servers, nodeIDOf(server.ID)); last.ID != server.ID {
 			continue
 		}
 		address, _ := splitAddress(server.Address)
@@ -209,9 +209,9 @@ func notMemberFault(node Peer, of string) error {
 	}
 }
 
-// unlistedFault is for an empty node that a cluster member has dialed although the node's config
-// file lists no other node.
-func unlistedFault(caller string) error {
+// dialedByUnlistedPeerFault is for an empty node that a cluster member has dialed although the
+// node's config file lists no other node.
+func dialedByUnlistedPeerFault(caller string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("node %q treats this node as a member of its cluster, but this node's data directory is empty and its config file "+
@@ -221,8 +221,8 @@ func unlistedFault(caller string) error {
 	}
 }
 
-// removedFault is for a node that was removed from its cluster.
-func removedFault(node Peer) error {
+// nodeRemovedFault is for a node that was removed from its cluster.
+func nodeRemovedFault(node Peer) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is no longer a member of the cluster: it was removed", node.ID),
@@ -231,8 +231,9 @@ func removedFault(node Peer) error {
 	}
 }
 
-// clonedFault is for a node that found another process running on a copy of its data directory.
-func clonedFault(node, at string) error {
+// clonedDataDirFault is for a node that found another process running on a copy of its data
+// directory.
+func clonedDataDirFault(node, at string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine", node, at),

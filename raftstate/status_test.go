@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestMajorityLost_NeedsMostVotersWiped(t *testing.T) {
+func TestCheckMajorityLost_FailsOnlyIfMostVotersLostTheirData(t *testing.T) {
 	voters := []raft.Server{{ID: "a#old"}, {ID: "b#old"}, {ID: "c#old"}}
 	c := nodeInfo{id: "c", incarnation: "old", last: 9}
 	lostA, lostB := nodeInfo{id: "a", incarnation: "new", empty: true}, nodeInfo{id: "b", incarnation: "new", empty: true}

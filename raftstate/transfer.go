@@ -22,10 +22,10 @@ type handover struct {
 	done     chan error
 }
 
-// Transfer transfers leadership to the given node, or to the voter with the longest log if to is
-// "". The old leader's lease holders are canceled first and may commit what is durable, so they do
-// not fail and nothing is published twice.
-func (n *Node) Transfer(ctx context.Context, to string) error {
+// TransferLeadership transfers leadership to the given node, or to the voter with the longest log
+// if to is "". The old leader's lease holders are canceled first and may commit what is durable, so
+// they do not fail and nothing is published twice.
+func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	_, err := n.runOnLeader(ctx, askTransfer, codec.PutString(nil, to), func(*raft.Raft) ([]byte, error) {
 		return nil, n.requestTransfer(ctx, to)
 	})
@@ -73,7 +73,7 @@ func (n *Node) drainAndTransfer(ctx context.Context, h handover) error {
 	if h.to == n.cfg.ID {
 		return nil
 	}
-	switch m, ok := newestIncarnation(r.GetConfiguration().Configuration().Servers, h.to); {
+	switch m, ok := newestMemberOfNode(r.GetConfiguration().Configuration().Servers, h.to); {
 	case h.to == "":
 	case !ok:
 		return fmt.Errorf("node %q cannot become the leader: %w", h.to, ErrNotMember)

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestTransfer_ToNamedNode(t *testing.T) {
+func TestTransferLeadership_MakesNamedNodeLeader(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
@@ -21,7 +21,7 @@ func TestTransfer_ToNamedNode(t *testing.T) {
 			asked := []string{"a", "b", "c"}[i/2]
 			// A majority is enough for the lease: this node may not have heard yet.
 			c.awaitLeader(asked, h.node)
-			if err := c.nodes[asked].Transfer(t.Context(), to); err != nil {
+			if err := c.nodes[asked].TransferLeadership(t.Context(), to); err != nil {
 				t.Fatalf("handing over from %s to %s: %v", h.node, to, err)
 			}
 			if cause := receive(t, h.ended); !errors.Is(cause, raftstate.ErrLeadershipLost) {
@@ -33,26 +33,26 @@ func TestTransfer_ToNamedNode(t *testing.T) {
 			}
 		}
 		c.awaitLeader("a", h.node)
-		if err := c.nodes["a"].Transfer(t.Context(), "x"); !errors.Is(err, raftstate.ErrNotMember) {
+		if err := c.nodes["a"].TransferLeadership(t.Context(), "x"); !errors.Is(err, raftstate.ErrNotMember) {
 			t.Errorf("got %v, want ErrNotMember", err)
 		}
 		if err := c.nodes["a"].AddMember(t.Context(), raftstate.Peer{ID: "x", Address: c.net.join("x")}); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.nodes["a"].Transfer(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), "not a voter yet") {
+		if err := c.nodes["a"].TransferLeadership(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), "not a voter yet") {
 			t.Errorf("got %v, want that the member is not a voter", err)
 		}
 	})
 }
 
-func TestTransfer_FailureChangesNothing(t *testing.T) {
+func TestTransferLeadership_FailureKeepsCurrentLeader(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
 		first := receive(t, granted)
 		down := c.follower()
 		c.kill(down)
-		if err := c.nodes[first.node].Transfer(t.Context(), down); err == nil {
+		if err := c.nodes[first.node].TransferLeadership(t.Context(), down); err == nil {
 			t.Error("got no error from handing over to a node that is down")
 		}
 		second := receive(t, granted)
@@ -63,7 +63,7 @@ func TestTransfer_FailureChangesNothing(t *testing.T) {
 }
 
 // The log of a stopped node may be as long as that of the node that takes over.
-func TestTransfer_OnShutdownSkipsUnreachableNode(t *testing.T) {
+func TestTransferLeadership_OnShutdownSkipsUnreachableNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")

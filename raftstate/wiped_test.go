@@ -301,7 +301,7 @@ func TestBootstrap_SurvivesCrashAtEveryStep(t *testing.T) {
 	}
 }
 
-func TestStorage_KeepsDirectoryIDOnceLogHasEntries(t *testing.T) {
+func TestStorage_DataDirIDSurvivesRestartOfClusterMember(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		before := c.nodes["a"].Incarnations()

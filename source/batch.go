@@ -52,8 +52,8 @@ func (b *Batch) Row(n int) []Value {
 	return row
 }
 
-// Copy returns a copy of p, which is valid until Reset.
-func (b *Batch) Copy(p []byte) []byte {
+// CopyToArena returns a copy of p, which is valid until Reset.
+func (b *Batch) CopyToArena(p []byte) []byte {
 	if len(b.bytes)+len(p) > cap(b.bytes) {
 		b.bytes = make([]byte, 0, max(len(p), 2*cap(b.bytes), minArenaBytes))
 	}
@@ -76,13 +76,13 @@ const (
 	gatherFor     = 5 * time.Millisecond
 )
 
-// Gathering decides how long a lagging stream waits for more changes before it returns a batch.
+// BatchLinger decides how long a lagging stream waits for more changes before it returns a batch.
 // Small batches slow down catching up, because each costs a Kafka request per partition. A stream
 // without lag does not wait. Use a new zero value for each batch.
-type Gathering struct{ until time.Time }
+type BatchLinger struct{ until time.Time }
 
 // IsBatchReady reports whether the batch can be returned now.
-func (g *Gathering) IsBatchReady(b *Batch, now time.Time) bool {
+func (g *BatchLinger) IsBatchReady(b *Batch, now time.Time) bool {
 	switch {
 	case len(b.Changes) == 0:
 		return b.Pos != ""
@@ -96,7 +96,7 @@ func (g *Gathering) IsBatchReady(b *Batch, now time.Time) bool {
 }
 
 // IsWaiting reports whether the batch contains changes and waits for more.
-func (g *Gathering) IsWaiting() bool { return !g.until.IsZero() }
+func (g *BatchLinger) IsWaiting() bool { return !g.until.IsZero() }
 
 // Deadline returns when the wait ends; the zero time if there is no wait.
-func (g *Gathering) Deadline() time.Time { return g.until }
+func (g *BatchLinger) Deadline() time.Time { return g.until }

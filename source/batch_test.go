@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestGathering_WaitsForMoreChangesOnlyWhenLagging(t *testing.T) {
+func TestBatchLinger_WaitsForMoreChangesOnlyWhenLagging(t *testing.T) {
 	now := time.Date(2026, 11, 21, 0, 0, 0, 0, time.UTC)
 	some, many := make([]Change, 3), make([]Change, gatherChanges)
 	for _, c := range []struct {
@@ -22,7 +22,7 @@ func TestGathering_WaitsForMoreChangesOnlyWhenLagging(t *testing.T) {
 		{"the same, late enough", Batch{Changes: some, Behind: gatherBehind}, gatherFor, true},
 		{"many", Batch{Changes: many, Behind: gatherBehind}, 0, true},
 	} {
-		var g Gathering
+		var g BatchLinger
 		got := g.IsBatchReady(&c.batch, now)
 		if c.after > 0 {
 			got = g.IsBatchReady(&c.batch, now.Add(c.after))

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestChooseColumns_AppliesRuleToOlderTableDefinition(t *testing.T) {
+func TestChooseColumns_AppliesCurrentConfigToRowsLoggedBeforeDDL(t *testing.T) {
 	payload := func(names ...string) (list []route.Column) {
 		for _, name := range names {
 			list = append(list, route.Column{Name: name, Source: name})
@@ -72,7 +72,7 @@ func TestChooseColumns_AppliesRuleToOlderTableDefinition(t *testing.T) {
 	}
 }
 
-func TestChooseColumns_QueriesCatalogOnlyIfRuleDoesNotFit(t *testing.T) {
+func TestChooseColumns_QueriesCatalogOnlyIfLoggedTableMismatchesConfig(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{{Match: "public.posts"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)

@@ -20,14 +20,14 @@ func (e *LostError) Error() string { return e.Err.Error() }
 // Unwrap returns the Fault.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// WrapLost wraps err in a LostError that has no position to resume at (After is ""). It returns nil
-// for nil.
-func WrapLost(err error) error {
+// WrapAsLostLog wraps err in a LostError that has no position to resume at (After is ""). It
+// returns nil for nil.
+func WrapAsLostLog(err error) error {
 	if err == nil {
 		return nil
 	}
 	return &LostError{Err: err}
 }
 
-// IsLost reports whether err's chain contains a LostError.
-func IsLost(err error) bool { return errors.As(err, new(*LostError)) }
+// IsLostLog reports whether err's chain contains a LostError.
+func IsLostLog(err error) bool { return errors.As(err, new(*LostError)) }

@@ -101,9 +101,9 @@ func (c Coverage) DroppedAt() (at time.Time, ok bool) {
 	return time.Unix(seconds, 0), err == nil
 }
 
-// ForgetDropped removes the entries of tables that were dropped more than a day ago, and keeps at
-// most the newest 1,000 dropped tables: some applications create and drop tables continuously.
-func ForgetDropped(covered []Coverage, now time.Time) []Coverage {
+// PruneDroppedTables removes the entries of tables that were dropped more than a day ago, and keeps
+// at most the newest 1,000 dropped tables: some applications create and drop tables continuously.
+func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 	const maxEntries, kept = 1000, 24 * time.Hour
 	var times []time.Time
 	for _, c := range covered {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestForgetDropped_ExpiresAfterOneDay(t *testing.T) {
+func TestPruneDroppedTables_RemovesEntriesAfterOneDay(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	before := Coverage{Table: "public.items", ID: `t16411.16385@7["id"]`, Since: "5"}
 	gone := before.AsDropped(now, "9")
@@ -20,19 +20,19 @@ func TestForgetDropped_ExpiresAfterOneDay(t *testing.T) {
 		t.Errorf("got %+v for a table that was dropped before, want %+v", again, gone)
 	}
 	for after, want := range map[time.Duration]int{time.Hour: 2, 25 * time.Hour: 1} {
-		if got := ForgetDropped([]Coverage{before, gone}, now.Add(after)); len(got) != want {
+		if got := PruneDroppedTables([]Coverage{before, gone}, now.Add(after)); len(got) != want {
 			t.Errorf("after %v: got %+v, want %d tables", after, got, want)
 		}
 	}
 }
 
-func TestForgetDropped_KeepsNewestThousand(t *testing.T) {
+func TestPruneDroppedTables_KeepsNewestThousand(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	covered := []Coverage{{Table: "items", ID: "t1"}}
 	for i := range 1500 {
 		covered = append(covered, Coverage{Table: fmt.Sprint("scratch", i), ID: "t2"}.AsDropped(now.Add(time.Duration(i)*time.Second), "9"))
 	}
-	kept := ForgetDropped(covered, now.Add(time.Hour))
+	kept := PruneDroppedTables(covered, now.Add(time.Hour))
 	if len(kept) != 1001 || kept[0].Table != "items" || kept[1].Table != "scratch500" {
 		t.Errorf("got %d tables, first %s and %s, want the covered one and the last 1000 that were dropped", len(kept), kept[0].Table, kept[1].Table)
 	}

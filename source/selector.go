@@ -20,9 +20,9 @@ type Selector interface {
 	Key(table string, primaryKey []string) []string
 }
 
-// HasRules reports whether tables are selected by configured rules, and not only by what stores
-// need.
-func HasRules(s Selector) bool {
+// HasConfiguredTableRules reports whether tables are selected by configured rules, and not only by
+// what stores need.
+func HasConfiguredTableRules(s Selector) bool {
 	r, ok := s.(interface{ HasRules() bool })
 	return !ok || r.HasRules()
 }
@@ -121,9 +121,9 @@ const (
 	FormUUID    Form = "uuid"
 )
 
-// FormatsSameAs reports whether equal values have the same text in columns of the forms f and
+// HasSameTextFormat reports whether equal values have the same text in columns of the forms f and
 // other.
-func (f Form) FormatsSameAs(other Form) bool {
+func (f Form) HasSameTextFormat(other Form) bool {
 	integer := func(f Form) bool { return f == FormInt || f == FormBigInt }
 	return f != FormUnknown && f == other || integer(f) && integer(other)
 }

@@ -17,20 +17,20 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-func newBackfill() *cobra.Command {
+func newBackfillCmd() *cobra.Command {
 	return parentCommand("backfill", "Publish existing rows (snapshot): start, list, pause, resume, cancel", "",
 		`  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill list`,
-		newBackfillStart(), newBackfillList(),
-		newBackfillAction("pause", "Pause a backfill", ""),
-		newBackfillAction("resume", "Resume a paused backfill", ""),
-		newBackfillAction("cancel", "Cancel a backfill", "Rows that were already published stay in Kafka. "+
+		newBackfillStartCmd(), newBackfillListCmd(),
+		newBackfillActionCmd("pause", "Pause a backfill", ""),
+		newBackfillActionCmd("resume", "Resume a paused backfill", ""),
+		newBackfillActionCmd("cancel", "Cancel a backfill", "Rows that were already published stay in Kafka. "+
 			"If the backfill was repairing a gap\n(missed changes), the gap stays open.\nCanceling a failed backfill clears its error "+
 			"from the status."))
 }
 
-func newBackfillStart() *cobra.Command {
-	var r remote
+func newBackfillStartCmd() *cobra.Command {
+	var r nodeClientFlags
 	var request api.StartBackfill
 	var follow bool
 	cmd := &cobra.Command{
@@ -82,8 +82,8 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 	return cmd
 }
 
-func newBackfillList() *cobra.Command {
-	var r remote
+func newBackfillListCmd() *cobra.Command {
+	var r nodeClientFlags
 	var follow bool
 	cmd := &cobra.Command{
 		Use:     "list",
@@ -112,7 +112,7 @@ func newBackfillList() *cobra.Command {
 	return cmd
 }
 
-func newBackfillAction(do, short, long string) *cobra.Command {
+func newBackfillActionCmd(do, short, long string) *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: do + " ID", Short: short, Long: long, Example: "  kafkasync backfill " + do + " 7", Args: needArgs("ID"),
 		PreRunE: func(_ *cobra.Command, args []string) error {
@@ -156,9 +156,9 @@ func rateAndTimeLeftText(b *api.Backfill, now time.Time) string {
 func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	var text strings.Builder
 	if len(s.Backfills) > 0 {
-		appendTable(&text, backfillRows(s.Backfills, now))
+		appendTable(&text, backfillTableRows(s.Backfills, now))
 	}
-	text.WriteString(pendingBackfillsLine(s))
+	text.WriteString(unstartedBackfillsLine(s))
 	if text.Len() == 0 {
 		text.WriteString("There are no backfills.\n")
 	}
@@ -166,10 +166,10 @@ func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	return err
 }
 
-// pendingBackfillsLine returns a line that names the tables whose backfill has not started yet; ""
-// if there are none. A backfill is listed only once it has started, and an open transaction can
+// unstartedBackfillsLine returns a line that names the tables whose backfill has not started yet;
+// "" if there are none. A backfill is listed only once it has started, and an open transaction can
 // delay that for hours.
-func pendingBackfillsLine(s *api.Status) string {
+func unstartedBackfillsLine(s *api.Status) string {
 	seen := map[[2]string]bool{}
 	for i := range s.Backfills {
 		if b := &s.Backfills[i]; b.State == "running" && b.Where == "" && b.For == "" && b.Why != "refresh" {
@@ -188,8 +188,8 @@ func pendingBackfillsLine(s *api.Status) string {
 	return "The backfill of " + human.ListUpTo(tables, 3) + " has not started yet.\n"
 }
 
-// backfillRows returns the backfills as a table.
-func backfillRows(all []api.Backfill, now time.Time) [][]string {
+// backfillTableRows returns the backfills as a table.
+func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
 	rows := [][]string{{"BACKFILL", "PIPELINE", "TABLE", "WHY", "STATE", "ROWS", ""}}
 	for i := range all {
 		b := &all[i]
@@ -275,7 +275,7 @@ func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
 	if s.Cluster.Leader == "" { // a node that has just started may not know of them yet
 		return false, f.show(nil, "The cluster has no leader, and only the leader can list backfills.\n")
 	}
-	all, rest := s.Backfills, pendingBackfillsLine(s)
+	all, rest := s.Backfills, unstartedBackfillsLine(s)
 	if f.ids != nil {
 		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
 	}

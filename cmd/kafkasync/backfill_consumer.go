@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// watchRebuild shows the progress of a consumer's backfills until their rows are in Kafka, and
-// then the consumer's lag until it has read them.
-func (g *consumerGroupFlags) watchRebuild(cmd *cobra.Command, node *client.Client, name string, ids []uint64) error {
+// watchBackfillsAndLag shows the progress of a consumer's backfills until their rows are in Kafka,
+// and then the consumer's lag until it has read them.
+func (g *consumerGroupFlags) watchBackfillsAndLag(cmd *cobra.Command, node *client.Client, name string, ids []uint64) error {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	if err := watchBackfills(ctx, node, out, g.asJSON, ids); err != nil {
 		return err

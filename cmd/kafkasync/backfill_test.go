@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-func TestBackfillWatch_EndsWithBackfillsAndReportsFailure(t *testing.T) {
+func TestBackfillWatch_ExitsWhenBackfillsEndAndReportsFailure(t *testing.T) {
 	of := func(id uint64, why, state string) api.Backfill {
 		return api.Backfill{ID: id, Pipeline: "shop", Table: "public.products", Why: why, State: state}
 	}
@@ -59,7 +59,7 @@ func TestBackfillWatch_EndsWithBackfillsAndReportsFailure(t *testing.T) {
 	}
 }
 
-func TestBackfillList_NamesPendingTables(t *testing.T) {
+func TestBackfillList_NamesTablesWhoseBackfillHasNotStarted(t *testing.T) {
 	var s api.Status
 	address := node(t, func(w http.ResponseWriter, _ *http.Request) {
 		if err := json.NewEncoder(w).Encode(s); err != nil {

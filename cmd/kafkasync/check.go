@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-func newCheck() *cobra.Command {
+func newCheckCmd() *cobra.Command {
 	var file, nodeID string
 	var asJSON, all bool
 	cmd := &cobra.Command{
@@ -59,7 +59,7 @@ If the config file lists several nodes, --node selects the node for this machine
 			return reportFindings(cmd.OutOrStdout(), findings, asJSON)
 		},
 	}
-	addSearchedConfigFlag(cmd, &file)
+	addConfigFlagWithFallback(cmd, &file)
 	addNodeFlag(cmd, &nodeID)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
 	cmd.Flags().BoolVar(&all, "all", false, "list the passed checks in a terminal too")
@@ -84,12 +84,12 @@ func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 	sortFindings(findings, asJSON)
 	if asJSON {
 		// An empty list must be printed as [], not as null.
-		return checkResult(findings, writeJSON(w, append([]setup.Finding{}, findings...)))
+		return errorForFindings(findings, writeJSON(w, append([]setup.Finding{}, findings...)))
 	}
 	var text strings.Builder
 	appendFindings(&text, findings)
 	_, err := fmt.Fprintf(w, "%s\n%s\n", &text, formatFindingTotals(findings))
-	return checkResult(findings, err)
+	return errorForFindings(findings, err)
 }
 
 // summarizeFindings is reportFindings for a terminal: errors first, and passed checks as a count.
@@ -102,7 +102,7 @@ func summarizeFindings(w io.Writer, findings []setup.Finding) error {
 		text.WriteString("\n")
 	}
 	_, err := fmt.Fprintf(w, "%s%s ('kafkasync check --all' lists the passed checks)\n", &text, formatFindingTotals(findings))
-	return checkResult(findings, err)
+	return errorForFindings(findings, err)
 }
 
 func sortFindings(findings []setup.Finding, errorsFirst bool) {
@@ -115,9 +115,9 @@ func sortFindings(findings []setup.Finding, errorsFirst bool) {
 	})
 }
 
-// checkResult returns the error of the check command: err, which comes from printing the findings,
-// or errReported if a finding has the severity error.
-func checkResult(findings []setup.Finding, err error) error {
+// errorForFindings returns the error of the check command: err, which comes from printing the
+// findings, or errReported if a finding has the severity error.
+func errorForFindings(findings []setup.Finding, err error) error {
 	if err == nil && countFindings(findings, kafkasync.SeverityError) > 0 {
 		return errReported
 	}

@@ -51,7 +51,7 @@ func TestCheck_WarningsDoNotFail(t *testing.T) {
 	}
 }
 
-func TestCheck_PrintsPassedCheckWithFixAsHint(t *testing.T) {
+func TestCheck_PrintsPassedCheckWithSuggestionAsHint(t *testing.T) {
 	for want, asJSON := range map[string]bool{"T04  hint  looked up\n": false, `"severity": "ok"`: true} {
 		var out bytes.Buffer
 		all := []main.Finding{{Finding: kafkasync.Finding{ID: "T04", Severity: kafkasync.SeverityOK, What: "looked up", Fix: "name the column"}}}
@@ -61,7 +61,7 @@ func TestCheck_PrintsPassedCheckWithFixAsHint(t *testing.T) {
 	}
 }
 
-func TestCheck_PrintsRepeatedReasonOnce(t *testing.T) {
+func TestCheck_ExplainsProblemOnceIfManyTablesShareIt(t *testing.T) {
 	var many []main.Finding
 	for _, table := range []string{"a", "b", "c"} {
 		many = append(many, main.Finding{Pipeline: "shop", Finding: kafkasync.Finding{

@@ -30,9 +30,9 @@ func addConfigFlag(cmd *cobra.Command, file *string) {
 	cmd.Flags().Lookup(name).Annotations = map[string][]string{cobra.BashCompFilenameExt: {"yaml", "yml"}}
 }
 
-// addSearchedConfigFlag is addConfigFlag for a command that finds the config file with
+// addConfigFlagWithFallback is addConfigFlag for a command that finds the config file with
 // findConfigFile.
-func addSearchedConfigFlag(cmd *cobra.Command, file *string) {
+func addConfigFlagWithFallback(cmd *cobra.Command, file *string) {
 	addConfigFlag(cmd, file)
 	flag := cmd.Flags().Lookup("config")
 	flag.Usage += " (default " + localFile + " if it exists, otherwise " + installedFile + ")"
@@ -93,7 +93,7 @@ func isConfiguredNodeAddress(cfg *config.Config, address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	return err == nil && slices.ContainsFunc(own, func(one string) bool {
 		listen, at, err := net.SplitHostPort(one)
-		return err == nil && at == port && (normalizeHost(listen) == normalizeHost(host) || isWildcard(listen) && isThisMachine(host))
+		return err == nil && at == port && (normalizeHost(listen) == normalizeHost(host) || isWildcardHost(listen) && isThisMachine(host))
 	})
 }
 
@@ -109,8 +109,8 @@ func normalizeHost(host string) string {
 	return strings.ToLower(host)
 }
 
-// isWildcard reports whether listening on host binds all addresses of the machine.
-func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+// isWildcardHost reports whether listening on host binds all addresses of the machine.
+func isWildcardHost(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 // isThisMachine reports whether host is an address or the name of this machine.
 func isThisMachine(host string) bool {

@@ -22,7 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-func newConsume() *cobra.Command {
+func newConsumeCmd() *cobra.Command {
 	var file string
 	var brokers []string
 	var options tail.Options
@@ -70,7 +70,7 @@ of a tombstone is null.`,
 			return explainReadError(cmd.Context(), options, err)
 		},
 	}
-	addSearchedConfigFlag(cmd, &file)
+	addConfigFlagWithFallback(cmd, &file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")

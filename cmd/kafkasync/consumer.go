@@ -24,9 +24,9 @@ import (
 // groupTimeout bounds the time of all requests about a consumer.
 const groupTimeout = 30 * time.Second
 
-func newConsumer() *cobra.Command {
+func newConsumerCmd() *cobra.Command {
 	return parentCommand("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
-		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest", newConsumerLag(), newConsumerReset(), newConsumerRebuild())
+		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest", newConsumerLagCmd(), newConsumerResetCmd(), newConsumerRebuildCmd())
 }
 
 // consumerGroupFlags holds the flags of a command about a consumer group.
@@ -37,7 +37,7 @@ type consumerGroupFlags struct {
 }
 
 func (g *consumerGroupFlags) addFlags(cmd *cobra.Command) {
-	addSearchedConfigFlag(cmd, &g.file)
+	addConfigFlagWithFallback(cmd, &g.file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&g.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")
@@ -113,7 +113,7 @@ func committedTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 	return names, nil
 }
 
-func newConsumerLag() *cobra.Command {
+func newConsumerLagCmd() *cobra.Command {
 	var g consumerGroupFlags
 	cmd := &cobra.Command{
 		Use:   "lag NAME",
@@ -147,7 +147,7 @@ kafkasync-delayer-300000. It is normal for those groups to lag by the length of 
 	return cmd
 }
 
-func newConsumerReset() *cobra.Command {
+func newConsumerResetCmd() *cobra.Command {
 	var g consumerGroupFlags
 	var to string
 	var yes bool
@@ -260,7 +260,7 @@ func (g *consumerGroupFlags) printLag(cmd *cobra.Command, all []consumer.Partiti
 	return err
 }
 
-func newConsumerRebuild() *cobra.Command {
+func newConsumerRebuildCmd() *cobra.Command {
 	var g consumerGroupFlags
 	var address string
 	var rate int
@@ -281,7 +281,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 			if err != nil {
 				return err
 			}
-			requests, err := g.rebuildRequests(cmd, args[0], node)
+			requests, err := g.backfillRequestsForConsumer(cmd, args[0], node)
 			if err != nil {
 				return err
 			}
@@ -299,11 +299,11 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 			}
 			switch {
 			case follow:
-				return g.watchRebuild(cmd, node, args[0], ids)
+				return g.watchBackfillsAndLag(cmd, node, args[0], ids)
 			case g.asJSON:
 				return writeJSON(cmd.OutOrStdout(), begun)
 			}
-			return writeTable(cmd.OutOrStdout(), backfillRows(begun, time.Now()))
+			return writeTable(cmd.OutOrStdout(), backfillTableRows(begun, time.Now()))
 		},
 	}
 	g.addFlags(cmd)
@@ -314,8 +314,9 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 	return cmd
 }
 
-// rebuildRequests returns a backfill for each table that is published to a topic of the consumer.
-func (g *consumerGroupFlags) rebuildRequests(cmd *cobra.Command, name string, node *client.Client) ([]api.StartBackfill, error) {
+// backfillRequestsForConsumer returns a backfill for each table that is published to a topic of the
+// consumer.
+func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, name string, node *client.Client) ([]api.StartBackfill, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 	defer cancel()
 	_, all, err := g.fetchLag(ctx, cmd, name)

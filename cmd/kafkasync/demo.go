@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/demo"
 )
 
-func newDemo() *cobra.Command {
+func newDemoCmd() *cobra.Command {
 	cfg := demo.Config{Call: os.Args[0]}
 	cmd := &cobra.Command{
 		Use:   "demo",

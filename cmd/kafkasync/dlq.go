@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-func newDLQ() *cobra.Command {
+func newDLQCmd() *cobra.Command {
 	return parentCommand("dlq", "List and redrive dead letters", "",
-		"  kafkasync dlq list products-dead\n  kafkasync dlq redrive products-dead --consumer indexer --yes", newDLQList(), newDLQRedrive())
+		"  kafkasync dlq list products-dead\n  kafkasync dlq redrive products-dead --consumer indexer --yes", newDLQListCmd(), newDLQRedriveCmd())
 }
 
 // dlqFlags holds the flags that select dead letters.
@@ -28,7 +28,7 @@ type dlqFlags struct {
 }
 
 func (l *dlqFlags) addFlags(cmd *cobra.Command) {
-	addSearchedConfigFlag(cmd, &l.file)
+	addConfigFlagWithFallback(cmd, &l.file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&l.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")
@@ -61,7 +61,7 @@ func (l *dlqFlags) forEachDeadLetter(ctx context.Context, c consumer.Config, top
 	})
 }
 
-func newDLQList() *cobra.Command {
+func newDLQListCmd() *cobra.Command {
 	var l dlqFlags
 	cmd := &cobra.Command{
 		Use:   "list TOPIC",
@@ -90,7 +90,7 @@ standard error.`,
 	return cmd
 }
 
-func newDLQRedrive() *cobra.Command {
+func newDLQRedriveCmd() *cobra.Command {
 	var l dlqFlags
 	var yes bool
 	cmd := &cobra.Command{
@@ -150,7 +150,7 @@ added since the last redrive. Without --yes, the command only lists the messages
 // writeDeadLetter prints a dead letter as one line.
 func (l *dlqFlags) writeDeadLetter(w io.Writer, d *consumer.DeadLetter) error {
 	if l.asJSON {
-		return writeLetterJSON(w, d)
+		return writeDeadLetterJSON(w, d)
 	}
 	key, value := "-", "tombstone"
 	if d.Key != nil {
@@ -184,7 +184,7 @@ type deadLetterJSON struct {
 	Error     string          `json:"error"`
 }
 
-func writeLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
+func writeDeadLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
 	line := deadLetterJSON{
 		At: d.At.UnixMilli(), Consumer: d.Consumer, Topic: d.Topic, Partition: d.SourcePartition, Offset: d.SourceOffset,
 		Attempts: d.Attempts, Error: d.Error,

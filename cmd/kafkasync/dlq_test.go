@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-func TestDLQ_ListAndRedrive(t *testing.T) {
+func TestDLQ_ListsDeadLettersAndResendsThem(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "products-dead"))
 	if err != nil {
 		t.Fatal(err)

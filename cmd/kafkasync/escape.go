@@ -10,18 +10,18 @@ import (
 	"unicode/utf8"
 )
 
-// escaper is the stdout and stderr of every command. Row values reach the output in document IDs
-// and in the errors of targets, so it writes control characters as \uXXXX, which means the same
-// inside a JSON string. Each Write must end at a character boundary.
-type escaper struct{ raw io.Writer }
+// controlCharEscaper is the stdout and stderr of every command. Row values reach the output in
+// document IDs and in the errors of targets, so it writes control characters as \uXXXX, which means
+// the same inside a JSON string. Each Write must end at a character boundary.
+type controlCharEscaper struct{ raw io.Writer }
 
-func (e escaper) Write(p []byte) (int, error) {
-	if utf8.Valid(p) && !bytes.ContainsFunc(p, controlsTerminal) {
+func (e controlCharEscaper) Write(p []byte) (int, error) {
+	if utf8.Valid(p) && !bytes.ContainsFunc(p, isTerminalControlChar) {
 		return e.raw.Write(p)
 	}
 	var text strings.Builder
 	for _, r := range string(p) { // invalid UTF-8 becomes U+FFFD
-		if controlsTerminal(r) {
+		if isTerminalControlChar(r) {
 			fmt.Fprintf(&text, `\u%04x`, r)
 		} else {
 			text.WriteRune(r)
@@ -33,14 +33,14 @@ func (e escaper) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func controlsTerminal(r rune) bool {
+func isTerminalControlChar(r rune) bool {
 	return r != '\n' && r != '\t' && (unicode.IsControl(r) || r >= utf8.RuneSelf && unicode.Is(unicode.Bidi_Control, r))
 }
 
 // unescapedWriter returns the writer that an escaper wraps, for our own cursor movements and for
 // logs, which quote their values.
 func unescapedWriter(w io.Writer) io.Writer {
-	if e, ok := w.(escaper); ok {
+	if e, ok := w.(controlCharEscaper); ok {
 		return e.raw
 	}
 	return w
@@ -49,24 +49,24 @@ func unescapedWriter(w io.Writer) io.Writer {
 // escapeNewlines rewrites the newlines in all strings reachable from pointer, so that a row value
 // cannot forge a line such as "All is well". Fields named Fix keep their lines: they hold our own
 // commands.
-func escapeNewlines(pointer any) { escapeValue(reflect.ValueOf(pointer)) }
+func escapeNewlines(pointer any) { escapeNewlinesInValue(reflect.ValueOf(pointer)) }
 
-func escapeValue(v reflect.Value) {
+func escapeNewlinesInValue(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
 		if v.CanSet() && strings.Contains(v.String(), "\n") {
 			v.SetString(strings.ReplaceAll(v.String(), "\n", `\n`))
 		}
 	case reflect.Pointer:
-		escapeValue(v.Elem())
+		escapeNewlinesInValue(v.Elem())
 	case reflect.Slice:
 		for i := range v.Len() {
-			escapeValue(v.Index(i))
+			escapeNewlinesInValue(v.Index(i))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if field := v.Type().Field(i); field.IsExported() && field.Name != "Fix" {
-				escapeValue(v.Field(i))
+				escapeNewlinesInValue(v.Field(i))
 			}
 		}
 	default:

@@ -10,7 +10,7 @@ import (
 // The functions and values that the tests of this program use.
 var (
 	Run              = run
-	NewRoot          = newRoot
+	NewRoot          = newRootCmd
 	PrintError       = printError
 	ReportFindings   = reportFindings
 	ErrReported      = errReported
@@ -20,7 +20,7 @@ var (
 	WrapText         = wrapText
 	WriteMessage     = writeMessage
 	WriteMessageJSON = writeMessageJSON
-	ReadBuild        = readBuild
+	ReadBuild        = readBuildInfo
 	FirstFile        = firstExistingFile
 	UseInstalled     = mayUseInstalledConfig
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
-func newInit() *cobra.Command {
+func newInitCmd() *cobra.Command {
 	var i setup.Init
 	cmd := &cobra.Command{
 		Use:   "init",

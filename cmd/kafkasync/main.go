@@ -42,8 +42,8 @@ const (
 // run executes one command line and returns the exit status. Errors are printed here, once, and
 // nowhere else.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	stdout, stderr = escaper{stdout}, escaper{stderr}
-	root := newRoot(stdout, stderr) //nolint:contextcheck // cobra hands the context to each command
+	stdout, stderr = controlCharEscaper{stdout}, controlCharEscaper{stderr}
+	root := newRootCmd(stdout, stderr) //nolint:contextcheck // cobra hands the context to each command
 	root.SetArgs(args)
 	if len(args) == 0 {
 		root.SetOut(stderr)
@@ -71,9 +71,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 }
 
-// newRoot returns the command tree. The writers are set first, because cobra's completion command
-// captures its writer when it is created.
-func newRoot(stdout, stderr io.Writer) *cobra.Command {
+// newRootCmd returns the command tree. The writers are set first, because cobra's completion
+// command captures its writer when it is created.
+func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "kafkasync",
 		Short: "Change data capture for Postgres, MySQL and MariaDB",
@@ -93,10 +93,10 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	}
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.AddCommand(newRun(), newStores(), newStore(), newCheck(), newStatus(), newConsume(), newRecover(), newPosition(), newBackfill(), newGap(), newTable(), newPipeline(), newConsumer(), newDLQ(), newMember(),
-		newAcknowledge(), newReload(), newDemo(), newVersion(), newInit(), newManual())
+	root.AddCommand(newRunCmd(), newRunStoresCmd(), newStoreCmd(), newCheckCmd(), newStatusCmd(), newConsumeCmd(), newRecoverCmd(), newPositionCmd(), newBackfillCmd(), newGapCmd(), newTableCmd(), newPipelineCmd(), newConsumerCmd(), newDLQCmd(), newMemberCmd(),
+		newAcknowledgeCmd(), newReloadCmd(), newDemoCmd(), newVersionCmd(), newInitCmd(), newManPagesCmd())
 	addVersionFlag(root)
-	root.SetHelpCommand(newHelp())
+	root.SetHelpCommand(newHelpCmd())
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" { // by default it would print its help and succeed
@@ -108,8 +108,8 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	return root
 }
 
-// newHelp replaces cobra's help command, which succeeds even for an unknown command.
-func newHelp() *cobra.Command {
+// newHelpCmd replaces cobra's help command, which succeeds even for an unknown command.
+func newHelpCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [command]",
 		Short: "Help about any command",
@@ -131,9 +131,9 @@ func addNodeFlag(cmd *cobra.Command, id *string) {
 	cmd.Flags().Lookup(name).DefValue = "" // the help does not show the value of KAFKASYNC_NODE
 }
 
-// newManual returns the command that generates the man pages. It is hidden, because only packagers
-// need it.
-func newManual() *cobra.Command {
+// newManPagesCmd returns the command that generates the man pages. It is hidden, because only
+// packagers need it.
+func newManPagesCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "manual DIRECTORY",
 		Short: "Write the man pages of all commands to a directory",
@@ -143,18 +143,18 @@ func newManual() *cobra.Command {
 		Args:    needArgs("DIRECTORY"),
 		Hidden:  true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return writeManual(cmd.Root(), args[0])
+			return writeManPages(cmd.Root(), args[0])
 		},
 	}
 }
 
-// writeManual writes a page for the command and for each one below it.
-func writeManual(root *cobra.Command, dir string) error {
+// writeManPages writes a page for the command and for each one below it.
+func writeManPages(root *cobra.Command, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("writing the manual pages: %w", err)
 	}
 	root.DisableAutoGenTag = true // the tag would name cobra as the author
-	header := doc.GenManHeader{Section: "1", Source: "kafkasync " + readBuild().Version, Manual: "kafkasync"}
+	header := doc.GenManHeader{Section: "1", Source: "kafkasync " + readBuildInfo().Version, Manual: "kafkasync"}
 	if err := doc.GenManTree(root, &header, dir); err != nil {
 		return fmt.Errorf("writing the manual pages: %w", err)
 	}
@@ -172,7 +172,7 @@ type build struct {
 	Librdkafka string `json:"librdkafka"`
 }
 
-func newVersion() *cobra.Command {
+func newVersionCmd() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "version",
@@ -182,9 +182,9 @@ func newVersion() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if asJSON {
-				return writeJSON(cmd.OutOrStdout(), readBuild())
+				return writeJSON(cmd.OutOrStdout(), readBuildInfo())
 			}
-			return writeBuild(cmd.OutOrStdout(), readBuild())
+			return writeBuildInfo(cmd.OutOrStdout(), readBuildInfo())
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object")
@@ -194,8 +194,8 @@ func newVersion() *cobra.Command {
 // addVersionFlag adds --version and -v, which print what the command version prints.
 func addVersionFlag(root *cobra.Command) {
 	var text strings.Builder
-	_ = writeBuild(&text, readBuild()) // writing to a strings.Builder cannot fail
-	root.Version = readBuild().Version
+	_ = writeBuildInfo(&text, readBuildInfo()) // writing to a strings.Builder cannot fail
+	root.Version = readBuildInfo().Version
 	root.SetVersionTemplate(text.String())
 	root.Flags().BoolP("version", "v", false, "print the version")
 }
@@ -204,7 +204,7 @@ func addVersionFlag(root *cobra.Command) {
 // Go derives the module version from a tag only if that is a semantic version.
 var release string //nolint:gochecknoglobals // the linker can set nothing else
 
-func readBuild() build {
+func readBuildInfo() build {
 	_, librdkafka := ck.LibraryVersion()
 	b := build{Version: cmp.Or(release, "devel"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Librdkafka: librdkafka}
 	info, ok := debug.ReadBuildInfo()
@@ -223,7 +223,7 @@ func readBuild() build {
 	return b
 }
 
-func writeBuild(w io.Writer, b build) error {
+func writeBuildInfo(w io.Writer, b build) error {
 	revision := cmp.Or(b.Revision, "unknown")
 	if b.Modified {
 		revision += ", with uncommitted changes"

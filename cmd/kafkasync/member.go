@@ -13,17 +13,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 )
 
-func newMember() *cobra.Command {
+func newMemberCmd() *cobra.Command {
 	return parentCommand("member", "List, add or remove cluster nodes, or transfer leadership",
 		"cluster.nodes in the config file lists the initial nodes. After the first start, only\nthese commands change the membership.",
 		"  kafkasync member list\n"+
 			"  kafkasync member add d 10.0.0.4:7400\n"+
 			"  kafkasync member remove c\n"+
-			"  kafkasync member transfer b", newMemberList(), newMemberAdd(), newMemberRemove(), newMemberTransfer())
+			"  kafkasync member transfer b", newMemberListCmd(), newMemberAddCmd(), newMemberRemoveCmd(), newMemberTransferCmd())
 }
 
-func newMemberList() *cobra.Command {
-	var r remote
+func newMemberListCmd() *cobra.Command {
+	var r nodeClientFlags
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the nodes of the cluster",
@@ -66,7 +66,7 @@ func writeMembers(w io.Writer, c api.Cluster) error {
 	return err
 }
 
-func newMemberAdd() *cobra.Command {
+func newMemberAddCmd() *cobra.Command {
 	return destructiveCommand(&cobra.Command{
 		Use:   "add NODE RAFT-ADDRESS",
 		Short: "Add a node to the cluster",
@@ -79,11 +79,11 @@ find its peers.`,
   kafkasync member add d 10.0.0.4:7400 --yes`,
 		Args: needArgs("NODE", "RAFT-ADDRESS"),
 	}, nil, func(args []string, dry bool) (path string, request any) {
-		return "/api/members", api.Members{Add: args[0], Raft: args[1], DryRun: dry}
+		return "/api/members", api.ChangeMembers{Add: args[0], Raft: args[1], DryRun: dry}
 	})
 }
 
-func newMemberRemove() *cobra.Command {
+func newMemberRemoveCmd() *cobra.Command {
 	return destructiveCommand(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster",
@@ -95,12 +95,12 @@ The command is rejected if the remaining reachable nodes would not be a majority
 		Example: `  kafkasync member remove c
   kafkasync member remove c --yes`,
 		Args: needArgs("NODE"),
-	}, (*remote).completeNodeIDs, func(args []string, dry bool) (path string, request any) {
-		return "/api/members", api.Members{Remove: args[0], DryRun: dry}
+	}, (*nodeClientFlags).completeNodeIDs, func(args []string, dry bool) (path string, request any) {
+		return "/api/members", api.ChangeMembers{Remove: args[0], DryRun: dry}
 	})
 }
 
-func newMemberTransfer() *cobra.Command {
+func newMemberTransferCmd() *cobra.Command {
 	return destructiveCommand(&cobra.Command{
 		Use:   "transfer [NODE]",
 		Short: "Transfer leadership to another node",
@@ -117,7 +117,7 @@ leadership automatically.`,
 			}
 			return nil
 		},
-	}, (*remote).completeNodeIDs, func(args []string, dry bool) (path string, request any) {
+	}, (*nodeClientFlags).completeNodeIDs, func(args []string, dry bool) (path string, request any) {
 		return "/api/transfer", api.Transfer{To: strings.Join(args, ""), DryRun: dry}
 	})
 }

@@ -109,7 +109,7 @@ func TestNodeClient_DoesNotWaitForFrozenNode(t *testing.T) {
 	}
 }
 
-func TestAdminCommand_FailsOverOnlyIfNotDelivered(t *testing.T) {
+func TestAdminCommand_TriesNextNodeOnlyIfRequestWasNotDelivered(t *testing.T) {
 	var path, body string
 	obeys := node(t, recordingHandler(t, api.Result{Done: true, Text: "Done."}, &path, &body))
 	got := command(t.Context(), "member", "transfer", "--yes", "-c", threeNodeConfig(t, devtest.Address(t), obeys, devtest.Address(t)))

@@ -15,12 +15,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 )
 
-func newPipeline() *cobra.Command {
+func newPipelineCmd() *cobra.Command {
 	return parentCommand("pipeline", "Pause, resume or drop a pipeline", "",
 		"  kafkasync pipeline pause shop\n  kafkasync pipeline drop shop",
-		newPipelineCommand("pause", "Pause a pipeline for maintenance", pauseText, api.Pause{}),
-		newPipelineCommand("resume", "Resume a paused or stopped pipeline from its saved position", "", api.Resume{}),
-		newPipelineDrop())
+		newPipelineActionCmd("pause", "Pause a pipeline for maintenance", pauseText, api.Pause{}),
+		newPipelineActionCmd("resume", "Resume a paused or stopped pipeline from its saved position", "", api.Resume{}),
+		newPipelineDropCmd())
 }
 
 const pauseText = `Pauses a pipeline on all nodes until you run 'kafkasync pipeline resume'. The pause
@@ -33,15 +33,15 @@ when they expire, even if the pipeline still needs them.
 
 Delay messages for changes published before the pause are still sent.`
 
-// newPipelineCommand returns the subcommand of 'kafkasync pipeline' that is named do. It sends
+// newPipelineActionCmd returns the subcommand of 'kafkasync pipeline' that is named do. It sends
 // request to the pipeline's HTTP endpoint of the same name.
-func newPipelineCommand(do, short, long string, request any) *cobra.Command {
+func newPipelineActionCmd(do, short, long string, request any) *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: do + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + do + " shop", Args: needArgs("PIPELINE"),
-	}, (*remote).completePipelineNames, func(args []string) (string, any) { return pipelinePath(args[0], do), request })
+	}, (*nodeClientFlags).completePipelineNames, func(args []string) (string, any) { return pipelineAPIPath(args[0], do), request })
 }
 
-func newPipelineDrop() *cobra.Command {
+func newPipelineDropCmd() *cobra.Command {
 	return destructiveCommand(&cobra.Command{
 		Use:   "drop PIPELINE",
 		Short: "Drop a pipeline's replication slot, publication and saved position",
@@ -59,17 +59,17 @@ rename. kafkasync then looks for its slot on the other pipelines' database serve
 		Example: `  kafkasync pipeline drop shop
   kafkasync pipeline drop shop --yes`,
 		Args: needArgs("PIPELINE"),
-	}, (*remote).completePipelineNames, func(args []string, dry bool) (path string, request any) {
-		return pipelinePath(args[0], "drop"), api.Drop{DryRun: dry}
+	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
+		return pipelineAPIPath(args[0], "drop"), api.Drop{DryRun: dry}
 	})
 }
 
-func newTable() *cobra.Command {
+func newTableCmd() *cobra.Command {
 	return parentCommand("table", "Forget a table that is no longer captured", "",
-		"  kafkasync table forget shop public.products", newTableForget())
+		"  kafkasync table forget shop public.products", newTableForgetCmd())
 }
 
-func newTableForget() *cobra.Command {
+func newTableForgetCmd() *cobra.Command {
 	return destructiveCommand(&cobra.Command{
 		Use:   "forget PIPELINE TABLE",
 		Short: "Forget a table that the config file no longer captures",
@@ -82,16 +82,16 @@ the SQL that removes the table from the publication.`,
 		Example: `  kafkasync table forget shop public.products
   kafkasync table forget shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
-	}, (*remote).completePipelineNames, func(args []string, dry bool) (path string, request any) {
+	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return "/api/tables/forget", api.Forget{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
 
-func newGap() *cobra.Command {
-	return parentCommand("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newGapClose())
+func newGapCmd() *cobra.Command {
+	return parentCommand("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newCloseGapCmd())
 }
 
-func newGapClose() *cobra.Command {
+func newCloseGapCmd() *cobra.Command {
 	return destructiveCommand(&cobra.Command{
 		Use:   "close PIPELINE TABLE",
 		Short: "Mark a table's gaps (missed changes) as closed",
@@ -101,21 +101,21 @@ command if you have repaired the gap without a backfill. The command publishes n
 		Example: `  kafkasync gap close shop public.products
   kafkasync gap close shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
-	}, (*remote).completePipelineNames, func(args []string, dry bool) (path string, request any) {
+	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return "/api/gaps/close", api.CloseGap{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
 
-func newPosition() *cobra.Command {
+func newPositionCmd() *cobra.Command {
 	return parentCommand("position", "Show or move the position from which a pipeline reads",
 		"The position is a location in the WAL or binlog. Everything committed before it has\n"+
 			"been published. After a restart or a failover, the pipeline resumes at this position.",
 		"  kafkasync position show shop\n"+
-			"  kafkasync position set shop 7380012345678901234:1:0/16B3748", newPositionShow(), newPositionSet())
+			"  kafkasync position set shop 7380012345678901234:1:0/16B3748", newPositionShowCmd(), newPositionSetCmd())
 }
 
-func newPositionShow() *cobra.Command {
-	var r remote
+func newPositionShowCmd() *cobra.Command {
+	var r nodeClientFlags
 	cmd := &cobra.Command{
 		Use:   "show PIPELINE",
 		Short: "Print a pipeline's position and the node that runs the pipeline",
@@ -143,7 +143,7 @@ func newPositionShow() *cobra.Command {
 	return cmd
 }
 
-func newPositionSet() *cobra.Command {
+func newPositionSetCmd() *cobra.Command {
 	return destructiveCommand(&cobra.Command{
 		Use:   "set PIPELINE POSITION",
 		Short: "Move a pipeline's position backward or forward",
@@ -157,8 +157,8 @@ SYSTEM_ID:TIMELINE:LSN.`,
 		Example: `  kafkasync position set shop 7380012345678901234:1:0/16B3748
   kafkasync position set shop 7380012345678901234:1:0/16B3748 --yes`,
 		Args: needArgs("PIPELINE", "POSITION"),
-	}, (*remote).completePipelineNames, func(args []string, dry bool) (path string, request any) {
-		return pipelinePath(args[0], "position"), api.SetPosition{Position: args[1], DryRun: dry}
+	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
+		return pipelineAPIPath(args[0], "position"), api.SetPosition{Position: args[1], DryRun: dry}
 	})
 }
 
@@ -204,7 +204,7 @@ func findPipeline(s api.Status, name string) (api.Pipeline, error) {
 	return api.Pipeline{}, &kafkasync.Fault{What: fmt.Sprintf("there is no pipeline %s", name), Fix: fix}
 }
 
-func newRecover() *cobra.Command {
+func newRecoverCmd() *cobra.Command {
 	var request api.Recover
 	cmd := adminCommand(&cobra.Command{
 		Use:   "recover PIPELINE (--new-slot | --adopt-slot | --skip-to POSITION --accept-gap)",
@@ -242,7 +242,7 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 			}
 			return nil
 		},
-	}, (*remote).completePipelineNames, func(args []string) (string, any) { return pipelinePath(args[0], "recover"), request })
+	}, (*nodeClientFlags).completePipelineNames, func(args []string) (string, any) { return pipelineAPIPath(args[0], "recover"), request })
 	flags := cmd.Flags()
 	flags.BoolVar(&request.NewSlot, "new-slot", false, "start from scratch at the current position; on Postgres, with a new replication slot")
 	flags.BoolVar(&request.AdoptSlot, "adopt-slot", false, "resume from the existing replication slot")

@@ -16,8 +16,8 @@ import (
 
 const reloadPath = "/api/reload"
 
-func newReload() *cobra.Command {
-	var r remote
+func newReloadCmd() *cobra.Command {
+	var r nodeClientFlags
 	cmd := &cobra.Command{
 		Use:   "reload",
 		Short: "Apply changes to the stores in the config file, without a restart",
@@ -40,15 +40,15 @@ first. In a cluster, also send SIGHUP to each 'kafkasync stores' process.`,
 			if r.address != "" {
 				return r.executeAndPrint(cmd, reloadPath, api.Reload{})
 			}
-			return r.reloadAll(cmd)
+			return r.reloadAllNodes(cmd)
 		},
 	}
 	r.addFlags(cmd)
 	return cmd
 }
 
-// reloadAll reloads every node of the config file, also after one of them has failed.
-func (r *remote) reloadAll(cmd *cobra.Command) error {
+// reloadAllNodes reloads every node of the config file, also after one of them has failed.
+func (r *nodeClientFlags) reloadAllNodes(cmd *cobra.Command) error {
 	path, err := findConfigFile(cmd, r.file)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func reloadNode(ctx context.Context, cfg config.HTTP, request api.Reload, addres
 	return result.Text, err
 }
 
-func (r *remote) writeReloadResults(cmd *cobra.Command, texts []string, done bool) error {
+func (r *nodeClientFlags) writeReloadResults(cmd *cobra.Command, texts []string, done bool) error {
 	if r.asJSON {
 		result := api.Result{Done: done, Text: strings.Join(texts, "\n"), Gaps: []api.Gap{}, Left: []string{}}
 		return writeJSON(cmd.OutOrStdout(), result)

@@ -13,25 +13,25 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 )
 
-// remote holds the flags that select the node for a command.
-type remote struct {
+// nodeClientFlags holds the flags that select the node for a command.
+type nodeClientFlags struct {
 	file, address string
 	asJSON        bool
 }
 
-func (r *remote) addFlags(cmd *cobra.Command) {
-	addSearchedConfigFlag(cmd, &r.file)
+func (r *nodeClientFlags) addFlags(cmd *cobra.Command) {
+	addConfigFlagWithFallback(cmd, &r.file)
 	cmd.Flags().StringVar(&r.address, "address", "", "connect to the node at `HOST:PORT`; API tokens are still read from the config file")
 	cmd.Flags().BoolVar(&r.asJSON, "json", false, "print JSON")
 }
 
 // newClient returns a client of the node. An admin command needs the key http.token.
-func (r *remote) newClient(cmd *cobra.Command, keys ...string) (*client.Client, error) {
+func (r *nodeClientFlags) newClient(cmd *cobra.Command, keys ...string) (*client.Client, error) {
 	return newNodeClient(cmd, r.file, r.address, keys...)
 }
 
 // withClient returns the RunE of a command that needs a client of the node.
-func (r *remote) withClient(run func(*cobra.Command, []string, *client.Client) error, keys ...string) func(*cobra.Command, []string) error {
+func (r *nodeClientFlags) withClient(run func(*cobra.Command, []string, *client.Client) error, keys ...string) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		node, err := r.newClient(cmd, keys...)
 		if err != nil {
@@ -42,7 +42,7 @@ func (r *remote) withClient(run func(*cobra.Command, []string, *client.Client) e
 }
 
 // completePipelineNames completes the first argument with the names in the file.
-func (r *remote) completePipelineNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (r *nodeClientFlags) completePipelineNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string
 	if cfg, err := loadPartialConfig(cmd, r.file, "pipelines.name"); err == nil && len(args) == 0 {
 		for _, p := range cfg.Pipelines {
@@ -53,7 +53,7 @@ func (r *remote) completePipelineNames(cmd *cobra.Command, args []string, _ stri
 }
 
 // completeNodeIDs completes the first argument with the ids of the nodes in the file.
-func (r *remote) completeNodeIDs(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (r *nodeClientFlags) completeNodeIDs(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var ids []string
 	if cfg, err := loadPartialConfig(cmd, r.file, "cluster.nodes"); err == nil && len(args) == 0 {
 		for _, n := range cfg.Cluster.Nodes {
@@ -65,12 +65,12 @@ func (r *remote) completeNodeIDs(cmd *cobra.Command, args []string, _ string) ([
 
 // completion completes the arguments of a command: (*remote).completePipelineNames or
 // (*remote).completeNodeIDs.
-type completion = func(r *remote, cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective)
+type completion = func(r *nodeClientFlags, cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective)
 
 // adminCommand makes cmd send the request that build creates from the arguments. complete may be
 // nil.
 func adminCommand(cmd *cobra.Command, complete completion, build func(args []string) (path string, request any)) *cobra.Command {
-	var r remote
+	var r nodeClientFlags
 	r.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, request := build(args)
@@ -95,7 +95,7 @@ func destructiveCommand(cmd *cobra.Command, complete completion, build func(args
 
 // executeAndPrint sends a request to the node and prints the result. After a dry run it returns an
 // error, because the request has not been carried out.
-func (r *remote) executeAndPrint(cmd *cobra.Command, path string, request any) error {
+func (r *nodeClientFlags) executeAndPrint(cmd *cobra.Command, path string, request any) error {
 	node, err := r.newClient(cmd, "http.token")
 	if err != nil {
 		return err
@@ -115,8 +115,8 @@ func (r *remote) executeAndPrint(cmd *cobra.Command, path string, request any) e
 	return err
 }
 
-// pipelinePath returns the path for an admin command about a pipeline.
-func pipelinePath(name, what string) string {
+// pipelineAPIPath returns the path for an admin command about a pipeline.
+func pipelineAPIPath(name, what string) string {
 	return "/api/pipelines/" + url.PathEscape(name) + "/" + what
 }
 
@@ -124,7 +124,7 @@ func pipelinePath(name, what string) string {
 func writeResult(w io.Writer, r api.Result) error {
 	var text strings.Builder
 	text.WriteString(wrapText(r.Text, 80) + "\n")
-	appendSection(&text, gapRows(r.Gaps))
+	appendSection(&text, missedChangesTableRows(r.Gaps))
 	if len(r.Left) > 0 {
 		text.WriteString("\nRun these statements as a user with the required privileges (on the source database, " +
 			"unless a comment says otherwise):\n")

@@ -134,7 +134,7 @@ func TestPositionShow_PrintsPosition(t *testing.T) {
 	}
 }
 
-func TestAdminCommand_FailurePrintsFix(t *testing.T) {
+func TestAdminCommand_PrintsSuggestedRemedyOnFailure(t *testing.T) {
 	t.Chdir(t.TempDir())
 	failure := func(code int, body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, code) }

@@ -134,7 +134,7 @@ func TestCompletion_GeneratesShellScripts(t *testing.T) {
 	}
 }
 
-func TestPrintError_FormatsRiskAndFix(t *testing.T) {
+func TestPrintError_ShowsRiskAndSuggestedRemedy(t *testing.T) {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the replication slot kafkasync_shop does not exist", Risk: "changes since 0/16B3748",
 		Fix: "kafkasync recover shop --new-slot\nkafkasync recover shop --accept-gap", Err: errors.New("ERROR 42704"),

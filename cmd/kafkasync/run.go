@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-func newRun() *cobra.Command {
+func newRunCmd() *cobra.Command {
 	var r runFlags
 	cmd := &cobra.Command{
 		Use:   "run",
@@ -90,7 +90,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	}
 	p := &nodeProcess{cfg: cfg, log: log, hangups: hangups, file: r.file}
 	if r.stores && len(cfg.Cluster.Nodes) < 2 {
-		p.child = &storesChild{args: r.childArgs(), stderr: unescapedWriter(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
+		p.child = &storesSupervisor{args: r.childArgs(), stderr: unescapedWriter(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
 	}
 	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Apply: p.reload, Logger: log})
 	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }
@@ -110,7 +110,7 @@ type nodeProcess struct {
 	log     *slog.Logger
 	hangups <-chan os.Signal
 	watcher *reload.Watcher
-	child   *storesChild // nil if the stores run elsewhere
+	child   *storesSupervisor // nil if the stores run elsewhere
 	node    *node.Node
 }
 
@@ -126,7 +126,7 @@ func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 	} else {
 		context.AfterFunc(ctx, stopChild)
 	}
-	parts.PendingConfig, parts.Reload = p.watcher.Pending, p.watcher.Reload
+	parts.PendingConfig, parts.Reload = p.watcher.PendingChanges, p.watcher.Reload
 	if p.node, err = node.New(p.cfg, parts, p.log); err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 			}
 		})
 	}
-	p.log.InfoContext(ctx, "starting", "version", readBuild().Version, "node", p.cfg.NodeID, "config", p.file)
+	p.log.InfoContext(ctx, "starting", "version", readBuildInfo().Version, "node", p.cfg.NodeID, "config", p.file)
 	if err := p.node.Run(ctx); err != nil {
 		return err
 	}

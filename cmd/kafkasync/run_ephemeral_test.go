@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-func TestEphemeral_NeedsTheEmbeddedBroker(t *testing.T) {
+func TestRunEphemeral_RequiresEmbeddedBroker(t *testing.T) {
 	if _, err := newEphemeralDir(&config.Config{}); err == nil || !strings.Contains(err.Error(), "kafka: embedded") {
 		t.Errorf("got %v, want the fix kafka: embedded", err)
 	}

@@ -13,20 +13,20 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// storesChild supervises the 'kafkasync stores' process of a single node. It is a separate process,
-// so that a document that crashes it or exhausts its memory does not affect the node.
-type storesChild struct {
+// storesSupervisor supervises the 'kafkasync stores' process of a single node. It is a separate
+// process, so that a document that crashes it or exhausts its memory does not affect the node.
+type storesSupervisor struct {
 	args    []string
 	stderr  io.Writer
 	log     *slog.Logger
 	reloads chan struct{} // capacity 1
 	// drains is set if the child process must keep running during shutdown, until the node's
-	// pipelines have stopped: see untilNodeHasDrained.
+	// pipelines have stopped: see contextUntilNodeDrained.
 	drains bool
 }
 
 // reload forwards a SIGHUP, or starts the process if there were no stores so far.
-func (c *storesChild) reload() {
+func (c *storesSupervisor) reload() {
 	select {
 	case c.reloads <- struct{}{}:
 	default:
@@ -35,7 +35,7 @@ func (c *storesChild) reload() {
 
 // run restarts the 'kafkasync stores' process whenever it exits, until ctx ends. If no stores are
 // configured, it first waits for a config reload.
-func (c *storesChild) run(ctx context.Context, hasStores bool) {
+func (c *storesSupervisor) run(ctx context.Context, hasStores bool) {
 	if !hasStores {
 		select {
 		case <-c.reloads:
@@ -50,7 +50,7 @@ func (c *storesChild) run(ctx context.Context, hasStores bool) {
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := c.runOnce(ctx, program)
+		err := c.runProcessUntilExit(ctx, program)
 		if ctx.Err() == nil {
 			c.log.ErrorContext(ctx, "the store process exited; restarting it", "err", err)
 		}
@@ -59,9 +59,9 @@ func (c *storesChild) run(ctx context.Context, hasStores bool) {
 	}
 }
 
-// runOnce runs the process until it exits by itself. A reload kills a process that is still
-// starting, because it has no signal handler yet; its replacement reads the new config file.
-func (c *storesChild) runOnce(ctx context.Context, program string) error {
+// runProcessUntilExit runs the process until it exits by itself. A reload kills a process that is
+// still starting, because it has no signal handler yet; its replacement reads the new config file.
+func (c *storesSupervisor) runProcessUntilExit(ctx context.Context, program string) error {
 	for {
 		err := c.forwardReloads(ctx, program)
 		exit, ok := errors.AsType[*exec.ExitError](err)
@@ -72,7 +72,7 @@ func (c *storesChild) runOnce(ctx context.Context, program string) error {
 }
 
 // forwardReloads starts the process, and sends it a SIGHUP for each reload until it exits.
-func (c *storesChild) forwardReloads(ctx context.Context, program string) error {
+func (c *storesSupervisor) forwardReloads(ctx context.Context, program string) error {
 	cmd := exec.CommandContext(ctx, program, append([]string{"stores", "--supervised"}, c.args...)...)
 	cmd.Stdout, cmd.Stderr = c.stderr, c.stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -104,10 +104,10 @@ func (c *storesChild) forwardReloads(ctx context.Context, program string) error 
 // shutdownTimeout exceeds the time that a node needs to stop its pipelines and drain its stores.
 const shutdownTimeout = 15 * time.Second
 
-// untilNodeHasDrained returns the context of a supervised store process. Ctrl-C and systemd signal
-// the node and this process at once, but with the embedded broker the node still needs the stores.
-// Such a node provides a pipe as stdin, and closes it to stop this process.
-func untilNodeHasDrained(signaled context.Context, stdin *os.File) (context.Context, context.CancelFunc) {
+// contextUntilNodeDrained returns the context of a supervised store process. Ctrl-C and systemd
+// signal the node and this process at once, but with the embedded broker the node still needs the
+// stores. Such a node provides a pipe as stdin, and closes it to stop this process.
+func contextUntilNodeDrained(signaled context.Context, stdin *os.File) (context.Context, context.CancelFunc) {
 	if info, err := stdin.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return context.WithCancel(signaled)
 	}

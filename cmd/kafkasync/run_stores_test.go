@@ -14,9 +14,9 @@ func TestStoresChild_SurvivesAReloadDuringStartup(t *testing.T) {
 	if err := os.WriteFile(program, []byte("#!/bin/sh\nsleep 0.5\nexit 7\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	c := &storesChild{stderr: io.Discard, reloads: make(chan struct{}, 1)}
+	c := &storesSupervisor{stderr: io.Discard, reloads: make(chan struct{}, 1)}
 	c.reload()
-	if err := c.runOnce(t.Context(), program); err == nil || err.Error() != "exit status 7" {
+	if err := c.runProcessUntilExit(t.Context(), program); err == nil || err.Error() != "exit status 7" {
 		t.Errorf("got %v, want the script's own exit status", err)
 	}
 }

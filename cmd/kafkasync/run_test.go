@@ -66,7 +66,7 @@ func TestConfigFile_FallsBackToInstalledFile(t *testing.T) {
 }
 
 // Its token and certificate must not be used for a node of another cluster.
-func TestInstalledConfig_IsUsedOnlyForItsOwnNodes(t *testing.T) {
+func TestInstalledConfig_CredentialsGoOnlyToNodesItLists(t *testing.T) {
 	const rest = `
 kafka: {brokers: ["k:9092"]}
 pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{match: public.products}]}]
@@ -119,7 +119,7 @@ pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{matc
 }
 
 // A second terminal rarely has the node's environment variables.
-func TestConfigFile_CommandNeedsOnlyVariablesItUses(t *testing.T) {
+func TestConfigFile_CommandRequiresOnlyEnvVarsItUses(t *testing.T) {
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			_, _ = io.WriteString(w, `{"done": true, "text": "done"}`)

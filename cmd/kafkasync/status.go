@@ -16,8 +16,8 @@ import (
 // watchInterval is the time between two updates of --watch.
 const watchInterval = time.Second
 
-func newStatus() *cobra.Command {
-	var r remote
+func newStatusCmd() *cobra.Command {
+	var r nodeClientFlags
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -35,7 +35,7 @@ With --json --watch, each poll prints one line.`,
   kafkasync status --json | jq '.pipelines[] | {name, state, lag_seconds}'`,
 		Args: cobra.NoArgs,
 		RunE: r.withClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
-			s := screen{out: cmd.OutOrStdout(), asJSON: r.asJSON, follow: follow}
+			s := statusPrinter{out: cmd.OutOrStdout(), asJSON: r.asJSON, follow: follow}
 			if follow {
 				return watchStatus(cmd.Context(), node, s)
 			}
@@ -101,11 +101,11 @@ func newClusterClient(cfg *config.Config) (*client.Client, error) {
 
 // watchStatus polls and shows the status until ctx ends. If no node responds, it shows the error
 // and keeps polling.
-func watchStatus(ctx context.Context, node *client.Client, s screen) error {
+func watchStatus(ctx context.Context, node *client.Client, s statusPrinter) error {
 	if !s.asJSON && isTerminal(s.out) {
 		t := &terminal{out: unescapedWriter(s.out)}
 		defer t.close()
-		s.out = escaper{t}
+		s.out = controlCharEscaper{t}
 	}
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
@@ -130,13 +130,13 @@ func watchStatus(ctx context.Context, node *client.Client, s screen) error {
 	}
 }
 
-// screen shows a status, once or repeatedly.
-type screen struct {
+// statusPrinter shows a status, once or repeatedly.
+type statusPrinter struct {
 	out            io.Writer
 	asJSON, follow bool
 }
 
-func (s screen) show(a client.Answer) error {
+func (s statusPrinter) show(a client.Answer) error {
 	var text bytes.Buffer
 	var err error
 	switch {
@@ -156,7 +156,7 @@ func (s screen) show(a client.Answer) error {
 	return err
 }
 
-func (s screen) showError(problem error) error {
+func (s statusPrinter) showError(problem error) error {
 	text := s.timestampHeader() + formatError(problem) + "\n"
 	if s.asJSON {
 		line, err := json.Marshal(map[string]string{"error": problem.Error()})
@@ -171,7 +171,7 @@ func (s screen) showError(problem error) error {
 
 // timestampHeader returns a timestamp that separates consecutive updates, unless each one replaces
 // the last.
-func (s screen) timestampHeader() string {
+func (s statusPrinter) timestampHeader() string {
 	if _, redrawn := unescapedWriter(s.out).(*terminal); redrawn || !s.follow {
 		return ""
 	}

@@ -150,7 +150,7 @@ func TestStatus_TextMatchesGoldenFiles(t *testing.T) {
 	}
 }
 
-func TestStatus_HeadlineReportsMajority(t *testing.T) {
+func TestStatus_HeadlineSaysWhetherClusterHasQuorum(t *testing.T) {
 	nodes := func(roles ...string) (all []api.Node) {
 		for i, role := range roles {
 			role, away := strings.CutSuffix(role, " away")
@@ -182,7 +182,7 @@ func TestStatus_HeadlineReportsMajority(t *testing.T) {
 }
 
 // Every table has a topic and the default delay, unless its rule says otherwise.
-func TestStatus_ShowsWorstOfManyDelayedTopics(t *testing.T) {
+func TestStatus_ShowsWorstOfManyTopicsWithDelayMessages(t *testing.T) {
 	next := fixedNow().Add(time.Minute)
 	var s api.Status
 	for i := range 2000 {
@@ -235,7 +235,7 @@ func TestStatus_StaysShortWithThousandsOfTables(t *testing.T) {
 	}
 }
 
-func TestStatus_ShowsGapCauseAndFixOnce(t *testing.T) {
+func TestStatus_ShowsCauseAndRemedyOfMissedChangesOnce(t *testing.T) {
 	for _, closing := range []bool{false, true} {
 		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Gaps: []api.Gap{
 			{Pipeline: "shop", Table: "public.a", From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "send it again", Closing: closing},

@@ -19,28 +19,28 @@ import (
 func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	escapeNewlines(&s)
 	var text strings.Builder
-	appendVerdict(&text, health.Evaluate(&s, now))
-	appendPendingConfig(&text, s.Cluster)
-	appendSection(&text, pipelineRows(&s))
+	appendHealthSummary(&text, health.Evaluate(&s, now))
+	appendUnappliedConfigEdits(&text, s.Cluster)
+	appendSection(&text, pipelineTableRows(&s))
 	for i := range s.Pipelines {
 		appendPipeline(&text, &s, &s.Pipelines[i], now)
 	}
 	appendStores(&text, s.Stores)
-	appendSection(&text, consumerRows(&s))
+	appendSection(&text, consumerTableRows(&s))
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
 		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}
-	appendDelays(&text, s.Delays, now)
-	appendSection(&text, backfillRows(activeBackfills(s.Backfills), now))
-	appendSection(&text, gapRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.IsProblem() })))
-	appendSection(&text, repairRows(s.Repairs))
+	appendDelayMessageStatus(&text, s.Delays, now)
+	appendSection(&text, backfillTableRows(activeBackfills(s.Backfills), now))
+	appendSection(&text, missedChangesTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.IsProblem() })))
+	appendSection(&text, recentRepairTableRows(s.Repairs))
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
 	return err
 }
 
-// appendVerdict prints "All is well", or the problems, the most severe first.
-func appendVerdict(text *strings.Builder, v health.Verdict) {
+// appendHealthSummary prints "All is well", or the problems, the most severe first.
+func appendHealthSummary(text *strings.Builder, v health.Verdict) {
 	if len(v.Problems) == 0 {
 		text.WriteString(v.Text + "\n")
 	}
@@ -52,9 +52,9 @@ func appendVerdict(text *strings.Builder, v health.Verdict) {
 	}
 }
 
-// appendPendingConfig prints the edits of the nodes' config files that wait for a reload or a
-// restart.
-func appendPendingConfig(text *strings.Builder, c api.Cluster) {
+// appendUnappliedConfigEdits prints the edits of the nodes' config files that wait for a reload or
+// a restart.
+func appendUnappliedConfigEdits(text *strings.Builder, c api.Cluster) {
 	for _, n := range c.Nodes {
 		for _, f := range n.PendingConfig {
 			text.WriteByte('\n')
@@ -137,8 +137,9 @@ func clusterSummary(c api.Cluster) string {
 	return text
 }
 
-// pipelineRows returns the pipelines, with their positions only if one of them does not stream.
-func pipelineRows(s *api.Status) [][]string {
+// pipelineTableRows returns the pipelines, with their positions only if one of them does not
+// stream.
+func pipelineTableRows(s *api.Status) [][]string {
 	rows := [][]string{{"PIPELINE", "STATE", "BEHIND", "FOR", "NODE", "EPOCH", "POSITION"}}
 	for _, p := range s.Pipelines {
 		rows = append(rows, []string{
@@ -169,7 +170,7 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 		return
 	}
 	for _, u := range p.Uncovered[:min(maxTables, len(p.Uncovered))] {
-		why := health.UncoveredProblem(u)
+		why := health.UncapturedTableProblem(u)
 		fmt.Fprintf(text, "  %s\n", human.Indent("  ", withLabel("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
 	if more := len(p.Uncovered) - maxTables; more > 0 {
@@ -187,16 +188,16 @@ func appendError(text *strings.Builder, t api.LastError) {
 // maxTables is the maximum number of table names in each list of a pipeline's status.
 const maxTables = 100
 
-// appendDelays prints the delays, the shortest first.
-func appendDelays(text *strings.Builder, all []api.Delay, now time.Time) {
+// appendDelayMessageStatus prints the delays, the shortest first.
+func appendDelayMessageStatus(text *strings.Builder, all []api.Delay, now time.Time) {
 	var shown []api.Delay
 	for _, sum := range health.SumDelays(all) {
 		shown = append(shown, sum.Worst()...)
 	}
-	appendSection(text, delayRows(shown, now))
+	appendSection(text, delayStatusTableRows(shown, now))
 }
 
-func delayRows(delays []api.Delay, now time.Time) [][]string {
+func delayStatusTableRows(delays []api.Delay, now time.Time) [][]string {
 	rows := [][]string{{"DELAYED TOPIC", "DELAY", "WAITING, AT MOST", "NEXT DUE", "LATE"}}
 	lossy := slices.ContainsFunc(delays, func(d api.Delay) bool { return d.Lost > 0 })
 	if lossy {
@@ -220,7 +221,7 @@ func delayRows(delays []api.Delay, now time.Time) [][]string {
 	return rows
 }
 
-func consumerRows(s *api.Status) [][]string {
+func consumerTableRows(s *api.Status) [][]string {
 	rows := [][]string{{"CONSUMER", "LAG (MESSAGES)", "STATE"}}
 	worst, more := s.WorstConsumers()
 	for i := range worst {
@@ -236,7 +237,7 @@ func consumerRows(s *api.Status) [][]string {
 // are listed individually: a recovery records one gap per table, and there may be thousands.
 const maxSimilarGaps = 20
 
-func gapRows(gaps []api.Gap) [][]string {
+func missedChangesTableRows(gaps []api.Gap) [][]string {
 	rows := [][]string{{"GAP IN", "TABLE", "FROM", "TO", "CAUSE"}}
 	similar := map[[4]string]int{}
 	for _, g := range gaps {
@@ -264,8 +265,9 @@ func gapRows(gaps []api.Gap) [][]string {
 	return rows
 }
 
-// repairRows returns a table of the backfills that repaired missed changes in the last day.
-func repairRows(repairs []api.Repair) [][]string {
+// recentRepairTableRows returns a table of the backfills that repaired missed changes in the last
+// day.
+func recentRepairTableRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
 	for _, s := range health.SumRepairs(repairs) {
 		rows = append(rows, []string{s.Pipeline, human.ListUpTo(s.Tables, 3), human.WithCommas(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72)})

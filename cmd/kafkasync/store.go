@@ -19,23 +19,23 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-func newStore() *cobra.Command {
+func newStoreCmd() *cobra.Command {
 	subcommand := func(do, short, long string) *cobra.Command {
 		return &cobra.Command{Use: do + " STORE", Short: short, Long: long, Example: "  kafkasync store " + do + " search", Args: needArgs("STORE")}
 	}
 	plain := func(cmd *cobra.Command) *cobra.Command {
-		cmd.PostRun = warnOfPendingConfig
-		return adminCommand(cmd, (*remote).completeStoreNames, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), api.SteerStore{} })
+		cmd.PostRun = warnOfUnappliedConfigEdits
+		return adminCommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string) (string, any) { return storeAPIPath(args[0], cmd.Name()), api.SteerStore{} })
 	}
 	destructive := func(cmd *cobra.Command) *cobra.Command {
-		return destructiveCommand(cmd, (*remote).completeStoreNames, func(args []string, dry bool) (string, any) {
-			return storePath(args[0], cmd.Name()), api.SteerStore{DryRun: dry}
+		return destructiveCommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string, dry bool) (string, any) {
+			return storeAPIPath(args[0], cmd.Name()), api.SteerStore{DryRun: dry}
 		})
 	}
 	return parentCommand("store", "Manage stores: list, wait, verify, rebuild, retry, adopt, drop", "",
 		`  kafkasync store list
   kafkasync store verify search`,
-		newStoreList(), newStoreWait(), newStoreVerify(),
+		newStoreListCmd(), newStoreWaitCmd(), newStoreVerifyCmd(),
 		plain(subcommand("rebuild", "Reindex a store from scratch",
 			`Builds a new index next to the live index, and switches the alias when the new index is
 complete. For Redis and HTTP targets, all documents are written again. kafkasync
@@ -52,24 +52,26 @@ that belongs to another program or another kafkasync installation.`)),
 		destructive(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 
-// warnOfPendingConfig tells the operator that a command has acted on the running config, if the
-// file has changed since.
-func warnOfPendingConfig(cmd *cobra.Command, _ []string) {
+// warnOfUnappliedConfigEdits tells the operator that a command has acted on the running config, if
+// the file has changed since.
+func warnOfUnappliedConfigEdits(cmd *cobra.Command, _ []string) {
 	node, err := newNodeClient(cmd, cmd.Flag("config").Value.String(), cmd.Flag("address").Value.String())
 	if err != nil {
 		return
 	}
 	answer, _ := node.Status(cmd.Context()) // the command itself has succeeded
 	var text strings.Builder
-	appendPendingConfig(&text, answer.Status.Cluster)
+	appendUnappliedConfigEdits(&text, answer.Status.Cluster)
 	cmd.PrintErr(text.String())
 }
 
-// storePath returns the path for a request about a store.
-func storePath(name, what string) string { return "/api/stores/" + url.PathEscape(name) + "/" + what }
+// storeAPIPath returns the path for a request about a store.
+func storeAPIPath(name, what string) string {
+	return "/api/stores/" + url.PathEscape(name) + "/" + what
+}
 
 // completeStoreNames completes the first argument with the names of the stores that a node knows.
-func (r *remote) completeStoreNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (r *nodeClientFlags) completeStoreNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string
 	if node, err := r.newClient(cmd); err == nil && len(args) == 0 {
 		status, _ := node.LeaderStatus(cmd.Context()) // without an answer, nothing is completed
@@ -80,8 +82,8 @@ func (r *remote) completeStoreNames(cmd *cobra.Command, args []string, _ string)
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-func newStoreList() *cobra.Command {
-	var r remote
+func newStoreListCmd() *cobra.Command {
+	var r nodeClientFlags
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List stores with their document count, lag and rejected documents",
@@ -93,7 +95,7 @@ func newStoreList() *cobra.Command {
 				return err
 			}
 			if r.asJSON {
-				return writeJSON(cmd.OutOrStdout(), api.StoresJSON(status.Stores))
+				return writeJSON(cmd.OutOrStdout(), api.StoresWithEmptyLists(status.Stores))
 			}
 			escapeNewlines(&status)
 			var text strings.Builder
@@ -139,8 +141,8 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 	}
 }
 
-func newStoreVerify() *cobra.Command {
-	var r remote
+func newStoreVerifyCmd() *cobra.Command {
+	var r nodeClientFlags
 	var request api.SteerStore
 	cmd := &cobra.Command{
 		Use:   "verify STORE",
@@ -155,7 +157,7 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 		Example: "  kafkasync store verify search\n  kafkasync store verify search --repair",
 		Args:    needArgs("STORE"),
 		RunE: r.withClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
-			result, err := node.Execute(cmd.Context(), storePath(args[0], "verify"), request)
+			result, err := node.Execute(cmd.Context(), storeAPIPath(args[0], "verify"), request)
 			if err != nil {
 				return err
 			}
@@ -191,7 +193,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 		case status.Stores[at].Error != "":
 			escapeNewlines(&status)
 			var text strings.Builder
-			appendProblem(&text, new(health.WaitingProblem(&status.Stores[at])))
+			appendProblem(&text, new(health.StoreErrorProblem(&status.Stores[at])))
 			now = strings.TrimSuffix(text.String(), "\n")
 		case isTerminal(progress):
 			now = human.Count(int(status.Stores[at].Verification.Checked), "document") + " compared"

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestStoreVerify_PrintsFixOfTransientError(t *testing.T) {
+func TestStoreVerify_PrintsSuggestedRemedyForTransientError(t *testing.T) {
 	var inspections atomic.Int32
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
 		store := api.Store{Name: "search", Verification: &record.Verification{ID: 1, Began: fixedNow()}}

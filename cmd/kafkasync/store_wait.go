@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-func newStoreWait() *cobra.Command {
-	var r remote
+func newStoreWaitCmd() *cobra.Command {
+	var r nodeClientFlags
 	var timeout time.Duration
 	var strict bool
 	cmd := &cobra.Command{
@@ -34,7 +34,7 @@ included.`,
 			if err != nil {
 				return err
 			}
-			result, err := node.Wait(cmd.Context(), api.WaitStore{Store: args[0], Strict: strict}, timeout)
+			result, err := node.WaitForStore(cmd.Context(), api.WaitStore{Store: args[0], Strict: strict}, timeout)
 			switch {
 			case err != nil:
 				return err

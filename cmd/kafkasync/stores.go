@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-func newStores() *cobra.Command {
+func newRunStoresCmd() *cobra.Command {
 	var flags processFlags
 	var supervised bool
 	var ephemeralDir string
@@ -44,7 +44,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	hangups, release := catchHangups()
 	defer release()
 	if supervised {
-		ctx, stop := untilNodeHasDrained(cmd.Context(), os.Stdin)
+		ctx, stop := contextUntilNodeDrained(cmd.Context(), os.Stdin)
 		defer stop()
 		cmd.SetContext(ctx)
 	}
@@ -83,7 +83,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	}
 	watcher := reload.New(loaded, reload.Config{Path: flags.configPath, Apply: process.Reload, Logger: log.With("process", "stores")})
 	if !supervised { // otherwise the node already reports them
-		process.Warnings = watcher.Pending
+		process.Warnings = watcher.PendingChanges
 	}
 	var watching sync.WaitGroup
 	defer watching.Wait()

@@ -71,7 +71,7 @@ func TestRetry_BacksOffWithoutDuplicates(t *testing.T) {
 	})
 }
 
-func TestRevoke_WaitsForHandlerButLossDoesNot(t *testing.T) {
+func TestRebalance_WaitsForHandlerOfRevokedButNotOfLostPartition(t *testing.T) {
 	type call struct {
 		ended time.Duration
 		cause error
@@ -195,7 +195,7 @@ func TestCommit_IsRetried(t *testing.T) {
 	}
 }
 
-func TestDeadLetters_WaitForTheirTopic(t *testing.T) {
+func TestDeadLetters_AreRetriedUntilDeadLetterTopicAcceptsThem(t *testing.T) {
 	cfg := config()
 	cfg.DeadLetters, cfg.Retries = "products-dead", 2
 	tries := 0
@@ -239,7 +239,7 @@ func loseTwo(k *consumertest.Kafka) {
 	k.Assign("products", 1)
 }
 
-func TestGap_EndsRun(t *testing.T) {
+func TestLostMessages_StopConsumer(t *testing.T) {
 	refusing := config()
 	refusing.OnGap = func(context.Context, consumer.Gap) error { return context.DeadlineExceeded } // which passes, if it comes from Kafka
 	for want, cfg := range map[string]consumer.Config{"2 messages": config(), context.DeadlineExceeded.Error(): refusing} {
@@ -255,7 +255,7 @@ func TestGap_EndsRun(t *testing.T) {
 }
 
 // After a long outage, usually all partitions have a gap.
-func TestGap_FixResetsAllPartitions(t *testing.T) {
+func TestLostMessages_SuggestedCommandResetsAllPartitions(t *testing.T) {
 	consumertest.Run(t, config(), consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
 		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}, inOne(1), inOne(2), inOne(3))
 		k.Pass(time.Second)
@@ -273,7 +273,7 @@ func TestGap_FixResetsAllPartitions(t *testing.T) {
 }
 
 // OnGap may refresh the store before it returns.
-func TestOnGap_BlocksOnlyItsPartition(t *testing.T) {
+func TestLostMessages_CallbackBlocksOnlyItsPartition(t *testing.T) {
 	asked := 0
 	cfg := config()
 	cfg.OnGap = func(context.Context, consumer.Gap) error {
@@ -296,7 +296,7 @@ func TestOnGap_BlocksOnlyItsPartition(t *testing.T) {
 	}
 }
 
-func TestSync_RepairsStoreWithDelayMessages(t *testing.T) {
+func TestSync_DelayedRedeliveryRepairsStaleRow(t *testing.T) {
 	var mu sync.Mutex // partitions are handled at the same time
 	primary, store := map[int64]string{1: "old"}, map[int64]string{}
 	h := consumer.Sync[int64, string]{
@@ -342,7 +342,7 @@ func TestSync_RepairsStoreWithDelayMessages(t *testing.T) {
 	})
 }
 
-func TestSkipForeign_SkipsOnlyForeignRecords(t *testing.T) {
+func TestSkipForeign_SkipsOnlyRecordsOfOtherProducers(t *testing.T) {
 	cfg := config()
 	cfg.SkipForeign = true
 	consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {

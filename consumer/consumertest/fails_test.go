@@ -18,7 +18,7 @@ import (
 const variable = "CONSUMERTEST_FAILS"
 
 // Every assertion of the package can fail: each of these does, in a process of its own.
-func TestAssertions_CanFail(t *testing.T) {
+func TestAssertionHelpers_FailTestOnUnmetExpectation(t *testing.T) {
 	done := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil })
 	deaf := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
 		<-time.After(time.Hour)
@@ -55,7 +55,7 @@ func TestAssertions_CanFail(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			cmd := exec.CommandContext(t.Context(), executable, "-test.run=^TestAssertions_CanFail$")
+			cmd := exec.CommandContext(t.Context(), executable, "-test.run=^TestAssertionHelpers_FailTestOnUnmetExpectation$")
 			cmd.Env = append(os.Environ(), variable+"="+name)
 			out, err := cmd.CombinedOutput()
 			var exit *exec.ExitError

@@ -91,7 +91,7 @@ func (l *ledger) want(t *testing.T, from, to int64) {
 	})
 }
 
-func TestLoadOffset_RepeatsNothingUnderFaults(t *testing.T) {
+func TestLoadOffset_AppliesEachMessageOnceDespiteFailures(t *testing.T) {
 	for seed := range uint64(5) {
 		faults, random := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))
 		l := &ledger{fault: func() (stall time.Duration, before, after error) {
@@ -161,7 +161,7 @@ func TestLoadOffset_ErrorBlocksPartition(t *testing.T) {
 	})
 }
 
-func TestLoadOffset_OffsetOfOldTopicSkipsNothing(t *testing.T) {
+func TestLoadOffset_SkipsNoMessagesAfterTopicIsRecreated(t *testing.T) {
 	l := &ledger{stored: consumer.StoredOffset{TopicID: "deleted", Offset: 1}, down: true}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		k.Publish(inOne(0), inOne(1))
@@ -171,7 +171,7 @@ func TestLoadOffset_OffsetOfOldTopicSkipsNothing(t *testing.T) {
 	})
 }
 
-func TestLoadOffset_PassesSkippedRecordsAndStopsAtUndecodable(t *testing.T) {
+func TestLoadOffset_OffsetAdvancesPastSkippedButNotUndecodableRecords(t *testing.T) {
 	l := &ledger{}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		private := inOne(0)
@@ -210,7 +210,7 @@ func TestLoadOffset_OutOfRangeEndsRun(t *testing.T) {
 
 // A former owner stores an offset after the new owner has fetched the partition's end offset, but
 // before it loads the stored offset.
-func TestLoadOffset_NewerThanKnownEndIsNotAGap(t *testing.T) {
+func TestLoadOffset_OffsetPastOutdatedEndOffsetIsNotDataLoss(t *testing.T) {
 	l, loading := &ledger{}, time.Second
 	cfg := l.config()
 	load := cfg.LoadOffset
@@ -226,7 +226,7 @@ func TestLoadOffset_NewerThanKnownEndIsNotAGap(t *testing.T) {
 	})
 }
 
-func TestLoadOffset_ExcludesDeadLetters(t *testing.T) {
+func TestLoadOffset_CannotBeCombinedWithDeadLetterTopic(t *testing.T) {
 	cfg := new(ledger).config()
 	cfg.Brokers, cfg.Name, cfg.DeadLetters = []string{"127.0.0.1:1"}, "counter", "dead"
 	if _, err := consumer.New(cfg); err == nil || !strings.Contains(err.Error(), "DeadLetters and LoadOffset") {

@@ -186,7 +186,7 @@ func (m *stuckMember) Assign(places []rdkafka.Position) ([]group.Feed, error) {
 
 // Seen in librdkafka after a Kafka outage: one partition stalls without an error while all others
 // continue.
-func TestStall_RejoinsGroup(t *testing.T) {
+func TestStalledPartition_MakesConsumerRejoinGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
 		b := &stuck{memory: k.log}

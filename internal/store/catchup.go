@@ -54,7 +54,7 @@ func (f *fill) awaitMessagesHandled(ctx context.Context) error {
 			own = c.Status().Partitions
 		}
 		var behind bool
-		behind, foreign = pendingPartitions(endOffsets, own)
+		behind, foreign = checkPartitionProgress(endOffsets, own)
 		return !behind || foreign, nil
 	})
 	if err == nil && foreign {
@@ -63,11 +63,11 @@ func (f *fill) awaitMessagesHandled(ctx context.Context) error {
 	return err
 }
 
-// pendingPartitions reports whether a partition of this process has not reached its end offset, and
-// whether only the group's committed offsets (consumer.Barrier) can tell if all messages are
-// handled: a non-empty partition belongs to another process, or a partition's end offset is
-// unknown.
-func pendingPartitions(endOffsets []rdkafka.PartitionOffsets, own []consumer.PartitionStatus) (behind, foreign bool) {
+// checkPartitionProgress reports whether a partition of this process has not reached its end
+// offset, and whether only the group's committed offsets (consumer.Barrier) can tell if all
+// messages are handled: a non-empty partition belongs to another process, or a partition's end
+// offset is unknown.
+func checkPartitionProgress(endOffsets []rdkafka.PartitionOffsets, own []consumer.PartitionStatus) (behind, foreign bool) {
 	for _, partition := range endOffsets {
 		switch at := slices.IndexFunc(own, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {
 		case partition.Leaderless:

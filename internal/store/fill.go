@@ -43,16 +43,16 @@ type fill struct {
 	// truncating serializes truncates. Every partition delivers the same truncate, and only the
 	// first has much to delete.
 	truncating sync.Mutex
-	edits      edits
+	edits      priorityChanges
 	// verifier is the latest comparison of the target with the query. Only fill.verify uses it.
 	verifier   *verifier
 	analyzedAt time.Time // only refreshDependencies uses it
 	// pass is the reconciliation pass that this process runs, or nil. Only its task uses it.
-	pass *pass
+	pass *reconcilePass
 
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
 
-	ownerConflict error // the ownership conflict that blocks createAsOwner; only that step uses it
+	ownerConflict error // the ownership conflict that blocks createIndexIfTargetIsOurs; only that step uses it
 	monitored     bool  // only the step delayChecksIfIdle uses it
 	claimed       bool  // only the step setMissingOwner uses it
 }
@@ -83,9 +83,9 @@ type task struct {
 // tasks lists what runs concurrently. A step that can block for long has a task of its own.
 func (f *fill) tasks() []task {
 	tasks := []task{
-		{"load", afterReport, false, []step{f.createInTarget, f.retryRejected, f.finishLoad}},
+		{"load", afterReport, false, []step{f.createInTarget, f.retryRejected, f.purgeAndSwitchAfterLoad}},
 		{"consume", afterReport, true, []step{f.consume}},
-		{"read ahead", afterReport, true, []step{f.readTopicEnd}},
+		{"read ahead", afterReport, true, []step{f.tailTopicDuringBacklog}},
 		{"monitor", checkInterval, true, []step{f.delayChecksIfIdle, f.checkForDataLoss, f.reconcileIfTargetChanged, f.setMissingOwner, f.checkAlias, f.checkMapping}},
 		{"analyze", afterReport, false, []step{f.refreshDependencies, f.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{f.reconcile}},
@@ -116,9 +116,9 @@ func (f *fill) run(ctx context.Context) {
 	}
 }
 
-// leaderState returns the fill's state in the leader's latest answer, or a zero Fill if the fill
-// was replaced.
-func (f *fill) leaderState() *record.Fill {
+// stateFromLeader returns the fill's state in the leader's latest answer, or a zero Fill if the
+// fill was replaced.
+func (f *fill) stateFromLeader() *record.Fill {
 	return cmp.Or(f.store.answer.Load().Record.Fill(f.name), &record.Fill{})
 }
 
@@ -133,7 +133,7 @@ func (f *fill) reindexIfLost(ctx context.Context, err error) error {
 
 // requestReindex asks the leader to replace this index generation with a new one.
 func (f *fill) requestReindex(ctx context.Context, why string) error {
-	if known := f.leaderState(); known.Name == "" || known.Outdated != "" {
+	if known := f.stateFromLeader(); known.Name == "" || known.Outdated != "" {
 		return nil
 	}
 	f.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", f.name, "why", why)

@@ -21,24 +21,24 @@ func (f *fill) createInTarget(ctx context.Context, answer *record.Answer, known 
 		return nil
 	}
 	if f.target.Marker != nil {
-		if err := f.createAsOwner(ctx, answer); err != nil {
+		if err := f.createIndexIfTargetIsOurs(ctx, answer); err != nil {
 			return err
 		}
 	}
 	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Created: true})
 }
 
-// finishLoad runs the pending purge of stale documents (sweep), and switches applications to a new
-// fill. Both wait until every partition has consumed the backfill. An earlier purge would reload
-// the documents that other partitions are about to write.
-func (f *fill) finishLoad(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// purgeAndSwitchAfterLoad runs the pending purge of stale documents (sweep), and switches
+// applications to a new fill. Both wait until every partition has consumed the backfill. An earlier
+// purge would reload the documents that other partitions are about to write.
+func (f *fill) purgeAndSwitchAfterLoad(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
 	// Do not wait for a reconciliation pass while all rows are being resent: no pass advances
 	// during the resend, and only the purge ends the resend.
-	if f.target.Reader == nil && !known.Resending && known.Passes.BlocksSweep() {
+	if f.target.Reader == nil && !known.Resending && known.Passes.BlocksStaleDocumentPurge() {
 		return nil
 	}
 	if err := f.awaitConsumerBarrier(ctx); err != nil {
@@ -115,7 +115,7 @@ func (f *fill) switchToNewFill(ctx context.Context, answer *record.Answer) error
 		if waiting, err := f.hasPendingVectors(ctx); err != nil || waiting && !next.Adopt {
 			return err
 		}
-		if err := f.serveAsOwner(ctx, answer); err != nil {
+		if err := f.moveAliasIfTargetIsOurs(ctx, answer); err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ func (f *fill) delayChecksIfIdle(ctx context.Context, _ *record.Answer, _ *recor
 		f.monitored = true
 		return nil
 	}
-	timer := time.NewTimer(wait.Aligned(rest))
+	timer := time.NewTimer(wait.ClockAlignedPause(rest))
 	defer timer.Stop()
 	written := s.written.Load()
 	for step := s.wakeTasks.Next(); s.written.Load() == written && s.isIdle(s.answer.Load()); step = s.wakeTasks.Next() {

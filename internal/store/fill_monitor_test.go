@@ -44,7 +44,7 @@ func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, e
 	return e.found, nil
 }
 
-func TestCheckAlias_ChecksOnlyLiveIndex(t *testing.T) {
+func TestCheckAlias_SkipsIndexThatIsStillLoading(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
 	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Fill{Name: "next"}}}
 	if err := e.fill.checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
@@ -70,7 +70,7 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 	})
 }
 
-func TestList_ReleasesAbandonedListing(t *testing.T) {
+func TestListDocumentIDs_ReleasesCursorOfUnfinishedListing(t *testing.T) {
 	e, failed := newFakeSearchEngine(t, maxKeys+1), errors.New("the database is away")
 	err := e.fill.listIDsBelowVersion(t.Context(), 10, func([]string) error { return failed })
 	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(maxKeys - 1)}) {

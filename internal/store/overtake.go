@@ -24,17 +24,17 @@ const (
 	editVisibleTimeout = time.Second
 )
 
-// edits holds the newest small transactions (edits) of each partition while the consumer lags, so
-// that they can be written ahead of the backlog. They may be dropped at any time, because the
-// consumer group handles every message again in order.
-type edits struct {
+// priorityChanges holds the newest small transactions (edits) of each partition while the consumer
+// lags, so that they can be written ahead of the backlog. They may be dropped at any time, because
+// the consumer group handles every message again in order.
+type priorityChanges struct {
 	mu       sync.Mutex
 	behindAt time.Time // when a partition last had a large batch
-	queues   map[int32]*editQueue
+	queues   map[int32]*priorityChangeQueue
 }
 
-// editQueue holds one partition's changes that are to be written ahead of its backlog.
-type editQueue struct {
+// priorityChangeQueue holds one partition's changes that are to be written ahead of its backlog.
+type priorityChangeQueue struct {
 	arrived chan struct{} // signaled when an edit is added to waiting
 
 	// Guarded by edits.mu.
@@ -45,17 +45,17 @@ type editQueue struct {
 }
 
 // queueFor returns the queue of a partition. The caller holds e.mu.
-func (e *edits) queueFor(partition int32) *editQueue {
+func (e *priorityChanges) queueFor(partition int32) *priorityChangeQueue {
 	if e.queues == nil {
-		e.queues = map[int32]*editQueue{}
+		e.queues = map[int32]*priorityChangeQueue{}
 	}
 	if e.queues[partition] == nil {
-		e.queues[partition] = &editQueue{arrived: make(chan struct{}, 1)}
+		e.queues[partition] = &priorityChangeQueue{arrived: make(chan struct{}, 1)}
 	}
 	return e.queues[partition]
 }
 
-func (e *edits) add(m *kafkasync.Message) {
+func (e *priorityChanges) add(m *kafkasync.Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.queueFor(m.Partition)
@@ -74,9 +74,9 @@ func (e *edits) add(m *kafkasync.Message) {
 	}
 }
 
-// take empties a partition's queue, and returns the changes at or after offset from. Changes to
-// busy documents, which are being written, stay queued for a later call.
-func (e *edits) take(partition int32, from int64, busy []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
+// takeQueuedMessages empties a partition's queue, and returns the changes at or after offset from.
+// Changes to busy documents, which are being written, stay queued for a later call.
+func (e *priorityChanges) takeQueuedMessages(partition int32, from int64, busy []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.queueFor(partition)
@@ -94,23 +94,24 @@ func (e *edits) take(partition int32, from int64, busy []Document) (taken []kafk
 	return taken, l.arrived
 }
 
-// noteBacklog records that a partition is behind, and reports whether reading ahead must start.
-func (e *edits) noteBacklog() (first bool) {
+// recordPartitionBacklog records that a partition is behind, and reports whether reading ahead must
+// start.
+func (e *priorityChanges) recordPartitionBacklog() (first bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	first, e.behindAt = time.Since(e.behindAt) >= readAheadFor, time.Now()
 	return first
 }
 
-func (e *edits) hasRecentBacklog() bool {
+func (e *priorityChanges) hasRecentBacklog() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return time.Since(e.behindAt) < readAheadFor
 }
 
-// readTopicEnd reads the newest messages while the consumer lags, so that small transactions can be
-// written ahead of the backlog.
-func (f *fill) readTopicEnd(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
+// tailTopicDuringBacklog reads the newest messages while the consumer lags, so that small
+// transactions can be written ahead of the backlog.
+func (f *fill) tailTopicDuringBacklog(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
 	if !f.edits.hasRecentBacklog() {
 		return nil
 	}
@@ -139,21 +140,21 @@ func (f *fill) readTopicEnd(ctx context.Context, _ *record.Answer, _ *record.Fil
 	return nil
 }
 
-// isLive reports whether applications read the fill's documents.
-func (f *fill) isLive() bool {
+// isReadByApplications reports whether applications read the fill's documents.
+func (f *fill) isReadByApplications() bool {
 	served := f.store.answer.Load().Record.Served
 	return f.def.InPlace || served != nil && served.Name == f.name
 }
 
-// writeEditsAheadOfBacklog writes the newest small transactions of a batch's partition ahead of the
+// writeSmallChangesFirst writes the newest small transactions of a batch's partition ahead of the
 // backlog, except for the documents in busy, until stop is called. The partition's worker calls
 // this, and stop waits for the last write, so each ID still has one writer at a time. A second
 // writer could load a row, stall, and write the row back after the worker has applied a truncate.
-func (f *fill) writeEditsAheadOfBacklog(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
+func (f *fill) writeSmallChangesFirst(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
 	// The last batch of a backlog may be smaller than backlogBatch, and still queues behind the
 	// batches of all other partitions.
 	behind := isBacklog(batch) || len(batch) > editMessages && f.edits.hasRecentBacklog()
-	if !behind || !f.isLive() {
+	if !behind || !f.isReadByApplications() {
 		return func() {}
 	}
 	var writer sync.WaitGroup
@@ -161,15 +162,15 @@ func (f *fill) writeEditsAheadOfBacklog(ctx context.Context, batch []kafkasync.M
 	running, cancel := context.WithCancel(ctx)
 	writer.Go(func() {
 		for running.Err() == nil {
-			if isBacklog(batch) && f.edits.noteBacklog() {
-				f.store.wakeTasks.Broadcast() // starts readTopicEnd
+			if isBacklog(batch) && f.edits.recordPartitionBacklog() {
+				f.store.wakeTasks.Broadcast() // starts tailTopicDuringBacklog
 			}
-			release, err := acquireToken(running, f.store.editWriter, nil)
+			release, err := acquireEitherSemaphore(running, f.store.editWriter, nil)
 			if err != nil {
 				return
 			}
-			taken, arrived := f.edits.take(batch[0].Partition, batch[0].Offset, busy)
-			if err := f.writeEdits(ctx, taken); err != nil {
+			taken, arrived := f.edits.takeQueuedMessages(batch[0].Partition, batch[0].Offset, busy)
+			if err := f.writePriorityChanges(ctx, taken); err != nil {
 				f.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
 					"they are applied in order instead", "err", err)
 			}
@@ -188,9 +189,9 @@ func (f *fill) writeEditsAheadOfBacklog(ctx context.Context, batch []kafkasync.M
 
 func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatch }
 
-// writeEdits writes the documents of changes that skip the backlog. The caller holds a slot of the
-// writer semaphore.
-func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error {
+// writePriorityChanges writes the documents of changes that skip the backlog. The caller holds a
+// slot of the writer semaphore.
+func (f *fill) writePriorityChanges(ctx context.Context, taken []kafkasync.Message) error {
 	w := f.planBatch(taken)
 	if len(w.docs) == 0 {
 		return nil
@@ -200,5 +201,5 @@ func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error 
 	if err := f.documents.AwaitVisible(visible, w.commits); err != nil {
 		return err
 	}
-	return f.writeWithToken(ctx, w.docs)
+	return f.writeHoldingSemaphore(ctx, w.docs)
 }

@@ -44,7 +44,7 @@ func TestBacklog_SmallTransactionIsWrittenFirst(t *testing.T) {
 		var tasks sync.WaitGroup
 		tasks.Go(func() { r.handle(backlog...) })
 		synctest.Wait()
-		tasks.Go(func() { _ = r.run(t.Context(), r.fill.readTopicEnd) }) // never fails
+		tasks.Go(func() { _ = r.run(t.Context(), r.fill.tailTopicDuringBacklog) }) // never fails
 
 		foreign := at(903, 'u', "d")
 		foreign.For = "another group"
@@ -99,7 +99,7 @@ func TestBacklog_SmallTransactionsAreWrittenWhileBatchIsQueued(t *testing.T) {
 				for range maxWriters { // other partitions are writing their backlogs
 					writers <- struct{}{}
 				}
-				r.fill.edits.noteBacklog()
+				r.fill.edits.recordPartitionBacklog()
 				r.setRows(0, 1000, "new")
 				var worker sync.WaitGroup
 				worker.Go(func() { r.handle(tt.batch...) })
@@ -142,12 +142,12 @@ func TestBacklog_PriorityWritesNeverLoadOneDocumentConcurrently(t *testing.T) {
 	}
 }
 
-func TestEditQueue_DefersEditOfDocumentBeingWritten(t *testing.T) {
-	var e edits
+func TestPriorityQueue_DefersChangeWhileItsDocumentIsBeingWritten(t *testing.T) {
+	var e priorityChanges
 	e.add(&kafkasync.Message{Offset: 10, Key: []byte("busy")})
 	e.add(&kafkasync.Message{Offset: 11, Key: []byte("other")})
-	first, _ := e.take(0, 5, []Document{{ID: "busy"}})
-	second, _ := e.take(0, 9, nil)
+	first, _ := e.takeQueuedMessages(0, 5, []Document{{ID: "busy"}})
+	second, _ := e.takeQueuedMessages(0, 9, nil)
 	if len(first) != 1 || string(first[0].Key) != "other" || len(second) != 1 || string(second[0].Key) != "busy" {
 		t.Errorf("got %+v and then %+v, want the other document first, and the busy one with the next batch", first, second)
 	}
@@ -166,12 +166,12 @@ func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
 	})
 }
 
-func TestEditQueue_IsBounded(t *testing.T) {
-	var e edits
+func TestPriorityQueue_HoldsLimitedNumberOfChanges(t *testing.T) {
+	var e priorityChanges
 	for i := range 10 * maxEdits {
 		e.add(&kafkasync.Message{Offset: int64(i), Committed: time.Unix(int64(i), 0)})
 	}
-	if got, _ := e.take(0, 0, nil); len(got) != maxEdits || got[maxEdits-1].Offset != 10*maxEdits-1 {
+	if got, _ := e.takeQueuedMessages(0, 0, nil); len(got) != maxEdits || got[maxEdits-1].Offset != 10*maxEdits-1 {
 		t.Errorf("got %d edits, want the newest %d", len(got), maxEdits)
 	}
 }

@@ -28,9 +28,9 @@ func (s *Store) ownerIdentity(answer *record.Answer) Owner {
 	return Owner{Installation: answer.Installation, Store: s.cfg.Name, Ephemeral: answer.Ephemeral}
 }
 
-// foreignClaims returns the fills (indexes or key spaces) in the target that are not this store's.
-// A fill without an owner counts as this store's if the store's Raft state lists it.
-func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Claim, error) {
+// indexesOfOtherOwners returns the fills (indexes or key spaces) in the target that are not this
+// store's. A fill without an owner counts as this store's if the store's Raft state lists it.
+func (s *Store) indexesOfOtherOwners(ctx context.Context, answer *record.Answer) ([]Claim, error) {
 	own, known := s.ownerIdentity(answer), &answer.Record
 	if s.cfg.Target.Owners == nil || own == (Owner{}) {
 		return nil, nil
@@ -51,21 +51,22 @@ func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Cla
 	}), err
 }
 
-// checkTakeOver returns an error unless the store may replace all these indexes of other owners.
-func (s *Store) checkTakeOver(answer *record.Answer, foreign []Claim) error {
+// checkMayReplaceOtherOwner returns an error unless the store may replace all these indexes of
+// other owners.
+func (s *Store) checkMayReplaceOtherOwner(answer *record.Answer, foreign []Claim) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
 		if !c.Owner.Ephemeral && !renamed && !answer.TakeOver {
-			return foreignError{c.Fault(s.cfg.Definition.Place, s.ownerIdentity(answer))}
+			return foreignError{c.OwnershipConflictFault(s.cfg.Definition.Place, s.ownerIdentity(answer))}
 		}
 	}
 	return nil
 }
 
-// Fault returns the error for a store whose target belongs to the claim's owner. to identifies that
-// store.
-func (c Claim) Fault(place string, to Owner) *kafkasync.Fault {
+// OwnershipConflictFault returns the error for a store whose target belongs to the claim's owner.
+// to identifies that store.
+func (c Claim) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
 	switch c.Owner.Installation {
 	case "":
@@ -92,18 +93,18 @@ func (c Claim) Fault(place string, to Owner) *kafkasync.Fault {
 	return fault
 }
 
-// createAsOwner creates the fill in the target, unless the target has another owner.
-func (f *fill) createAsOwner(ctx context.Context, answer *record.Answer) error {
+// createIndexIfTargetIsOurs creates the fill in the target, unless the target has another owner.
+func (f *fill) createIndexIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
 	// The error persists after the other owner's fill is gone. Otherwise a waiting store would
 	// seize the target when the target is flushed, and then block the first owner's repair.
 	if f.ownerConflict != nil && !answer.TakeOver {
 		return f.ownerConflict
 	}
-	foreign, err := f.store.foreignClaims(ctx, answer)
+	foreign, err := f.store.indexesOfOtherOwners(ctx, answer)
 	if err != nil {
 		return err
 	}
-	if f.ownerConflict = f.store.checkTakeOver(answer, foreign); f.ownerConflict != nil {
+	if f.ownerConflict = f.store.checkMayReplaceOtherOwner(answer, foreign); f.ownerConflict != nil {
 		return f.ownerConflict
 	}
 	if f.def.InPlace && len(foreign) > 0 && foreign[0].Fill > f.name {
@@ -115,14 +116,15 @@ func (f *fill) createAsOwner(ctx context.Context, answer *record.Answer) error {
 	return f.target.Marker.Create(ctx, f.name, f.store.ownerIdentity(answer))
 }
 
-// serveAsOwner moves the alias, unless another owner has taken the alias since the fill began.
-func (f *fill) serveAsOwner(ctx context.Context, answer *record.Answer) error {
-	foreign, err := f.store.foreignClaims(ctx, answer)
+// moveAliasIfTargetIsOurs moves the alias, unless another owner has taken the alias since the fill
+// began.
+func (f *fill) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
+	foreign, err := f.store.indexesOfOtherOwners(ctx, answer)
 	if err != nil {
 		return err
 	}
 	foreign = slices.DeleteFunc(foreign, func(c Claim) bool { return !c.Served })
-	if err := f.store.checkTakeOver(answer, foreign); err != nil {
+	if err := f.store.checkMayReplaceOtherOwner(answer, foreign); err != nil {
 		return err
 	}
 	if err := f.target.Switch.Serve(ctx, f.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {

@@ -39,7 +39,7 @@ func plannedFill(claims ...Claim) (*fill, *claimedTarget, *record.Answer) {
 	return &fill{store: s, name: "5", target: s.cfg.Target}, c, answer
 }
 
-func TestCreateAsOwner_WaitsOnlyForAnotherOwner(t *testing.T) {
+func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 	other, ephemeral := Owner{Installation: "theirs", Store: "search"}, Owner{Installation: "theirs", Ephemeral: true}
 	created := []string{"create 5"}
 	for name, c := range map[string]struct {
@@ -65,33 +65,33 @@ func TestCreateAsOwner_WaitsOnlyForAnotherOwner(t *testing.T) {
 		if c.answer != nil {
 			c.answer(answer)
 		}
-		err := f.createAsOwner(t.Context(), answer)
+		err := f.createIndexIfTargetIsOurs(t.Context(), answer)
 		if _, waits := errors.AsType[foreignError](err); waits != (c.want == nil) || !slices.Equal(target.did, c.want) {
 			t.Errorf("%s: got %v and %q, want %q", name, err, target.did, c.want)
 		}
 	}
 }
 
-func TestCreateAsOwner_DoesNotSeizeAFlushedTarget(t *testing.T) {
+func TestCreateIndex_StaysBlockedAfterOtherOwnersDataIsFlushed(t *testing.T) {
 	f, target, answer := plannedFill(Claim{"1", Owner{Installation: "theirs"}, true})
-	first := f.createAsOwner(t.Context(), answer)
+	first := f.createIndexIfTargetIsOurs(t.Context(), answer)
 	target.claims = nil
-	if err := f.createAsOwner(t.Context(), answer); first == nil || err == nil {
+	if err := f.createIndexIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
 		t.Errorf("got %v and %v, want the store to wait both times", first, err)
 	}
 }
 
-func TestCreateAsOwner_TakeoverNeedsLaterNameThanOtherOwnersReindex(t *testing.T) {
+func TestTakeover_NewIndexNameMustSortAfterPreviousOwnersIndex(t *testing.T) {
 	f, _, answer := plannedFill(Claim{"6", Owner{Installation: "theirs"}, true})
 	f.def.InPlace, answer.TakeOver = true, true
-	if err := f.createAsOwner(t.Context(), answer); !errors.Is(err, ErrLost) {
+	if err := f.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrLost) {
 		t.Errorf("got %v, want ErrLost", err)
 	}
 }
 
-func TestOwner_KeepsForeignIndexCreatedDuringReindex(t *testing.T) {
+func TestReindex_KeepsIndexThatAnotherOwnerCreatedMeanwhile(t *testing.T) {
 	f, target, answer := plannedFill(Claim{"4", Owner{Installation: "theirs"}, true})
-	if _, waits := errors.AsType[foreignError](f.serveAsOwner(t.Context(), answer)); !waits {
+	if _, waits := errors.AsType[foreignError](f.moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
 		t.Error("got the alias moved, want the store to wait")
 	}
 	err := errors.Join(f.store.removeOwnIndex(t.Context(), answer, "4"), f.store.removeOwnIndex(t.Context(), answer, "3"))

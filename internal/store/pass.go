@@ -19,9 +19,9 @@ const (
 	saveInterval = time.Minute
 )
 
-// pass is one reconciliation pass: it compares the documents in the target with the query. Unlike a
-// verification, a pass does not assume that a message follows when a row changes: it writes every
-// document that differs.
+// reconcilePass is one reconciliation pass: it compares the documents in the target with the query.
+// Unlike a verification, a pass does not assume that a message follows when a row changes: it
+// writes every document that differs.
 //
 //	kind        starts                              pace
 //	requested   after Fill.RequestPass              the store's reconcile_share
@@ -30,7 +30,7 @@ const (
 //	            for an hour after drift             the store's reconcile_share
 //	repair      after an unclean restart            the pipeline's backfill_rate
 //	hurried     for 'store wait' (Answer.Hurry)     unthrottled, up to the pipeline's cap
-type pass struct {
+type reconcilePass struct {
 	scan
 
 	stored      record.Pass // the record when this process started or resumed the pass
@@ -81,7 +81,7 @@ func (f *fill) awaitBackgroundPassTurn(ctx context.Context, answer *record.Answe
 	if pace == nil || !answer.Background || !answer.Record.BackgroundPassDue(answer.Now) {
 		return false
 	}
-	return answer.Record.Served.RepairedDriftRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.awaitStart(ctx)
+	return answer.Record.Served.RepairedDriftRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.awaitTurnToStartScan(ctx)
 }
 
 func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
@@ -95,7 +95,7 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 		if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Pass: &record.PassEvent{ID: passes.NextID(), Documents: count}}); err != nil {
 			return err
 		}
-		if passes = &f.leaderState().Passes; passes.Current == nil { // the leader runs an earlier release
+		if passes = &f.stateFromLeader().Passes; passes.Current == nil { // the leader runs an earlier release
 			return errReplaced
 		}
 		f.pass = nil
@@ -110,7 +110,7 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 		}
 		f.pass = newPass(f, passes, count)
 	}
-	f.pass.chargeTargetTime(time.Now().Add(-counting))
+	f.pass.addTargetRequestTime(time.Now().Add(-counting))
 	if err := f.pass.runUntilReplaced(ctx); err != nil {
 		return err
 	}
@@ -118,29 +118,29 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 	return nil
 }
 
-// LimitRepairs limits the reconciliation passes that follow an unclean restart to a total of rows
-// per second. 0 means no limit. It must be called before the stores run.
-func (b *Budgets) LimitRepairs(rows int) {
+// SetRepairRowsPerSecond limits the reconciliation passes that follow an unclean restart to a total
+// of rows per second. 0 means no limit. It must be called before the stores run.
+func (b *Budgets) SetRepairRowsPerSecond(rows int) {
 	if rows > 0 {
 		b.repairs = newRatePacer(rows)
 	}
 }
 
-func newPass(f *fill, passes *record.Passes, count int64) *pass {
+func newPass(f *fill, passes *record.Passes, count int64) *reconcilePass {
 	current, now := passes.Current, time.Now()
-	p := &pass{
+	p := &reconcilePass{
 		scan: scan{fill: f, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
 		suspects: map[string]comparison{}, held: map[string]bool{}, flushed: now, saved: now, unthrottled: newPacer(1),
 	}
-	p.pacer, p.guard.Peak = p.currentPacer, max(p.guard.Peak, count)
+	p.pacer, p.guard.Peak = p.currentThrottle, max(p.guard.Peak, count)
 	p.work.Store(int64(current.Work))
 	p.replica.mayWait = p.mayWaitForReplica
 	return p
 }
 
-func (p *pass) currentPacer() *pacer {
+func (p *reconcilePass) currentThrottle() *pacer {
 	s := p.fill.store
-	switch answer, known := s.answer.Load(), p.fill.leaderState(); {
+	switch answer, known := s.answer.Load(), p.fill.stateFromLeader(); {
 	case known.Passes.Repair:
 		return cmp.Or(s.cfg.Budgets.repairs, p.unthrottled)
 	case answer.Hurry >= p.stored.ID:
@@ -153,14 +153,14 @@ func (p *pass) currentPacer() *pacer {
 
 // isSuperseded reports whether the leader has aborted the pass, or has put another process in
 // charge.
-func (p *pass) isSuperseded() bool {
-	current := p.fill.leaderState().Passes.Current
+func (p *reconcilePass) isSuperseded() bool {
+	current := p.fill.stateFromLeader().Passes.Current
 	return !p.fill.store.answer.Load().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
 }
 
 // runUntilReplaced runs the pass, and cancels it as soon as it is replaced, even during a pause,
 // which can last minutes.
-func (p *pass) runUntilReplaced(ctx context.Context) error {
+func (p *reconcilePass) runUntilReplaced(ctx context.Context) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	running, cancel := context.WithCancelCause(ctx)
@@ -182,27 +182,27 @@ func (p *pass) runUntilReplaced(ctx context.Context) error {
 	return err
 }
 
-func (p *pass) run(ctx context.Context) error {
+func (p *reconcilePass) run(ctx context.Context) error {
 	// A retried background pass can pause for hours, and status must not show the last attempt's
 	// error meanwhile.
 	if p.stored.IsBackground() {
 		p.fill.store.setLastError("reconcile "+p.fill.name, nil)
 	}
-	if err := p.fill.documents.AwaitVisible(ctx, p.stored.Commits()); err != nil {
+	if err := p.fill.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
 		return err
 	}
 	// A consumer may have loaded a document before the change that requested this pass, and not
 	// written it yet. The table scan would see no difference, and the stale write would land after
 	// the pass. Regular and background passes are followed by another pass anyway.
-	if !p.stored.IsBackground() && p.stored.Why != p.fill.leaderState().Passes.Regular {
+	if !p.stored.IsBackground() && p.stored.Why != p.fill.stateFromLeader().Passes.Regular {
 		if err := p.fill.awaitMessagesHandled(ctx); err != nil {
 			return err
 		}
 	}
-	if err := p.walkTable(ctx, func(pairs map[string]comparison) error { return p.collectSuspects(ctx, pairs) }); err != nil {
+	if err := p.walkTable(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
 		return err
 	}
-	if err := p.flushSuspects(ctx); err != nil {
+	if err := p.recheckAndRepairMismatches(ctx); err != nil {
 		return err
 	}
 	// Save the progress only if the listing of the target that follows is long, or there are stale
@@ -212,10 +212,10 @@ func (p *pass) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := p.listUnseenDocuments(ctx, func(pairs map[string]comparison) error { return p.collectSuspects(ctx, pairs) }); err != nil {
+	if err := p.listUnseenDocuments(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
 		return err
 	}
-	if err := p.flushSuspects(ctx); err != nil {
+	if err := p.recheckAndRepairMismatches(ctx); err != nil {
 		return err
 	}
 	if r := &p.progress; r.Written+r.Deleted > 0 {
@@ -224,14 +224,14 @@ func (p *pass) run(ctx context.Context) error {
 	return p.saveProgress(ctx, true)
 }
 
-// collectSuspects collects the documents of a page that seem to differ from the query. The steps
+// collectMismatches collects the documents of a page that seem to differ from the query. The steps
 // that can fail come first, so that a retried page is not counted twice.
-func (p *pass) collectSuspects(ctx context.Context, pairs map[string]comparison) error {
+func (p *reconcilePass) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
 	if p.isSuperseded() {
 		return errReplaced
 	}
 	if len(p.suspects) >= maxSuspects || time.Since(p.flushed) >= flushInterval {
-		if err := p.flushSuspects(ctx); err != nil {
+		if err := p.recheckAndRepairMismatches(ctx); err != nil {
 			return err
 		}
 		if time.Since(p.saved) >= saveInterval { // after a flush, no suspect precedes the cursor
@@ -240,7 +240,7 @@ func (p *pass) collectSuspects(ctx context.Context, pairs map[string]comparison)
 			}
 		}
 	}
-	listed := rejectionReasons(p.fill.leaderState()) // retryRejected handles these
+	listed := rejectionReasons(p.fill.stateFromLeader()) // retryRejected handles these
 	for id, one := range pairs {
 		if one.want.exists && !p.walked {
 			p.progress.Checked++
@@ -255,7 +255,7 @@ func (p *pass) collectSuspects(ctx context.Context, pairs map[string]comparison)
 	return nil
 }
 
-func (p *pass) saveProgress(ctx context.Context, ended bool) error {
+func (p *reconcilePass) saveProgress(ctx context.Context, ended bool) error {
 	progress := p.progress
 	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.walked, time.Duration(p.work.Load())
 	event := &record.PassEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}

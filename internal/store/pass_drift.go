@@ -22,10 +22,10 @@ type drift struct {
 	fields    []string
 }
 
-// findDrift returns the mismatched documents that no Kafka message will repair (drift), and forgets
-// those that need no repair. If in doubt, a document does not count as drift: the pass repairs it
-// anyway, and a false alarm costs more than a missed one.
-func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
+// findUnexplainedMismatches returns the mismatched documents that no Kafka message will repair
+// (drift), and forgets those that need no repair. If in doubt, a document does not count as drift:
+// the pass repairs it anyway, and a false alarm costs more than a missed one.
+func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found drift, err error) {
 	// Most documents that seemed to differ only had a change in flight, which has been applied by
 	// now.
 	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
@@ -40,7 +40,7 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 		}
 	}
 	var versions map[string]int64
-	err = p.recheckSuspects(ctx, found.documents, func(ctx context.Context) (err error) {
+	err = p.recheckMismatches(ctx, found.documents, func(ctx context.Context) (err error) {
 		if versions != nil { // gives every process time to detect data loss in the target
 			wait.For(ctx, checkInterval+time.Second)
 		}
@@ -70,16 +70,16 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 
 // differencesExpected reports whether a stale document has a known cause now, so that it must not
 // be reported as unexplained (drift).
-func (p *pass) differencesExpected() bool {
-	known := p.fill.leaderState()
+func (p *reconcilePass) differencesExpected() bool {
+	known := p.fill.stateFromLeader()
 	passes := &known.Passes
 	return p.fill.store.answer.Load().Record.Next != nil || known.Lost() || known.Resending || known.MoreRefused ||
-		known.HasUntrackedChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
+		known.HasUntrackedSchemaChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
 }
 
 // readVersions returns the versions of documents. It also drops the documents that another program
 // has deleted, as far as the target can tell.
-func (p *pass) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
+func (p *reconcilePass) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
 	versions := map[string]int64{}
 	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
 		if versions[d.ID] = d.Version; d.Body == nil {
@@ -90,12 +90,12 @@ func (p *pass) readVersions(ctx context.Context, documents map[string]comparison
 	})
 }
 
-func (p *pass) readDocuments(ctx context.Context, ids []string, each func(Document)) error {
+func (p *reconcilePass) readDocuments(ctx context.Context, ids []string, each func(Document)) error {
 	getter, ok := p.fill.target.Reader.(Getter)
 	if !ok {
 		return nil
 	}
-	defer p.chargeTargetTime(time.Now())
+	defer p.addTargetRequestTime(time.Now())
 	for some := range slices.Chunk(ids, getBatchSize) {
 		docs, err := getter.Get(ctx, p.fill.name, some)
 		if err != nil {
@@ -109,7 +109,7 @@ func (p *pass) readDocuments(ctx context.Context, ids []string, each func(Docume
 }
 
 // differingFields returns the fields in which some documents differ from the query.
-func (p *pass) differingFields(ctx context.Context, ids []string) (fields []string, err error) {
+func (p *reconcilePass) differingFields(ctx context.Context, ids []string) (fields []string, err error) {
 	stored := map[string][]byte{}
 	if err := p.readDocuments(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
 		return nil, err
@@ -143,8 +143,8 @@ func exampleIDs(documents map[string]comparison) []string {
 
 // recordDrift checks that the unexplained stale documents (drift) were repaired, and prepares the
 // report to the leader.
-func (p *pass) recordDrift(ctx context.Context, found drift) error {
-	known := p.fill.leaderState()
+func (p *reconcilePass) recordDrift(ctx context.Context, found drift) error {
+	known := p.fill.stateFromLeader()
 	rejected := rejectionReasons(known)
 	maps.DeleteFunc(found.documents, func(id string, _ comparison) bool { return rejected[id] != "" })
 	if len(found.documents) == 0 || p.differencesExpected() {
@@ -166,15 +166,15 @@ func (p *pass) recordDrift(ctx context.Context, found drift) error {
 		total.Repaired = total.Found
 	}
 	examples := exampleIDs(found.documents)
-	total.Examples, total.Fields, p.drift = firstDistinct(total.Examples, examples), firstDistinct(total.Fields, found.fields), total
+	total.Examples, total.Fields, p.drift = distinctExamples(total.Examples, examples), distinctExamples(total.Fields, found.fields), total
 	p.fill.store.cfg.Logger.WarnContext(ctx, "a background pass has found stale documents that no change explains (drift)",
-		"documents", n, "unrepaired", unrepaired, "ids", firstDistinct(examples), "fields", firstDistinct(found.fields))
+		"documents", n, "unrepaired", unrepaired, "ids", distinctExamples(examples), "fields", distinctExamples(found.fields))
 	p.saved = time.Time{}
 	return nil
 }
 
-// firstDistinct returns up to maxExamples distinct strings, sorted and truncated for a record.
-func firstDistinct(lists ...[]string) []string {
+// distinctExamples returns up to maxExamples distinct strings, sorted and truncated for a record.
+func distinctExamples(lists ...[]string) []string {
 	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 	all = all[:min(len(all), maxExamples)]
 	for i := range all {

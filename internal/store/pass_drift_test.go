@@ -43,7 +43,7 @@ func (r *passFixture) deliverMessage(i int) {
 	}
 }
 
-func TestBackgroundPass_RepairsAndReportsDrift(t *testing.T) {
+func TestBackgroundReconcile_RepairsAndReportsStaleDocuments(t *testing.T) {
 	withBackgroundPasses(t, 1000, func(t *testing.T, r *passFixture) {
 		began := time.Now()
 		r.setRows(1, 3, "new")
@@ -60,7 +60,7 @@ func TestBackgroundPass_RepairsAndReportsDrift(t *testing.T) {
 	})
 }
 
-func TestBackgroundPass_RunsLessOftenUntilItFindsDrift(t *testing.T) {
+func TestBackgroundReconcile_RunsLessOftenUntilItFindsStaleDocuments(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		gapsFor := func(d time.Duration) (first, last time.Duration) {
 			for before, end := r.awaitNextPass(), time.Now().Add(d); time.Now().Before(end); {
@@ -84,7 +84,7 @@ func TestBackgroundPass_RunsLessOftenUntilItFindsDrift(t *testing.T) {
 	})
 }
 
-func TestBackgroundPass_StaysWithinItsBudget(t *testing.T) {
+func TestBackgroundReconcile_StaysWithinItsTimeBudget(t *testing.T) {
 	withBackgroundPasses(t, 20*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = 100 * time.Millisecond
 		var work time.Duration
@@ -128,7 +128,7 @@ func TestBackgroundPass_DoesNotCountExpectedDifferencesAsDrift(t *testing.T) {
 	}
 }
 
-func TestBackgroundPass_SkipsForeignAndNondeterministicDocuments(t *testing.T) {
+func TestBackgroundReconcile_SkipsExternalAndNondeterministicDocuments(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.setRows(5, 6, "random")
 		for _, id := range []string{key(0), "added"} {
@@ -154,7 +154,7 @@ func TestBackgroundPass_RepairsManualTableEditsWithoutReportingDrift(t *testing.
 	})
 }
 
-func TestBackgroundPass_OnlyReportsDriftThatSurvivesItsRepair(t *testing.T) {
+func TestBackgroundReconcile_ReportsUnrepairableDriftWithoutSpeedingUp(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.docs[key(0)] = Document{ID: key(0), Version: 1 << 50, Body: body("from the future")}
 		r.awaitNextPass()
@@ -164,7 +164,7 @@ func TestBackgroundPass_OnlyReportsDriftThatSurvivesItsRepair(t *testing.T) {
 	})
 }
 
-func TestBackgroundPass_IsAbortedByRequestedPass(t *testing.T) {
+func TestBackgroundReconcile_IsAbortedWhenReconciliationIsRequested(t *testing.T) {
 	withBackgroundPasses(t, 10*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = 2 * time.Second // a pause of minutes follows each page
 		wait.For(t.Context(), 2*time.Minute)

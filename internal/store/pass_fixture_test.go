@@ -47,7 +47,7 @@ func newPassFixture(t *testing.T, n int) *passFixture {
 	for i := range n {
 		r.rows[key(i)], r.docs[key(i)] = "old", Document{ID: key(i), Version: 2, Body: body("old")}
 	}
-	r.record.EnsureFill(record.Definition{Pipeline: "shop", Table: "public.t"}, time.Now())
+	r.record.StartReindexIfNeeded(record.Definition{Pipeline: "shop", Table: "public.t"}, time.Now())
 	r.record.Apply(&record.Event{Fill: r.record.Next.Name, Served: true}, time.Now())
 	r.restart()
 	return r

@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// flushSuspects reloads the documents that seemed to differ, and writes those that still differ.
-func (p *pass) flushSuspects(ctx context.Context) (err error) {
+// recheckAndRepairMismatches reloads the documents that seemed to differ, and writes those that
+// still differ.
+func (p *reconcilePass) recheckAndRepairMismatches(ctx context.Context) (err error) {
 	var found drift
 	if p.stored.IsBackground() && len(p.suspects) > 0 {
-		if found, err = p.findDrift(ctx); err != nil {
+		if found, err = p.findUnexplainedMismatches(ctx); err != nil {
 			return err
 		}
 	}
 	deleted := p.progress.Deleted
 	if len(p.suspects) > 0 {
-		if err := p.repairSuspects(ctx); err != nil {
+		if err := p.repairMismatches(ctx); err != nil {
 			return err
 		}
 	}
@@ -32,7 +33,7 @@ func (p *pass) flushSuspects(ctx context.Context) (err error) {
 	return nil
 }
 
-func (p *pass) repairSuspects(ctx context.Context) error {
+func (p *reconcilePass) repairMismatches(ctx context.Context) error {
 	version, err := p.fill.reserveVersion(ctx)
 	if err != nil {
 		return err
@@ -50,7 +51,7 @@ func (p *pass) repairSuspects(ctx context.Context) error {
 		return err
 	}
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), maxKeys) {
-		if err := p.querySuspects(ctx, func() (int, error) { return len(ids), p.repair(ctx, documentsAtVersion(ids, version)) }); err != nil {
+		if err := p.queryMismatchedRows(ctx, func() (int, error) { return len(ids), p.repair(ctx, documentsAtVersion(ids, version)) }); err != nil {
 			return err
 		}
 		for _, id := range ids {
@@ -63,8 +64,8 @@ func (p *pass) repairSuspects(ctx context.Context) error {
 // recountTarget updates the size of the target. Otherwise the mass-delete guard would treat
 // documents that messages deleted during the pass, as after a truncate, as pending deletes of the
 // pass.
-func (p *pass) recountTarget(ctx context.Context) error {
-	defer p.chargeTargetTime(time.Now())
+func (p *reconcilePass) recountTarget(ctx context.Context) error {
+	defer p.addTargetRequestTime(time.Now())
 	if err := p.fill.refreshTarget(ctx); err != nil {
 		return err
 	}
@@ -78,7 +79,7 @@ func (p *pass) recountTarget(ctx context.Context) error {
 // repair writes the documents that differ from the target. A document that has also changed since
 // the table scan is loaded a third time, to distinguish a changed row from a nondeterministic
 // query.
-func (p *pass) repair(ctx context.Context, docs []Document) error {
+func (p *reconcilePass) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
 	err := p.fill.load(ctx, docs, func(loaded []Document, rejected map[string]error) error {
@@ -88,7 +89,7 @@ func (p *pass) repair(ctx context.Context, docs []Document) error {
 		}
 		var differing []Document
 		for _, d := range loaded {
-			switch want := loadedStateOf(&d, rejected); {
+			switch want := stateOfLoadedDocument(&d, rejected); {
 			case want == stored[d.ID]: // a message has updated it meanwhile
 			case want == p.suspects[d.ID].want || !want.exists || !stored[d.ID].exists || rejected[d.ID] != nil:
 				differing = append(differing, d)
@@ -110,7 +111,7 @@ func (p *pass) repair(ctx context.Context, docs []Document) error {
 
 // repairChanged rewrites existing documents. It skips unstable documents, which differ on every
 // load, unless Pass.Rewrite is set.
-func (p *pass) repairChanged(ctx context.Context, changed []Document) error {
+func (p *reconcilePass) repairChanged(ctx context.Context, changed []Document) error {
 	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]documentState, len(changed))
 	for i := range changed {
 		d := &changed[i]
@@ -118,7 +119,7 @@ func (p *pass) repairChanged(ctx context.Context, changed []Document) error {
 	}
 	return p.fill.load(ctx, changed, func(loaded []Document, rejected map[string]error) error {
 		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool {
-			if want := loadedStateOf(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
+			if want := stateOfLoadedDocument(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
 				return false
 			}
 			if p.progress.Unstable++; p.progress.UnstableField == "" {
@@ -132,7 +133,7 @@ func (p *pass) repairChanged(ctx context.Context, changed []Document) error {
 
 // writeWithDeleteGuard stores documents that differ. It withholds the deletes if the delete guard
 // forbids them.
-func (p *pass) writeWithDeleteGuard(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
+func (p *reconcilePass) writeWithDeleteGuard(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
 	isDelete := func(d Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 	var deletes, inserts int64
 	for _, d := range docs {
@@ -164,7 +165,7 @@ func (p *pass) writeWithDeleteGuard(ctx context.Context, docs []Document, reject
 
 // mayDelete asks the mass-delete guard whether the deletes are allowed. After the table scan, the
 // final number of documents is known, so an emptied table causes no deletes at all.
-func (p *pass) mayDelete(deletes, inserts int64) bool {
+func (p *reconcilePass) mayDelete(deletes, inserts int64) bool {
 	if p.fill.store.isEphemeral() {
 		return true
 	}

@@ -147,7 +147,7 @@ func TestReconcile_RequestDuringPassStartsAnotherPass(t *testing.T) {
 	})
 }
 
-func TestReconcile_DoesNotOverwriteLaterOrInvisibleChange(t *testing.T) {
+func TestReconcile_DoesNotOverwriteNewerOrNotYetVisibleCommit(t *testing.T) {
 	withPassFixture(t, 2, func(t *testing.T, r *passFixture) {
 		r.setRows(0, 2, "untraced")
 		r.record.Served.Passes.Regular = "now()"
@@ -202,7 +202,7 @@ func TestReconcile_ResumesAtCursor(t *testing.T) {
 	})
 }
 
-func TestDeleteGuard_StopsPassesFromEmptyingTarget(t *testing.T) {
+func TestDeleteGuard_StopsReconciliationFromEmptyingTarget(t *testing.T) {
 	for name, row := range map[string]string{"the query": "hidden", "the table": ""} {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
@@ -232,7 +232,7 @@ func TestDeleteGuard_StopsPassesFromEmptyingTarget(t *testing.T) {
 	}
 }
 
-func TestDeleteGuard_IgnoresDeletesByMessages(t *testing.T) {
+func TestDeleteGuard_DoesNotCountDeletesFromKafkaMessages(t *testing.T) {
 	withPassFixture(t, 400, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestPass("a joined table was truncated", source.Commit{})
 		r.setRows(10, 400, "")
@@ -252,7 +252,7 @@ func TestDeleteGuard_IgnoresDeletesByMessages(t *testing.T) {
 	})
 }
 
-func TestDeleteGuard_AllowsHighTurnover(t *testing.T) {
+func TestDeleteGuard_AllowsManyDeletesIfInsertsReplaceThem(t *testing.T) {
 	withPassFixture(t, 200, func(t *testing.T, r *passFixture) {
 		r.record.Served.Passes.Regular = "now()"
 		for i := 0; i < 600; i += 60 {

@@ -105,7 +105,7 @@ func (f *fill) refreshDependencies(ctx context.Context, answer *record.Answer, k
 		s.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", f.name, "err", err)
 		return nil // the stored dependencies stay; checkQuery warns about the error
 	}
-	if !record.SameTrace(known.Trace, trace) {
+	if !record.SameQueryDependencies(known.Trace, trace) {
 		if err := s.sendEvent(ctx, record.Event{Fill: f.name, Trace: trace}); err != nil {
 			f.analyzedAt = time.Time{}
 			return err

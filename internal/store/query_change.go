@@ -22,7 +22,7 @@ type queryTrial struct {
 // fillToOverwrite returns the fill whose documents the configured query would overwrite without an
 // operator's consent, or nil.
 func (s *Store) fillToOverwrite(known *record.Record) *record.Fill {
-	own, newest := &s.cfg.Definition, known.Newest()
+	own, newest := &s.cfg.Definition, known.NewestFill()
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
 		return nil
 	}

@@ -60,7 +60,7 @@ func TestGuardQueryChange_BlocksQueryThatWouldEmptyTarget(t *testing.T) {
 				if got := r.nextReport(); !got.Ready || s.guardQueryChange(t.Context()) != nil {
 					t.Errorf("got %+v after the order, want a process that is ready", got)
 				}
-				if r.record.EnsureFill(s.cfg.Definition, time.Now()); r.record.Adopted != "" || !r.record.Next.Adopt {
+				if r.record.StartReindexIfNeeded(s.cfg.Definition, time.Now()); r.record.Adopted != "" || !r.record.Next.Adopt {
 					t.Errorf("got %+v, want that the order counts for one fill", r.record)
 				}
 			})
@@ -90,7 +90,7 @@ func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 		}
 		step("")
 		s.cfg.Definition.Query, s.cfg.Definition.Hash = "new", "new"
-		r.record.EnsureFill(s.cfg.Definition, time.Now())
+		r.record.StartReindexIfNeeded(s.cfg.Definition, time.Now())
 		step("")
 		migrated = true
 		step(want)

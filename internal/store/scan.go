@@ -21,51 +21,51 @@ type scan struct {
 	work   atomic.Int64  // see record.PassProgress.Work
 	cursor string
 	walked bool
-	seen   idSums  // of the documents that both the query and the target have
-	listed *idSums // of the documents in the target, once they are listed
+	seen   idChecksums  // of the documents that both the query and the target have
+	listed *idChecksums // of the documents in the target, once they are listed
 
 	replica replicaScan
 }
 
-// pacedQuery runs a database query, throttled to the scan's rate.
-func (s *scan) pacedQuery(ctx context.Context, step func() (rows int, err error)) error {
+// runThrottledQuery runs a database query, throttled to the scan's rate.
+func (s *scan) runThrottledQuery(ctx context.Context, step func() (rows int, err error)) error {
 	took, err := s.pacer().runPaced(ctx, step)
 	s.work.Add(int64(took))
 	return err
 }
 
-// querySuspects runs a throttled query for the few documents that seem to differ. A background pass
-// runs the step at once and pauses afterwards; otherwise its pauses would delay the repair by
-// minutes.
-func (s *scan) querySuspects(ctx context.Context, step func() (rows int, err error)) error {
+// queryMismatchedRows runs a throttled query for the few documents that seem to differ. A
+// background pass runs the step at once and pauses afterwards; otherwise its pauses would delay the
+// repair by minutes.
+func (s *scan) queryMismatchedRows(ctx context.Context, step func() (rows int, err error)) error {
 	if !s.pacer().background {
-		return s.pacedQuery(ctx, step)
+		return s.runThrottledQuery(ctx, step)
 	}
 	took, err := s.pacer().runWithoutPause(step)
 	s.work.Add(int64(took))
 	return err
 }
 
-// chargeTargetTime accounts for the duration of a request to the target.
-func (s *scan) chargeTargetTime(began time.Time) {
+// addTargetRequestTime accounts for the duration of a request to the target.
+func (s *scan) addTargetRequestTime(began time.Time) {
 	took := min(time.Since(began), maxFailedStep)
 	if s.work.Add(int64(took)); s.pacer().background {
 		s.pacer().budget.charge(s.pacer(), took)
 	}
 }
 
-// idSums is a bucketed checksum of a set of IDs. It identifies, in constant memory, the target's
-// IDs that the table scan may not have seen, so all other documents are loaded only once. An ID
-// that is added twice or not at all costs only a second load of its bucket.
-type idSums [1 << 16]uint64
+// idChecksums is a bucketed checksum of a set of IDs. It identifies, in constant memory, the
+// target's IDs that the table scan may not have seen, so all other documents are loaded only once.
+// An ID that is added twice or not at all costs only a second load of its bucket.
+type idChecksums [1 << 16]uint64
 
-func bucketOf(id string) (bucket uint16, hash uint64) {
+func checksumBucketOf(id string) (bucket uint16, hash uint64) {
 	hash = xxhash.Sum64String(id)
 	return uint16(hash >> 48), hash
 }
 
-func (s *idSums) add(id string) {
-	bucket, hash := bucketOf(id)
+func (s *idChecksums) add(id string) {
+	bucket, hash := checksumBucketOf(id)
 	s[bucket] += hash
 }
 
@@ -88,7 +88,7 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 	}
 	began := time.Now()
 	err := s.fill.refreshTarget(ctx) // Reader.Hashes may see only refreshed writes
-	if s.chargeTargetTime(began); err != nil {
+	if s.addTargetRequestTime(began); err != nil {
 		return err
 	}
 	var helpers sync.WaitGroup
@@ -98,8 +98,8 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 	pages, cursor := make(chan tablePage, pagesAhead), s.cursor
 	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
 	// Only a fast scan lists the target concurrently. Each row that is inserted between the listing
-	// and the table scan costs a second load of its idSums bucket, so a slow scan lists the target
-	// at its end.
+	// and the table scan costs a second load of its idChecksums bucket, so a slow scan lists the
+	// target at its end.
 	if s.pacer().atFullSpeed() && s.listed == nil {
 		// After an error, listUnseenDocuments lists again.
 		helpers.Go(func() { s.listed, _ = s.checksumTargetIDs(ctx) })
@@ -116,7 +116,7 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 		}
 		began := time.Now()
 		err := s.fill.readTargetHashes(ctx, page.pairs)
-		if s.chargeTargetTime(began); err != nil {
+		if s.addTargetRequestTime(began); err != nil {
 			return err
 		}
 		if err := each(page.pairs); err != nil {
@@ -165,7 +165,7 @@ func (page *tablePage) load(ctx context.Context, from *fill, cursor string) (row
 func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
 	return s.fill.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
-		s.chargeTargetTime(began)
+		s.addTargetRequestTime(began)
 		err := each(ids)
 		if err == nil && s.pacer().background {
 			err = s.pacer().awaitTurn(ctx)
@@ -176,8 +176,8 @@ func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error)
 }
 
 // checksumTargetIDs returns the checksum of the IDs in the target, or nil and an error.
-func (s *scan) checksumTargetIDs(ctx context.Context) (*idSums, error) {
-	var sums idSums
+func (s *scan) checksumTargetIDs(ctx context.Context) (*idChecksums, error) {
+	var sums idChecksums
 	err := s.listTargetIDs(ctx, func(ids []string) error {
 		for _, id := range ids {
 			sums.add(id)
@@ -201,7 +201,7 @@ func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]com
 	}
 	return s.listTargetIDs(ctx, func(ids []string) error {
 		ids = slices.DeleteFunc(ids, func(id string) bool {
-			bucket, _ := bucketOf(id)
+			bucket, _ := checksumBucketOf(id)
 			return s.listed[bucket] == s.seen[bucket]
 		})
 		if len(ids) == 0 {
@@ -217,7 +217,7 @@ func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]com
 		}
 		began := time.Now()
 		stored, err := s.fill.readTargetStates(ctx, ids)
-		if s.chargeTargetTime(began); err != nil {
+		if s.addTargetRequestTime(began); err != nil {
 			return err
 		}
 		for id, got := range stored {
@@ -249,10 +249,10 @@ func (f *fill) listIDsBelowVersion(ctx context.Context, below int64, each func(i
 // except for a row that is changed and changed back in between.
 const rechecks = 2
 
-// recheckSuspects keeps only the mismatched documents that are really wrong: those whose row and
+// recheckMismatches keeps only the mismatched documents that are really wrong: those whose row and
 // document stay unchanged while the consumer catches up. A changed row has a message, which
 // rewrites the whole document.
-func (s *scan) recheckSuspects(ctx context.Context, suspects map[string]comparison, catchUp func(context.Context) error) error {
+func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]comparison, catchUp func(context.Context) error) error {
 	for i := 0; i < rechecks && len(suspects) > 0; i++ {
 		if err := catchUp(ctx); err != nil {
 			return err
@@ -270,8 +270,8 @@ func (s *scan) recheckSuspects(ctx context.Context, suspects map[string]comparis
 func (s *scan) compareAgain(ctx context.Context, suspects map[string]comparison) (map[string]comparison, error) {
 	now := make(map[string]comparison, len(suspects))
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(suspects)), maxKeys) {
-		err := s.querySuspects(ctx, func() (int, error) {
-			pairs, err := s.fill.loadBothHashes(ctx, ids)
+		err := s.queryMismatchedRows(ctx, func() (int, error) {
+			pairs, err := s.fill.loadQueryAndTargetHashes(ctx, ids)
 			maps.Copy(now, pairs)
 			return len(ids), err
 		})

@@ -13,9 +13,9 @@ import (
 
 // Budgets throttle the reconciliation passes of all stores that read from one pipeline's database.
 type Budgets struct {
-	background *budget // nil if background passes are off
-	waits      *pacer  // for the passes that 'store wait' needs
-	repairs    *pacer  // nil if their rate is not limited
+	background *timeBudget // nil if background passes are off
+	waits      *pacer      // for the passes that 'store wait' needs
+	repairs    *pacer      // nil if their rate is not limited
 }
 
 // NewBudgets returns the budgets of a pipeline. backgroundShare is the fraction of time for
@@ -43,10 +43,10 @@ const (
 	maxStep, maxFailedStep = 10 * time.Second, time.Second
 )
 
-// budget limits scans to a fraction of the elapsed time. A scan's pacer runs a query first, and
+// timeBudget limits scans to a fraction of the elapsed time. A scan's pacer runs a query first, and
 // then owes the query's duration as a debt. As time passes, the budget pays off all debts at equal
 // rates, so a small store never waits behind a large store.
-type budget struct {
+type timeBudget struct {
 	share float64 // above 0 and up to 1
 
 	mu        sync.Mutex
@@ -55,13 +55,13 @@ type budget struct {
 	nextStart time.Time
 }
 
-func newBudget(share float64) *budget {
-	return &budget{share: share, debts: map[*pacer]time.Duration{}}
+func newBudget(share float64) *timeBudget {
+	return &timeBudget{share: share, debts: map[*pacer]time.Duration{}}
 }
 
 // charge adds a query's duration to the time that a scan owes, and then reduces all debts by the
 // budget that has accrued since the last call.
-func (b *budget) charge(p *pacer, cost time.Duration) {
+func (b *timeBudget) charge(p *pacer, cost time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.debts[p] += cost
@@ -88,7 +88,7 @@ func (b *budget) charge(p *pacer, cost time.Duration) {
 
 // requiredPause returns how long a scan must pause until it has overdrawn its time budget by no
 // more than allowed.
-func (b *budget) requiredPause(p *pacer, allowed time.Duration) time.Duration {
+func (b *timeBudget) requiredPause(p *pacer, allowed time.Duration) time.Duration {
 	b.charge(p, 0)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -99,8 +99,8 @@ func (b *budget) requiredPause(p *pacer, allowed time.Duration) time.Duration {
 	return time.Duration(float64(total) / b.share)
 }
 
-// awaitStart returns once it is the caller's turn to start a pass.
-func (b *budget) awaitStart(ctx context.Context) bool {
+// awaitTurnToStartScan returns once it is the caller's turn to start a pass.
+func (b *timeBudget) awaitTurnToStartScan(ctx context.Context) bool {
 	b.mu.Lock()
 	pause := max(0, time.Until(b.nextStart))
 	b.nextStart = time.Now().Add(pause + startInterval)
@@ -110,7 +110,7 @@ func (b *budget) awaitStart(ctx context.Context) bool {
 
 // pacer throttles a table scan by pausing between its queries.
 type pacer struct {
-	budget *budget
+	budget *timeBudget
 	rate   int           // rows per second; 0: unlimited
 	burst  time.Duration // the debt up to which steps run without a pause
 	// background is set if the target's time is charged too, and not only the database's time.

@@ -11,7 +11,7 @@ import (
 )
 
 // keepBusy runs steps of each duration, one pacer for each, and returns the work of each pacer.
-func keepBusy(t *testing.T, b *budget, total time.Duration, steps ...time.Duration) []time.Duration {
+func keepBusy(t *testing.T, b *timeBudget, total time.Duration, steps ...time.Duration) []time.Duration {
 	ctx, cancel := context.WithTimeout(t.Context(), total)
 	defer cancel()
 	work := make([]time.Duration, len(steps))
@@ -29,7 +29,7 @@ func keepBusy(t *testing.T, b *budget, total time.Duration, steps ...time.Durati
 	return work
 }
 
-func TestBudget_IsSharedEquallyWhateverTheStepSize(t *testing.T) {
+func TestTimeBudget_IsSharedEquallyByScansWithLongAndShortQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const total = 10 * time.Hour
 		steps := []time.Duration{500 * time.Millisecond}
@@ -44,7 +44,7 @@ func TestBudget_IsSharedEquallyWhateverTheStepSize(t *testing.T) {
 	})
 }
 
-func TestBudget_FullShareHasNoPauses(t *testing.T) {
+func TestTimeBudget_ScanNeverPausesAtShareOf100Percent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		if got := keepBusy(t, newBudget(1), time.Minute, time.Second)[0]; got != time.Minute {
 			t.Errorf("got %s of work in a minute, want no pause", got)
@@ -52,7 +52,7 @@ func TestBudget_FullShareHasNoPauses(t *testing.T) {
 	})
 }
 
-func TestBudget_DoesNotChargeForOutage(t *testing.T) {
+func TestTimeBudget_DoesNotCountOutageAsScanTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(0.01)
 		_, err := p.runPaced(t.Context(), func() (int, error) { wait.For(t.Context(), time.Hour); return 0, context.DeadlineExceeded })
@@ -62,7 +62,7 @@ func TestBudget_DoesNotChargeForOutage(t *testing.T) {
 	})
 }
 
-func TestBudgets_ThrottleReconciliationForStoreWait(t *testing.T) {
+func TestTimeBudget_ThrottlesUrgentReconciliationAfterInitialBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := NewBudgets(0).waits, time.Now()
 		for n := 1; n <= 600; n++ {

@@ -21,7 +21,7 @@ type documentState struct {
 // such a document always differs.
 const rejectedHash = 2
 
-func loadedStateOf(d *Document, rejected map[string]error) documentState {
+func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState {
 	switch {
 	case rejected[d.ID] != nil:
 		return documentState{exists: true, hash: rejectedHash}
@@ -36,7 +36,7 @@ func (f *fill) loadQueryHashes(ctx context.Context, ids []string) (map[string]co
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		for i := range loaded {
-			pairs[loaded[i].ID] = comparison{want: loadedStateOf(&loaded[i], rejected)}
+			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected)}
 		}
 		return nil
 	})
@@ -97,14 +97,14 @@ func (f *fill) findByHash(ctx context.Context, want map[string]uint64) (map[stri
 	return equal, err
 }
 
-// loadBothHashes returns each document's hash according to the query and in the target, and sees
-// every acknowledged write.
-func (f *fill) loadBothHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
+// loadQueryAndTargetHashes returns each document's hash according to the query and in the target,
+// and sees every acknowledged write.
+func (f *fill) loadQueryAndTargetHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		stored, err := f.readTargetStates(ctx, idsOf(loaded))
 		for i := range loaded {
-			pairs[loaded[i].ID] = comparison{want: loadedStateOf(&loaded[i], rejected), got: stored[loaded[i].ID]}
+			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected), got: stored[loaded[i].ID]}
 		}
 		return err
 	})

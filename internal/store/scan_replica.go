@@ -51,7 +51,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *fill)
 		}
 		err := s.awaitReplicaCatchUp(ctx, replicated, waits)
 		if err == nil {
-			err = s.pacedQuery(ctx, func() (int, error) { return step(r.reader) })
+			err = s.runThrottledQuery(ctx, func() (int, error) { return step(r.reader) })
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -69,7 +69,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *fill)
 			return context.Cause(ctx)
 		}
 	}
-	return s.pacedQuery(ctx, func() (int, error) { return step(s.fill) })
+	return s.runThrottledQuery(ctx, func() (int, error) { return step(s.fill) })
 }
 
 // awaitReplicaCatchUp waits until the replica has replayed the primary's current position, unless
@@ -107,14 +107,14 @@ func (f *fill) replicaWarnings() []kafkasync.Fault {
 
 // mayWaitForReplica reports whether the pass may wait for an unusable replica: it is a background
 // pass that neither the store nor a 'store wait' depends on.
-func (p *pass) mayWaitForReplica() bool {
-	return p.stored.IsBackground() && p.fill.leaderState().Passes.Regular == "" && p.fill.store.answer.Load().Hurry < p.stored.ID
+func (p *reconcilePass) mayWaitForReplica() bool {
+	return p.stored.IsBackground() && p.fill.stateFromLeader().Passes.Regular == "" && p.fill.store.answer.Load().Hurry < p.stored.ID
 }
 
 // recountOnPrimary counts the documents on the primary before the delete guard withholds a delete.
 // The guard assumes that each document that the table scan has not seen will be deleted, but the
 // replica may only have lacked the latest inserts.
-func (p *pass) recountOnPrimary(ctx context.Context) error {
+func (p *reconcilePass) recountOnPrimary(ctx context.Context) error {
 	if !p.walked || !p.replica.used {
 		return nil
 	}
@@ -129,7 +129,7 @@ func (p *pass) recountOnPrimary(ctx context.Context) error {
 	}
 	for page, first := (tablePage{}), true; first || page.next != ""; first = false {
 		cursor := page.next
-		if err := p.pacedQuery(ctx, func() (int, error) { return page.load(ctx, p.fill, cursor) }); err != nil {
+		if err := p.runThrottledQuery(ctx, func() (int, error) { return page.load(ctx, p.fill, cursor) }); err != nil {
 			return err
 		}
 		for _, one := range page.pairs {

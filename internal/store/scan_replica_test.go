@@ -143,7 +143,7 @@ func TestReplica_OutageDelaysOnlyBackgroundScans(t *testing.T) {
 	})
 }
 
-func TestReplica_LongScanRequiresNewerPositions(t *testing.T) {
+func TestReplica_LongScanRepeatedlyWaitsForReplicaToCatchUp(t *testing.T) {
 	withReplica(t, 3000, func(t *testing.T, r *replicaFixture) {
 		r.replica.loading = 5 * time.Second
 		if r.runRequestedPass(); r.replays < 2 {
@@ -174,7 +174,7 @@ func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
 }
 
 // The count decides whether a new query may delete documents.
-func TestReplica_NewQueryIsCountedOnPrimary(t *testing.T) {
+func TestReplica_RowsOfChangedQueryAreCountedOnPrimary(t *testing.T) {
 	withReplica(t, 30, func(t *testing.T, r *replicaFixture) {
 		r.fill.store.cfg.Documents = func(source.Query) source.Documents { return r }
 		n, err := r.fill.store.countDocuments(t.Context(), r.fill.def, 100)

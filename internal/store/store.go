@@ -134,7 +134,7 @@ func (s *Store) Run(ctx context.Context) error {
 			// both queries, so stop writing.
 			s.answer.Store(&record.Answer{})
 		}
-		s.syncFills(ctx, &tasks) // also after an error: sendEvent may have updated the answer
+		s.startAndStopFills(ctx, &tasks) // also after an error: sendEvent may have updated the answer
 		if s.wakeTasks.Broadcast(); err == nil {
 			reported = s.awaitNextReport(ctx, answer)
 		}
@@ -151,7 +151,7 @@ func (s *Store) repeatTask(ctx context.Context, task string, every time.Duration
 	for attempts := (wait.Attempts{}); ; {
 		began, step := time.Now(), s.wakeTasks.Next()
 		err := run(ctx)
-		pause := wait.Aligned(every)
+		pause := wait.ClockAlignedPause(every)
 		if ctx.Err() != nil {
 			return
 		}
@@ -268,9 +268,10 @@ func (s *Store) addStatus(r *record.Report) {
 // maxErrorBytes limits the length of a reported error.
 const maxErrorBytes = 2000
 
-// syncFills starts the index generations (fills) in the leader's latest answer that match this
-// process's target and pipeline, and stops the fills that were replaced or whose query changed.
-func (s *Store) syncFills(ctx context.Context, tasks *sync.WaitGroup) {
+// startAndStopFills starts the index generations (fills) in the leader's latest answer that match
+// this process's target and pipeline, and stops the fills that were replaced or whose query
+// changed.
+func (s *Store) startAndStopFills(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := &s.answer.Load().Record

@@ -76,19 +76,19 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 // run finds the missing and different documents by scanning the table, and the extra documents by
 // listing the target.
 func (v *verifier) run(ctx context.Context) (err error) {
-	if err := v.scan.walkTable(ctx, func(pairs map[string]comparison) error { return v.collectSuspects(ctx, pairs, true) }); err != nil {
+	if err := v.scan.walkTable(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, true) }); err != nil {
 		return err
 	}
-	if err := v.confirmSuspects(ctx); err != nil {
+	if err := v.confirmMismatches(ctx); err != nil {
 		return err
 	}
 	if v.had, err = v.target.Reader.Count(ctx, v.name); err != nil {
 		return err
 	}
-	if err := v.scan.listUnseenDocuments(ctx, func(pairs map[string]comparison) error { return v.collectSuspects(ctx, pairs, false) }); err != nil {
+	if err := v.scan.listUnseenDocuments(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, false) }); err != nil {
 		return err
 	}
-	return v.confirmSuspects(ctx)
+	return v.confirmMismatches(ctx)
 }
 
 // isSuperseded reports whether a newer verification is requested, or another process is in charge.
@@ -101,14 +101,14 @@ func (v *verifier) isSuperseded() bool {
 // unusable read replica.
 func (v *verifier) mayWaitForReplica() bool { return v.result.Automatic && !v.isSuperseded() }
 
-// collectSuspects collects the documents of a page that seem to differ. The page's IDs come from
+// collectMismatches collects the documents of a page that seem to differ. The page's IDs come from
 // the table or the target.
-func (v *verifier) collectSuspects(ctx context.Context, pairs map[string]comparison, fromTable bool) error {
+func (v *verifier) collectMismatches(ctx context.Context, pairs map[string]comparison, fromTable bool) error {
 	if v.isSuperseded() {
 		return errReplaced
 	}
 	if len(v.suspects) >= maxSuspects {
-		if err := v.confirmSuspects(ctx); err != nil {
+		if err := v.confirmMismatches(ctx); err != nil {
 			return err
 		}
 	}
@@ -124,10 +124,10 @@ func (v *verifier) collectSuspects(ctx context.Context, pairs map[string]compari
 	return nil
 }
 
-// confirmSuspects rechecks the documents that seemed to differ, counts those that are wrong, and
+// confirmMismatches rechecks the documents that seemed to differ, counts those that are wrong, and
 // repairs them if requested.
-func (v *verifier) confirmSuspects(ctx context.Context) error {
-	if err := v.scan.recheckSuspects(ctx, v.suspects, v.awaitAllChangesApplied); err != nil {
+func (v *verifier) confirmMismatches(ctx context.Context) error {
+	if err := v.scan.recheckMismatches(ctx, v.suspects, v.awaitAllChangesApplied); err != nil {
 		return err
 	}
 	ids, r := slices.Sorted(maps.Keys(v.suspects)), &v.result
@@ -149,7 +149,7 @@ func (v *verifier) confirmSuspects(ctx context.Context) error {
 	}
 	// The table scan's count gives the number of extra documents, unless the query has lost rows
 	// since.
-	extra, guard := max(r.Extra, v.had-r.Checked), v.leaderState().Passes.GuardAt(time.Now(), v.had)
+	extra, guard := max(r.Extra, v.had-r.Checked), v.stateFromLeader().Passes.DeleteGuardBaselineAt(time.Now(), v.had)
 	if v.withheld = r.Automatic && r.Extra > 0 && !guard.Allows(extra, v.had-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
 	}
@@ -165,7 +165,7 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 	if err := v.reloadAndWrite(ctx, ids); err != nil {
 		return err
 	}
-	now, err := v.loadBothHashes(ctx, ids)
+	now, err := v.loadQueryAndTargetHashes(ctx, ids)
 	for _, p := range now {
 		if p.want == p.got {
 			v.result.Repaired++

@@ -61,14 +61,14 @@ func (f *fill) planBatch(batch []kafkasync.Message) batchWork {
 		}
 		version := consumer.Version(m)
 		if m.Op == kafkasync.Truncated {
-			if w.truncate = max(w.truncate, version); f.leaderState().ReadsInheritingTables() {
+			if w.truncate = max(w.truncate, version); f.stateFromLeader().ReadsInheritingTables() {
 				w.pass = m.Table + " was truncated, and its inheriting tables may still have rows"
 			}
 			continue
 		}
 		// A backfill for all consumers omits inheriting tables. If the target cannot be read back,
 		// the purge (sweep) after that backfill would delete their documents.
-		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.leaderState().ReadsInheritingTables() {
+		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.stateFromLeader().ReadsInheritingTables() {
 			w.pass = m.Table + " was backfilled without its inheriting tables"
 		} else {
 			w.sweep = max(w.sweep, m.Sweep)
@@ -90,13 +90,13 @@ func (f *fill) planBatch(batch []kafkasync.Message) batchWork {
 
 func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error {
 	if f.target.Queue != nil {
-		return f.enqueue(ctx, batch)
+		return f.forwardToQueue(ctx, batch)
 	}
 	w := f.planBatch(batch)
 	// If the target cannot be read back, reconciliation runs as a backfill. Backfill messages name
 	// no transaction, so wait until the commit that requested the reconciliation is visible.
-	if pass := f.leaderState().Passes.Current; pass != nil && f.target.Reader == nil {
-		w.commits = append(w.commits, pass.Commits()...)
+	if pass := f.stateFromLeader().Passes.Current; pass != nil && f.target.Reader == nil {
+		w.commits = append(w.commits, pass.CommitsToAwait()...)
 	}
 	if err := f.documents.AwaitVisible(ctx, w.commits); err != nil {
 		return err
@@ -112,7 +112,7 @@ func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error 
 			return fmt.Errorf("deleting the documents of the truncated table %s: %w", f.def.Table, err)
 		}
 	}
-	if w.sweep > f.leaderState().Sweep || w.pass != "" {
+	if w.sweep > f.stateFromLeader().Sweep || w.pass != "" {
 		return f.store.sendEvent(ctx, record.Event{Fill: f.name, Sweep: w.sweep, RequestPass: w.pass})
 	}
 	return nil
@@ -127,21 +127,21 @@ func (f *fill) writeBatch(ctx context.Context, batch []kafkasync.Message, docs [
 	}
 	var express chan struct{}
 	// The writers may be busy with a reindex, or with the backlog of other partitions.
-	if len(docs) <= editMessages && f.isLive() {
+	if len(docs) <= editMessages && f.isReadByApplications() {
 		express = f.store.editWriter
 	}
-	stop := f.writeEditsAheadOfBacklog(ctx, batch, nil)
-	release, err := acquireToken(ctx, f.store.writers, express)
+	stop := f.writeSmallChangesFirst(ctx, batch, nil)
+	release, err := acquireEitherSemaphore(ctx, f.store.writers, express)
 	if stop(); err != nil {
 		return err
 	}
-	defer f.writeEditsAheadOfBacklog(ctx, batch, docs)()
+	defer f.writeSmallChangesFirst(ctx, batch, docs)()
 	defer release()
-	return f.writeWithToken(ctx, docs)
+	return f.writeHoldingSemaphore(ctx, docs)
 }
 
-// acquireToken takes a token from whichever semaphore has one first. others may be nil.
-func acquireToken(ctx context.Context, tokens, others chan struct{}) (release func(), err error) {
+// acquireEitherSemaphore takes a token from whichever semaphore has one first. others may be nil.
+func acquireEitherSemaphore(ctx context.Context, tokens, others chan struct{}) (release func(), err error) {
 	select {
 	case others <- struct{}{}:
 		return func() { <-others }, nil
@@ -166,9 +166,10 @@ func (f *fill) write(ctx context.Context, docs []Document) error {
 	return f.load(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
 }
 
-// writeWithToken is like write, for a caller that already holds a slot of the writer semaphore.
-func (f *fill) writeWithToken(ctx context.Context, docs []Document) error {
-	return f.loadWithToken(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
+// writeHoldingSemaphore is like write, for a caller that already holds a slot of the writer
+// semaphore.
+func (f *fill) writeHoldingSemaphore(ctx context.Context, docs []Document) error {
+	return f.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
 }
 
 // writeLoaded writes the documents that loaded successfully, and adds those that the target rejects
@@ -200,23 +201,24 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 	if len(docs) == 0 {
 		return nil
 	}
-	release, err := acquireToken(ctx, f.store.writers, nil)
+	release, err := acquireEitherSemaphore(ctx, f.store.writers, nil)
 	if err != nil {
 		return err
 	}
 	defer release()
-	return f.loadWithToken(ctx, docs, use)
+	return f.loadHoldingSemaphore(ctx, docs, use)
 }
 
-// loadWithToken is like load, for a caller that already holds a slot of the writer semaphore.
-func (f *fill) loadWithToken(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+// loadHoldingSemaphore is like load, for a caller that already holds a slot of the writer
+// semaphore.
+func (f *fill) loadHoldingSemaphore(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
 	if err := f.store.whyQueryBlocked(f.def.Query); err != nil {
 		return err
 	}
-	listed := rejectionReasons(f.leaderState())
+	listed := rejectionReasons(f.stateFromLeader())
 	for maxDocs := f.docsPerLoad.Load(); len(docs) > 0; {
 		part, began := nextLoadChunk(docs, int(maxDocs), listed), time.Now()
-		rejected, size, err := f.loadPart(ctx, part)
+		rejected, size, err := f.loadDocumentBodies(ctx, part)
 		// Use the wall clock: the monotonic clock stops while the machine is suspended.
 		age := time.Now().Round(0).Sub(began)
 		f.loadWork.Add(int64(min(age, maxStep)))
@@ -268,8 +270,8 @@ func rejectionReasons(known *record.Fill) map[string]string {
 // errBatchTooLarge means that documents must be loaded in smaller parts.
 var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
 
-// loadPart sets the bodies of docs, and returns their size.
-func (f *fill) loadPart(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
+// loadDocumentBodies sets the bodies of docs, and returns their size.
+func (f *fill) loadDocumentBodies(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
 	rejected = map[string]error{}
 	// A panic would crash this process, and then every process that receives the same messages.
 	// Halving the part isolates the document that causes the panic.
@@ -305,7 +307,7 @@ func (f *fill) loadPart(ctx context.Context, docs []Document) (rejected map[stri
 // reportRejections tells the leader which documents are newly rejected, and which are no longer
 // rejected.
 func (f *fill) reportRejections(ctx context.Context, docs []Document, rejected map[string]error) error {
-	known := f.leaderState()
+	known := f.stateFromLeader()
 	if len(rejected) == 0 && len(known.Refused) == 0 {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestHandle_RequestsReconciliationForInheritingTables(t *testing.T) {
+func TestHandleMessages_ReconcilesIfBackfillOmitsInheritingTables(t *testing.T) {
 	for name, c := range map[string]struct {
 		message        kafkasync.Message
 		children, pass bool

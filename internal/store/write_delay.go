@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// fromDelayMessage reports whether the newest message for a document is a delay message (the second
-// copy of a change, sent minutes later): see consumer.Version.
-func fromDelayMessage(d *Document) bool { return d.Version%2 == 1 }
+// isFromDelayedRedelivery reports whether the newest message for a document is a delay message (the
+// second copy of a change, sent minutes later): see consumer.Version.
+func isFromDelayedRedelivery(d *Document) bool { return d.Version%2 == 1 }
 
 // redundant reports whether writing a delay message's document would change nothing. An equal hash
 // is not enough: a slow writer may still hold an intermediate value of the row, and the target
@@ -28,7 +28,7 @@ func (f *fill) dropRedundantWrites(ctx context.Context, docs []Document) ([]Docu
 	}
 	candidates := map[string]uint64{}
 	for i := range docs {
-		if d := &docs[i]; fromDelayMessage(d) && d.Body != nil {
+		if d := &docs[i]; isFromDelayedRedelivery(d) && d.Body != nil {
 			candidates[d.ID] = Hash(d.Body)
 		}
 	}

@@ -22,7 +22,7 @@ func asDelayMessage(m kafkasync.Message) kafkasync.Message {
 	return m
 }
 
-func TestDelayMessage_SkipsRedundantWrites(t *testing.T) {
+func TestRedelivery_SkipsWriteIfDocumentIsUpToDate(t *testing.T) {
 	r := newPassFixture(t, 3)
 	r.setRows(0, 3, "new")
 	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12)}
@@ -39,7 +39,7 @@ func TestDelayMessage_SkipsRedundantWrites(t *testing.T) {
 	}
 }
 
-func TestDelayMessage_ReadsOnlyUnrefreshedDocumentsByID(t *testing.T) {
+func TestRedelivery_GetsDocumentByIDOnlyIfItIsNotSearchableYet(t *testing.T) {
 	r := newPassFixture(t, 0)
 	target := newLister(r, 4)
 	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12), message(key(3), 'u', 13)}
@@ -67,6 +67,6 @@ func TestDelayMessage_WinsOverSlowWriter(t *testing.T) {
 	}
 }
 
-func TestDelayMessage_PlantedBugIsCaught(t *testing.T) {
+func TestMutation_SkippingWriteByHashAloneFailsSlowWriterTest(t *testing.T) {
 	patch.AssertTestsFail(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestDelayMessage_WinsOverSlowWriter")
 }

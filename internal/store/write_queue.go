@@ -19,8 +19,8 @@ type Queue interface {
 	Trim(ctx context.Context, fill string) ([]kafkasync.Fault, error)
 }
 
-// enqueue forwards messages to a Queue.
-func (f *fill) enqueue(ctx context.Context, batch []kafkasync.Message) error {
+// forwardToQueue forwards messages to a Queue.
+func (f *fill) forwardToQueue(ctx context.Context, batch []kafkasync.Message) error {
 	docs, truncate := make([]Document, 0, len(batch)), int64(0)
 	for i := range batch {
 		switch m := &batch[i]; {

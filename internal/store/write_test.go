@@ -39,7 +39,7 @@ type writeFixture struct {
 func newWriteFixture(rows map[string]string) *writeFixture {
 	s := &writeFixture{rows: rows, docs: map[string]Document{}}
 	d := record.Definition{Pipeline: "shop", Table: "public.t"}
-	s.record.EnsureFill(d, time.Now())
+	s.record.StartReindexIfNeeded(d, time.Now())
 	store := New(Config{
 		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
 		Client: KafkaClient(),
@@ -149,7 +149,7 @@ func message(key string, op kafkasync.Op, seq int64) kafkasync.Message {
 	return kafkasync.Message{Pipeline: "shop", Table: "public.t", Key: []byte(key), Op: op, Seq: seq}
 }
 
-func TestHandle_WritesCurrentRowRegardlessOfMessageOp(t *testing.T) {
+func TestHandleMessages_WritesCurrentRowRegardlessOfMessageOp(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one", `["a",2]`: "two", "8": "eight", "9": "nine"})
 	s.docs["5"] = Document{ID: "5", Version: 2, Body: []byte("{}")}
 	delayed, otherTable, otherPipeline := message("1", 'd', 10), message("8", 'u', 15), message("9", 'u', 16)
@@ -158,14 +158,14 @@ func TestHandle_WritesCurrentRowRegardlessOfMessageOp(t *testing.T) {
 	s.requireDocuments(t, `1={"name":"one"}@21 ["a",2]={"name":"two"}@22`)
 }
 
-func TestHandle_TruncateKeepsLaterRows(t *testing.T) {
+func TestHandleMessages_TruncateKeepsRowsWrittenAfterIt(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "again", "3": "new"})
 	s.docs["9"] = Document{ID: "9", Version: 2, Body: []byte("{}")}
 	s.handle(t, message("1", 'u', 10), message("2", 'u', 11), message("", 't', 12), message("1", 'c', 13), message("3", 'c', 14))
 	s.requireDocuments(t, `1={"name":"again"}@26 3={"name":"new"}@28`)
 }
 
-func TestHandle_AwaitsEachTransactionOnce(t *testing.T) {
+func TestHandleMessages_AwaitsCommitVisibilityOncePerTransaction(t *testing.T) {
 	s := newWriteFixture(nil)
 	batch := []kafkasync.Message{message("1", 'u', 1), message("2", 'u', 2), message("3", 'r', 3), message("4", 'u', 4)}
 	batch[0].Pos, batch[0].Xid, batch[1].Pos, batch[1].Xid, batch[3].Pos, batch[3].Xid = "0/1", 7, "0/1", 7, "0/2", 8
@@ -175,7 +175,7 @@ func TestHandle_AwaitsEachTransactionOnce(t *testing.T) {
 	}
 }
 
-func TestHandle_RecordsRejectedDocumentAndContinues(t *testing.T) {
+func TestHandleMessages_RecordsRejectedDocumentAndContinues(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one", "2": "twice", "3": "ugly", "4": "panic", "5": "five"})
 	s.docs["2"] = Document{ID: "2", Version: 2, Body: []byte("{}")}
 	var batch []kafkasync.Message
@@ -196,7 +196,7 @@ func TestHandle_RecordsRejectedDocumentAndContinues(t *testing.T) {
 }
 
 // The offset of a message is committed once Handle has returned nil.
-func TestHandle_FailsUntilLeaderStoresPendingWork(t *testing.T) {
+func TestHandleMessages_FailsUntilRejectionOrPurgeRequestIsStoredInRaft(t *testing.T) {
 	sweep := message("1", 'r', 30)
 	sweep.Sweep = 20
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
@@ -315,7 +315,7 @@ func TestRun_StopsWritingToUnfencedTargetWhenLeaderIsUnreachable(t *testing.T) {
 	})
 }
 
-func TestHandle_RequestsReindexAfterDataLoss(t *testing.T) {
+func TestHandleMessages_RequestsReindexAfterDataLoss(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
 	s.failing = fmt.Errorf("writing: %w", ErrLost)
 	if err := s.fill.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
@@ -323,7 +323,7 @@ func TestHandle_RequestsReindexAfterDataLoss(t *testing.T) {
 	}
 }
 
-func TestCheckQuery_BlocksHarmfulQuery(t *testing.T) {
+func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
 	found := []kafkasync.Finding{{Severity: kafkasync.SeverityError, What: "it reads public.reviews as a whole"}, {Severity: kafkasync.SeverityWarning, What: "now()"}}
 	store := s.fill.store
@@ -347,7 +347,7 @@ func TestCheckQuery_BlocksHarmfulQuery(t *testing.T) {
 	s.requireDocuments(t, `1={"name":"one"}@20`)
 }
 
-func TestHandle_ReconciliationBackfillAwaitsCommitVisibility(t *testing.T) {
+func TestReconcileByBackfill_LoadsRowsOnlyAfterCommitIsVisible(t *testing.T) {
 	s := newWriteFixture(nil)
 	s.record.Next.Passes.Current = &record.Pass{Request: record.Request{Pos: "0/1", Xid: 7}}
 	s.handle(t, message("1", 'r', 1))
@@ -356,20 +356,20 @@ func TestHandle_ReconciliationBackfillAwaitsCommitVisibility(t *testing.T) {
 	}
 }
 
-func TestFinishLoad_InterruptedReconciliationDoesNotBlockPurge(t *testing.T) {
+func TestPurgeOfStaleDocuments_IsNotBlockedByInterruptedReconciliation(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newWriteFixture(nil)
 		s.fill.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
 		s.record.Apply(&record.Event{Fill: s.record.Next.Name, Served: true}, time.Now())
 		f := s.record.Served
 		f.Stage, f.Sweep, f.Resending, f.Passes.Current = record.Sent, 5, resending, &record.Pass{ID: 1}
-		if err := s.fill.finishLoad(t.Context(), &record.Answer{Record: s.record}, f); err != nil || f.Swept != want {
+		if err := s.fill.purgeAndSwitchAfterLoad(t.Context(), &record.Answer{Record: s.record}, f); err != nil || f.Swept != want {
 			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, f.Swept, want)
 		}
 	}
 }
 
-func TestRepeatTask_LogsRecoveryOnce(t *testing.T) {
+func TestRepeatTask_LogsOnceWhenFailingTaskSucceedsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		s := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})

@@ -135,7 +135,7 @@ func (f *fill) vectorTasks() []task {
 }
 
 func (f *fill) maintainEmbedder(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	if known != answer.Record.Newest() {
+	if known != answer.Record.NewestFill() {
 		return nil
 	}
 	return f.target.Embedder.Maintain(ctx, storeLeader{f.store})
@@ -179,7 +179,7 @@ func (f *fill) recountPendingVectors(ctx context.Context) error {
 // embedding. Its callers run several times a second, so it does not recount while the last count,
 // which may be too high, says yes.
 func (f *fill) hasPendingVectors(ctx context.Context) (bool, error) {
-	known := f.leaderState()
+	known := f.stateFromLeader()
 	if len(f.embedSettings()) == 0 {
 		return false, nil
 	}
@@ -207,7 +207,7 @@ func (f *fill) embedPendingDocuments(ctx context.Context, _ *record.Answer, know
 		if err != nil {
 			return err
 		}
-		if err := f.awaitMessagesHandled(ctx); err != nil { // see repairSuspects
+		if err := f.awaitMessagesHandled(ctx); err != nil { // see repairMismatches
 			return err
 		}
 		ids, err := f.listPendingVectors(ctx, maxKeys)
@@ -217,7 +217,7 @@ func (f *fill) embedPendingDocuments(ctx context.Context, _ *record.Answer, know
 		before := f.pendingVectors.Load()
 		// A document that the target has rejected keeps its outdated vectors, and is left to
 		// retryRejected.
-		rejected := rejectionReasons(f.leaderState())
+		rejected := rejectionReasons(f.stateFromLeader())
 		ids = slices.DeleteFunc(ids, func(id string) bool { return rejected[id] != "" })
 		if err := f.write(ctx, documentsAtVersion(ids, version)); err != nil {
 			return err

@@ -42,7 +42,7 @@ type StoreBackfill struct {
 	Closed   []source.Gap
 }
 
-func (StoreBackfill) kind() kind { return kindBackfill }
+func (StoreBackfill) commandKind() kind { return kindBackfill }
 
 func (c StoreBackfill) appendFields(b []byte) []byte {
 	b = codec.PutUint(codec.PutUint(codec.PutString(b, c.Pipeline), c.ID), c.Revision)
@@ -78,12 +78,12 @@ func (s *State) applyStoreBackfill(c StoreBackfill) (Record, error) {
 			r.Backfills = nil // as in a restored snapshot
 		}
 	}
-	r.closeGaps(c.Closed)
+	r.removeRepairedGaps(c.Closed)
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
 
-func (r *Record) closeGaps(closed []source.Gap) {
+func (r *Record) removeRepairedGaps(closed []source.Gap) {
 	var open []source.Gap
 	for _, g := range r.gaps {
 		if !slices.Contains(closed, g) {
@@ -101,7 +101,7 @@ func putBackfills(b []byte, backfills []Backfill) []byte {
 	return b
 }
 
-func (r *reader) readBackfills() []Backfill {
+func (r *commandReader) readBackfills() []Backfill {
 	var backfills []Backfill
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		backfills = append(backfills, Backfill{ID: r.Uint(), Revision: r.Uint(), Data: r.Text()})

@@ -100,7 +100,7 @@ func TestStoreBackfill_RequiresLatestRevision(t *testing.T) {
 	}
 }
 
-func TestStoreBackfill_ClosesGaps(t *testing.T) {
+func TestStoreBackfill_RemovesRepairedRangesOfMissedChanges(t *testing.T) {
 	s := New()
 	first, second := source.Gap{Table: "t", To: "0/3", Cause: "late"}, source.Gap{Table: "t", From: "0/4", To: "0/5", Cause: "lost"}
 	mustApply(t, &s, Grant{"shop", "a", 100})

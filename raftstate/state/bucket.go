@@ -47,38 +47,41 @@ func (b Bucket[T]) All(s *State) map[string]T {
 	return all
 }
 
-// Pauses holds the time at which each paused pipeline was paused.
-func Pauses() Bucket[time.Time] {
+// PauseTimesBucket holds the time at which each paused pipeline was paused.
+func PauseTimesBucket() Bucket[time.Time] {
 	return Bucket[time.Time]{
 		prefix: "paused/",
 		encode: func(since time.Time) []DelayRule {
 			if since.IsZero() {
 				return nil
 			}
-			return []DelayRule{encodeTime(since)}
+			return []DelayRule{timeToDelayRule(since)}
 		},
-		decode: func(delayRules []DelayRule) time.Time { return decodeTime(delayRules[0]) },
+		decode: func(delayRules []DelayRule) time.Time { return delayRuleToTime(delayRules[0]) },
 	}
 }
 
 // SlotOverflowTimes holds, for each pipeline, the times at which it resumed after its slot exceeded
 // the WAL retention limit.
-func SlotOverflowTimes() Bucket[[]time.Time] { return listBucket("overflows/", encodeTime, decodeTime) }
-
-// Topics holds, for each pipeline, the offsets that Kafka has acknowledged: sorted strings in the
-// format of package pipeline, each containing a space.
-func Topics() Bucket[[]string] {
-	return listBucket("topics/", func(text string) DelayRule { return DelayRule{Topics: text} }, func(n DelayRule) string { return n.Topics })
+func SlotOverflowTimes() Bucket[[]time.Time] {
+	return newSliceBucket("overflows/", timeToDelayRule, delayRuleToTime)
 }
 
-// Stores holds the encoded state of each store (a query and the index or cache kept equal to it),
-// by store name.
-func Stores() Bucket[string] { return textBucket("stores/") }
+// TopicOffsetsBucket holds, for each pipeline, the offsets that Kafka has acknowledged: sorted
+// strings in the format of package pipeline, each containing a space.
+func TopicOffsetsBucket() Bucket[[]string] {
+	return newSliceBucket("topics/", func(text string) DelayRule { return DelayRule{Topics: text} }, func(n DelayRule) string { return n.Topics })
+}
 
-// Ownership holds the installation's id, and which stores may take over another owner's target.
-func Ownership() Bucket[string] { return textBucket("ownership/") }
+// StoreRecordsBucket holds the encoded state of each store (a query and the index or cache kept
+// equal to it), by store name.
+func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
 
-func textBucket(prefix string) Bucket[string] {
+// TargetOwnershipBucket holds the installation's id, and which stores may take over another owner's
+// target.
+func TargetOwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
+
+func newStringBucket(prefix string) Bucket[string] {
 	return Bucket[string]{
 		prefix: prefix,
 		encode: func(record string) []DelayRule {
@@ -93,12 +96,12 @@ func textBucket(prefix string) Bucket[string] {
 
 // DeletePipelineCommands returns the commands that delete a pipeline from all buckets.
 func DeletePipelineCommands(pipeline string) []Name {
-	return []Name{Pauses().Put(pipeline, time.Time{}), Topics().Put(pipeline, nil), SlotOverflowTimes().Put(pipeline, nil)}
+	return []Name{PauseTimesBucket().Put(pipeline, time.Time{}), TopicOffsetsBucket().Put(pipeline, nil), SlotOverflowTimes().Put(pipeline, nil)}
 }
 
-// listBucket returns a bucket of slices that encodes each element as one DelayRule, the only type
-// that a Bucket can store.
-func listBucket[E any](prefix string, encode func(E) DelayRule, decode func(DelayRule) E) Bucket[[]E] {
+// newSliceBucket returns a bucket of slices that encodes each element as one DelayRule, the only
+// type that a Bucket can store.
+func newSliceBucket[E any](prefix string, encode func(E) DelayRule, decode func(DelayRule) E) Bucket[[]E] {
 	return Bucket[[]E]{
 		prefix: prefix,
 		encode: func(list []E) []DelayRule { return mapSlice(list, encode) },
@@ -113,8 +116,8 @@ func mapSlice[From, To any](list []From, convert func(From) To) (converted []To)
 	return converted
 }
 
-// encodeTime packs a time into a DelayRule, the only type that a Bucket can store. The Delay is the
-// nanoseconds since 1970.
-func encodeTime(at time.Time) DelayRule { return DelayRule{Delay: time.Duration(at.UnixNano())} }
+// timeToDelayRule packs a time into a DelayRule, the only type that a Bucket can store. The Delay
+// is the nanoseconds since 1970.
+func timeToDelayRule(at time.Time) DelayRule { return DelayRule{Delay: time.Duration(at.UnixNano())} }
 
-func decodeTime(n DelayRule) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }
+func delayRuleToTime(n DelayRule) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }

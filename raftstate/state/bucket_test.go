@@ -13,12 +13,12 @@ import (
 // nor keep a pair in use because of it.
 func TestPauses_EncodingIsBackwardCompatible(t *testing.T) {
 	since := time.Date(2026, 12, 1, 8, 30, 0, 123000, time.UTC)
-	data := Encode(Pauses().Put("shop", since))
+	data := Encode(PauseTimesBucket().Put("shop", since))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "paused/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
 	s := New()
-	for _, c := range []Command{Grant{Pipeline: "shop", Holder: "a"}, Grant{Pipeline: "other", Holder: "a"}, Pauses().Put("shop", since)} {
+	for _, c := range []Command{Grant{Pipeline: "shop", Holder: "a"}, Grant{Pipeline: "other", Holder: "a"}, PauseTimesBucket().Put("shop", since)} {
 		decoded, err := Decode(Encode(c))
 		if err != nil {
 			t.Fatal(err)
@@ -42,19 +42,19 @@ func TestPauses_EncodingIsBackwardCompatible(t *testing.T) {
 			t.Errorf("%+v names a topic", n)
 		}
 	}
-	if _, err := restored.Apply(Pauses().Put("shop", time.Time{})); err != nil || len(restored.DelayRules()) != 0 {
+	if _, err := restored.Apply(PauseTimesBucket().Put("shop", time.Time{})); err != nil || len(restored.DelayRules()) != 0 {
 		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.DelayRules())
 	}
 }
 
-func TestTopics_EncodingIsBackwardCompatible(t *testing.T) {
+func TestTopicOffsets_EncodingIsBackwardCompatible(t *testing.T) {
 	texts := []string{"products 5f2XQw 12,0", "variants  7"}
-	data := Encode(Topics().Put("shop", texts))
+	data := Encode(TopicOffsetsBucket().Put("shop", texts))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "topics/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
 	s := New()
-	for _, c := range []Command{Topics().Put("shop", []string{"products 5f2XQw 11,0"}), Topics().Put("shop", texts)} {
+	for _, c := range []Command{TopicOffsetsBucket().Put("shop", []string{"products 5f2XQw 11,0"}), TopicOffsetsBucket().Put("shop", texts)} {
 		if _, err := s.Apply(c); err != nil {
 			t.Fatal(err)
 		}
@@ -63,7 +63,7 @@ func TestTopics_EncodingIsBackwardCompatible(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := Topics().Get(&restored, "shop"); !slices.Equal(got, texts) || Topics().Get(&restored, "other") != nil {
+	if got := TopicOffsetsBucket().Get(&restored, "shop"); !slices.Equal(got, texts) || TopicOffsetsBucket().Get(&restored, "other") != nil {
 		t.Errorf("got %q, want %q, and nothing of another pipeline", got, texts)
 	}
 	for _, n := range restored.DelayRules()["topics/shop"] {
@@ -102,17 +102,17 @@ func TestSlotOverflowTimes_SurviveSnapshot(t *testing.T) {
 }
 
 func TestStores_EncodingIsBackwardCompatible(t *testing.T) {
-	put := Stores().Put("search", `{"rows":3}`)
+	put := StoreRecordsBucket().Put("search", `{"rows":3}`)
 	if want := []DelayRule{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.DelayRules, want) {
 		t.Errorf("got %+v, want the namings %+v of stores/search", put, want)
 	}
 	s := New()
-	for _, c := range []Command{put, Stores().Put("cache", "{}"), Topics().Put("search", []string{"t 1"}), Stores().Put("cache", "")} {
+	for _, c := range []Command{put, StoreRecordsBucket().Put("cache", "{}"), TopicOffsetsBucket().Put("search", []string{"t 1"}), StoreRecordsBucket().Put("cache", "")} {
 		if _, err := s.Apply(c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := Stores().All(&s); len(got) != 1 || got["search"] != `{"rows":3}` {
+	if got := StoreRecordsBucket().All(&s); len(got) != 1 || got["search"] != `{"rows":3}` {
 		t.Errorf("got %q, want only the record of search", got)
 	}
 }

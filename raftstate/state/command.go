@@ -38,7 +38,7 @@ func (k kind) version() byte {
 
 // Command is one change to the state. Its effect depends only on its fields and on the state.
 type Command interface {
-	kind() kind
+	commandKind() kind
 	appendFields(b []byte) []byte
 }
 
@@ -124,17 +124,17 @@ type Release struct {
 	Revision uint64
 }
 
-func (Identify) kind() kind { return kindIdentify }
-func (Grant) kind() kind    { return kindGrant }
-func (Commit) kind() kind   { return kindCommit }
-func (Raise) kind() kind    { return kindRaise }
-func (Declare) kind() kind  { return kindDeclare }
-func (Cover) kind() kind    { return kindCover }
-func (Skip) kind() kind     { return kindSkip }
-func (Drop) kind() kind     { return kindDrop }
-func (Use) kind() kind      { return kindUse }
-func (Name) kind() kind     { return kindName }
-func (Release) kind() kind  { return kindRelease }
+func (Identify) commandKind() kind { return kindIdentify }
+func (Grant) commandKind() kind    { return kindGrant }
+func (Commit) commandKind() kind   { return kindCommit }
+func (Raise) commandKind() kind    { return kindRaise }
+func (Declare) commandKind() kind  { return kindDeclare }
+func (Cover) commandKind() kind    { return kindCover }
+func (Skip) commandKind() kind     { return kindSkip }
+func (Drop) commandKind() kind     { return kindDrop }
+func (Use) commandKind() kind      { return kindUse }
+func (Name) commandKind() kind     { return kindName }
+func (Release) commandKind() kind  { return kindRelease }
 
 func (c Identify) appendFields(b []byte) []byte { return codec.PutString(b, c.ClusterID) }
 
@@ -181,17 +181,17 @@ func (c Release) appendFields(b []byte) []byte {
 
 // Encode returns the bytes of a command. The first is its kind, the second its version.
 func Encode(c Command) []byte {
-	return c.appendFields([]byte{byte(c.kind()), c.kind().version()})
+	return c.appendFields([]byte{byte(c.commandKind()), c.commandKind().version()})
 }
 
-// reader decodes the parts of commands and snapshots. Each method is defined next to the function
-// that encodes the same part.
-type reader struct{ codec.Reader }
+// commandReader decodes the parts of commands and snapshots. Each method is defined next to the
+// function that encodes the same part.
+type commandReader struct{ codec.Reader }
 
 // Decode returns the command that the bytes hold. It fails for kinds and versions that this release
 // does not know; a newer release may have written them.
 func Decode(data []byte) (Command, error) {
-	r := &reader{codec.Reader{Rest: data}}
+	r := &commandReader{codec.Reader{Rest: data}}
 	k, version := kind(r.Byte()), r.Byte()
 	if version < 1 || version > k.version() {
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
@@ -231,7 +231,7 @@ func Decode(data []byte) (Command, error) {
 	return c, nil
 }
 
-func (r *reader) readCommit(version byte) Commit {
+func (r *commandReader) readCommit(version byte) Commit {
 	c := Commit{Pipeline: r.Text(), Epoch: r.Uint(), N: r.Uint(), Position: source.Position(r.Text())}
 	if version > 1 {
 		c.Intact = source.Position(r.Text())

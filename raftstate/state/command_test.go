@@ -152,7 +152,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		s := New()
 		_, _ = s.Apply(c) // must not panic either
 		written := Encode(c)
-		if data[1] == c.kind().version() && !bytes.Equal(written, data) {
+		if data[1] == c.commandKind().version() && !bytes.Equal(written, data) {
 			t.Errorf("%x is %#v, which encodes to %x", data, c, written)
 		}
 		if again, err := Decode(written); err != nil || !reflect.DeepEqual(again, c) {

@@ -117,7 +117,7 @@ func (r *Record) recordSkippedAsGaps() {
 // recorded as a gap (missed changes) for each table.
 func (r *Record) HasSkippedChanges() bool { return r.lost != nil }
 
-func isDropped(c source.Coverage) bool {
+func isTableDropped(c source.Coverage) bool {
 	_, dropped := c.DroppedAt()
 	return dropped
 }
@@ -127,15 +127,15 @@ func isDropped(c source.Coverage) bool {
 func (r *Record) gapsOfExistingTables() []source.Gap {
 	dropped := map[string]bool{}
 	for _, c := range r.Covered {
-		if isDropped(c) {
+		if isTableDropped(c) {
 			dropped[c.Table] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Concat(r.gaps, r.openGaps()), func(g source.Gap) bool { return dropped[g.Table] })
+	return slices.DeleteFunc(slices.Concat(r.gaps, r.gapsWithUnknownEnd()), func(g source.Gap) bool { return dropped[g.Table] })
 }
 
-// openGaps returns the ranges of missed changes whose end is not known yet.
-func (r *Record) openGaps() []source.Gap {
+// gapsWithUnknownEnd returns the ranges of missed changes whose end is not known yet.
+func (r *Record) gapsWithUnknownEnd() []source.Gap {
 	var open []source.Gap
 	for _, c := range r.Covered {
 		switch {
@@ -157,7 +157,7 @@ func putCapturedTables(b []byte, covered []source.Coverage) []byte {
 	return b
 }
 
-func (r *reader) readCapturedTables() []source.Coverage {
+func (r *commandReader) readCapturedTables() []source.Coverage {
 	var covered []source.Coverage
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		covered = append(covered, source.Coverage{
@@ -176,7 +176,7 @@ func putGaps(b []byte, gaps []source.Gap) []byte {
 	return b
 }
 
-func (r *reader) readGaps() []source.Gap {
+func (r *commandReader) readGaps() []source.Gap {
 	var gaps []source.Gap
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		gaps = append(gaps, source.Gap{
@@ -193,7 +193,7 @@ func putSkippedRange(b []byte, l *skippedRange) []byte {
 	return codec.PutString(codec.PutString(codec.PutBool(b, true), string(l.from)), l.cause)
 }
 
-func (r *reader) readSkippedRange() *skippedRange {
+func (r *commandReader) readSkippedRange() *skippedRange {
 	if !r.Bool() {
 		return nil
 	}

@@ -17,7 +17,7 @@ func gap(table, from, to string) source.Gap {
 	return source.Gap{Table: table, From: source.Position(from), To: source.Position(to), Cause: "why"}
 }
 
-func TestAddGap_AddsToExistingGaps(t *testing.T) {
+func TestAddGap_AppendsToTablesRangesOfMissedChanges(t *testing.T) {
 	tests := []struct {
 		name string
 		have []source.Gap
@@ -50,7 +50,7 @@ func TestAddGap_AddsToExistingGaps(t *testing.T) {
 	}
 }
 
-func TestAddGap_MergesOldestGaps(t *testing.T) {
+func TestAddGap_MergesOldestMissedRangesAboveLimit(t *testing.T) {
 	gaps := []source.Gap{gap("u", "1", "2")}
 	for i := range maxGaps + 3 {
 		gaps = addGap(gaps, gap("t", fmt.Sprint(2*i), fmt.Sprint(2*i+1)))
@@ -91,7 +91,7 @@ func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {
 	return gaps
 }
 
-func TestAddGap_MatchesEarlierReleases(t *testing.T) {
+func TestAddGap_GivesSameResultAsAlgorithmOfEarlierReleases(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		var is, was []source.Gap
@@ -124,7 +124,7 @@ func heldState(t *testing.T) State {
 	return s
 }
 
-func TestSkipChanges_AddsGapPerCapturedTable(t *testing.T) {
+func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 	whole := func(from, to, cause string) []source.Gap {
 		return []source.Gap{
 			{Table: "a", From: source.Position(from), To: source.Position(to), Cause: cause},
@@ -189,7 +189,7 @@ func TestSkipChanges_AddsGapPerCapturedTable(t *testing.T) {
 	}
 }
 
-func TestSkipChanges_MarksSetupAsStarted(t *testing.T) {
+func TestSkipChanges_OnNewPipelineMarksDatabaseSetupAsStarted(t *testing.T) {
 	s := New()
 	mustApply(t, &s, Grant{"shop", "a", 100})
 	mustApply(t, &s, Skip{"shop", 1, "", "adopted"})
@@ -201,7 +201,7 @@ func TestSkipChanges_MarksSetupAsStarted(t *testing.T) {
 	}
 }
 
-func TestCapturedTables_RemovedTableLosesItsGaps(t *testing.T) {
+func TestCapturedTables_RemovedTableLosesRecordOfMissedChanges(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
@@ -215,7 +215,7 @@ func TestCapturedTables_RemovedTableLosesItsGaps(t *testing.T) {
 	}
 }
 
-func TestCapturedTables_RenamedTableKeepsItsGaps(t *testing.T) {
+func TestCapturedTables_RenamedTableKeepsRecordOfMissedChanges(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
@@ -242,7 +242,7 @@ func TestDropPipeline_KeepsEpochAndSequenceLimit(t *testing.T) {
 	}
 }
 
-func TestPipelines_IncludeOpenGaps(t *testing.T) {
+func TestPipelines_ListMissedChangeRangesWithUnknownEnd(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
 	mustApply(t, &s, Skip{"shop", 1, "", "y"})

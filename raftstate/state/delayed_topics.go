@@ -127,7 +127,7 @@ func putDelayedTopic(b []byte, p kafkasync.Pair) []byte {
 	return b
 }
 
-func (r *reader) readDelayedTopic() kafkasync.Pair {
+func (r *commandReader) readDelayedTopic() kafkasync.Pair {
 	p := kafkasync.Pair{Topic: r.Text(), Delay: time.Duration(r.Int()), ID: r.Text()}
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		p.Ends = append(p.Ends, r.Int())
@@ -143,7 +143,7 @@ func putDelayedTopics(b []byte, pairs []kafkasync.Pair) []byte {
 	return b
 }
 
-func (r *reader) readDelayedTopics() []kafkasync.Pair {
+func (r *commandReader) readDelayedTopics() []kafkasync.Pair {
 	var pairs []kafkasync.Pair
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		p := r.readDelayedTopic()
@@ -163,7 +163,7 @@ func putDelayRules(b []byte, delayRules []DelayRule) []byte {
 	return b
 }
 
-func (r *reader) readDelayRules() []DelayRule {
+func (r *commandReader) readDelayRules() []DelayRule {
 	var delayRules []DelayRule
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		delayRules = append(delayRules, DelayRule{Topics: r.Text(), Delay: time.Duration(r.Int())})
@@ -179,7 +179,7 @@ func putRulesByMember(b []byte, named map[string][]DelayRule) []byte {
 	return b
 }
 
-func (r *reader) readRulesByMember() map[string][]DelayRule {
+func (r *commandReader) readRulesByMember() map[string][]DelayRule {
 	named, last := map[string][]DelayRule{}, ""
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		member := r.Text()

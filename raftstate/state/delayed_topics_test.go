@@ -100,7 +100,7 @@ func TestReleaseDelayedTopic_IsIdempotent(t *testing.T) {
 	}
 }
 
-func TestRevision_UnchangedByNoOps(t *testing.T) {
+func TestDelayedTopics_NoOpCommandsDoNotIncrementRevision(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Name{"a", nil})
 	mustApply(t, &s, Name{"a", []DelayRule{{"t", time.Second}}})

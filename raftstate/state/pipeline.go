@@ -28,11 +28,11 @@ func (s *State) Pipelines() []Pipeline {
 	var all []Pipeline
 	for _, name := range slices.Sorted(maps.Keys(s.pipelines)) {
 		r := s.pipelines[name]
-		present := slices.DeleteFunc(slices.Clone(r.Covered), isDropped)
+		present := slices.DeleteFunc(slices.Clone(r.Covered), isTableDropped)
 		all = append(all, Pipeline{
 			Name: name, Holder: r.holder, Epoch: r.Epoch, Position: r.Position, Ceiling: r.Ceiling, Declared: r.Declared,
 			Covered: present, Gaps: r.gapsOfExistingTables(), Backfills: r.Backfills,
-			Paused: Pauses().Get(s, name),
+			Paused: PauseTimesBucket().Get(s, name),
 		})
 	}
 	return all

@@ -48,7 +48,7 @@ func EncodeSnapshot(s State) []byte {
 // DecodeSnapshot decodes a snapshot of this or an earlier release. It fails with ErrNewer if a
 // later release wrote the snapshot.
 func DecodeSnapshot(data []byte) (State, error) {
-	r := &reader{codec.Reader{Rest: data}}
+	r := &commandReader{codec.Reader{Rest: data}}
 	version := r.Byte()
 	switch {
 	case version > snapshotVersion:

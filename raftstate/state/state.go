@@ -114,7 +114,7 @@ func (s *State) Apply(c Command) (Record, error) {
 	case StoreBackfill:
 		return s.applyStoreBackfill(c)
 	default:
-		return Record{}, fmt.Errorf("command type %d is unknown: %w", c.kind(), errRejected)
+		return Record{}, fmt.Errorf("command type %d is unknown: %w", c.commandKind(), errRejected)
 	}
 }
 

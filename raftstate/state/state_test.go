@@ -110,7 +110,7 @@ func TestClusterID_IsSetOnlyOnce(t *testing.T) {
 	}
 }
 
-func TestState_MatchesModel(t *testing.T) {
+func TestState_MatchesReferenceModelUnderRandomCommands(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		got, model := New(), &model{}

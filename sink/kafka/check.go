@@ -45,7 +45,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 	if err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf("K01", err)}
 	}
-	brokers, findings := s.checkReach(ctx)
+	brokers, findings := s.checkBrokersRespond(ctx)
 	if brokers > 0 {
 		for _, t := range topics {
 			findings = append(findings, s.checkTopic(ctx, t, brokers)...)
@@ -59,9 +59,9 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 	return findings
 }
 
-// checkReach returns the number of brokers, or 0 unless all of them responded. Otherwise the topic
-// checks would time out one by one.
-func (s *Sink) checkReach(ctx context.Context) (int, []kafkasync.Finding) {
+// checkBrokersRespond returns the number of brokers, or 0 unless all of them responded. Otherwise
+// the topic checks would time out one by one.
+func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Finding) {
 	reach := checkReach
 	if allBrokersRefuse(ctx, s.cfg.Brokers) {
 		reach = refusedReach
@@ -114,7 +114,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
 			ID: "K02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
-			Why: why, Fix: s.grantCommand(t.Name),
+			Why: why, Fix: s.grantTopicACLsCommand(t.Name),
 		}}
 	}
 	findings := []kafkasync.Finding{{
@@ -195,7 +195,7 @@ func (s *Sink) checkTotalPartitions(ctx context.Context, topics []Topic, brokers
 	if err != nil || missing < 2 || !s.cfg.Topics.Create { // checkTopic has reported the error
 		return nil
 	}
-	partitions, replicas := missing*s.cfg.partitions(), s.cfg.replication()
+	partitions, replicas := missing*s.cfg.partitions(), s.cfg.replicationFactor()
 	if replicas < 0 {
 		replicas = min(3, brokers) // the usual default of brokers
 	}
@@ -220,7 +220,7 @@ func topicNames(topics []Topic) []string {
 
 // fetchTopicSettings returns a topic's effective settings, including the brokers' defaults.
 func (s *Sink) fetchTopicSettings(ctx context.Context, name string) (map[string]string, error) {
-	results, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{{Type: ck.ResourceTopic, Name: name}}, requestTimeout(ctx))
+	results, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{{Type: ck.ResourceTopic, Name: name}}, adminTimeoutOption(ctx))
 	if err != nil {
 		return nil, err
 	}

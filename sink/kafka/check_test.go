@@ -26,7 +26,7 @@ func find(findings []kafkasync.Finding, id string) (kafkasync.Finding, bool) {
 	return findings[i], true
 }
 
-func TestCheck_PrintedFixResolvesEachProblem(t *testing.T) {
+func TestCheck_SuggestedCommandResolvesEachTopicProblem(t *testing.T) {
 	const minute = time.Minute
 	const fails, warns = kafkasync.SeverityError, kafkasync.SeverityWarning
 	broker := map[string]string{"message.timestamp.type": "LogAppendTime"}
@@ -101,7 +101,7 @@ func TestCheck_PrintedFixResolvesEachProblem(t *testing.T) {
 	}
 }
 
-func TestCheck_RecordsDeletedBeforeDelayAreAnError(t *testing.T) {
+func TestCheck_FailsIfRetentionDeletesRecordsBeforeRedelivery(t *testing.T) {
 	const minute = time.Minute
 	limited := map[string]string{"retention.bytes": "16777216", "message.timestamp.type": "LogAppendTime"} // 16 of the largest batches
 	brief := maps.Clone(limited)
@@ -203,7 +203,7 @@ func TestCheck_WarnsOfSingleBroker(t *testing.T) {
 	}
 }
 
-func TestCheck_RejectsTombstonesAndDelayOnOneTopic(t *testing.T) {
+func TestCheck_RejectsTopicWithTombstonesAndDelayedRedelivery(t *testing.T) {
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 4, map[string]string{"cleanup.policy": "compact"})
 	got, _ := find(kafka.Check(t.Context(), settings(t), []kafka.Topic{{Name: topic, Delay: time.Minute, Tombstones: true}}), "K04")
@@ -273,7 +273,7 @@ func TestCheck_ReportsUnreachableKafkaOnce(t *testing.T) {
 	}
 }
 
-func TestCheck_CoversEveryTopic(t *testing.T) {
+func TestCheck_FindsCompactedTopicAmongSeveral(t *testing.T) {
 	a, b := devtest.Topic(t), devtest.Topic(t)
 	createTopic(t, a, 1, map[string]string{"cleanup.policy": "compact"})
 	createTopic(t, b, 1, nil)

@@ -24,7 +24,7 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 	ctx, cancel := context.WithTimeout(ctx, checkReach)
 	defer cancel()
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return t.Pipelines == nil })
-	writers := lastWriters(ctx, cfg, largestPartitions(ctx, cfg, topicNames(topics)))
+	writers := pipelinesOfLastRecords(ctx, cfg, largestPartitions(ctx, cfg, topicNames(topics)))
 	shared := map[string][]string{} // the topics of each other pipeline
 	for _, t := range topics {
 		for pipeline := range writers[t.Name] {
@@ -80,9 +80,9 @@ func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkaf
 	return slices.Collect(maps.Values(found))
 }
 
-// lastWriters returns, by topic, the pipelines that have written the last records of the
+// pipelinesOfLastRecords returns, by topic, the pipelines that have written the last records of the
 // partitions.
-func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.PartitionOffsets) map[string]map[string]bool {
+func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafka.PartitionOffsets) map[string]map[string]bool {
 	if len(partitions) == 0 {
 		return nil
 	}

@@ -108,8 +108,8 @@ func (c Config) openAdmin() (*rdkafka.Admin, error) {
 
 func (c Config) brokers() string { return strings.Join(c.Brokers, ",") }
 
-// toolCommand returns the start of a command line for one of Kafka's tools.
-func (c Config) toolCommand(tool string) string {
+// kafkaCLICommand returns the start of a command line for one of Kafka's tools.
+func (c Config) kafkaCLICommand(tool string) string {
 	return rdkafka.ToolCommand(tool, c.Brokers, c.Properties)
 }
 
@@ -120,7 +120,7 @@ func (c Config) grantACLCommand(rights string) string {
 
 func (c Config) partitions() int { return cmp.Or(c.Topics.Partitions, DefaultPartitions) }
 
-func (c Config) replication() int { return cmp.Or(c.Topics.Replication, DefaultReplication) }
+func (c Config) replicationFactor() int { return cmp.Or(c.Topics.Replication, DefaultReplication) }
 
 // producerProperties returns librdkafka's properties for a sink with at most inFlight bytes in
 // flight.

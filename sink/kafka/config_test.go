@@ -59,7 +59,7 @@ func TestConfig_DisablesMetricsPushByDefault(t *testing.T) {
 	}
 }
 
-func TestConfig_IdleTimeoutIsBelowLoadBalancers(t *testing.T) {
+func TestConfig_ClosesIdleConnectionsBeforeLoadBalancerDoes(t *testing.T) {
 	cfg := kafka.Config{Brokers: []string{"127.0.0.1:9092"}}
 	if got, _ := strconv.Atoi(cfg.Producer()["connections.max.idle.ms"]); got <= 0 || got >= 240_000 {
 		t.Errorf("got %d ms, want less than the four minutes of Azure", got)

@@ -42,12 +42,12 @@ func (c Config) defaultSettings() map[string]string {
 	return defaults
 }
 
-// omittedSettings returns the default settings to omit in each attempt to create a topic. Hosted
-// Kafka services reject some settings without saying which. The attempts omit as few as possible,
-// the least important first. Without broker timestamps, the delayer waits until the delay has
-// passed by both clocks. Without its own retention, a topic inherits the brokers', usually a week
-// with no size limit.
-func omittedSettings() [][]string {
+// settingsToOmitPerAttempt returns the default settings to omit in each attempt to create a topic.
+// Hosted Kafka services reject some settings without saying which. The attempts omit as few as
+// possible, the least important first. Without broker timestamps, the delayer waits until the delay
+// has passed by both clocks. Without its own retention, a topic inherits the brokers', usually a
+// week with no size limit.
+func settingsToOmitPerAttempt() [][]string {
 	return [][]string{
 		nil,
 		{timestampType},
@@ -64,7 +64,7 @@ func omittedSettings() [][]string {
 // omits settings from the config file.
 func (s *Sink) createMissingTopic(ctx context.Context, name string) error {
 	var refused error
-	for _, names := range omittedSettings() {
+	for _, names := range settingsToOmitPerAttempt() {
 		given, left := s.cfg.defaultSettings(), make(map[string]string)
 		for _, setting := range names {
 			if value, ok := given[setting]; ok {
@@ -96,12 +96,12 @@ func (s *Sink) topicSpec(name string, given map[string]string) ck.TopicSpecifica
 	maps.Copy(settings, given)
 	maps.Copy(settings, s.cfg.Topics.Config)
 	return ck.TopicSpecification{
-		Topic: name, NumPartitions: s.cfg.partitions(), ReplicationFactor: s.cfg.replication(), Config: settings,
+		Topic: name, NumPartitions: s.cfg.partitions(), ReplicationFactor: s.cfg.replicationFactor(), Config: settings,
 	}
 }
 
 func (s *Sink) tryCreate(ctx context.Context, spec ck.TopicSpecification, dryRun bool) error {
-	results, err := s.admin.CreateTopics(ctx, []ck.TopicSpecification{spec}, ck.SetAdminValidateOnly(dryRun), requestTimeout(ctx))
+	results, err := s.admin.CreateTopics(ctx, []ck.TopicSpecification{spec}, ck.SetAdminValidateOnly(dryRun), adminTimeoutOption(ctx))
 	if err != nil {
 		return err
 	}
@@ -113,11 +113,12 @@ func (s *Sink) tryCreate(ctx context.Context, spec ck.TopicSpecification, dryRun
 	return nil
 }
 
-// createCommand returns the command with which an operator can create the topic as kafkasync would.
-func (s *Sink) createCommand(name string) string {
+// createTopicCommand returns the command with which an operator can create the topic as kafkasync
+// would.
+func (s *Sink) createTopicCommand(name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", s.cfg.toolCommand("kafka-topics.sh"), name, s.cfg.partitions())
-	if r := s.cfg.replication(); r > 0 {
+	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", s.cfg.kafkaCLICommand("kafka-topics.sh"), name, s.cfg.partitions())
+	if r := s.cfg.replicationFactor(); r > 0 {
 		fmt.Fprintf(&b, " --replication-factor %d", r)
 	}
 	for _, setting := range formatSettings(s.topicSpec(name, s.cfg.defaultSettings()).Config) {

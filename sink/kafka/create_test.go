@@ -137,7 +137,7 @@ func rejectingCluster(t *testing.T, code int16, settings ...string) (kafka.Confi
 	}
 }
 
-func TestCreate_OmitsRejectedDefaults(t *testing.T) {
+func TestCreateTopic_RetriesWithoutDefaultsThatBrokerRejects(t *testing.T) {
 	const invalid, policy = 40, 44
 	tests := []struct {
 		name    string

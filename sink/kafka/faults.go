@@ -85,7 +85,7 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 			Class: kafkasync.Wait, Err: err,
 			What: fmt.Sprintf("the topic %s rejects messages, because the clock of this node is too far from the brokers' clock", refused.topic),
 			Fix: "synchronize the clock of this node, or let the brokers set " +
-				"the timestamps: " + s.alterCommand(refused.topic, timestampType+"=LogAppendTime"),
+				"the timestamps: " + s.alterTopicCommand(refused.topic, timestampType+"=LogAppendTime"),
 		}
 	default:
 		return s.topicFault(refused.topic, err)
@@ -114,7 +114,7 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 		Risk: "all later changes wait behind this message, and are lost if the database discards their WAL or binlog",
 		Fix: fmt.Sprintf("remove the large column from the table rule's payload, or raise both message.max.bytes (under kafka.config) and the "+
 			"topic's limit: %s (the topic's limit must be at least batch.size, which defaults to 1000000)",
-			s.alterCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
+			s.alterTopicCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
 		Err: err,
 	}
 }
@@ -132,7 +132,7 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 	if i := slices.IndexFunc(msgs, keyless); i >= 0 {
 		fault.What = fmt.Sprintf("the topic %s rejects the truncate message for table %s: the topic is compacted, and the message has no key",
 			topic, msgs[i].Table)
-		fault.Fix = s.truncateFix(topic)
+		fault.Fix = s.compactedTruncateAdvice(topic)
 	}
 	return fault
 }
@@ -142,7 +142,7 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 func (s *Sink) topicDeletedFault(name string, err error) error {
 	fix := "no action is needed: the pipeline restarts and creates the topic"
 	if !s.cfg.Topics.Create {
-		fix = s.createCommand(name)
+		fix = s.createTopicCommand(name)
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
@@ -158,7 +158,7 @@ func (s *Sink) missingTopicFault(name string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the topic %s does not exist, and kafka.topics.create is false", name),
-		Fix:   s.createCommand(name),
+		Fix:   s.createTopicCommand(name),
 		Err:   err,
 	}
 }
@@ -175,13 +175,13 @@ func (s *Sink) topicFault(name string, err error) error {
 	switch e.Code() {
 	case ck.ErrTopicAuthorizationFailed, ck.ErrClusterAuthorizationFailed, ck.ErrPolicyViolation:
 		fault.What = fmt.Sprintf("Kafka does not allow kafkasync to use the topic %s", name)
-		fault.Fix = s.grantCommand(name)
+		fault.Fix = s.grantTopicACLsCommand(name)
 		if e.Code() == ck.ErrPolicyViolation {
 			fault.What = fmt.Sprintf("a broker policy forbids creating the topic %s with the settings that kafkasync uses", name)
-			fault.Fix = s.createCommand(name)
+			fault.Fix = s.createTopicCommand(name)
 		}
 	case ck.ErrInvalidReplicationFactor:
-		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PlainCount(s.cfg.replication(), "replica"))
+		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PlainCount(s.cfg.replicationFactor(), "replica"))
 		fault.Fix = "start the missing brokers, or lower kafka.topics.replication"
 	case ck.ErrUnsupportedFeature:
 		fault.What = fmt.Sprintf("the brokers are too old to create or use the topic %s", name)
@@ -211,21 +211,21 @@ func (s *Sink) noResponseFault(silent time.Duration) error {
 		return fault
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return client.Unreachable(err)
+		return client.UnreachableFault(err)
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has not acknowledged any message for %s", s.cfg.brokers(), silent.Round(time.Second)), Err: err,
 		Fix: "check that each partition has a leader and enough in-sync replicas (min.insync.replicas): " +
-			s.cfg.toolCommand("kafka-topics.sh") + " --describe --under-min-isr-partitions",
+			s.cfg.kafkaCLICommand("kafka-topics.sh") + " --describe --under-min-isr-partitions",
 	}
 }
 
-// truncateFix returns the advice for an operator whose compacted topic cannot take TRUNCATE
-// messages.
-func (s *Sink) truncateFix(topic string) string {
-	return "set truncate: skip in the table rule, or run: " + s.alterCommand(topic, cleanupPolicy+"=delete")
+// compactedTruncateAdvice returns the advice for an operator whose compacted topic cannot take
+// TRUNCATE messages.
+func (s *Sink) compactedTruncateAdvice(topic string) string {
+	return "set truncate: skip in the table rule, or run: " + s.alterTopicCommand(topic, cleanupPolicy+"=delete")
 }
 
-func (s *Sink) grantCommand(name string) string {
+func (s *Sink) grantTopicACLsCommand(name string) string {
 	return s.cfg.grantACLCommand("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
 }

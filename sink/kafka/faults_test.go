@@ -148,7 +148,7 @@ func TestAuthentication_FailureHidesPassword(t *testing.T) {
 
 // The broker refuses the first certificate after the handshake, as TLS 1.3 does. A client reads the
 // files of ssl.* only once.
-func TestRenewal_ReadsNewCertificateAfterRejection(t *testing.T) {
+func TestTLS_ReadsRenewedCertificateAfterBrokerRejectsOldOne(t *testing.T) {
 	certified := httptest.NewTLSServer(http.NotFoundHandler()) // has a certificate for this machine
 	defer certified.Close()
 	_, cfg := fake(t, kfake.TLS(&tls.Config{
@@ -195,7 +195,7 @@ func TestRenewal_ReadsNewCertificateAfterRejection(t *testing.T) {
 	}
 }
 
-func TestPublish_MissingACLWaitsAndIsNamed(t *testing.T) {
+func TestPublish_MissingACLGivesRetryableErrorWithGrantCommand(t *testing.T) {
 	grant := func(resource kmsg.ACLResourceType, name string, operation kmsg.ACLOperation) kfake.ACL {
 		return kfake.ACL{
 			Resource: resource, Name: name, Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: operation, Allow: true,
@@ -253,7 +253,7 @@ func TestPublish_ExplainsBrokerRejections(t *testing.T) {
 	}
 }
 
-func TestPublish_ExplainsOldBrokers(t *testing.T) {
+func TestPublish_ErrorOnOldBrokerNamesMinimumKafkaVersion(t *testing.T) {
 	_, cfg := fake(t, kfake.MaxVersions(kversion.V2_3_0()))
 	cfg.Topics.Replication = kafka.DefaultReplication
 	_, returned := publishing(t, t.Context(), cfg, "products")

@@ -45,7 +45,7 @@ func withGroups(t *testing.T, n int) (*kfake.Cluster, kafka.Config) {
 
 // librdkafka aborts the process if an admin request times out while the coordinator is looked up
 // (confluentinc/librdkafka#4605).
-func TestGroups_TimeOutWithoutAborting(t *testing.T) {
+func TestGroups_RequestTimeoutDoesNotCrashProcess(t *testing.T) {
 	const n = 200
 	cluster, cfg := withGroups(t, n)
 	var lookups atomic.Int32

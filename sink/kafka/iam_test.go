@@ -29,7 +29,7 @@ func msk(t *testing.T, lifetime time.Duration, region string) (*devaws.Account, 
 	return account, cfg
 }
 
-func TestIAM_SinkOutlivesCredentials(t *testing.T) {
+func TestIAM_SinkKeepsPublishingAfterCredentialsRotate(t *testing.T) {
 	const lifetime = 1500 * time.Millisecond
 	account, cfg := msk(t, lifetime, devaws.Region)
 	s := open(t, cfg, kafka.Options{})
@@ -47,7 +47,7 @@ func TestIAM_SinkOutlivesCredentials(t *testing.T) {
 	<-time.After(lifetime)
 	for until := time.Now().Add(time.Minute); account.KeysUsed() == first; use() {
 		if time.Now().After(until) {
-			t.Fatalf("no client has logged in with new credentials; refused: %v", account.Refusals())
+			t.Fatalf("no client has logged in with new credentials; refused: %v", account.SignatureErrors())
 		}
 	}
 	use()

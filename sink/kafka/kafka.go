@@ -62,10 +62,10 @@ type Sink struct {
 	producer *rdkafka.Producer
 	admin    *rdkafka.Admin // a separate client that describes and creates topics
 	files    rdkafka.Files  // certificate files as of the clients' creation
-	window   *window
-	watched  chan struct{} // closed when the watcher has ended
-	lanes    chan *lanes   // holds the lanes, except while they connect
-	broken   error         // the first failure; nothing is published after it
+	window   *inFlightWindow
+	watched  chan struct{}           // closed when the watcher has ended
+	lanes    chan *parallelProducers // holds the lanes, except while they connect
+	broken   error                   // the first failure; nothing is published after it
 
 	topicsMu sync.Mutex                // held to modify topics, and by other goroutines to read it
 	topics   map[string]*rdkafka.Topic // known to exist
@@ -104,10 +104,10 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	}
 	s := &Sink{
 		cfg: cfg, log: opts.Logger, notify: opts.Notify, appended: opts.Appended, bound: opts.InFlight,
-		producer: producer, admin: admin, files: files, window: newWindow(), watched: make(chan struct{}),
-		topics: make(map[string]*rdkafka.Topic), lanes: make(chan *lanes, 1),
+		producer: producer, admin: admin, files: files, window: newInFlightWindow(), watched: make(chan struct{}),
+		topics: make(map[string]*rdkafka.Topic), lanes: make(chan *parallelProducers, 1),
 	}
-	s.lanes <- &lanes{topics: map[string]laneTopic{}}
+	s.lanes <- &parallelProducers{topics: map[string]laneTopic{}}
 	go func() {
 		defer close(s.watched)
 		pollProducerEvents(producer, s.window, s.log, opts.Appended)

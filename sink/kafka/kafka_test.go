@@ -198,7 +198,7 @@ func TestPublish_OversizedMessageStopsWithoutLeakingContent(t *testing.T) {
 	}
 }
 
-func TestPublish_TruncateOnCompactedTopicStopsWithFix(t *testing.T) {
+func TestPublish_TruncateOnCompactedTopicFailsWithAdvice(t *testing.T) {
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 2, map[string]string{"cleanup.policy": "compact"})
 	msgs := sinktest.Messages(topic, 1, 5)
@@ -255,7 +255,7 @@ func TestPublish_DoesNotAutoCreateDeletedTopic(t *testing.T) {
 	}
 }
 
-func TestPublish_LogsAndHoldsNothingWhenHealthy(t *testing.T) {
+func TestPublish_SuccessLogsNothingAndLeavesNoBytesInFlight(t *testing.T) {
 	var log bytes.Buffer
 	var began time.Time // of the Publish that is under way
 	s := open(t, settings(t), kafka.Options{
@@ -330,7 +330,7 @@ func TestOpen_RejectsUnknownProperty(t *testing.T) {
 // A broker that does not know a producer accepts any sequence number from it. If it becomes the
 // partition's leader between the first request and the second, it refuses the first and accepts the
 // second, and librdkafka reports the records of both as delivered: KAFKA-15591.
-func TestPublish_KeepsFirstBatchRejectedByNewLeader(t *testing.T) {
+func TestPublish_LosesNoRecordIfPartitionLeaderRejectsFirstBatch(t *testing.T) {
 	topics := []string{"warm", "t1", "t2", "t3", "t4"}
 	cluster, cfg := fake(t, kfake.SeedTopics(4, topics...), kfake.MaxVersions(kversion.V4_0_0()))
 	s := open(t, cfg, kafka.Options{})

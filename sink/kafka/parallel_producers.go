@@ -28,10 +28,10 @@ const (
 	laneRetryDelay = time.Minute
 )
 
-// lanes holds the additional producers of a Sink. They open in the background when a batch first
-// needs them. Until they are connected, batches use the main producer: during a credential
-// rotation, new connections may fail while the existing ones still work.
-type lanes struct {
+// parallelProducers holds the additional producers of a Sink. They open in the background when a
+// batch first needs them. Until they are connected, batches use the main producer: during a
+// credential rotation, new connections may fail while the existing ones still work.
+type parallelProducers struct {
 	producers []*rdkafka.Producer
 	topics    map[string]laneTopic
 	watchers  sync.WaitGroup
@@ -78,11 +78,11 @@ func (s *Sink) partitionsForParallelSend(msgs []kafkasync.Message) (partitions [
 
 // readyParallelProducers returns the additional producers if they know all the partitions.
 // Otherwise it starts connecting them, and returns nil.
-func (s *Sink) readyParallelProducers(partitions []spreadPartition) *lanes {
+func (s *Sink) readyParallelProducers(partitions []spreadPartition) *parallelProducers {
 	if len(partitions) == 0 {
 		return nil
 	}
-	var l *lanes
+	var l *parallelProducers
 	select {
 	case l = <-s.lanes:
 	default:
@@ -112,7 +112,7 @@ func (s *Sink) readyParallelProducers(partitions []spreadPartition) *lanes {
 }
 
 // connectParallelProducers opens the missing producers, and fetches the partitions of the topics.
-func (s *Sink) connectParallelProducers(l *lanes, topics []string) error {
+func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) error {
 	for len(l.producers) < laneCount {
 		properties := s.cfg.producerProperties(s.bound)
 		properties["linger.ms"] = "1" // Flush blocks, so Publish can flush only the main producer
@@ -149,7 +149,7 @@ func (s *Sink) connectParallelProducers(l *lanes, topics []string) error {
 
 // publishInParallel publishes a batch in parallel: its partitions are assigned round-robin to the
 // main producer and the additional producers (lanes).
-func (s *Sink) publishInParallel(ctx context.Context, l *lanes, partitions []spreadPartition) error {
+func (s *Sink) publishInParallel(ctx context.Context, l *parallelProducers, partitions []spreadPartition) error {
 	for i, p := range partitions {
 		// The main producer partitions its records itself, and so notices added partitions.
 		producer, topic, number := s.producer, p.topic, rdkafka.PartitionByKey
@@ -174,7 +174,7 @@ func (s *Sink) publishInParallel(ctx context.Context, l *lanes, partitions []spr
 
 // close frees the producers. The Sink's in-flight window must be closed first, which stops the
 // goroutines that poll them.
-func (l *lanes) close() {
+func (l *parallelProducers) close() {
 	for _, p := range l.producers {
 		p.Interrupt()
 	}

@@ -51,7 +51,7 @@ func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
 
 // While librdkafka does not know the partitions, the first record is counted for another partition
 // than the one that it goes to.
-func TestPublish_UnexpectedPartitionDoesNotBlockOthers(t *testing.T) {
+func TestPublish_SucceedsIfRecordGoesToPartitionUnknownToSink(t *testing.T) {
 	_, cfg := fake(t, kfake.SeedTopics(4, "products"))
 	s := open(t, cfg, kafka.Options{})
 	s.Forget(t, "products")

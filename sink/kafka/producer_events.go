@@ -11,7 +11,7 @@ import (
 
 // pollProducerEvents polls librdkafka for delivery reports, errors and log lines until the Sink
 // closes w, its counter of in-flight bytes.
-func pollProducerEvents(p *rdkafka.Producer, w *window, log *slog.Logger, appended func(time.Time)) {
+func pollProducerEvents(p *rdkafka.Producer, w *inFlightWindow, log *slog.Logger, appended func(time.Time)) {
 	forwarder := logForwarder{log: log}
 	for !w.closed.Load() {
 		report := p.Poll()
@@ -29,14 +29,14 @@ func pollProducerEvents(p *rdkafka.Producer, w *window, log *slog.Logger, append
 		}
 		switch e := report.Event.(type) {
 		case ck.Error:
-			handleError(w, e)
+			recordProducerError(w, e)
 		case ck.LogEvent:
 			forwarder.add(e)
 		}
 	}
 }
 
-func handleError(w *window, err ck.Error) {
+func recordProducerError(w *inFlightWindow, err ck.Error) {
 	switch {
 	case err.IsFatal():
 		w.fail(err)

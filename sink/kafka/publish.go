@@ -129,14 +129,14 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		s.window.held.Add(b.cost)
 		n, err := b.producer.Produce(&b.records, taken)
 		taken += n
-		b.cost = b.records.Cost(taken)
+		b.cost = b.records.MemoryCostFrom(taken)
 		held := s.window.held.Add(-b.cost)
 		if err == nil {
 			return nil
 		}
 		if errors.Is(err, rdkafka.ErrAlone) {
 			if held == 0 { // nothing is in flight that the record could wait for
-				b.producer.MarkDrained()
+				b.producer.NoteAllReportsPolled()
 			}
 			if err := s.awaitInFlightBelow(ctx, max(0, held-1)); err != nil {
 				return err

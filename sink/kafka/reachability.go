@@ -87,7 +87,7 @@ func (s *Sink) contactAllBrokers(ctx context.Context, limit time.Duration) (brok
 // settings, which only that broker can answer. An error response counts too.
 func (s *Sink) brokerResponds(ctx context.Context, broker int) bool {
 	setting := ck.ConfigResource{Type: ck.ResourceBroker, Name: strconv.Itoa(broker), Config: []ck.ConfigEntry{{Name: "message.max.bytes"}}}
-	_, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{setting}, requestTimeout(ctx))
+	_, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{setting}, adminTimeoutOption(ctx))
 	return err == nil || ctx.Err() == nil && !isTransient(err)
 }
 

@@ -91,7 +91,7 @@ func (s *Sink) ensureTopic(ctx context.Context, name string) (*rdkafka.Topic, er
 // describeTopic describes the topic without triggering automatic topic creation.
 func (s *Sink) describeTopic(ctx context.Context, name string) (ck.TopicDescription, error) {
 	result, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames([]string{name}),
-		ck.SetAdminOptionIncludeAuthorizedOperations(true), requestTimeout(ctx))
+		ck.SetAdminOptionIncludeAuthorizedOperations(true), adminTimeoutOption(ctx))
 	if err != nil {
 		return ck.TopicDescription{}, err
 	}
@@ -105,9 +105,9 @@ func (s *Sink) describeTopic(ctx context.Context, name string) (ck.TopicDescript
 	return topic, nil
 }
 
-// requestTimeout applies ctx's deadline to a librdkafka request. Otherwise the request would run
-// for a minute, overlapping its retries.
-func requestTimeout(ctx context.Context) ck.AdminOptionRequestTimeout {
+// adminTimeoutOption applies ctx's deadline to a librdkafka request. Otherwise the request would
+// run for a minute, overlapping its retries.
+func adminTimeoutOption(ctx context.Context) ck.AdminOptionRequestTimeout {
 	limit := adminTryMax
 	if until, ok := ctx.Deadline(); ok {
 		limit = max(time.Millisecond, time.Until(until))

@@ -13,9 +13,9 @@ import (
 // its share of a request, and allocator overhead. BenchmarkRecordOverhead measures it.
 const recordOverhead = 1100
 
-// window counts the bytes in flight to Kafka: Publish adds to them, and the goroutine that polls
-// delivery reports subtracts.
-type window struct {
+// inFlightWindow counts the bytes in flight to Kafka: Publish adds to them, and the goroutine that
+// polls delivery reports subtracts.
+type inFlightWindow struct {
 	held  atomic.Int64 // bytes in flight
 	acked atomic.Int64 // records acknowledged so far
 	// wake has capacity 1 and is signaled after each change, so a goroutine that receives from it
@@ -29,45 +29,45 @@ type window struct {
 	lastError error // the latest error that may explain why Kafka acknowledges nothing
 }
 
-func newWindow() *window { return &window{wake: make(chan struct{}, 1)} }
+func newInFlightWindow() *inFlightWindow { return &inFlightWindow{wake: make(chan struct{}, 1)} }
 
 // releaseAcked removes acknowledged records from the window and wakes Publish.
-func (w *window) releaseAcked(records, bytes int64) {
+func (w *inFlightWindow) releaseAcked(records, bytes int64) {
 	w.acked.Add(records)
 	w.held.Add(-bytes)
-	w.signal()
+	w.wakePublisher()
 }
 
 // fail keeps the first failure and wakes Publish.
-func (w *window) fail(err error) {
+func (w *inFlightWindow) fail(err error) {
 	w.mu.Lock()
 	if w.failed == nil {
 		w.failed = err
 	}
 	w.mu.Unlock()
-	w.signal()
+	w.wakePublisher()
 }
 
-func (w *window) failure() error {
+func (w *inFlightWindow) failure() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.failed
 }
 
 // setLastError stores why Kafka may acknowledge nothing; nil clears it.
-func (w *window) setLastError(err error) {
+func (w *inFlightWindow) setLastError(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.lastError = err
 }
 
-func (w *window) getLastError() error {
+func (w *inFlightWindow) getLastError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.lastError
 }
 
-func (w *window) signal() {
+func (w *inFlightWindow) wakePublisher() {
 	select {
 	case w.wake <- struct{}{}:
 	default: // the previous signal is still there

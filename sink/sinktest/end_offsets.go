@@ -71,7 +71,7 @@ func mustPrepare(t *testing.T, s sink.Sink, topic string) {
 	}
 }
 
-func (m *Memory) exists(topic string) bool {
+func (m *Memory) topicExists(topic string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.created[topic]
@@ -160,7 +160,7 @@ func (s *MemorySink) AckedEndOffsets() (topics []sink.Topic) {
 // FetchTopics implements sink.Sink. A topic exists if it has been used since it was last dropped.
 func (s *MemorySink) FetchTopics(ctx context.Context, names []string) (topics []sink.Topic, err error) {
 	for _, name := range names {
-		if s.store.exists(name) {
+		if s.store.topicExists(name) {
 			id, ends := s.store.topicIDAndEnds(name)
 			topics = append(topics, sink.Topic{Name: name, ID: id, Ends: ends})
 		}

@@ -15,7 +15,7 @@ import (
 
 var _ sink.Sink = (*MemorySink)(nil)
 
-// ErrScripted is the error of the call that FailAt makes fail.
+// ErrScripted is the error of the call that FailPublishAt makes fail.
 var ErrScripted = errors.New("scripted failure")
 
 // Record is one durable record: a copy of the message, with Partition and
@@ -48,9 +48,9 @@ type partitionKey struct {
 	partition int32
 }
 
-// FailAt returns a hook for Memory.Before: Publish call number `call` stores its first `accept`
-// messages and then fails with ErrScripted. Every other call succeeds.
-func FailAt(call, accept int) func(context.Context, int, []kafkasync.Message) (int, error) {
+// FailPublishAt returns a hook for Memory.Before: Publish call number `call` stores its first
+// `accept` messages and then fails with ErrScripted. Every other call succeeds.
+func FailPublishAt(call, accept int) func(context.Context, int, []kafkasync.Message) (int, error) {
 	return func(_ context.Context, c int, _ []kafkasync.Message) (int, error) {
 		if c == call {
 			return accept, ErrScripted
@@ -71,8 +71,8 @@ func (m *Memory) Records() []Record {
 	return slices.Clone(m.records)
 }
 
-// Drop deletes a topic and its records. The next use recreates it.
-func (m *Memory) Drop(topic string) {
+// DropTopic deletes a topic and its records. The next use recreates it.
+func (m *Memory) DropTopic(topic string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.records = slices.DeleteFunc(m.records, func(r Record) bool { return r.Topic == topic })
@@ -86,8 +86,8 @@ func (m *Memory) Drop(topic string) {
 	delete(m.created, topic)
 }
 
-// Calls returns how many times Publish has been called, over all sinks.
-func (m *Memory) Calls() int {
+// PublishCallCount returns how many times Publish has been called, over all sinks.
+func (m *Memory) PublishCallCount() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.calls
@@ -95,7 +95,7 @@ func (m *Memory) Calls() int {
 
 func (m *Memory) partitions() int32 { return max(1, m.Partitions) }
 
-func (m *Memory) countCall() int {
+func (m *Memory) countPublishCall() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.calls++
@@ -162,7 +162,7 @@ func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 		return err
 	}
 	accept, err := len(msgs), error(nil)
-	call := s.store.countCall()
+	call := s.store.countPublishCall()
 	if before := s.store.Before; before != nil {
 		var n int
 		if n, err = before(ctx, call, msgs); err != nil {

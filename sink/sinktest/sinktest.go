@@ -50,10 +50,10 @@ func Run(t *testing.T, h Harness) {
 		{"what Publish returned nil for is durable", testPublishedIsDurable},
 		{"messages of one key keep their order", testKeepsOrderPerKey},
 		{"a truncate reaches every partition, in its place", testTruncateToAllPartitions},
-		{"a tombstone has no value, a message without key no key", testTombstoneAndEmptyKey},
-		{"publishing nothing succeeds", testEmptyPublish},
+		{"a tombstone has no value, a message without key no key", testKeepsTombstoneAndEmptyKey},
+		{"publishing nothing succeeds", testEmptyPublishSucceeds},
 		{"the messages are the caller's after Publish", testCallerMayReuseMessages},
-		{"a batch above the bound in flight passes", testBatchAboveInFlightLimit},
+		{"a batch above the bound in flight passes", testPublishesBatchAboveInFlightLimit},
 		{"the end of the context returns promptly", testCancelEndsPublish},
 		{"a sink that failed is of no further use, and a new one goes on", testUnusableAfterFailure},
 		{"a closed sink refuses, and closes twice", testUnusableAfterClose},
@@ -149,7 +149,7 @@ func testTruncateToAllPartitions(t *testing.T, h Harness) {
 	}
 }
 
-func testTombstoneAndEmptyKey(t *testing.T, h Harness) {
+func testKeepsTombstoneAndEmptyKey(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
 	msgs := Messages(topic, 1, 2)
@@ -167,7 +167,7 @@ func testTombstoneAndEmptyKey(t *testing.T, h Harness) {
 	}
 }
 
-func testEmptyPublish(t *testing.T, h Harness) {
+func testEmptyPublishSucceeds(t *testing.T, h Harness) {
 	s := h.Open(t)
 	mustPublish(t, s, nil)
 	mustPublish(t, s, []kafkasync.Message{})
@@ -193,7 +193,7 @@ func testCallerMayReuseMessages(t *testing.T, h Harness) {
 	}
 }
 
-func testBatchAboveInFlightLimit(t *testing.T, h Harness) {
+func testPublishesBatchAboveInFlightLimit(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
 	const value = 16 << 10 // some of the messages are much larger than the others

@@ -27,9 +27,9 @@ func TestSinkConformance_Memory(t *testing.T) {
 			return "products", 4
 		},
 		Read: func(*testing.T, string, int) []sinktest.Record { return store.Records() },
-		Drop: func(_ *testing.T, topic string) { store.Drop(topic) },
+		Drop: func(_ *testing.T, topic string) { store.DropTopic(topic) },
 		Break: func(*testing.T, sink.Sink) {
-			store.Before = sinktest.FailAt(store.Calls()+1, 4)
+			store.Before = sinktest.FailPublishAt(store.PublishCallCount()+1, 4)
 		},
 		Stuck: func(t *testing.T) sink.Sink {
 			store.Before = func(ctx context.Context, _ int, _ []kafkasync.Message) (int, error) {
@@ -42,8 +42,8 @@ func TestSinkConformance_Memory(t *testing.T) {
 	})
 }
 
-func TestFailAt_AcceptsPrefixThenFails(t *testing.T) {
-	store := &sinktest.Memory{Before: sinktest.FailAt(2, 3)}
+func TestFailPublishAt_StoresFirstMessagesThenFails(t *testing.T) {
+	store := &sinktest.Memory{Before: sinktest.FailPublishAt(2, 3)}
 	s, err := store.Open(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -49,7 +49,7 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 		if err != nil {
 			return err
 		}
-		if !answer.Running && l.commitsCountAsLost(answer.Lacked, began) {
+		if !answer.Running && l.areLostInFailover(answer.Lacked, began) {
 			return nil
 		}
 		if !wait.For(ctx, pause) {
@@ -58,9 +58,9 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	}
 }
 
-// commitsCountAsLost reports whether all commits that the server lacks count as lost in a failover,
+// areLostInFailover reports whether all commits that the server lacks count as lost in a failover,
 // for a wait that started at began.
-func (l *Loader[C]) commitsCountAsLost(missing []source.Commit, began time.Time) bool {
+func (l *Loader[C]) areLostInFailover(missing []source.Commit, began time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !slices.ContainsFunc(missing, func(c source.Commit) bool { return !c.At.Before(l.lostBefore) }) {

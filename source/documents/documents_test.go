@@ -120,7 +120,7 @@ func TestLoad_RejectsOnlyTheBadKeyOrRow(t *testing.T) {
 	})
 }
 
-func TestLoad_RejectsASlowRow(t *testing.T) {
+func TestLoad_RejectsRowWhoseQueryExceedsStatementTimeout(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		// Each sleep is shorter than 5 s. MySQL's SLEEP wakes every 5 s, which is also the
 		// statement timeout, and misses a timeout that fires while it is awake

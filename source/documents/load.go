@@ -258,11 +258,11 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	seen := make([]bool, len(keys))
 	return statement.Run(ctx, keys, func(n int, fields []source.Field) {
 		if seen[n] {
-			l.emit(indexes[n], nil, errMultipleRows)
+			l.emitDocument(indexes[n], nil, errMultipleRows)
 			return
 		}
 		seen[n] = true
-		l.emit(indexes[n], fields, nil)
+		l.emitDocument(indexes[n], fields, nil)
 	})
 }
 
@@ -285,9 +285,9 @@ func (k *pooledConn[C]) filterExistingKeys(ctx context.Context, q source.Query, 
 	return keys[:kept], indexes[:kept], err
 }
 
-// emit calls each, unless an earlier call failed. In that case the remaining rows are read and
-// discarded, which keeps the connection usable.
-func (l *load[C]) emit(i int, fields []source.Field, refused error) {
+// emitDocument calls each, unless an earlier call failed. In that case the remaining rows are read
+// and discarded, which keeps the connection usable.
+func (l *load[C]) emitDocument(i int, fields []source.Field, refused error) {
 	if l.callbackErr == nil {
 		l.callbackErr = l.each(i, fields, refused)
 	}

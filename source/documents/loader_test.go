@@ -134,7 +134,7 @@ func TestLoad_FailsEarlyIfEveryRowIsSlow(t *testing.T) {
 	})
 }
 
-func TestLoad_TimesOutOnSilentServerWithTwoConnections(t *testing.T) {
+func TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostTwoConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeDatabase{run: func(ctx context.Context, _ []Key) error { <-ctx.Done(); return errors.New("closed") }}
 		l := s.loader(t)

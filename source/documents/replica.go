@@ -42,14 +42,14 @@ var (
 func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {
 	return New(Database[C]{
 		Connect:  func(ctx context.Context, _ source.Position) (C, error) { return db.Replica.Connect(ctx) },
-		Explain:  func(err error) error { return db.Replica.attributeError(db.Explain(err)) },
+		Explain:  func(err error) error { return db.Replica.labelAsReplicaError(db.Explain(err)) },
 		Selector: db.Selector,
 	}, func() source.Position { return "" })
 }
 
-// attributeError attributes an error to the replica. The sources' error messages name the config
-// key url, so it substitutes read_url.
-func (r *Replica[C]) attributeError(err error) error {
+// labelAsReplicaError attributes an error to the replica. The sources' error messages name the
+// config key url, so it substitutes read_url.
+func (r *Replica[C]) labelAsReplicaError(err error) error {
 	switch {
 	case err == nil:
 		return nil

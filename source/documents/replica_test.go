@@ -216,7 +216,7 @@ func TestOnReplica_RecoveryConflictDoesNotMarkDocumentsRejected(t *testing.T) {
 func TestOnReplica_NeedsNoBinlogOnReplica(t *testing.T) {
 	t.Parallel()
 	p := newReplicaPair(t, mysql.MariaDB, nil)
-	server, err := p.server.(*devstack.MySQL).Replica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{"skip_log_bin": "1"}})
+	server, err := p.server.(*devstack.MySQL).StartReplica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{"skip_log_bin": "1"}})
 	must(t, err)
 	t.Cleanup(func() { _ = server.Close() })
 	p.run(t, "UPDATE t SET v = 'new'")
@@ -229,7 +229,7 @@ func TestOnReplica_RefusesStandbyOnAnotherTimeline(t *testing.T) {
 	p := newReplicaPair(t, pg, nil)
 	p.run(t, "CREATE ROLE reader LOGIN", "GRANT SELECT ON t TO reader")
 	sibling, promote := p.replica()
-	cascaded, err := sibling.(*devstack.Postgres).Standby(t.Context(), devstack.PostgresConfig{})
+	cascaded, err := sibling.(*devstack.Postgres).StartStandby(t.Context(), devstack.PostgresConfig{})
 	must(t, err)
 	t.Cleanup(func() { _ = cascaded.Close() })
 	d := p.withReadURL(t, strings.Replace(cascaded.URL(p.name), "//postgres@", "//reader@", 1), "SELECT id, current_user::text AS role FROM t")

@@ -46,7 +46,7 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 			}
 		}
 		p.replica = func() (server, func(context.Context) error) {
-			r, err := s.Standby(ctx, devstack.PostgresConfig{})
+			r, err := s.StartStandby(ctx, devstack.PostgresConfig{})
 			must(t, err)
 			t.Cleanup(func() { _ = r.Close() })
 			return r, r.Promote
@@ -69,7 +69,7 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 			p.run(t, semi+"enabled = "+map[bool]string{true: "ON", false: "OFF"}[on])
 		}
 		p.replica = func() (server, func(context.Context) error) {
-			r, err := s.Replica(ctx, devstack.MySQLConfig{})
+			r, err := s.StartReplica(ctx, devstack.MySQLConfig{})
 			must(t, err)
 			t.Cleanup(func() { _ = r.Close() })
 			return r, r.Promote

@@ -134,7 +134,7 @@ func TestLoad_AcceptsTopLevelSelectOptions(t *testing.T) {
 	})
 }
 
-func TestLoad_AggregateStaysNullWhenLoadingOneKey(t *testing.T) {
+func TestLoad_StringAggregateOfNullsIsNullForSingleKey(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE people (id int PRIMARY KEY, nick varchar(9))",
 			"INSERT INTO people VALUES (1, 'x'), (2, NULL), (3, 'y')",

@@ -121,10 +121,10 @@ func (s Syntax) nextToken(sql string) (token string, comment bool) {
 	mysql := s == MySQL
 	switch c := sql[0]; {
 	case mysql && c == '#', strings.HasPrefix(sql, "--") && (!mysql || len(sql) == 2 || sql[2] <= ' '):
-		return prefixThrough(sql, 1, "\n"), true
+		return prefixThroughDelimiter(sql, 1, "\n"), true
 	case strings.HasPrefix(sql, "/*") && mysql:
 		// The server executes /*! and /*M! comments, so they count as SQL.
-		return prefixThrough(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!")
+		return prefixThroughDelimiter(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!")
 	case strings.HasPrefix(sql, "/*"):
 		return nestedComment(sql), true
 	case c == '\'', c == '"':
@@ -135,14 +135,14 @@ func (s Syntax) nextToken(sql string) (token string, comment bool) {
 		return quotedPrefix(sql, 1, true), false
 	case !mysql && dollarTag.MatchString(sql):
 		tag := dollarTag.FindString(sql)
-		return prefixThrough(sql, len(tag), tag), false
+		return prefixThroughDelimiter(sql, len(tag), tag), false
 	}
 	return sql[:max(1, len(word.FindString(sql)))], false
 }
 
-// prefixThrough returns sql up to and including the first occurrence of end in sql[from:], or all
-// of sql if there is none.
-func prefixThrough(sql string, from int, end string) string {
+// prefixThroughDelimiter returns sql up to and including the first occurrence of end in sql[from:],
+// or all of sql if there is none.
+func prefixThroughDelimiter(sql string, from int, end string) string {
 	if n := strings.Index(sql[from:], end); n >= 0 {
 		return sql[:from+n+len(end)]
 	}

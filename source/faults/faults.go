@@ -80,9 +80,9 @@ func WaitFault(what, fix string) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
 
-// DatabaseKindChanged returns the Fault for a pipeline whose stored position is from a different
-// kind of database than the configured source.
-func DatabaseKindChanged(now, position string) *kafkasync.Fault {
+// DatabaseKindChangedFault returns the Fault for a pipeline whose stored position is from a
+// different kind of database than the configured source.
+func DatabaseKindChangedFault(now, position string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the source is now %s, but the stored position is from a different kind of database: %s",
 			now, position),

@@ -38,7 +38,7 @@ func TestClassify_ConvertsKnownErrorToFault(t *testing.T) {
 	}
 }
 
-func TestWithPipelineName_ReplacesPlaceholderInFix(t *testing.T) {
+func TestWithPipelineName_ReplacesPlaceholderInSuggestedRemedy(t *testing.T) {
 	fault := faults.WaitFault("gone", "kafkasync recover "+faults.Pipeline)
 	if err := faults.WithPipelineName(fault, ""); !errors.Is(err, fault) || fault.Fix != "kafkasync recover PIPELINE" {
 		t.Errorf("got %v, want the placeholder for an unknown name", err)

@@ -112,16 +112,16 @@ func RereadsTable(sel any, table string) bool {
 // PublishesTable reports whether the changes of a captured table become messages under the rules of
 // a source.Selector.
 func PublishesTable(sel any, table string) bool {
-	rules, ok := sel.(interface{ HasNoOwnMessages(table string) bool })
-	return !ok || !rules.HasNoOwnMessages(table)
+	rules, ok := sel.(interface{ PublishesOnlyRelatedRows(table string) bool })
+	return !ok || !rules.PublishesOnlyRelatedRows(table)
 }
 
 // JoinNames joins the names for a single line. It shortens a long list.
 func JoinNames(all []string) string { return human.AbridgedList(all, 50) }
 
-// MissingTableFix returns the suggested remedy for a config rule that names a table that is not in
-// all. It proposes the most similar name, or returns otherwise if no name is similar.
-func MissingTableFix(name string, all []string, otherwise string) string {
+// MissingTableAdvice returns the suggested remedy for a config rule that names a table that is not
+// in all. It proposes the most similar name, or returns otherwise if no name is similar.
+func MissingTableAdvice(name string, all []string, otherwise string) string {
 	if near := NearestName(name, all); near != "" {
 		return fmt.Sprintf("set match: %s in the table rule, or create the table %s", near, name)
 	}

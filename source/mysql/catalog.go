@@ -168,7 +168,7 @@ func (c *session) requireColumns(ctx context.Context, schema, table string) erro
 // emptyTables returns the tables that have no rows. A table that is locked, or that the user may
 // not read, does not count as empty.
 func (l pinnedServer) emptyTables(ctx context.Context, tables []string) (found []string, err error) {
-	err = l.probeRows(ctx, tables, 1, func(table string, rows int, err error) {
+	err = l.probeTablesForRows(ctx, tables, 1, func(table string, rows int, err error) {
 		if err == nil && rows == 0 {
 			found = append(found, table)
 		}
@@ -178,7 +178,7 @@ func (l pinnedServer) emptyTables(ctx context.Context, tables []string) (found [
 
 // firstUnreadableTable returns the first table that the user may not read, or "" if there is none.
 func (l pinnedServer) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
-	err = l.probeRows(ctx, tables, 0, func(table string, _ int, err error) {
+	err = l.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
 		if found == "" && isDenied(err) {
 			found = table
 		}
@@ -186,10 +186,10 @@ func (l pinnedServer) firstUnreadableTable(ctx context.Context, tables []string)
 	return found, err
 }
 
-// probeRows reads up to limit rows of each table, and calls result with the row count or the
-// server's error. After queryTimeout it skips the remaining tables: finding that a table is empty
-// is slow after millions of rows were deleted.
-func (l pinnedServer) probeRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
+// probeTablesForRows reads up to limit rows of each table, and calls result with the row count or
+// the server's error. After queryTimeout it skips the remaining tables: finding that a table is
+// empty is slow after millions of rows were deleted.
+func (l pinnedServer) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
 	if len(tables) == 0 {
 		return nil
 	}
@@ -218,10 +218,10 @@ func (l pinnedServer) probeRows(ctx context.Context, tables []string, limit int,
 	return nil
 }
 
-// sideEffectReason returns why a change to an uncaptured table may also change a captured table, or
-// "" if it cannot. If the statement used temporary tables, a table that does not exist is assumed
-// to be temporary.
-func (q *catalogClient) sideEffectReason(ctx context.Context, table string, temporary bool) (why string, err error) {
+// whyMayChangeOtherTables returns why a change to an uncaptured table may also change a captured
+// table, or "" if it cannot. If the statement used temporary tables, a table that does not exist is
+// assumed to be temporary.
+func (q *catalogClient) whyMayChangeOtherTables(ctx context.Context, table string, temporary bool) (why string, err error) {
 	schema, name := source.SplitName(table)
 	if schema == "mysql" { // tables of this schema cannot have triggers
 		return "", nil
@@ -336,16 +336,16 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		forms, types := map[string]source.Form{}, map[string]source.Type{}
 		for _, row := range columns {
 			types[row[0]] = rows.TypeFromCatalog(strings.ToLower(row[1]), row[2])
-			forms[row[0]] = textFormOf(strings.ToLower(row[1]), strings.ToLower(row[2]), row[3])
+			forms[row[0]] = textFormatOfColumnType(strings.ToLower(row[1]), strings.ToLower(row[2]), row[3])
 		}
 		described[name] = source.Description{Definition: info.Definition(), Forms: forms, Types: types}
 	}
 	return described, nil
 }
 
-// textFormOf returns how a column's values are formatted as text, or FormUnknown for types that are
-// rare in keys.
-func textFormOf(dataType, columnType, collation string) source.Form {
+// textFormatOfColumnType returns how a column's values are formatted as text, or FormUnknown for
+// types that are rare in keys.
+func textFormatOfColumnType(dataType, columnType, collation string) source.Form {
 	switch dataType {
 	case "tinyint", "smallint", "mediumint", "int":
 		return source.FormInt

@@ -22,14 +22,16 @@ type indexFacts struct {
 	virtual bool // includes a VIRTUAL generated column
 }
 
-// mayBeKey reports whether the index qualifies as the table's key. The server uses the first index
-// that does.
-func (i *indexFacts) mayBeKey() bool { return i.name == primaryIndex || i.usable && !i.virtual }
+// canServeAsPrimaryKey reports whether the index qualifies as the table's key. The server uses the
+// first index that does.
+func (i *indexFacts) canServeAsPrimaryKey() bool {
+	return i.name == primaryIndex || i.usable && !i.virtual
+}
 
 // keyColumns returns the columns by which the server identifies rows. substitute means that they
 // belong to a unique index, because the table has no primary key.
 func (f *tableFacts) keyColumns() (columns []string, substitute bool) {
-	if len(f.indexes) == 0 || !f.indexes[0].mayBeKey() {
+	if len(f.indexes) == 0 || !f.indexes[0].canServeAsPrimaryKey() {
 		return nil, false
 	}
 	for _, k := range f.indexes[0].parts {
@@ -59,11 +61,11 @@ func (f *tableFacts) readIndexes(ctx context.Context, c *session, operation, ign
 		if index.name == primaryIndex {
 			return nil
 		}
-		if index.mayBeKey() {
+		if index.canServeAsPrimaryKey() {
 			whole = append(whole, index.name)
 		}
 	}
-	first, err := firstIndex(ctx, c.conn, quoteName(f.schema)+"."+quoteName(f.name), whole)
+	first, err := firstIndexInServerOrder(ctx, c.conn, quoteName(f.schema)+"."+quoteName(f.name), whole)
 	if err != nil || first == "" {
 		return err
 	}
@@ -88,9 +90,9 @@ func (f *tableFacts) addIndexColumn(index, column string, descends, unusable, vi
 	i.parts = append(i.parts, keyPart{column: column, descends: descends})
 }
 
-// firstIndex returns which of the named indexes comes first in the server's order, or "" if names
-// is empty. information_schema does not show that order.
-func firstIndex(ctx context.Context, conn *client.Conn, table string, names []string) (string, error) {
+// firstIndexInServerOrder returns which of the named indexes comes first in the server's order, or
+// "" if names is empty. information_schema does not show that order.
+func firstIndexInServerOrder(ctx context.Context, conn *client.Conn, table string, names []string) (string, error) {
 	switch len(names) {
 	case 0:
 		return "", nil

@@ -92,7 +92,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkGaleraNode(c.server)
 	c.checkSemiSync(c.server)
 	c.checkServerIDConflicts(ctx)
-	c.checkTransactions(ctx)
+	c.checkCompressionAndXAUse(ctx)
 	if err := c.loadTables(ctx); err != nil {
 		c.reportFailure("T01", err)
 		return

@@ -97,7 +97,7 @@ func (c *checker) loadTables(ctx context.Context) error {
 		return err
 	}
 	err = each("SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME, COLUMN_NAME, SUB_PART, INDEX_TYPE FROM information_schema.STATISTICS WHERE NON_UNIQUE = 0"+
-		" AND TABLE_SCHEMA"+notVirtualSchema+" ORDER BY 1, 2, 3, SEQ_IN_INDEX", (*checkedTable).addKey)
+		" AND TABLE_SCHEMA"+notVirtualSchema+" ORDER BY 1, 2, 3, SEQ_IN_INDEX", (*checkedTable).addIndexColumn)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (c *checker) loadTables(ctx context.Context) error {
 		if !t.isBaseTable() || !c.sel.Captures(t.fullName()) {
 			continue
 		}
-		if err := c.chooseSubstituteKey(ctx, &t); err != nil {
+		if err := c.chooseUniqueIndexAsKey(ctx, &t); err != nil {
 			return err
 		}
 		c.captured = append(c.captured, t)
@@ -113,9 +113,9 @@ func (c *checker) loadTables(ctx context.Context) error {
 	return c.readForeignKeys(ctx)
 }
 
-// chooseSubstituteKey gives a table without a primary key the unique index that the server uses
+// chooseUniqueIndexAsKey gives a table without a primary key the unique index that the server uses
 // instead.
-func (c *checker) chooseSubstituteKey(ctx context.Context, t *checkedTable) error {
+func (c *checker) chooseUniqueIndexAsKey(ctx context.Context, t *checkedTable) error {
 	if len(t.primary) > 0 {
 		return nil
 	}
@@ -129,7 +129,7 @@ func (c *checker) chooseSubstituteKey(ctx context.Context, t *checkedTable) erro
 			columns[k.name] = k.columns
 		}
 	}
-	first, err := firstIndex(ctx, c.conn, t.quotedName(), slices.Sorted(maps.Keys(columns)))
+	first, err := firstIndexInServerOrder(ctx, c.conn, t.quotedName(), slices.Sorted(maps.Keys(columns)))
 	t.primary = columns[first]
 	return err
 }
@@ -171,7 +171,7 @@ func (t *checkedTable) addColumn(row []string) {
 	})
 }
 
-func (t *checkedTable) addKey(row []string) {
+func (t *checkedTable) addIndexColumn(row []string) {
 	name, column, part := row[0], row[1], row[2]
 	if name == "PRIMARY" {
 		t.primary = append(t.primary, column)

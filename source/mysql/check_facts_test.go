@@ -24,7 +24,7 @@ func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
 }
 
 // Only one of MySQL 8.0's two settings can be non-zero.
-func TestRetention_FollowsServerVariables(t *testing.T) {
+func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 	const days, seconds = "expire_logs_days", "binlog_expire_logs_seconds"
 	for _, tt := range []struct {
 		variables map[string]string
@@ -61,7 +61,7 @@ func TestReplicaStatements_MatchServerVersion(t *testing.T) {
 		{"9.7.4", false, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
 		{"10.6.1", true, "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"},
 	} {
-		if status, readers := replicaStatements(tt.mariaDB, serverFacts{version: tt.version}); status != tt.status || readers != tt.readers {
+		if status, readers := showReplicaStatements(tt.mariaDB, serverFacts{version: tt.version}); status != tt.status || readers != tt.readers {
 			t.Errorf("%s: got %q and %q, want %q and %q", tt.version, status, readers, tt.status, tt.readers)
 		}
 	}
@@ -91,7 +91,7 @@ func findingFor(id, version string, purgedAt time.Duration, variables map[string
 	return kafkasync.Finding{}
 }
 
-func TestCheck_FixesMatchHostingProvider(t *testing.T) {
+func TestCheck_SuggestedRemediesMatchHostingProvider(t *testing.T) {
 	type variables = map[string]string
 	const dataDir = "/rdsdbdata/db/"
 	for _, tt := range []struct {

@@ -29,19 +29,19 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.source.grantReplicationFix("'kafkasync'@'%'").Text+" "+c.grantSelectFix("'kafkasync'@'%'").Text, "user %s has all privileges, "+
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.source.grantReplicationAdvice("'kafkasync'@'%'").Text+" "+c.grantSelectAdvice("'kafkasync'@'%'").Text, "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.user)
 	}
 	c.Okf("M32", "user %s does not have all privileges", c.server.user)
 }
 
-// grantReplicationFix returns the statement that lets a user read the binlog.
-func (s *Source) grantReplicationFix(user string) faults.Fix {
-	return faults.SQLFix("GRANT REPLICATION SLAVE, "+s.clientPrivilege()+" ON *.* TO "+user+";", "")
+// grantReplicationAdvice returns the statement that lets a user read the binlog.
+func (s *Source) grantReplicationAdvice(user string) faults.Fix {
+	return faults.SQLFix("GRANT REPLICATION SLAVE, "+s.binlogStatusPrivilege()+" ON *.* TO "+user+";", "")
 }
 
-// grantSelectFix returns the narrowest statements that let a user read what the rules capture.
-func (c *checker) grantSelectFix(user string) faults.Fix {
+// grantSelectAdvice returns the narrowest statements that let a user read what the rules capture.
+func (c *checker) grantSelectAdvice(user string) faults.Fix {
 	wanted := [][2]string{{}}
 	if rules, ok := c.sel.(interface{ CapturedTableNames() [][2]string }); ok {
 		wanted = rules.CapturedTableNames()
@@ -83,13 +83,13 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	}
 	switch {
 	case isDenied(err):
-		c.ErrorSQLf("M19", "the current binlog position cannot be queried", c.source.grantReplicationFix(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
+		c.ErrorSQLf("M19", "the current binlog position cannot be queried", c.source.grantReplicationAdvice(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.binlogStatusPrivilege())
 		return
 	case err != nil:
 		c.reportFailure("M18", err)
 		return
 	}
-	c.checkFilters(ctx, server)
+	c.checkBinlogDBFilters(ctx, server)
 	from := c.checkCheckpoint(ctx, session, end)
 	if c.HasProblem("M16") {
 		return
@@ -98,7 +98,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	defer cancel()
 	switch err := c.source.validateSeek(limit, from); {
 	case isDenied(err):
-		c.ErrorSQLf("M19", "the server sends its binlog only to users with this privilege", c.source.grantReplicationFix(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
+		c.ErrorSQLf("M19", "the server sends its binlog only to users with this privilege", c.source.grantReplicationAdvice(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
 		c.reportFailure("M18", err)
 	}
@@ -106,8 +106,8 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	c.Okf("M19", "user %s has the privileges that it needs", c.server.user)
 }
 
-// checkFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
-func (c *checker) checkFilters(ctx context.Context, from server) {
+// checkBinlogDBFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
+func (c *checker) checkBinlogDBFilters(ctx context.Context, from server) {
 	rows, err := queryStrings(ctx, c.conn, "reading the binlog filters", from.binlogStatusSQL(c.mariaDB()))
 	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
 		c.reportFailure("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
@@ -207,16 +207,16 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 			c.reportFailure("M34", err)
 		}
 		if err == nil {
-			c.checkConditions(ctx, r, t)
+			c.checkFanOutConditions(ctx, r, t)
 		}
 	}
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
-// checkConditions checks the WHERE conditions that select which rows of t are republished when a
-// related row changes (the touches setting). The server must accept them, and the user must be able
-// to read the tables of their subqueries.
-func (c *checker) checkConditions(ctx context.Context, r *reader, t *checkedTable) {
+// checkFanOutConditions checks the WHERE conditions that select which rows of t are republished
+// when a related row changes (the touches setting). The server must accept them, and the user must
+// be able to read the tables of their subqueries.
+func (c *checker) checkFanOutConditions(ctx context.Context, r *reader, t *checkedTable) {
 	rules, ok := c.sel.(interface{ RelatedRowConditions(table string) []string })
 	if !ok {
 		return
@@ -235,10 +235,10 @@ func (c *checker) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 	}
 }
 
-// checkTransactions looks for transactions that need disk space or memory: compressed transactions
-// are spooled to a file while they are read, and XA transactions are buffered in memory until they
-// commit.
-func (c *checker) checkTransactions(ctx context.Context) {
+// checkCompressionAndXAUse looks for transactions that need disk space or memory: compressed
+// transactions are spooled to a file while they are read, and XA transactions are buffered in
+// memory until they commit.
+func (c *checker) checkCompressionAndXAUse(ctx context.Context) {
 	if c.server.isEnabled("binlog_transaction_compression") {
 		c.Hintf("M25", "data_dir needs free space for one compressed transaction, which kafkasync stores there while reading it; "+
 			"MySQL limits such a transaction to 1 GiB", "",

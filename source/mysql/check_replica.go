@@ -13,7 +13,7 @@ import (
 
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.
 func (c *checker) checkReplica(ctx context.Context) {
-	status, _ := replicaStatements(c.mariaDB(), c.server)
+	status, _ := showReplicaStatements(c.mariaDB(), c.server)
 	rows, err := queryStrings(ctx, c.conn, "checking whether the server is a replica", status)
 	replica := len(rows) > 0 || isDenied(err) && c.server.variables["gtid_slave_pos"] != ""
 	if replica {
@@ -32,14 +32,14 @@ func (c *checker) checkReplica(ctx context.Context) {
 	if name := c.server.replicaLoggingDisabledBy(); name != "" && len(c.source.address.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
-			c.server.setAndRestartFix(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
+			c.server.setAndRestartAdvice(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
 	}
 }
 
-// replicaStatements returns the statements that show a server's replication status and its binlog
-// readers. MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed the
-// older statements.
-func replicaStatements(mariaDB bool, f serverFacts) (status, readers string) {
+// showReplicaStatements returns the statements that show a server's replication status and its
+// binlog readers. MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed
+// the older statements.
+func showReplicaStatements(mariaDB bool, f serverFacts) (status, readers string) {
 	switch {
 	case mariaDB:
 		// Without ALL, named (multi-source) connections are omitted.
@@ -52,13 +52,13 @@ func replicaStatements(mariaDB bool, f serverFacts) (status, readers string) {
 }
 
 func (c *checker) replicaPrivilege() string {
-	return c.byFlavour("REPLICATION CLIENT", "REPLICA MONITOR")
+	return c.pickMySQLOrMariaDB("REPLICATION CLIENT", "REPLICA MONITOR")
 }
 
 // replicaLoggingDisabledBy returns the name of the variable that keeps replicated changes out of
 // the binlog, or "" if the server logs them.
 func (f serverFacts) replicaLoggingDisabledBy() string {
-	if name, _ := f.firstVariable("log_replica_updates", "log_slave_updates"); !f.isEnabled(name) {
+	if name, _ := f.firstExistingVariable("log_replica_updates", "log_slave_updates"); !f.isEnabled(name) {
 		return name
 	}
 	return ""
@@ -69,16 +69,16 @@ func (f serverFacts) replicaLoggingDisabledBy() string {
 func (c *checker) checkReplicaSettings(f serverFacts) {
 	if name := f.replicaLoggingDisabledBy(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
-			c.withPipelineName(f.setAndRestartFix(name+"=ON")+", or read from the primary"+thenBackfill),
+			c.withPipelineName(f.setAndRestartAdvice(name+"=ON")+", or read from the primary"+thenBackfill),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
-	workers, count := f.firstVariable("replica_parallel_workers", "slave_parallel_workers")
+	workers, count := f.firstExistingVariable("replica_parallel_workers", "slave_parallel_workers")
 	n, err := strconv.Atoi(count)
-	order, _ := f.firstVariable("replica_preserve_commit_order", "slave_preserve_commit_order")
+	order, _ := f.firstExistingVariable("replica_preserve_commit_order", "slave_preserve_commit_order")
 	if order != "" && err == nil && n > 1 && !f.isEnabled(order) {
 		c.Hintf("M12", "transactions that change different rows may be published out of commit order; changes to the same row stay in order",
-			f.setVariablesFix("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
+			f.setVariablesAdvice("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
 			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.displayName(), workers, n)
 	}
 	c.Okf("M12", "the server does not reorder replicated commits")
@@ -91,13 +91,13 @@ func (c *checker) checkGaleraNode(f serverFacts) {
 		return
 	}
 	if !f.isEnabled("log_slave_updates") {
-		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(optionFileFix("log_slave_updates=ON")+thenBackfill),
+		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(editOptionFileAdvice("log_slave_updates=ON")+thenBackfill),
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.displayName())
 	}
 	if !f.isEnabled("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, and stops",
-			optionFileFix("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
+			editOptionFileAdvice("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
 			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.displayName())
 	}
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
@@ -113,18 +113,18 @@ func (c *checker) checkSemiSync(f serverFacts) {
 		c.Okf("M33", "the servers of the database cluster commit synchronously")
 		return
 	}
-	enabled, _ := f.firstVariable("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
-	point, waits := f.firstVariable("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
+	enabled, _ := f.firstExistingVariable("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
+	point, waits := f.firstExistingVariable("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
 	const why = "after a failover, the new primary may lack changes that were already published, " +
 		"so consumers may keep values that the database no longer has"
-	if f.binlogInEngine() {
+	if f.innoDBWritesBinlog() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, "+
 			"and enable semi-synchronous replication; see docs/mysql.md",
 			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.displayName())
 		return
 	}
 	if f.isEnabled(enabled) && !f.variableIs(point, "AFTER_SYNC") {
-		c.Warnf("M33", why, f.setVariablesFix("", point+" = 'AFTER_SYNC'").Text,
+		c.Warnf("M33", why, f.setVariablesAdvice("", point+" = 'AFTER_SYNC'").Text,
 			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.displayName(), point, waits)
 	}
 	if !f.isEnabled(enabled) && !f.standby {
@@ -157,7 +157,7 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		c.Errorf("M10", why, fix, "the pipeline and the database server both use the server_id %s",
 			c.server.variables["server_id"])
 	}
-	_, readers := replicaStatements(c.mariaDB(), c.server)
+	_, readers := showReplicaStatements(c.mariaDB(), c.server)
 	rows, err := queryStrings(ctx, c.conn, "listing the binlog readers", readers)
 	switch {
 	case isDenied(err):
@@ -169,7 +169,7 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		return
 	}
 	for _, row := range rows {
-		if len(row) > 1 && ours(row[0]) && row[1] != registeredName(c.opts.Application) {
+		if len(row) > 1 && ours(row[0]) && row[1] != replicaNameOfApplication(c.opts.Application) {
 			c.Errorf("M10", why, fix, "another binlog reader (%q) uses the pipeline's server_id %s", row[1], row[0])
 		}
 	}

@@ -34,10 +34,10 @@ func (c *checker) checkRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", human.PlainCount(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", c.grantSelectFix(c.server.user), "no table is visible to user %s: "+
+		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", c.grantSelectAdvice(c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
 	case !c.HasProblem("T01", "M20"): // these findings would have the same cause
-		fix := c.grantSelectFix(c.server.user)
+		fix := c.grantSelectAdvice(c.server.user)
 		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
 		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.user)
 	}
@@ -56,7 +56,7 @@ func (c *checker) reportUnmatchedRule(name string, all []string) {
 	}
 	schema, table := source.SplitName(name)
 	fix := faults.SQLFix(grantSelectSQL(schema, table, c.server.user), " -- if the table does not exist, create it, or remove the rule from the config file")
-	if misspelled := findings.MissingTableFix(name, all, ""); misspelled != "" {
+	if misspelled := findings.MissingTableAdvice(name, all, ""); misspelled != "" {
 		fix = faults.Fix{Text: misspelled}
 	}
 	c.ErrorSQLf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.user)
@@ -134,24 +134,24 @@ func (c *checker) reportRuleError(t *checkedTable, err error) {
 		fault := hiddenColumnsFault(t.schema, t.name, c.server.user)
 		what, fix = fault.What, fault.Fix
 	case keyless:
-		fix = addPrimaryKeyFix(t)
+		fix = addPrimaryKeyAdvice(t)
 	case fix == "":
 		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.fullName(), strings.Join(t.columnNames(), ", "))
 	}
-	c.Errorf("T03", c.describeConsequence(t, !keyless), fix, "%s", what)
+	c.Errorf("T03", c.describeUnpublishableEffect(t, !keyless), fix, "%s", what)
 }
 
-// describeConsequence describes what happens to a table that cannot be published. byConfig means
-// that a corrected rule could publish it.
-func (c *checker) describeConsequence(t *checkedTable, byConfig bool) string {
+// describeUnpublishableEffect describes what happens to a table that cannot be published. byConfig
+// means that a corrected rule could publish it.
+func (c *checker) describeUnpublishableEffect(t *checkedTable, byConfig bool) string {
 	if rules, ok := c.sel.(findings.Rules); byConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.fullName()) {
 		return "the pipeline stops at the next change to the table"
 	}
 	return "the table is skipped: its changes are not published"
 }
 
-// addPrimaryKeyFix returns the statement that gives a table a primary key.
-func addPrimaryKeyFix(t *checkedTable) string {
+// addPrimaryKeyAdvice returns the statement that gives a table a primary key.
+func addPrimaryKeyAdvice(t *checkedTable) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
 		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
 		t.quotedName(), quoteName(unusedColumnName(t.columnNames())))
@@ -173,7 +173,7 @@ func (c *checker) checkColumnDecodable(t *checkedTable, column *checkedColumn) {
 		return
 	}
 	if strings.Contains(column.columnType, "COMPRESSED") {
-		c.Errorf("R05", c.describeConsequence(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
+		c.Errorf("R05", c.describeUnpublishableEffect(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 			t.quotedName(), quoteName(column.name), strings.TrimSpace(stripCompressedComment(column.columnType))),
 			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.name, t.fullName())
 	}
@@ -235,7 +235,7 @@ const loggedMajor, loggedMinor = 9, 6
 
 // checkCascades reports the tables whose rows a foreign key changes without a binlog event.
 func (c *checker) checkCascades() {
-	id := c.byFlavour("M23", "R09")
+	id := c.pickMySQLOrMariaDB("M23", "R09")
 	logged := !c.mariaDB() && c.server.versionAtLeast(loggedMajor, loggedMinor) && !c.server.isEnabled("innodb_native_foreign_keys")
 	if logged {
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
@@ -278,7 +278,7 @@ func (c *checker) checkCascades() {
 func (c *checker) checkRowImages() {
 	image := c.server.variables["binlog_row_image"]
 	partial := c.server.variables["binlog_row_value_options"] != ""
-	full := c.server.setVariablesFix("", "binlog_row_image = 'FULL'")
+	full := c.server.setVariablesAdvice("", "binlog_row_image = 'FULL'")
 	for i := range c.captured {
 		t := &c.captured[i]
 		wanted, err := c.sel.Columns(t.fullName(), t.columnNames(), t.primary)
@@ -309,7 +309,7 @@ func (c *checker) checkRowImages() {
 					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.fullName())
 		}
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
-		lacks = c.checkComparedColumns(t, lacks, full)
+		lacks = c.warnOfMissingOldValues(t, lacks, full)
 		switch {
 		case len(lost) > 0:
 			c.ErrorSQLf("M05", "a change without the key column cannot be published, "+
@@ -327,7 +327,7 @@ func (c *checker) checkRowImages() {
 		}
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
-				c.server.setVariablesFix("", "binlog_row_value_options = ''").Text, "the "+
+				c.server.setVariablesAdvice("", "binlog_row_value_options = ''").Text, "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
 				strings.Join(json, ", "), t.fullName(), c.server.variables["binlog_row_value_options"])
 		}
@@ -336,15 +336,15 @@ func (c *checker) checkRowImages() {
 	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
 
-// checkComparedColumns warns about columns whose old and new values a rule compares
+// warnOfMissingOldValues warns about columns whose old and new values a rule compares
 // (touches[].changed) although the binlog omits the old value. lacks lists the omitted columns; the
 // result is those that no rule compares.
-func (c *checker) checkComparedColumns(t *checkedTable, lacks []string, fix faults.Fix) []string {
-	rules, ok := c.sel.(interface{ ComparedColumns(table string) []string })
+func (c *checker) warnOfMissingOldValues(t *checkedTable, lacks []string, fix faults.Fix) []string {
+	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok {
 		return lacks
 	}
-	compared := slices.DeleteFunc(rules.ComparedColumns(t.fullName()), func(name string) bool { return !slices.Contains(lacks, name) })
+	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.fullName()), func(name string) bool { return !slices.Contains(lacks, name) })
 	if len(compared) > 0 {
 		c.WarnSQLf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,

@@ -60,9 +60,9 @@ type rules struct {
 	unpublished string // a table with publish: false
 }
 
-func (r rules) HasNoOwnMessages(table string) bool { return table == r.unpublished }
+func (r rules) PublishesOnlyRelatedRows(table string) bool { return table == r.unpublished }
 
-func (r rules) ComparedColumns(string) []string { return slices.Clone(r.changed) }
+func (r rules) ColumnsNeedingOldValue(string) []string { return slices.Clone(r.changed) }
 
 func (r rules) RelatedRowConditions(string) []string { return r.where }
 
@@ -228,7 +228,7 @@ type problemCase struct {
 	fix      string // used if the finding's fix cannot be run as it is
 }
 
-func TestCheck_FixGrantsMissingPrivilege(t *testing.T) {
+func TestCheck_SuggestedSQLGrantsMissingPrivilege(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, c := range []problemCase{
 			{name: "the user may not read the log", cause: "REVOKE REPLICATION SLAVE ON *.* FROM %[1]s", severity: fails, id: "M19", what: "REPLICATION SLAVE"},
@@ -244,7 +244,7 @@ func TestCheck_FixGrantsMissingPrivilege(t *testing.T) {
 }
 
 // All problems are created at once, because a check takes a second.
-func TestCheck_FixResolvesTableProblem(t *testing.T) {
+func TestCheck_SuggestedSQLResolvesTableProblem(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		capture := func(table string, payload ...string) func(*checkTarget) {
@@ -351,7 +351,7 @@ func TestCheck_SuggestsColumnForUnindexableKey(t *testing.T) {
 	})
 }
 
-func TestCheck_FixGrantsHiddenColumns(t *testing.T) {
+func TestCheck_SuggestedSQLGrantsAccessToHiddenColumns(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, p.named(`CREATE TABLE keyed (id INT PRIMARY KEY, name INT); CREATE TABLE coded (id INT PRIMARY KEY, code INT NOT NULL UNIQUE); REVOKE SELECT ON %[2]s.* FROM %[1]s;
@@ -432,7 +432,7 @@ func TestCheck_DoesNotBlockOnLockedTable(t *testing.T) {
 	})
 }
 
-func TestCheck_AcceptsCascadingKeyWithPeriodicBackfill(t *testing.T) {
+func TestCheck_NoCascadeWarningIfTableIsBackfilledPeriodically(t *testing.T) {
 	p := newCheckTarget(t, devtest.MariaDB(t))
 	p.do(t, "CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE)")
 	p.rules.payload[p.table("parts")] = nil
@@ -443,7 +443,7 @@ func TestCheck_AcceptsCascadingKeyWithPeriodicBackfill(t *testing.T) {
 	p.wantNoProblem(t)
 }
 
-func TestCheck_FixGrantsHiddenForeignKeys(t *testing.T) {
+func TestCheck_SuggestedSQLMakesForeignKeysVisibleToUser(t *testing.T) {
 	p := newCheckTarget(t, devtest.MariaDB(t))
 	p.do(t, fmt.Sprintf(`CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE);
 		REVOKE SELECT ON %s.* FROM %s; GRANT SELECT ON products TO %[2]s; GRANT SELECT (id) ON parts TO %[2]s`, p.database, p.user))
@@ -496,7 +496,7 @@ func (p *checkTarget) named(sql string) string {
 	return strings.NewReplacer("%[1]s", p.user, "%[2]s", p.database).Replace(sql)
 }
 
-func TestCheck_FixResolvesServerSetting(t *testing.T) {
+func TestCheck_SuggestedSQLCorrectsServerSetting(t *testing.T) {
 	t.Parallel()
 	payload := func(columns ...string) func(*checkTarget) {
 		return func(p *checkTarget) { p.rules.payload[p.table("products")] = columns }
@@ -601,7 +601,7 @@ func TestCheck_ReportsSettingsThatNeedRestart(t *testing.T) {
 	}
 }
 
-func TestCheck_ReportsWrongServer(t *testing.T) {
+func TestCheck_ReportsWrongPasswordFlavourOrAddress(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.cfg.Password = "wrong"
@@ -651,7 +651,7 @@ func TestCheck_ReportsClockSkew(t *testing.T) {
 	})
 }
 
-func TestCheck_ReportsEncryption(t *testing.T) {
+func TestCheck_ReportsWhetherConnectionIsEncrypted(t *testing.T) {
 	t.Parallel()
 	p := newCheckTarget(t, ownServerWith(t, "MySQL", devstack.MySQLConfig{TLS: []string{"127.0.0.1"}}))
 	for url, want := range map[string]string{"?tls=disabled": "the connection is not encrypted", "?tls=required": "the connection is encrypted"} {
@@ -837,7 +837,7 @@ func TestCheck_RequiresReplicaToLogUpdates(t *testing.T) {
 		t.Run(flavour, func(t *testing.T) {
 			primary := ownServer(t, displayName(flavour), nil)
 			p := newCheckTarget(t, primary)
-			replica, err := primary.Replica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{
+			replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{
 				map[string]string{mysql.MySQL: "log_replica_updates", mysql.MariaDB: "log_slave_updates"}[flavour]: "OFF",
 			}})
 			if err != nil {
@@ -861,7 +861,7 @@ func TestCheck_RequiresReplicaToLogUpdates(t *testing.T) {
 }
 
 // By default, MariaDB does not log replicated changes.
-func TestCheck_RequiresPotentialReplicaToLogUpdates(t *testing.T) {
+func TestCheck_RequiresLogReplicaUpdatesOnServerThatMayBecomeReplica(t *testing.T) {
 	t.Parallel()
 	p := newCheckTarget(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
 	p.wantNoProblem(t)

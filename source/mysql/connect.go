@@ -130,10 +130,10 @@ func (s *Source) connectTo(ctx context.Context, host string) (*session, error) {
 // that was used, or nil for an unencrypted connection.
 func (s *Source) authenticate(ctx context.Context, host string) (conn *client.Conn, secure *tls.Config, err error) {
 	secure = s.tls.Get().config(host)
-	conn, err = s.dial(ctx, host, secure, noWrap)
+	conn, err = s.dial(ctx, host, secure, leaveConnUnwrapped)
 	if err != nil && s.address.tls.mode == tlsPreferred && isTLSUnsupported(err) {
 		secure = nil
-		conn, err = s.dial(ctx, host, secure, noWrap)
+		conn, err = s.dial(ctx, host, secure, leaveConnUnwrapped)
 	}
 	if err != nil {
 		return nil, nil, s.connectFault(err, host)
@@ -153,8 +153,8 @@ const sessionSettings = "NAMES utf8mb4 /*!80030 , show_gipk_in_create_table_and_
 // isTLSUnsupported reports whether err is the library's untyped error for a server without TLS.
 func isTLSUnsupported(err error) bool { return strings.Contains(err.Error(), "does not support TLS") }
 
-// noWrap is dial's wrap argument for an ordinary connection.
-func noWrap(c net.Conn) (net.Conn, error) { return c, nil }
+// leaveConnUnwrapped is dial's wrap argument for an ordinary connection.
+func leaveConnUnwrapped(c net.Conn) (net.Conn, error) { return c, nil }
 
 // dial connects and authenticates. The library honors ctx while dialing but not during the
 // handshake, so canceling ctx closes the connection until the handshake is complete.

@@ -10,10 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// newTableCoverage returns the record that a table's changes are captured from position since. The
-// ID depends only on the name: the binlog contains the changes of all tables, so capture continues
-// as long as the table keeps its name, however it is altered.
-func newTableCoverage(table string, since source.Position) source.Coverage {
+// newCapturedTableEntry returns the record that a table's changes are captured from position since.
+// The ID depends only on the name: the binlog contains the changes of all tables, so capture
+// continues as long as the table keeps its name, however it is altered.
+func newCapturedTableEntry(table string, since source.Position) source.Coverage {
 	return source.Coverage{Table: table, ID: "binlog/" + table, Since: since}
 }
 
@@ -36,10 +36,10 @@ const (
 	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
-// coverage maintains the cluster's table registry, which records since which position each table is
-// captured. That position is the table's CREATE TABLE if the stream reads that statement, and
-// otherwise the stream's start position.
-type coverage struct {
+// captureTracker maintains the cluster's table registry, which records since which position each
+// table is captured. That position is the table's CREATE TABLE if the stream reads that statement,
+// and otherwise the stream's start position.
+type captureTracker struct {
 	memory   source.Memory // the pipeline's state in Raft
 	selector source.Selector
 	catalog  pinnedServer
@@ -73,10 +73,10 @@ type coverage struct {
 	registered map[string]source.Coverage
 }
 
-// newCoverage returns the tracker of captured tables for a stream. It notes which of the existing
-// tables in l are not in the table registry yet.
-func (s *Source) newCoverage(memory source.Memory, catalog pinnedServer, from source.Position, l *tableListing) *coverage {
-	c := &coverage{
+// newCaptureTracker returns the tracker of captured tables for a stream. It notes which of the
+// existing tables in l are not in the table registry yet.
+func (s *Source) newCaptureTracker(memory source.Memory, catalog pinnedServer, from source.Position, l *tableListing) *captureTracker {
+	c := &captureTracker{
 		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, unregistered: map[string]bool{}, target: l.end,
 		listed: slices.Clone(l.tables), skips: s.skips, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}, warned: s.warned, former: s.former,
 	}
@@ -90,7 +90,7 @@ func (s *Source) newCoverage(memory source.Memory, catalog pinnedServer, from so
 
 // registryEntry returns a table's registry entry. It is called for the first rows of every table,
 // so a linear search would take quadratic time.
-func (c *coverage) registryEntry(table string) (source.Coverage, bool) {
+func (c *captureTracker) registryEntry(table string) (source.Coverage, bool) {
 	if c.registered == nil {
 		covered := c.memory.CapturedTables()
 		c.registered = make(map[string]source.Coverage, len(covered))
@@ -103,7 +103,7 @@ func (c *coverage) registryEntry(table string) (source.Coverage, bool) {
 }
 
 // isRegistered reports whether a table is registered and not dropped.
-func (c *coverage) isRegistered(table string) bool {
+func (c *captureTracker) isRegistered(table string) bool {
 	known, ok := c.registryEntry(table)
 	return ok && !isDropped(known)
 }
@@ -113,8 +113,8 @@ func isDropped(known source.Coverage) bool {
 	return dropped
 }
 
-// isPending reports whether a table exists but is not registered yet.
-func (c *coverage) isPending(table string) bool {
+// awaitsRegistration reports whether a table exists but is not registered yet.
+func (c *captureTracker) awaitsRegistration(table string) bool {
 	_, ok := c.unregistered[table]
 	return ok
 }
@@ -124,58 +124,58 @@ func withoutTables(covered []source.Coverage, tables ...string) []source.Coverag
 	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
 }
 
-// save stores a new table registry together with additional gaps (missed changes).
-func (c *coverage) save(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+// saveTablesAndGaps stores a new table registry together with additional gaps (missed changes).
+func (c *captureTracker) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	c.registered = nil
 	return c.memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
 // onTableRows is called when the binlog has rows of a publishable table.
-func (c *coverage) onTableRows(ctx context.Context, table string, at position) error {
+func (c *captureTracker) onTableRows(ctx context.Context, table string, at position) error {
 	known, _ := c.registryEntry(table)
 	switch {
-	case c.isPending(table):
+	case c.awaitsRegistration(table):
 		c.unregistered[table] = true
 		return nil
 	case c.isRegistered(table):
 		return c.resumeTable(ctx, table, at)
-	case isDropped(known) && isReplay(known.Until, at):
+	case isDropped(known) && isRereadingBefore(known.Until, at):
 		return nil
 	}
-	return c.registerSeen(ctx, table)
+	return c.registerTableSeenInBinlog(ctx, table)
 }
 
-// registerSeen registers a table whose rows appeared in the binlog, and records a gap (missed
-// changes) for the time before. If the server did not list the table, the recorded cause is that
-// the database user cannot see the table.
-func (c *coverage) registerSeen(ctx context.Context, table string) error {
+// registerTableSeenInBinlog registers a table whose rows appeared in the binlog, and records a gap
+// (missed changes) for the time before. If the server did not list the table, the recorded cause is
+// that the database user cannot see the table.
+func (c *captureTracker) registerTableSeenInBinlog(ctx context.Context, table string) error {
 	cause := causeUnseen
-	if c.isPending(table) {
+	if c.awaitsRegistration(table) {
 		delete(c.unregistered, table)
 		cause = causeLate
 	}
-	return c.register(ctx, []string{table}, nil, c.from, cause)
+	return c.registerTables(ctx, []string{table}, nil, c.from, cause)
 }
 
 // onPositionReached is called with the end of the last complete transaction. Once the stream has
 // caught up with the server's table list (c.target), it registers the listed tables whose CREATE
 // TABLE it has not read.
-func (c *coverage) onPositionReached(ctx context.Context, at position) error {
+func (c *captureTracker) onPositionReached(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readTo().hasReached(c.target) {
 		return nil
 	}
 	c.caughtUp = true
-	if err := c.recheckOmittedTables(ctx, at, anyTable); err != nil || len(c.unregistered) == 0 {
+	if err := c.recheckOmittedTables(ctx, at, matchEveryTable); err != nil || len(c.unregistered) == 0 {
 		return err
 	}
 	tables := slices.Sorted(maps.Keys(c.unregistered))
 	clear(c.unregistered)
-	return c.registerNew(ctx, tables, c.from, causeLate)
+	return c.registerNewTables(ctx, tables, c.from, causeLate)
 }
 
-// listsOmittedTableAgain reports whether a table that is skipped as unpublishable has reappeared in
-// the server's table list. The user may have been granted access to the table.
-func (c *coverage) listsOmittedTableAgain(l *tableListing) bool {
+// hasSkippedTableReappeared reports whether a table that is skipped as unpublishable has reappeared
+// in the server's table list. The user may have been granted access to the table.
+func (c *captureTracker) hasSkippedTableReappeared(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
 	return slices.ContainsFunc(c.memory.CapturedTables(), func(known source.Coverage) bool {
@@ -186,7 +186,7 @@ func (c *coverage) listsOmittedTableAgain(l *tableListing) bool {
 // registerListedTables registers the tables that are new in a listing, once the stream has reached
 // the listing's end position. The binlog does not reveal tables that became visible through a grant
 // after the stream started.
-func (c *coverage) registerListedTables(ctx context.Context, l *tableListing, at position) error {
+func (c *captureTracker) registerListedTables(ctx context.Context, l *tableListing, at position) error {
 	// Stop waiting for GTIDs that were in gtid_owned when the tables were listed earlier, and are
 	// now in neither gtid_owned nor gtid_executed. They were rolled back, so the binlog will never
 	// have them.
@@ -198,7 +198,7 @@ func (c *coverage) registerListedTables(ctx context.Context, l *tableListing, at
 	}
 	changed := false
 	for _, table := range l.tables {
-		if c.isRegistered(table) || c.isPending(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
+		if c.isRegistered(table) || c.awaitsRegistration(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
 			continue
 		}
 		c.unregistered[table], changed = false, true
@@ -210,21 +210,21 @@ func (c *coverage) registerListedTables(ctx context.Context, l *tableListing, at
 	return c.onPositionReached(ctx, at)
 }
 
-// registerNew registers tables that were never published. A table that is empty now needs no gap
-// (record of missed changes): any rows that it had at since are deleted later in the binlog, and
-// those deletes are published.
-func (c *coverage) registerNew(ctx context.Context, tables []string, since source.Position, cause string) error {
+// registerNewTables registers tables that were never published. A table that is empty now needs no
+// gap (record of missed changes): any rows that it had at since are deleted later in the binlog,
+// and those deletes are published.
+func (c *captureTracker) registerNewTables(ctx context.Context, tables []string, since source.Position, cause string) error {
 	empty, err := c.catalog.emptyTables(ctx, tables)
 	if err != nil {
 		return err
 	}
-	return c.register(ctx, tables, empty, since, cause)
+	return c.registerTables(ctx, tables, empty, since, cause)
 }
 
-// register records that tables are captured from a position onward. It records the earlier changes
-// as missed (a gap), unless the table is empty. A recreated table gets a gap even if it is empty,
-// because consumers may still hold rows of the dropped table.
-func (c *coverage) register(ctx context.Context, tables, empty []string, since source.Position, cause string) error {
+// registerTables records that tables are captured from a position onward. It records the earlier
+// changes as missed (a gap), unless the table is empty. A recreated table gets a gap even if it is
+// empty, because consumers may still hold rows of the dropped table.
+func (c *captureTracker) registerTables(ctx context.Context, tables, empty []string, since source.Position, cause string) error {
 	var gaps []source.Gap
 	for _, table := range tables {
 		known, _ := c.registryEntry(table)
@@ -240,16 +240,16 @@ func (c *coverage) register(ctx context.Context, tables, empty []string, since s
 	}
 	covered := withoutTables(c.memory.CapturedTables(), tables...)
 	for _, table := range tables {
-		covered = append(covered, newTableCoverage(table, since))
+		covered = append(covered, newCapturedTableEntry(table, since))
 	}
-	return c.commitGaps(ctx, covered, gaps)
+	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
 // onKeyChanged queues a gap (missed changes) for a table whose row ids changed, so that a backfill
 // resends its rows. A table that is skipped as unpublishable already has a gap, and a table known
 // to be empty at this position needs none.
-func (c *coverage) onKeyChanged(ctx context.Context, table string, at position) error {
-	if !c.isRegistered(table) || c.isOmitted(table) {
+func (c *captureTracker) onKeyChanged(ctx context.Context, table string, at position) error {
+	if !c.isRegistered(table) || c.isTableSkipped(table) {
 		return nil
 	}
 	if c.caughtUp {
@@ -272,12 +272,13 @@ func gapsForTables(tables []source.Coverage, at source.Position, cause string) [
 	return gaps
 }
 
-// commitGaps stores the table registry with additional gaps (missed changes), and logs the gaps.
-func (c *coverage) commitGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+// saveTablesAndLogGaps stores the table registry with additional gaps (missed changes), and logs
+// the gaps.
+func (c *captureTracker) saveTablesAndLogGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if len(covered) == 0 {
 		return nil
 	}
-	if err := c.save(ctx, covered, gaps); err != nil {
+	if err := c.saveTablesAndGaps(ctx, covered, gaps); err != nil {
 		return err
 	}
 	for _, g := range gaps {
@@ -286,10 +287,10 @@ func (c *coverage) commitGaps(ctx context.Context, covered []source.Coverage, ga
 	return nil
 }
 
-// initialCoverage returns the table registry that PrepareFirstStart stores. If the earlier registry
-// (before) is not empty, new and recreated tables are not added: the stream registers them later,
-// and records that changes were missed.
-func initialCoverage(before []source.Coverage, tables []string) []source.Coverage {
+// initialCapturedTables returns the table registry that PrepareFirstStart stores. If the earlier
+// registry (before) is not empty, new and recreated tables are not added: the stream registers them
+// later, and records that changes were missed.
+func initialCapturedTables(before []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(before), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {
 		known := slices.IndexFunc(before, func(c source.Coverage) bool { return c.Table == table })
@@ -298,7 +299,7 @@ func initialCoverage(before []source.Coverage, tables []string) []source.Coverag
 		case known >= 0 && before[known].Until != "": // Omitted until its gap is closed.
 			covered = append(covered, before[known])
 		case known >= 0 || len(before) == 0:
-			covered = append(covered, newTableCoverage(table, ""))
+			covered = append(covered, newCapturedTableEntry(table, ""))
 		}
 	}
 	return covered

@@ -17,7 +17,7 @@ const gapFlushInterval = time.Second
 // queueGap queues a gap (a record of missed changes) for tables whose rows the current event
 // changed without their being published. The checkpoint stays before the event until flushGaps has
 // stored the gap.
-func (c *coverage) queueGap(ctx context.Context, at position, cause string, tables ...string) {
+func (c *captureTracker) queueGap(ctx context.Context, at position, cause string, tables ...string) {
 	noticed := at.encode()
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
@@ -28,8 +28,8 @@ func (c *coverage) queueGap(ctx context.Context, at position, cause string, tabl
 	}
 }
 
-func (c *coverage) logGap(ctx context.Context, g source.Gap) {
-	if c.warned.isNew(g.Table + " " + g.Cause) {
+func (c *captureTracker) logGap(ctx context.Context, g source.Gap) {
+	if c.warned.recordIfNotRecent(g.Table + " " + g.Cause) {
 		c.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
 	}
 }
@@ -37,8 +37,9 @@ func (c *coverage) logGap(ctx context.Context, g source.Gap) {
 // warnings maps each logged warning to the time when it was logged.
 type warnings map[string]time.Time
 
-// isNew reports whether a warning was not logged within the last hour, and if so records it.
-func (w warnings) isNew(text string) bool {
+// recordIfNotRecent reports whether a warning was not logged within the last hour, and if so
+// records it.
+func (w warnings) recordIfNotRecent(text string) bool {
 	if last, ok := w[text]; ok && time.Since(last) < time.Hour {
 		return false
 	}
@@ -51,7 +52,7 @@ func (w warnings) isNew(text string) bool {
 
 // flushDeadline returns when the queued gaps (missed changes) are due to be stored, or the zero
 // time if there are none.
-func (c *coverage) flushDeadline() time.Time {
+func (c *captureTracker) flushDeadline() time.Time {
 	if len(c.pendingGaps) == 0 {
 		return time.Time{}
 	}
@@ -61,7 +62,7 @@ func (c *coverage) flushDeadline() time.Time {
 // flushGaps stores the queued gaps (missed changes) if they are due or the stream has ended, and
 // adds their tables to the table registry if necessary. It reports whether the queue is now empty.
 // Only then may the checkpoint advance.
-func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
+func (c *captureTracker) flushGaps(ctx context.Context, ended bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil
 	}
@@ -74,10 +75,10 @@ func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
 		g := c.pendingGaps[table]
 		if gaps = append(gaps, g); !c.isRegistered(table) {
 			delete(c.unregistered, table)
-			covered = append(withoutTables(covered, table), newTableCoverage(table, g.To))
+			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, g.To))
 		}
 	}
-	if err := c.save(ctx, covered, gaps); err != nil {
+	if err := c.saveTablesAndGaps(ctx, covered, gaps); err != nil {
 		return false, err
 	}
 	clear(c.pendingGaps)
@@ -88,7 +89,7 @@ func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
 // skipUnreadableEvent skips an unreadable event, and queues a gap (missed changes) for the affected
 // tables. It returns why as a fault instead if the event must not be skipped: either Options.Skips
 // is off, or a backfill could not read one of the tables.
-func (c *coverage) skipUnreadableEvent(ctx context.Context, at position, why error, tables ...string) error {
+func (c *captureTracker) skipUnreadableEvent(ctx context.Context, at position, why error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
 	if !c.skips && (len(published) > 0 || len(tables) == 0) {
 		return why
@@ -117,10 +118,10 @@ func (c *coverage) skipUnreadableEvent(ctx context.Context, at position, why err
 }
 
 // capturedTables returns the captured tables that are known to exist.
-func (c *coverage) capturedTables() []string { return c.tablesInDatabases(nil) }
+func (c *captureTracker) capturedTables() []string { return c.tablesInDatabases(nil) }
 
 // tablesInDatabases returns the captured tables of some databases, or of all if none are given.
-func (c *coverage) tablesInDatabases(databases []string) []string {
+func (c *captureTracker) tablesInDatabases(databases []string) []string {
 	tables := slices.Collect(maps.Keys(c.unregistered))
 	for _, known := range c.memory.CapturedTables() {
 		if !isDropped(known) {

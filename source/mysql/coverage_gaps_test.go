@@ -74,7 +74,7 @@ func TestRecoverFromLogLoss_ResumesAfterBinlogLoss(t *testing.T) {
 			l.by(t, db)
 			err := db.openError(t, p.pos, p.memory)
 			wantStop(t, err, recoverCommand)
-			if !source.IsLost(err) {
+			if !source.IsLostLog(err) {
 				t.Fatalf("got %v, want it to be known as lost log", err)
 			}
 			to, err := db.open(t, db.suite()).RecoverFromLogLoss(t.Context(), p.pos, earlier, p.memory)
@@ -119,7 +119,7 @@ func TestFailover_SkipsLostTransactions(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE single (id int PRIMARY KEY)")
-		replica, err := primary.Replica(t.Context(), devstack.MySQLConfig{})
+		replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -243,14 +243,14 @@ func TestGaps_StoredEverySecondAndBeforePositionAdvances(t *testing.T) {
 	})
 }
 
-func TestSuite_DetectsPlantedBugsThatLoseGaps(t *testing.T) {
+func TestSuite_DetectsPlantedBugsThatLeaveMissedChangesUnrecorded(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	devtest.InstallComponents(t, devstack.ComponentMySQL)
 	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestGaps_StoredEverySecondAndBeforePositionAdvances")
 }
 
 // Without SELECT on a table, no backfill could resend it.
-func TestGaps_EventIsNotSkippedIfBackfillLacksSelect(t *testing.T) {
+func TestStream_StopsAtUnreadableEventIfBackfillLacksSelectPrivilege(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("reader%d", serial.Add(1))
@@ -269,12 +269,12 @@ func TestGaps_EventIsNotSkippedIfBackfillLacksSelect(t *testing.T) {
 }
 
 // After the initial load, migrations, restarts and a failover cause no gap, so nothing is resent.
-func TestGaps_NoneInRoutineOperation(t *testing.T) {
+func TestStream_MissesNoChangesAcrossMigrationsRestartsAndFailover(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY, name varchar(20))", "INSERT INTO t VALUES (1, 'one')", "CREATE TABLE old (id int PRIMARY KEY)", "INSERT INTO old VALUES (1)",
 			"CREATE TABLE done (id int PRIMARY KEY)")
-		replica, err := primary.Replica(t.Context(), devstack.MySQLConfig{})
+		replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -402,7 +402,7 @@ func TestStream_DeletedGTIDDomainIsNotDataLoss(t *testing.T) {
 
 // MariaDB with log_slave_updates=OFF is a replica for a while, as during an upgrade, and is
 // promoted again.
-func TestFailover_ResumesIfUnloggedChangesWereRead(t *testing.T) {
+func TestFailover_ResumesOnlyIfChangesMissingFromBinlogWereAlreadyRead(t *testing.T) {
 	t.Parallel()
 	db, p := readOne(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
 	if err := p.stream.Close(); err != nil {

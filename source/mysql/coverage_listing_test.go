@@ -52,7 +52,7 @@ func TestMonitor_PollsDuringTableListing(t *testing.T) {
 // MySQL lists a new table a moment before the GTID of its CREATE TABLE is in gtid_executed. No
 // statement can stop a commit there, so the test builds the same state: one session owns a GTID,
 // and another one creates the table outside the binlog.
-func TestCoverage_NoGapIfCatalogListsTableBeforeItsGTIDIsVisible(t *testing.T) {
+func TestCapture_MissesNothingIfNewTableIsListedBeforeItsGTIDIsExecuted(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MySQL", nil)
 	const create = "CREATE TABLE made (id int PRIMARY KEY); INSERT INTO made VALUES (1)"
@@ -114,7 +114,7 @@ func (p *streamReader) readUntil(t *testing.T, done func() bool) {
 
 // A table on which the user is granted access later becomes covered, with a gap for its existing
 // rows.
-func TestCoverage_RecordsGapIfPrivilegeOnTableIsGrantedLater(t *testing.T) {
+func TestCapture_RecordsMissedChangesIfTableAccessIsGrantedLater(t *testing.T) {
 	for name, server := range flavours {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -135,7 +135,7 @@ func TestCoverage_RecordsGapIfPrivilegeOnTableIsGrantedLater(t *testing.T) {
 }
 
 // Restoring a mysqldump adds its GTIDs to gtid_executed, and logs nothing.
-func TestCoverage_GapForTablesRestoredFromDump(t *testing.T) {
+func TestCapture_RecordsMissedChangesForTablesRestoredFromDump(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, ownServer(t, "MySQL", nil), "CREATE TABLE t (id int PRIMARY KEY)")
 	tables := columns{"t": nil, "restored": nil}

@@ -14,19 +14,19 @@ import (
 // onTableCreated handles a CREATE TABLE. If proven is set, the statement certainly created the
 // table, so no changes were missed. Otherwise the table is registered later, with a gap (missed
 // changes).
-func (c *coverage) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
+func (c *captureTracker) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
 	delete(c.former, table) // the entry belonged to an earlier table of this name
 	known, _ := c.registryEntry(table)
 	if c.isRegistered(table) || !proven && !isDropped(known) {
 		return nil
 	}
 	delete(c.unregistered, table)
-	return c.register(ctx, []string{table}, []string{table}, at.encode(), source.Recreated)
+	return c.registerTables(ctx, []string{table}, []string{table}, at.encode(), source.Recreated)
 }
 
 // originalTableNames returns the name under which each table was first captured, or "" if the table
 // is not being published or another table owns its topic.
-func (c *coverage) originalTableNames(tables []string) []string {
+func (c *captureTracker) originalTableNames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
 		if known, ok := c.registryEntry(table); ok && known.Until == "" && claimTopic(c.selector, table) == nil {
@@ -39,15 +39,15 @@ func (c *coverage) originalTableNames(tables []string) []string {
 // onTableRenamed handles a table whose new name is table. Its existing rows were not published
 // under that name, so it gets a gap (missed changes). The table is skipped if another table owns
 // the topic. first is the name under which the table was first captured, or "".
-func (c *coverage) onTableRenamed(ctx context.Context, table, first string, at position) error {
+func (c *captureTracker) onTableRenamed(ctx context.Context, table, first string, at position) error {
 	delete(c.unregistered, table)
 	var err error
 	if c.isRegistered(table) {
 		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
 		// if the new table is empty.
-		err = c.register(ctx, []string{table}, nil, at.encode(), causeRenamed)
+		err = c.registerTables(ctx, []string{table}, nil, at.encode(), causeRenamed)
 	} else {
-		err = c.registerNew(ctx, []string{table}, at.encode(), causeRenamed)
+		err = c.registerNewTables(ctx, []string{table}, at.encode(), causeRenamed)
 	}
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (c *coverage) onTableRenamed(ctx context.Context, table, first string, at p
 // reclaimTopic gives a table the topic of its name if a renamed predecessor still owns that topic,
 // as when an application archives a table and creates a new one. The predecessor is then no longer
 // published.
-func (c *coverage) reclaimTopic(ctx context.Context, table string, at position) error {
+func (c *captureTracker) reclaimTopic(ctx context.Context, table string, at position) error {
 	topics, ok := c.selector.(topicClaimer)
 	for now, was := range c.former {
 		if !ok || was != table {
@@ -97,7 +97,7 @@ func (d *removedTables) has(table string) bool {
 
 // onTablesRemoved handles removed tables. They stay in the registry for a day, because consumers
 // may still hold their rows when another table of the same name appears.
-func (c *coverage) onTablesRemoved(ctx context.Context, gone removedTables, at position) error {
+func (c *captureTracker) onTablesRemoved(ctx context.Context, gone removedTables, at position) error {
 	if gone.schema == "" && len(gone.tables) == 0 {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (c *coverage) onTablesRemoved(ctx context.Context, gone removedTables, at p
 			continue
 		}
 		if delete(c.unregistered, table); published {
-			covered = append(withoutTables(covered, table), newTableCoverage(table, at.encode()))
+			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, at.encode()))
 		}
 	}
 	changed := false
@@ -130,13 +130,13 @@ func (c *coverage) onTablesRemoved(ctx context.Context, gone removedTables, at p
 	if !changed {
 		return nil
 	}
-	return c.save(ctx, source.ForgetDropped(covered, time.Now()), nil)
+	return c.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
 }
 
 // isSchemaChangeCopy reports whether a table is the shadow copy or backup that an online schema
 // change tool makes of a registered table. gh-ost, pt-online-schema-change and LHM reuse these
 // names, and no consumer stores the rows.
-func (c *coverage) isSchemaChangeCopy(table string) bool {
+func (c *captureTracker) isSchemaChangeCopy(table string) bool {
 	schema, name := source.SplitName(table)
 	of := strings.TrimPrefix(name, "lhmn_")
 	if aside, ok := strings.CutPrefix(name, "lhma_"); ok { // followed by a timestamp

@@ -96,9 +96,9 @@ func (s *Source) CaptureProblems() map[string]error {
 	return why
 }
 
-// syncWithRules aligns the registry of captured tables with the table rules in the config file,
-// before the binlog is read.
-func (c *coverage) syncWithRules(ctx context.Context, at position) error {
+// syncWithConfigRules aligns the registry of captured tables with the table rules in the config
+// file, before the binlog is read.
+func (c *captureTracker) syncWithConfigRules(ctx context.Context, at position) error {
 	if err := c.endUncapturedTables(ctx, at); err != nil {
 		return err
 	}
@@ -114,21 +114,21 @@ func (c *coverage) syncWithRules(ctx context.Context, at position) error {
 	return c.onPositionReached(ctx, at)
 }
 
-// willOmit reports whether a table is skipped as unpublishable, or will be because another table
-// owns its topic.
-func (c *coverage) willOmit(table string) bool {
+// willSkipTable reports whether a table is skipped as unpublishable, or will be because another
+// table owns its topic.
+func (c *captureTracker) willSkipTable(table string) bool {
 	if claimTopic(c.selector, table) != nil {
 		return true
 	}
-	return c.isOmitted(table)
+	return c.isTableSkipped(table)
 }
 
 // omitTable stops publishing a table at a position, so that it does not block the other tables. Its
 // changes are missed until resumeTable, which records them as a gap.
-func (c *coverage) omitTable(ctx context.Context, table string, at position, why error) error {
+func (c *captureTracker) omitTable(ctx context.Context, table string, at position, why error) error {
 	c.omitted.recordAndLog(ctx, c.log, table, why)
 	if !c.isRegistered(table) {
-		if err := c.registerSeen(ctx, table); err != nil {
+		if err := c.registerTableSeenInBinlog(ctx, table); err != nil {
 			return err
 		}
 	}
@@ -138,18 +138,18 @@ func (c *coverage) omitTable(ctx context.Context, table string, at position, why
 		return nil
 	}
 	covered[i].Until = at.encode()
-	return c.save(ctx, covered, nil)
+	return c.saveTablesAndGaps(ctx, covered, nil)
 }
 
 // resumeTable resumes publishing a table that was skipped as unpublishable, and records the changes
 // missed in between as a gap.
-func (c *coverage) resumeTable(ctx context.Context, table string, at position) error {
-	if !c.isOmitted(table) {
+func (c *captureTracker) resumeTable(ctx context.Context, table string, at position) error {
+	if !c.isTableSkipped(table) {
 		return nil
 	}
 	covered := c.memory.CapturedTables()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
-	if isReplay(covered[i].Until, at) {
+	if isRereadingBefore(covered[i].Until, at) {
 		return nil
 	}
 	c.omitted.deleteIf(func(name string) bool { return name == table })
@@ -157,31 +157,31 @@ func (c *coverage) resumeTable(ctx context.Context, table string, at position) e
 	if now := at.encode(); covered[i].Until != now {
 		gaps = append(gaps, source.Gap{Table: table, To: now, Cause: causeOmitted})
 	}
-	covered[i] = newTableCoverage(table, at.encode())
+	covered[i] = newCapturedTableEntry(table, at.encode())
 	c.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
-	return c.commitGaps(ctx, covered, gaps)
+	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// isReplay reports whether at is before until, the position at which a table was dropped or stopped
-// being published. The stream is then rereading older binlog. It returns false for unrelated
-// histories, as after `recover --new-slot` on another server, and for a position of another kind of
-// database.
-func isReplay(until source.Position, at position) bool {
+// isRereadingBefore reports whether at is before until, the position at which a table was dropped
+// or stopped being published. The stream is then rereading older binlog. It returns false for
+// unrelated histories, as after `recover --new-slot` on another server, and for a position of
+// another kind of database.
+func isRereadingBefore(until source.Position, at position) bool {
 	from, err := parsePosition(until)
 	return err == nil && from.hasReached(at) && !at.hasReached(from)
 }
 
-// isOmitted reports whether a table is registered as unpublishable.
-func (c *coverage) isOmitted(table string) bool {
+// isTableSkipped reports whether a table is registered as unpublishable.
+func (c *captureTracker) isTableSkipped(table string) bool {
 	known, _ := c.registryEntry(table)
 	return known.Until != "" && !isDropped(known)
 }
 
 // recheckOmittedTables resumes the omitted tables that have become publishable, for example because
 // a migration added a primary key. It examines only the tables for which changed returns true.
-func (c *coverage) recheckOmittedTables(ctx context.Context, at position, changed func(table string) bool) error {
+func (c *captureTracker) recheckOmittedTables(ctx context.Context, at position, changed func(table string) bool) error {
 	for _, known := range c.memory.CapturedTables() {
-		if !c.isOmitted(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
+		if !c.isTableSkipped(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
 		}
 		err := c.checkPublishable(ctx, known.Table)
@@ -202,7 +202,7 @@ func (c *coverage) recheckOmittedTables(ctx context.Context, at position, change
 
 // claimAllTopics claims the topics of the captured tables in registration order, so that of two
 // tables that would share a topic, the later one is always omitted.
-func (c *coverage) claimAllTopics(ctx context.Context, at position) error {
+func (c *captureTracker) claimAllTopics(ctx context.Context, at position) error {
 	for _, known := range c.memory.CapturedTables() {
 		if known.Until != "" || !c.selector.Captures(known.Table) {
 			continue
@@ -219,13 +219,13 @@ func (c *coverage) claimAllTopics(ctx context.Context, at position) error {
 // endUncapturedTables unregisters the tables that the config file now excludes. A table that no
 // config rule mentions at all stays registered as unpublished, so that its missed changes are known
 // if the rule is restored.
-func (c *coverage) endUncapturedTables(ctx context.Context, at position) error {
+func (c *captureTracker) endUncapturedTables(ctx context.Context, at position) error {
 	rules, ok := c.selector.(findings.Rules)
 	if !ok {
 		return nil
 	}
 	before := c.memory.CapturedTables()
-	after := source.ForgetDropped(slices.Clone(before), time.Now())
+	after := source.PruneDroppedTables(slices.Clone(before), time.Now())
 	for i := range after {
 		known := &after[i]
 		schema, _ := source.SplitName(known.Table)
@@ -250,5 +250,5 @@ func (c *coverage) endUncapturedTables(ctx context.Context, at position) error {
 	if slices.Equal(before, after) {
 		return nil
 	}
-	return c.save(ctx, after, nil)
+	return c.saveTablesAndGaps(ctx, after, nil)
 }

@@ -54,7 +54,7 @@ func (p *streamReader) wantOmitted(t *testing.T, s *mysql.Source, want map[strin
 	}
 }
 
-func TestCoverage_OmitsOnlyUnpublishableTable(t *testing.T) {
+func TestCapture_SkipsUnpublishableTableAndContinuesWithOthers(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE users (id int PRIMARY KEY)", "INSERT INTO users VALUES (1)", "CREATE TABLE old_copy AS SELECT * FROM users")
 		s := db.open(t, db.everything(t))
@@ -84,7 +84,7 @@ func TestCoverage_OmitsOnlyUnpublishableTable(t *testing.T) {
 
 // When the stream reaches the binlog position at which it was opened, it reads the key from the
 // catalog. Later rows in the binlog may still lack that key.
-func TestCoverage_GapForRowsBeforeKeyWasAdded(t *testing.T) {
+func TestCapture_RecordsMissedChangesFromBeforeTableHadPrimaryKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY)", "CREATE TABLE log (v int)")
 		s := db.open(t, db.everything(t))
@@ -102,7 +102,7 @@ func TestCoverage_GapForRowsBeforeKeyWasAdded(t *testing.T) {
 }
 
 // A waiting pipeline is restarted repeatedly, and hundreds of tables may be omitted.
-func TestCoverage_LogsSkippedTableOnceAcrossRestarts(t *testing.T) {
+func TestCapture_LogsSkippedTableOnceAcrossRestarts(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE a (v int)", "CREATE TABLE b (v int)", "CREATE TABLE gone (id int PRIMARY KEY)")
 		var said bytes.Buffer
@@ -132,7 +132,7 @@ func TestCoverage_LogsSkippedTableOnceAcrossRestarts(t *testing.T) {
 
 // If two tables would share a topic, the one that was registered first keeps it, whichever of them
 // is written first.
-func TestCoverage_OmitsTableWhoseTopicIsTaken(t *testing.T) {
+func TestCapture_SkipsTableWhoseTopicBelongsToAnotherTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		first, second := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)"), devtest.DatabaseOnMySQL(t, server)
 		file := func() *route.Router {
@@ -159,7 +159,7 @@ func TestCoverage_OmitsTableWhoseTopicIsTaken(t *testing.T) {
 	})
 }
 
-func TestCoverage_GapWhenRuleIsRestored(t *testing.T) {
+func TestCapture_RecordsMissedChangesWhenTableIsAddedBackToConfig(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "CREATE TABLE skipped (id int PRIMARY KEY)")
 		p := db.follow(t, db.open(t, db.everything(t)))
@@ -203,7 +203,7 @@ func TestCoverage_GapWhenRuleIsRestored(t *testing.T) {
 
 // If a rule names a table literally, the pipeline stops, so that the config file can be corrected
 // without losing a row.
-func TestCoverage_StopsForUnpublishableTableNamedByRule(t *testing.T) {
+func TestCapture_StopsIfConfigExplicitlyNamesUnpublishableTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, a int)", "CREATE TABLE u (id int PRIMARY KEY)")
 		payload := []route.Column{{Name: "id", Source: "id"}, {Name: "b", Source: "b"}}
@@ -224,7 +224,7 @@ func TestCoverage_StopsForUnpublishableTableNamedByRule(t *testing.T) {
 
 // An application archives a table and continues with a new one, which keeps the topic, even in the
 // next run.
-func TestCoverage_ReplacementOfArchivedTableKeepsTopic(t *testing.T) {
+func TestCapture_NewTableTakesOverTopicOfRenamedTableWithSameName(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		archive := devtest.DatabaseOnMySQL(t, server)
 		for _, rotate := range [][]string{
@@ -258,7 +258,7 @@ func TestCoverage_ReplacementOfArchivedTableKeepsTopic(t *testing.T) {
 	})
 }
 
-func TestCoverage_ReadsKeylessJoinTableForFanOut(t *testing.T) {
+func TestCapture_ReadsJoinTableWithoutKeyToRepublishRelatedRows(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE pairs (category_id int, product_id int)")
 		file := newRouter(t, route.Rule{Match: db.prefix() + "products"}, route.Rule{

@@ -49,7 +49,7 @@ func (p *streamReader) wantGaps(t *testing.T, want ...string) {
 	}
 }
 
-func TestCoverage_StartsAtCreateTable(t *testing.T) {
+func TestCapture_OfNewTableStartsAtItsCreateTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		wanted := columns{"t": nil, "made": nil, "later": nil}
@@ -71,7 +71,7 @@ func TestCoverage_StartsAtCreateTable(t *testing.T) {
 	})
 }
 
-func TestCoverage_GapForTableCapturedLater(t *testing.T) {
+func TestCapture_RecordsMissedChangesIfExistingTableIsCapturedLater(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)")
 		p := db.begin(t, columns{"t": nil})
@@ -99,7 +99,7 @@ func TestCoverage_GapForTableCapturedLater(t *testing.T) {
 	})
 }
 
-func TestCoverage_GapForTableRenamedToCapturedName(t *testing.T) {
+func TestCapture_RecordsMissedChangesForTableRenamedToCapturedName(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE old (id int PRIMARY KEY)", "INSERT INTO old VALUES (1)")
 		p := db.begin(t, columns{"t": nil, "renamed": nil})
@@ -111,7 +111,7 @@ func TestCoverage_GapForTableRenamedToCapturedName(t *testing.T) {
 }
 
 // The binlog does not hold the earlier rows of the new table under this name.
-func TestCoverage_GapForTableReplacedByRename(t *testing.T) {
+func TestCapture_RecordsMissedChangesForTableReplacedByRename(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		staging := devtest.DatabaseOnMySQL(t, server)
 		for _, tt := range []struct {
@@ -140,7 +140,7 @@ func TestCoverage_GapForTableReplacedByRename(t *testing.T) {
 	})
 }
 
-func TestCoverage_NewTablesMissNoRows(t *testing.T) {
+func TestCapture_MissesNoRowsOfNewlyCreatedTables(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		ways := []string{
 			"CREATE TABLE IF NOT EXISTS made (id int PRIMARY KEY)", "CREATE TABLE IF NOT EXISTS made LIKE t", "CREATE TABLE IF NOT EXISTS made (PRIMARY KEY (id)) SELECT 1 AS id",
@@ -185,7 +185,7 @@ func TestCoverage_NewTablesMissNoRows(t *testing.T) {
 }
 
 // Consumers may still hold rows of the former table, also if the new one has none.
-func TestCoverage_GapForRecreatedTable(t *testing.T) {
+func TestCapture_RecordsMissedChangesForRecreatedTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		const drop, make = "DROP TABLE IF EXISTS t", "CREATE TABLE t (id int PRIMARY KEY)"
 		ways := [][]string{
@@ -242,7 +242,7 @@ func TestCoverage_GapForRecreatedTable(t *testing.T) {
 	})
 }
 
-func TestCoverage_GapForRowsRemovedWithoutEvents(t *testing.T) {
+func TestCapture_RecordsMissedChangesIfRowsAreRemovedWithoutBinlogEvents(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (20))",
 			"INSERT INTO t VALUES (1), (11)")
@@ -257,7 +257,7 @@ func TestCoverage_GapForRowsRemovedWithoutEvents(t *testing.T) {
 }
 
 // Consumers hold the rows under obsolete ids.
-func TestCoverage_GapWhenPrimaryKeyColumnsChange(t *testing.T) {
+func TestCapture_RequiresBackfillWhenPrimaryKeyColumnsChange(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		tables := columns{"t": nil, "steps": nil, "named": {"id"}, "blank": nil, "copied": nil}
 		var schema, moves []string
@@ -291,7 +291,7 @@ func TestCoverage_GapWhenPrimaryKeyColumnsChange(t *testing.T) {
 	})
 }
 
-func TestCoverage_GapWhenKeyColumnIsRecreated(t *testing.T) {
+func TestCapture_RequiresBackfillWhenKeyColumnIsRecreated(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, note text)", "CREATE TABLE pair (shop int, id int, PRIMARY KEY (shop, id))")
 		p := db.begin(t, columns{"t": nil, "pair": nil})
@@ -314,7 +314,7 @@ func TestCoverage_GapWhenKeyColumnIsRecreated(t *testing.T) {
 	})
 }
 
-func TestCoverage_ComparesNewPrimaryKeyWithPreviousKey(t *testing.T) {
+func TestCapture_RequiresBackfillOnlyIfNewPrimaryKeyDiffersFromPrevious(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "CREATE TABLE u (id int PRIMARY KEY)",
 			"CREATE TABLE fresh (code int PRIMARY KEY, id int NOT NULL)", "INSERT INTO fresh VALUES (75, 5)")
@@ -384,7 +384,7 @@ func TestStream_UsesUniqueIndexWithoutPrimaryKey(t *testing.T) {
 
 // With full row metadata, the binlog describes the tables, so reading continues while the server
 // refuses new connections.
-func TestStream_ReadsMigrationsWithoutCatalog(t *testing.T) {
+func TestStream_ReadsSchemaChangesWithoutQueryingCatalog(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, a int, b int, UNIQUE k (a))", "CREATE TABLE keyless (a int)", "CREATE TABLE other (id int)")
 		id := "binary(16)"
@@ -438,7 +438,7 @@ func TestCatalogClient_UsesOneConnectionPerStatement(t *testing.T) {
 
 // Without a privilege on a table, a user can read its rows in the binlog, but does not see the
 // table.
-func TestCoverage_RegistersInvisibleTableAtFirstRow(t *testing.T) {
+func TestCapture_RegistersTableHiddenFromUserAtItsFirstBinlogRow(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("blind%d", serial.Add(1))
@@ -468,7 +468,7 @@ func TestCoverage_RegistersInvisibleTableAtFirstRow(t *testing.T) {
 	})
 }
 
-func TestFirstStart_KeepsCapturedTablesAfterRecovery(t *testing.T) {
+func TestPrepareFirstStart_RepeatedCallKeepsListOfCapturedTables(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		p := db.begin(t, columns{"t": nil})
@@ -485,7 +485,7 @@ func TestFirstStart_KeepsCapturedTablesAfterRecovery(t *testing.T) {
 	})
 }
 
-func TestSeek_ValidatesPositionAndReportsSkips(t *testing.T) {
+func TestValidateSeek_ChecksPositionAndReportsWhetherChangesAreSkipped(t *testing.T) {
 	t.Parallel()
 	test := func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)

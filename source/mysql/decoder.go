@@ -23,7 +23,7 @@ type decoder struct {
 	lowerCaseNames bool // the server stores table names in lower case
 	selector       source.Selector
 	tables         *tableCache
-	coverage       *coverage
+	coverage       *captureTracker
 	log            *slog.Logger
 
 	at       position    // the end of the last complete transaction
@@ -64,16 +64,16 @@ func (dec *decoder) processEvent(ctx context.Context, b *source.Batch, e *events
 func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
 	case replication.TABLE_MAP_EVENT:
-		return dec.inTransaction(e, func() error { return dec.tables.handleTableMap(ctx, e) })
+		return dec.runOrBufferInTransaction(e, func() error { return dec.tables.handleTableMap(ctx, e) })
 	case replication.WRITE_ROWS_EVENTv1, replication.UPDATE_ROWS_EVENTv1, replication.DELETE_ROWS_EVENTv1,
 		replication.WRITE_ROWS_EVENTv2, replication.UPDATE_ROWS_EVENTv2, replication.DELETE_ROWS_EVENTv2,
 		replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_UPDATE_ROWS_COMPRESSED_EVENT_V1,
 		replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1, replication.PARTIAL_UPDATE_ROWS_EVENT:
-		return dec.inTransaction(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
+		return dec.runOrBufferInTransaction(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
 	case replication.GTID_EVENT, replication.ANONYMOUS_GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT:
-		return dec.beginMySQL(e)
+		return dec.beginMySQLTransaction(e)
 	case replication.MARIADB_GTID_EVENT:
-		return dec.beginMariaDB(e)
+		return dec.beginMariaDBTransaction(e)
 	case replication.QUERY_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT:
 		return dec.handleQueryEvent(ctx, b, e)
 	case replication.EXECUTE_LOAD_QUERY_EVENT:
@@ -119,7 +119,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 		if e.Header.Flags&replication.LOG_EVENT_IGNORABLE_F != 0 {
 			return nil // the server has marked the event as safe to ignore
 		}
-		tables, known := dec.tables.mappedTables()
+		tables, known := dec.tables.tablesOfCurrentStatement()
 		if !known {
 			tables = dec.coverage.capturedTables()
 		}
@@ -153,7 +153,7 @@ func (dec *decoder) trackOffset(e *events.Event) {
 		// The server resends a file's first event when a dump starts in the middle of the file.
 		dec.offset = max(dec.offset, firstOffset+uint64(e.Header.EventSize))
 	case e.Header.LogPos == 0:
-		if !dec.inPayload(e) {
+		if !dec.inCompressedTransaction(e) {
 			dec.offset += uint64(e.Header.EventSize)
 		}
 	case uint64(e.Header.LogPos)+1<<31 < dec.offset:
@@ -163,9 +163,11 @@ func (dec *decoder) trackOffset(e *events.Event) {
 	}
 }
 
-// inPayload reports whether an event is part of a compressed transaction, and so has no offset of
-// its own.
-func (dec *decoder) inPayload(e *events.Event) bool { return dec.tx.payload && e.Header.LogPos == 0 }
+// inCompressedTransaction reports whether an event is part of a compressed transaction, and so has
+// no offset of its own.
+func (dec *decoder) inCompressedTransaction(e *events.Event) bool {
+	return dec.tx.payload && e.Header.LogPos == 0
+}
 
 func (dec *decoder) handleRotate(e *events.Event) error {
 	var r replication.RotateEvent
@@ -220,9 +222,9 @@ func (dec *decoder) handleGTIDList(e *events.Event) error {
 	return nil
 }
 
-// inTransaction runs do for an event that is valid only inside a transaction. An event of an XA
-// transaction is instead buffered until the commit.
-func (dec *decoder) inTransaction(e *events.Event, do func() error) error {
+// runOrBufferInTransaction runs do for an event that is valid only inside a transaction. An event
+// of an XA transaction is instead buffered until the commit.
+func (dec *decoder) runOrBufferInTransaction(e *events.Event, do func() error) error {
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
@@ -244,7 +246,7 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 	ends := body[6]&byte(replication.RowsEventStmtEndFlag) != 0
 	const dummyTableID = 0xffffff // dummy table id: only the flag matters
 	if id != dummyTableID {
-		d, err := dec.tables.byID(id)
+		d, err := dec.tables.definitionByTableID(id)
 		if err != nil {
 			return err
 		}
@@ -289,12 +291,12 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
-			Fix: setVariableFix("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
+			Fix: setVariableAdvice("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
 				"temporarily remove the column from payload: in the table's rule, or run " + fixNewSlot,
 		}
 	case callbackErr == nil && d.fromCatalog:
 		dec.skip = 0
-		dec.tables.markMismatch(d, err)
+		dec.tables.skipRowsOfStaleDefinition(d, err)
 		return dec.omitTable(ctx, d.name, d.omitErr)
 	}
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
@@ -308,7 +310,7 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 // addChange copies a row into the batch. The after image of an update may contain only the changed
 // columns; the others are taken from the before image.
 func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []source.Value) error {
-	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.positionText(), Concealed: d.layout.HasHiddenChange()}
+	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.positionText(), Concealed: d.layout.UpdateChangedUndecodedData()}
 	switch {
 	case old == nil:
 		c.Op = kafkasync.Created
@@ -338,7 +340,7 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
 		Risk: "the change to this row",
-		Fix: setVariableFix("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
+		Fix: setVariableAdvice("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
 			"temporarily remove the column from key: and payload: in the table's rule, or run " + fixNewSlot,
 	}
 }
@@ -352,7 +354,7 @@ func copyRow(b *source.Batch, row []source.Value) []source.Value {
 	for i := range row {
 		copied[i].Kind = row[i].Kind
 		if len(row[i].Bytes) > 0 {
-			copied[i].Bytes = b.Copy(row[i].Bytes)
+			copied[i].Bytes = b.CopyToArena(row[i].Bytes)
 		}
 	}
 	return copied

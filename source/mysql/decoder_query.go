@@ -84,7 +84,7 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 
 // addAlteredTables adds the captured tables that a statement affects to the batch.
 func (dec *decoder) addAlteredTables(b *source.Batch, s *ddl.Statement) {
-	for _, table := range dec.foldNames(s.AffectedTables()) {
+	for _, table := range dec.lowercaseAllIfServerDoes(s.AffectedTables()) {
 		noted := slices.ContainsFunc(b.Altered, func(a source.Alteration) bool { return a.Table == table })
 		if !noted && dec.selector.Captures(table) {
 			b.Altered = append(b.Altered, source.Alteration{Table: table, Commit: source.Commit{Pos: dec.tx.positionText(), At: dec.tx.committed}})
@@ -114,8 +114,8 @@ func (dec *decoder) handleLoadData(ctx context.Context, b *source.Batch, e *even
 	return nil
 }
 
-// foldName lowercases a name if the server does (lower_case_table_names).
-func (dec *decoder) foldName(table string) string {
+// lowercaseIfServerDoes lowercases a name if the server does (lower_case_table_names).
+func (dec *decoder) lowercaseIfServerDoes(table string) string {
 	if dec.lowerCaseNames {
 		return strings.ToLower(table)
 	}
@@ -131,7 +131,7 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 		clear(dec.sideEffects) // the statement may have created or exposed a trigger or a view
 		return nil
 	case ddl.Truncate:
-		switch table := dec.foldName(s.Tables[0]); {
+		switch table := dec.lowercaseIfServerDoes(s.Tables[0]); {
 		case !dec.selector.Captures(table):
 			return nil
 		case temporary:
@@ -144,9 +144,9 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	changed := dec.tablesAffectedBy(s)
 	dec.tables.invalidateIf(changed)
 	clear(dec.sideEffects)
-	dec.checkCatalogGuesses(ctx, s)
+	dec.checkForMisdecodedRows(ctx, s)
 	for _, table := range s.Discard {
-		if table = dec.foldName(table); dec.selector.Captures(table) {
+		if table = dec.lowercaseIfServerDoes(table); dec.selector.Captures(table) {
 			dec.coverage.queueGap(ctx, dec.at, causeDiscarded, table)
 		}
 	}
@@ -165,32 +165,32 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 // it names, those that may gain or lose a topic as a result, or all tables if its effect is
 // unknown. Examining a table may cost a query.
 func (dec *decoder) tablesAffectedBy(s ddl.Statement) func(table string) bool {
-	gone := dec.foldNames(slices.Concat(s.Old, s.Dropped))
-	named := slices.Concat(gone, dec.foldNames(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
+	gone := dec.lowercaseAllIfServerDoes(slices.Concat(s.Old, s.Dropped))
+	named := slices.Concat(gone, dec.lowercaseAllIfServerDoes(slices.Concat(s.Tables, s.Discard, []string{s.Altered, s.Reindexed})))
 	named = slices.DeleteFunc(named, func(table string) bool { return table == "" })
 	if s.Schema != "" || len(named) == 0 {
-		return anyTable
+		return matchEveryTable
 	}
 	frees := slices.ContainsFunc(gone, dec.selector.Captures)
 	return func(table string) bool {
-		return slices.Contains(named, table) || slices.Contains(named, dec.coverage.former[table]) || frees && dec.coverage.isOmitted(table)
+		return slices.Contains(named, table) || slices.Contains(named, dec.coverage.former[table]) || frees && dec.coverage.isTableSkipped(table)
 	}
 }
 
-func anyTable(string) bool { return true }
+func matchEveryTable(string) bool { return true }
 
 // trackPrimaryKeyChange compares a table's primary key with the previous one after a statement
 // replaced the key or dropped one of its columns. If no primary key is left, the next rows show
 // whether a unique index substitutes for it.
 func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) error {
-	if table := dec.foldName(s.Rekeyed); table != "" && dec.selector.Captures(table) {
+	if table := dec.lowercaseIfServerDoes(s.Rekeyed); table != "" && dec.selector.Captures(table) {
 		former := dec.lastKnownPrimaryKey(table)
 		if former == nil {
-			former = unmatchableKey()
+			former = impossiblePrimaryKey()
 		}
 		return dec.recordGapIfIDsChanged(ctx, table, former, s.Named)
 	}
-	table := dec.foldName(s.Reduced)
+	table := dec.lowercaseIfServerDoes(s.Reduced)
 	if table == "" || !dec.selector.Captures(table) {
 		return nil
 	}
@@ -242,8 +242,8 @@ func (dec *decoder) omitTable(ctx context.Context, table string, why error) erro
 
 // trackTableNames updates the registry for created, renamed and dropped tables.
 func (dec *decoder) trackTableNames(ctx context.Context, s ddl.Statement) error {
-	tables, old := dec.foldNames(s.Tables), dec.foldNames(s.Old)
-	gone := removedTables{tables: dec.foldNames(s.Dropped), schema: dec.foldName(s.Schema)}
+	tables, old := dec.lowercaseAllIfServerDoes(s.Tables), dec.lowercaseAllIfServerDoes(s.Old)
+	gone := removedTables{tables: dec.lowercaseAllIfServerDoes(s.Dropped), schema: dec.lowercaseIfServerDoes(s.Schema)}
 	for i, table := range old {
 		if slices.Contains(tables, table) {
 			continue
@@ -296,7 +296,7 @@ func isShadowCopy(name, table string) bool {
 // captured table. If the captured table is empty now, publishing a truncate is correct either way.
 // Otherwise the table needs a backfill.
 func (dec *decoder) handleAmbiguousTruncate(ctx context.Context, b *source.Batch, table string) error {
-	if !dec.coverage.isRegistered(table) && !dec.coverage.isPending(table) {
+	if !dec.coverage.isRegistered(table) && !dec.coverage.awaitsRegistration(table) {
 		return nil
 	}
 	empty, err := dec.coverage.catalog.emptyTables(ctx, []string{table})
@@ -325,7 +325,7 @@ func (dec *decoder) addTruncate(ctx context.Context, b *source.Batch, name strin
 			return nil
 		}
 		d, err := dec.tables.currentDefinition(info, name)
-		if dec.tables.shouldOmit(name, err) {
+		if dec.tables.shouldSkipTable(name, err) {
 			return dec.omitTable(ctx, name, err)
 		}
 		if err != nil {

@@ -19,7 +19,7 @@ type schemaSelector struct {
 func (w schemaSelector) Captures(table string) bool { return strings.HasPrefix(table, w.prefix) }
 
 // The session has binlog_format=STATEMENT, and changes no captured table.
-func TestLoggedStatement_IgnoresUncapturedTables(t *testing.T) {
+func TestStatementFormatDML_IsIgnoredForUncapturedTables(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		audit := devtest.DatabaseOnMySQL(t, server)
@@ -45,7 +45,7 @@ func TestLoggedStatement_IgnoresUncapturedTables(t *testing.T) {
 	})
 }
 
-func TestLoggedStatement_GapForPossibleSideEffects(t *testing.T) {
+func TestStatementFormatDML_RecordsMissedChangesIfSideEffectsArePossible(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 		audit := devtest.DatabaseOnMySQL(t, server)
@@ -71,7 +71,7 @@ func TestLoggedStatement_GapForPossibleSideEffects(t *testing.T) {
 
 // If the user sees neither the table nor its triggers, the statement may have changed any table in
 // the databases that it used. Only MySQL logs those databases.
-func TestLoggedStatement_GapForInvisibleTable(t *testing.T) {
+func TestStatementFormatDML_RecordsMissedChangesIfUserCannotSeeTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)")
 		audit := devtest.DatabaseOnMySQL(t, server)
@@ -113,7 +113,7 @@ func TestLoggedStatement_GapForInvisibleTable(t *testing.T) {
 	})
 }
 
-func TestLoggedStatement_HandlesMariaDBSettings(t *testing.T) {
+func TestLoggedStatement_IsParsedDespiteMariaDBSetStatementPrefix(t *testing.T) {
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (20))")
 	p := db.begin(t, columns{"t": nil})
 	db.run(t, "SET STATEMENT lock_wait_timeout = 500 FOR TRUNCATE TABLE t", "SET STATEMENT lock_wait_timeout = 500, max_statement_time = 900 FOR ALTER TABLE t DROP PARTITION a", "INSERT INTO t VALUES (11)")

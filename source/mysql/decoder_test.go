@@ -37,7 +37,7 @@ func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byt
 
 func newDecoder(kind kind) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	c := &coverage{memory: sourcetest.NewState(), log: log, warned: warnings{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
+	c := &captureTracker{memory: sourcetest.NewState(), log: log, warned: warnings{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
 	return &decoder{tables: newTableCache(false, nil, nil, nil), coverage: c, log: log, at: position{kind: kind}}
 }
 
@@ -73,7 +73,7 @@ func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 }
 
 // A backfill resends the tables that such an event may affect.
-func TestDecoder_SkipsUnknownEventWithGap(t *testing.T) {
+func TestDecoder_SkipsUnknownEventAndRecordsMissedChanges(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		kind  replication.EventType
@@ -86,7 +86,7 @@ func TestDecoder_SkipsUnknownEventWithGap(t *testing.T) {
 		{"an event after the description of a table that no rule captures", 172, map[uint64]*tableDefinition{8: {}}, nil},
 	} {
 		dec := newDecoder(kindMySQL)
-		if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newTableCoverage("shop.t", ""), newTableCoverage("shop.u", "")}, nil); err != nil {
+		if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry("shop.t", ""), newCapturedTableEntry("shop.u", "")}, nil); err != nil {
 			t.Fatal(err)
 		}
 		dec.coverage.skips, dec.coverage.readable = true, map[string]bool{"shop.t": true, "shop.u": true}
@@ -168,7 +168,7 @@ func TestApplyPurgedGTIDs_WaitsUntilBinlogIsRead(t *testing.T) {
 	}
 	dec.prepared.byXID = map[string]*xaBranch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
 	memory := dec.coverage.memory.(*sourcetest.FakeState)
-	if err := memory.SaveCapturedTables(t.Context(), []source.Coverage{newTableCoverage("shop.t", "")}, nil); err != nil {
+	if err := memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry("shop.t", "")}, nil); err != nil {
 		t.Fatal(err)
 	}
 	s := &stream{decoder: dec, monitor: &monitor{}}
@@ -208,10 +208,10 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 
 // A restart empties MEMORY tables. Older servers log that as a DELETE outside BEGIN, which runs no
 // trigger.
-func TestDecoder_NeedsNoCatalogForEmptiedMemoryTable(t *testing.T) {
+func TestDecoder_HandlesMemoryTableEmptiedByRestartWithoutCatalogQuery(t *testing.T) {
 	const table = "shop." + sourcetest.Items
 	dec := newDecoder(kindMariaDB)
-	if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newTableCoverage(table, "")}, nil); err != nil {
+	if err := dec.coverage.memory.SaveCapturedTables(t.Context(), []source.Coverage{newCapturedTableEntry(table, "")}, nil); err != nil {
 		t.Fatal(err)
 	}
 	dec.tables.mariaDB, dec.selector = true, sourcetest.Selector{Prefix: "shop."}
@@ -344,7 +344,7 @@ func TestShowsReplication_ReadsStatusVariables(t *testing.T) {
 		counter, value string
 		want           bool
 	}{{"Slaves_running", "0", false}, {"Slaves_running", "1", true}, {"wsrep_cluster_size", "0", false}, {"wsrep_cluster_size", "1", false}, {"wsrep_cluster_size", "3", true}} {
-		if got := showsReplication(c.counter, c.value); got != c.want {
+		if got := statusShowsReplication(c.counter, c.value); got != c.want {
 			t.Errorf("%s=%s: got %t, want %t", c.counter, c.value, got, c.want)
 		}
 	}

@@ -52,8 +52,8 @@ func (t *transaction) positionText() string {
 	return t.cachedName
 }
 
-// beginMySQL handles the GTID event that starts every MySQL transaction.
-func (dec *decoder) beginMySQL(e *events.Event) error {
+// beginMySQLTransaction handles the GTID event that starts every MySQL transaction.
+func (dec *decoder) beginMySQLTransaction(e *events.Event) error {
 	g := new(replication.GTIDEvent)
 	if e.Header.EventType == replication.GTID_TAGGED_LOG_EVENT {
 		tagged := new(replication.GtidTaggedLogEvent)
@@ -96,9 +96,9 @@ const (
 	mariaPreparedXA  = 64
 )
 
-// beginMariaDB handles the GTID event that starts every MariaDB transaction. A standalone
-// transaction is a single query; the others end with a commit.
-func (dec *decoder) beginMariaDB(e *events.Event) error {
+// beginMariaDBTransaction handles the GTID event that starts every MariaDB transaction. A
+// standalone transaction is a single query; the others end with a commit.
+func (dec *decoder) beginMariaDBTransaction(e *events.Event) error {
 	var g replication.MariadbGTIDEvent
 	if err := e.Decode(&g); err != nil {
 		return err

@@ -82,7 +82,7 @@ func TestXA_TablesAreCapturedWhileTransactionIsPrepared(t *testing.T) {
 	})
 }
 
-func TestXA_GapIfPreparedBeforeStream(t *testing.T) {
+func TestXA_RecordsMissedChangesIfPreparedBeforeStreamStarted(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		id := "'" + db.name + "'"
@@ -97,7 +97,7 @@ func TestXA_GapIfPreparedBeforeStream(t *testing.T) {
 	})
 }
 
-func TestXA_UncapturedTablesDoNotCountTowardLimit(t *testing.T) {
+func TestXA_UncapturedTablesDoNotCountTowardBufferLimit(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (10, 0), (20, 0)", "CREATE TABLE facts (id int PRIMARY KEY, body longblob)")
 		p := db.begin(t, columns{"t": nil})
@@ -116,7 +116,7 @@ func TestXA_UncapturedTablesDoNotCountTowardLimit(t *testing.T) {
 	})
 }
 
-func TestXA_StopsWhenTooLarge(t *testing.T) {
+func TestXA_StreamStopsIfPreparedTransactionExceedsBufferLimit(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longblob)")
 		p := db.begin(t, columns{"t": nil})
@@ -134,7 +134,7 @@ func TestXA_StopsWhenTooLarge(t *testing.T) {
 const manyRows = "INSERT INTO t (id) WITH RECURSIVE some AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM some WHERE n < 900) SELECT a.n * 1000 + b.n FROM some a JOIN some b ON b.n < 20"
 
 // MariaDB logs these transactions, with a ROLLBACK.
-func TestRollback_DiscardsChangesOrRecordsGap(t *testing.T) {
+func TestRollback_DiscardsChangesOrRequiresBackfillIfAlreadyPublished(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		run       []string

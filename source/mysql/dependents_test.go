@@ -30,7 +30,7 @@ func (db *database) batchesAfter(t *testing.T, p *streamReader, statements strin
 	}
 }
 
-func TestStream_ReportsDDLBeforeItsPosition(t *testing.T) {
+func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, name text)")
 		p := db.begin(t, columns{"t": nil})
@@ -55,7 +55,7 @@ func TestStream_ReportsDDLBeforeItsPosition(t *testing.T) {
 	})
 }
 
-func TestStream_FlagsUpdateWhoseDecodedValuesAreEqual(t *testing.T) {
+func TestStream_FlagsUpdateIfDifferentValuesDecodeToSameText(t *testing.T) {
 	onOwn(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET NAMES utf8mb4",
 			"CREATE TABLE t (id int PRIMARY KEY, vote enum('👍', '👎') COLLATE utf8mb4_bin, n int)",

@@ -34,9 +34,9 @@ func postgresType(f *mysql.Field, as source.Notation) string {
 	return "bigint"
 }
 
-// exactFields returns the current row as text in Postgres input format (see source.Query.Exact).
-// Postgres has no zero date, so a zero date becomes NULL.
-func (s *documentStatement) exactFields() []source.Field {
+// fieldsInPostgresFormat returns the current row as text in Postgres input format (see
+// source.Query.Exact). Postgres has no zero date, so a zero date becomes NULL.
+func (s *documentStatement) fieldsInPostgresFormat() []source.Field {
 	fields := make([]source.Field, len(s.fields))
 	for i, f := range s.fields {
 		value := source.Value{Kind: source.Text, Bytes: f.Value.Bytes}

@@ -117,7 +117,7 @@ func indexKeys(keys []documents.Key) *keyIndex {
 	ends := make([]int, len(keys))
 	for n, key := range keys {
 		for _, v := range key {
-			x.add(v)
+			x.appendKeyColumn(v)
 		}
 		ends[n] = len(x.buffer)
 	}
@@ -129,7 +129,7 @@ func indexKeys(keys []documents.Key) *keyIndex {
 	return x
 }
 
-func (x *keyIndex) add(v source.Value) {
+func (x *keyIndex) appendKeyColumn(v source.Value) {
 	x.buffer = append(binary.AppendUvarint(x.buffer, uint64(len(v.Bytes))), v.Bytes...)
 }
 

@@ -70,7 +70,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	err = s.c.session.withContext(ctx, func() error {
 		err := s.execute(stmt, func(row []source.Value) {
 			if unusable == nil {
-				unusable = s.emitIfRequested(row, asked, found)
+				unusable = s.emitRowIfKeyRequested(row, asked, found)
 			}
 		})
 		_ = stmt.Close() // COM_STMT_CLOSE has no response; the next use detects a broken connection
@@ -156,15 +156,15 @@ func (s *documentStatement) readColumns() (*rows.Result, error) {
 	return result, nil
 }
 
-// emitIfRequested passes a row to found if its key matches a requested key byte for byte. With a
-// case-insensitive collation, the server also returns bob for Bob.
-func (s *documentStatement) emitIfRequested(row []source.Value, asked *keyIndex, found func(int, []source.Field)) error {
+// emitRowIfKeyRequested passes a row to found if its key matches a requested key byte for byte.
+// With a case-insensitive collation, the server also returns bob for Bob.
+func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *keyIndex, found func(int, []source.Field)) error {
 	asked.buffer = asked.buffer[:0]
 	for _, at := range s.keyIndexes {
 		if row[at].Kind == source.Null {
 			return nil
 		}
-		asked.add(row[at])
+		asked.appendKeyColumn(row[at])
 	}
 	n := asked.find(asked.buffer)
 	if n < 0 {
@@ -179,7 +179,7 @@ func (s *documentStatement) emitIfRequested(row []source.Value, asked *keyIndex,
 	}
 	fields := s.fields
 	if s.of.Exact {
-		fields = s.exactFields()
+		fields = s.fieldsInPostgresFormat()
 	}
 	for ; n >= 0; n = asked.before[n] {
 		found(n, fields)

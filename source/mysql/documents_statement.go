@@ -49,7 +49,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	s := &documentStatement{c: c, of: q, schema: facts.schema}
 	primary, _ := facts.keyColumns()
 	if s.key, err = c.source.selector.Columns(q.Table, names, primary); err != nil {
-		return nil, ruleFault(q.Table, err)
+		return nil, invalidTableRuleFault(q.Table, err)
 	}
 	if err := s.prepare(ctx, quoteName(facts.schema)+"."+quoteName(facts.name)); err != nil {
 		return nil, s.classifyError(err)
@@ -95,7 +95,7 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 			s.scope.KeysSQL = keysSQL
 		}
 	}
-	return s.chooseNotations(ctx)
+	return s.detectJSONAndDecimalColumns(ctx)
 }
 
 // isSameTableColumn reports whether two result columns are the same column of the same table.
@@ -114,10 +114,10 @@ func (s *documentStatement) selectWholeRowSQL(ctx context.Context, table string)
 	return "SELECT " + strings.Join(append([]string{"*"}, quoteNames(hidden)...), ", ") + " FROM " + table, err
 }
 
-// chooseNotations fills s.fields, and marks the columns that hold JSON or decimals. MariaDB reports
-// JSON columns as text, so they are detected with a query: JSON_ARRAY embeds JSON as is, [1], but
-// quotes text, ["1"], and a COALESCE is JSON only if all of its arguments are.
-func (s *documentStatement) chooseNotations(ctx context.Context) error {
+// detectJSONAndDecimalColumns fills s.fields, and marks the columns that hold JSON or decimals.
+// MariaDB reports JSON columns as text, so they are detected with a query: JSON_ARRAY embeds JSON
+// as is, [1], but quotes text, ["1"], and a COALESCE is JSON only if all of its arguments are.
+func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) error {
 	var texts []int
 	var questions []string
 	for i := range s.columns {

@@ -61,7 +61,7 @@ func (s *Source) startDump(ctx context.Context, from server, at position) (*dump
 // requestDump connects, registers as a replica and requests the binlog. It fails if the host name
 // now resolves to a different server than the one that was examined.
 func (s *Source) requestDump(ctx context.Context, d *dump, from server, at position) (err error) {
-	if d.conn, err = s.dial(ctx, from.host, from.secure, d.binlogConn.wrap); err != nil {
+	if d.conn, err = s.dial(ctx, from.host, from.secure, d.binlogConn.withReadTimeout); err != nil {
 		return s.connectFault(err, from.host)
 	}
 	is, err := s.identifyServer(ctx, d.conn, from.host)
@@ -77,7 +77,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 			return err
 		}
 	}
-	if err := d.sendCommand(registerCommand(s.cfg.ServerID, s.application)); err != nil {
+	if err := d.sendCommand(registerReplicaCommand(s.cfg.ServerID, s.application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
@@ -119,16 +119,17 @@ func (d *dump) sendCommand(body []byte) error {
 	return d.conn.WritePacket(append(make([]byte, header, header+len(body)), body...))
 }
 
-// registeredName returns the name under which a server lists an application among its replicas.
-func registeredName(application string) string {
+// replicaNameOfApplication returns the name under which a server lists an application among its
+// replicas.
+func replicaNameOfApplication(application string) string {
 	const maxBytes = 60 // the longest host name that the server accepts
 	return strings.ToValidUTF8(application[:min(len(application), maxBytes)], "")
 }
 
-// registerCommand returns the COM_REGISTER_SLAVE command, which adds the reader to the server's
-// list of replicas.
-func registerCommand(serverID uint32, application string) []byte {
-	name := registeredName(application)
+// registerReplicaCommand returns the COM_REGISTER_SLAVE command, which adds the reader to the
+// server's list of replicas.
+func registerReplicaCommand(serverID uint32, application string) []byte {
+	name := replicaNameOfApplication(application)
 	b := append([]byte{mysql.COM_REGISTER_SLAVE}, binary.LittleEndian.AppendUint32(nil, serverID)...)
 	b = append(append(b, byte(len(name))), name...)
 	// Empty user, password and port, and two obsolete fields.
@@ -161,15 +162,15 @@ func dumpCommand(serverID uint32, at position) ([]byte, error) {
 func (d *dump) run() {
 	defer close(d.ended)
 	d.queue.Fill(d.conn, d.dir, func(kind replication.EventType) {
-		if !isPreamble(kind) {
+		if !isDumpPreambleEvent(kind) {
 			d.binlogConn.timeout.Store(int64(silenceTimeout))
 		}
 	})
 }
 
-// isPreamble reports whether the server sends events of this type immediately, before it seeks to
-// the start position.
-func isPreamble(kind replication.EventType) bool {
+// isDumpPreambleEvent reports whether the server sends events of this type immediately, before it
+// seeks to the start position.
+func isDumpPreambleEvent(kind replication.EventType) bool {
 	switch kind {
 	case replication.ROTATE_EVENT, replication.FORMAT_DESCRIPTION_EVENT, replication.PREVIOUS_GTIDS_EVENT, replication.MARIADB_GTID_LIST_EVENT,
 		replication.MARIADB_BINLOG_CHECKPOINT_EVENT, replication.MARIADB_START_ENCRYPTION_EVENT:
@@ -194,21 +195,21 @@ func (s *Source) dumpFault(d *dump, from server, err error) error {
 	}
 	var serverErr *mysql.MyError
 	if errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, serverErr.Code) {
-		fault := s.grantReplicationFix(from.user).WaitFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
+		fault := s.grantReplicationAdvice(from.user).WaitFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
 		fault.Err = serverErr
 		return fault
 	}
 	err = classifyError(err, "reading the binlog of "+from.host)
 	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
 		if _, lost := binlogFault(serverErr.Message); lost {
-			return source.WrapLost(err)
+			return source.WrapAsLostLog(err)
 		}
 	}
 	return err
 }
 
-// clientPrivilege returns the privilege that is needed to query the end of the binlog.
-func (s *Source) clientPrivilege() string {
+// binlogStatusPrivilege returns the privilege that is needed to query the end of the binlog.
+func (s *Source) binlogStatusPrivilege() string {
 	if s.mariaDB() {
 		return "BINLOG MONITOR"
 	}
@@ -243,8 +244,9 @@ type binlogConn struct {
 	closed bool
 }
 
-// wrap returns c with the binlog read timeout. If l is already closed, it closes c and fails.
-func (l *binlogConn) wrap(c net.Conn) (net.Conn, error) {
+// withReadTimeout returns c with the binlog read timeout. If l is already closed, it closes c and
+// fails.
+func (l *binlogConn) withReadTimeout(c net.Conn) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {

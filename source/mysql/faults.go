@@ -24,14 +24,14 @@ const (
 	fixNewSlot  = faults.NewSlot
 	fixNoBinlog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + orHosted
 	// fixGTIDs tells the operator of a running pipeline how to enable GTIDs. `kafkasync check` uses
-	// serverFacts.enableGTIDsFix instead, which knows the hosting provider.
+	// serverFacts.enableGTIDsAdvice instead, which knows the hosting provider.
 	fixGTIDs = "SET PERSIST enforce_gtid_consistency = ON; SET PERSIST gtid_mode = OFF_PERMISSIVE; " +
 		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + orHosted + " */;"
 )
 
-// setVariableFix returns the advice to set a server variable. The advice is generic, because a
+// setVariableAdvice returns the advice to set a server variable. The advice is generic, because a
 // running pipeline does not know the hosting provider.
-func setVariableFix(setting string) string {
+func setVariableAdvice(setting string) string {
 	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + orHosted + ")"
 }
 
@@ -122,7 +122,7 @@ func binlogFault(text string) (fault *kafkasync.Fault, lost bool) {
 	case has("Binary log is not open"):
 		return faults.WaitFault("the server writes no binary log", fixNoBinlog), false
 	case has("max_allowed_packet"):
-		return faults.WaitFault("a binlog event is larger than the server's max_allowed_packet", setVariableFix("max_allowed_packet = 1073741824")), false
+		return faults.WaitFault("a binlog event is larger than the server's max_allowed_packet", setVariableAdvice("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
 		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixNewSlot), true
 	}
@@ -176,7 +176,7 @@ func (s *Source) connectFault(err error, host string) error {
 
 func (s *Source) authFault(err error) *kafkasync.Fault {
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
-		return faults.WaitFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.authPluginFix())
+		return faults.WaitFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.switchAuthPluginAdvice())
 	}
 	var serverErr *mysql.MyError
 	if !errors.As(err, &serverErr) {
@@ -209,8 +209,9 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 // unknownMethod matches the library's error for an authentication plugin that it does not know.
 var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 
-// authPluginFix returns the statement that switches the user to a supported authentication plugin.
-func (s *Source) authPluginFix() string {
+// switchAuthPluginAdvice returns the statement that switches the user to a supported authentication
+// plugin.
+func (s *Source) switchAuthPluginAdvice() string {
 	user := quoteSQL(s.address.user) + "@'%'"
 	if s.mariaDB() {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +

@@ -124,7 +124,7 @@ func TestStream_StopsOnLostTransactions(t *testing.T) {
 }
 
 // The lost GTIDs have been reused, so only the binlog files show the loss.
-func TestOpen_RecordsGapForTruncatedBinlog(t *testing.T) {
+func TestOpen_RecordsMissedChangesIfBinlogWasTruncated(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		read := string(p.memory.SourceState())
@@ -370,7 +370,7 @@ func eventually(t *testing.T, done func() bool) {
 }
 
 // A replica restored from a backup has no binlog entries for a domain that has been idle since.
-func TestFailover_AcceptsIdleDomainMissingFromBinlog(t *testing.T) {
+func TestFailover_ResumesIfBinlogLacksOnlyIdleMariaDBGTIDDomain(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MariaDB", nil)
 	db, p := readOne(t, server)

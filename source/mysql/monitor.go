@@ -309,7 +309,7 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 	}
 	m.semiSync.setWaitsForReplica(r.semiSync)
 	switch {
-	case r.logsNothing():
+	case r.binlogReceivesNoChanges():
 		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.unlogged))
 	case r.readOnly && len(m.server.source.address.hosts) > 1:
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})

@@ -28,7 +28,7 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.M
 func (s *Source) parseCheckpoint(from source.Position) (position, error) {
 	at, err := parsePosition(from)
 	if err != nil {
-		return position{}, s.withPipelineName(faults.DatabaseKindChanged(s.cfg.Flavour, string(from)))
+		return position{}, s.withPipelineName(faults.DatabaseKindChangedFault(s.cfg.Flavour, string(from)))
 	}
 	return at, nil
 }
@@ -37,7 +37,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	at.readOn = savedFilePosition(memory).server
 	c, err := s.connectForPosition(ctx, at)
 	checkpoint := at
-	if err = s.catchUp.check(err); err != nil {
+	if err = s.catchUp.waitFaultIfCatchingUp(err); err != nil {
 		if c, at, err = s.skipLostTransactions(ctx, err, at, memory); err != nil {
 			return nil, s.recordGapsIfBinlogLost(ctx, err, memory, at)
 		}
@@ -47,7 +47,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	if err != nil {
 		return nil, err
 	}
-	if r.logsNothing() {
+	if r.binlogReceivesNoChanges() {
 		return nil, unloggedChangesFault(c.server.host, r.unlogged)
 	}
 	if err := s.detectTruncation(ctx, c, memory, at); err != nil {
@@ -57,7 +57,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	if err != nil {
 		return nil, err
 	}
-	after, err := c.withUnloggedGTIDs(ctx, r, at)
+	after, err := c.addGTIDsMissingFromBinlog(ctx, r, at)
 	if err != nil {
 		return nil, err
 	}
@@ -65,18 +65,18 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	if err != nil {
 		return nil, err
 	}
-	registry := s.newCoverage(memory, pinnedServer{s, c.server}, at.encode(), listed)
+	registry := s.newCaptureTracker(memory, pinnedServer{s, c.server}, at.encode(), listed)
 	st := s.newStream(c.server, d, at, registry, r.semiSync)
 	// If a failover or unlogged GTIDs changed the start position, report it as progress, so that it
 	// replaces the stored checkpoint.
 	st.decoder.moved = at.encode() != checkpoint.encode()
-	err = registry.syncWithRules(ctx, at)
+	err = registry.syncWithConfigRules(ctx, at)
 	st.catalog.close()
 	if err != nil {
 		d.close()
 		return nil, err
 	}
-	tables := slices.DeleteFunc(listed.tables, func(table string) bool { return registry.willOmit(table) })
+	tables := slices.DeleteFunc(listed.tables, func(table string) bool { return registry.willSkipTable(table) })
 	s.tables.Store(&tables)
 	s.streamServer.Store(&c.server)
 	s.lostAt = ""
@@ -101,7 +101,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	if err != nil {
 		return "", err
 	}
-	if r.logsNothing() {
+	if r.binlogReceivesNoChanges() {
 		return "", unloggedChangesFault(c.server.host, r.unlogged)
 	}
 	// Read the position before listing the tables, so that all rows of a table created in between
@@ -119,8 +119,8 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 			return "", err
 		}
 	}
-	covered := initialCoverage(memory.CapturedTables(), tables)
-	if err := s.omitUnpublishable(ctx, c, covered, at.encode()); err != nil {
+	covered := initialCapturedTables(memory.CapturedTables(), tables)
+	if err := s.skipUnpublishableTables(ctx, c, covered, at.encode()); err != nil {
 		return "", err
 	}
 	if err := memory.SaveCapturedTables(ctx, covered, nil); err != nil {
@@ -130,9 +130,9 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	return at.encode(), nil
 }
 
-// omitUnpublishable marks the tables that cannot be published as skipped, before their first rows
-// arrive.
-func (s *Source) omitUnpublishable(ctx context.Context, c *session, covered []source.Coverage, at source.Position) error {
+// skipUnpublishableTables marks the tables that cannot be published as skipped, before their first
+// rows arrive.
+func (s *Source) skipUnpublishableTables(ctx context.Context, c *session, covered []source.Coverage, at source.Position) error {
 	t := newTableCache(s.mariaDB(), s.selector, nil, nil)
 	for i := range covered {
 		schema, table := source.SplitName(covered[i].Table)
@@ -143,7 +143,7 @@ func (s *Source) omitUnpublishable(ctx context.Context, c *session, covered []so
 		if info == nil || covered[i].Until != "" {
 			continue
 		}
-		if _, err := t.currentDefinition(info, covered[i].Table); t.shouldOmit(covered[i].Table, err) {
+		if _, err := t.currentDefinition(info, covered[i].Table); t.shouldSkipTable(covered[i].Table, err) {
 			s.omitted.recordAndLog(ctx, s.log, covered[i].Table, err)
 			covered[i].Until = at
 		}

@@ -49,9 +49,9 @@ func (p provider) settingsLocation() string {
 	}[p]
 }
 
-// setVariablesFix returns the advice for setting variables persistently. Each setting is "name =
+// setVariablesAdvice returns the advice for setting variables persistently. Each setting is "name =
 // value". remark may be "".
-func (f serverFacts) setVariablesFix(remark string, settings ...string) faults.Fix {
+func (f serverFacts) setVariablesAdvice(remark string, settings ...string) faults.Fix {
 	if remark != "" {
 		remark += "; "
 	}
@@ -66,41 +66,41 @@ func (f serverFacts) setVariablesFix(remark string, settings ...string) faults.F
 	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+orHosted)
 }
 
-// setAndRestartFix returns the advice for setting variables that cannot be changed while the server
-// runs.
-func (f serverFacts) setAndRestartFix(settings string) string {
+// setAndRestartAdvice returns the advice for setting variables that cannot be changed while the
+// server runs.
+func (f serverFacts) setAndRestartAdvice(settings string) string {
 	if where := f.detectProvider().settingsLocation(); where != "" {
 		return fmt.Sprintf("in %s, set %s, then restart the server", where, settings)
 	}
-	return optionFileFix(settings)
+	return editOptionFileAdvice(settings)
 }
 
-// optionFileFix is setAndRestartFix for a server whose provider is unknown.
-func optionFileFix(settings string) string {
+// editOptionFileAdvice is setAndRestartAdvice for a server whose provider is unknown.
+func editOptionFileAdvice(settings string) string {
 	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, orHosted)
 }
 
-// enableBinlogFix returns the advice for enabling the binlog. No provider lets customers set
+// enableBinlogAdvice returns the advice for enabling the binlog. No provider lets customers set
 // log_bin.
-func (f serverFacts) enableBinlogFix() string {
+func (f serverFacts) enableBinlogAdvice() string {
 	switch f.detectProvider() {
 	case rds:
 		return "enable automated backups on RDS: set the backup retention period above 0"
 	case aurora:
-		return f.setAndRestartFix("binlog_format=ROW")
+		return f.setAndRestartAdvice("binlog_format=ROW")
 	case cloudSQL:
 		return "enable point-in-time recovery: gcloud sql instances patch INSTANCE --enable-bin-log"
 	default:
-		return optionFileFix("log_bin=binlog and server_id=1")
+		return editOptionFileAdvice("log_bin=binlog and server_id=1")
 	}
 }
 
-// enableGTIDsFix returns the fix that enables GTIDs on MySQL. gtid_mode can change only one step at
-// a time.
-func (f serverFacts) enableGTIDsFix(remark string) faults.Fix {
+// enableGTIDsAdvice returns the fix that enables GTIDs on MySQL. gtid_mode can change only one step
+// at a time.
+func (f serverFacts) enableGTIDsAdvice(remark string) faults.Fix {
 	mode := "gtid_mode"
 	if p := f.detectProvider(); p == rds || p == aurora {
 		mode = "gtid-mode" // as their parameter groups spell it
 	}
-	return f.setVariablesFix(remark, "enforce_gtid_consistency = ON", mode+" = OFF_PERMISSIVE", mode+" = ON_PERMISSIVE", mode+" = ON")
+	return f.setVariablesAdvice(remark, "enforce_gtid_consistency = ON", mode+" = OFF_PERMISSIVE", mode+" = ON_PERMISSIVE", mode+" = ON")
 }

@@ -165,7 +165,7 @@ func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, do
 func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b *source.Batch) (source.Progress, error) {
 	progress := source.Progress{Last: page.After, Shape: p.shape, Total: p.total}
 	if !ddl.HasNoStrayCloseParen(page.Where) {
-		return progress, conditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
+		return progress, invalidConditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
 	}
 	if err := r.configureSession(ctx, p, page); err != nil {
 		return progress, r.pageError(ctx, p, page, err)
@@ -261,9 +261,9 @@ func (r *reader) pageError(ctx context.Context, p *readPlan, page source.Page, e
 	if page.Where != "" && (denied || serverErrorFault(serverErr) == nil) {
 		if _, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.list, ", "), 0, "")); err == nil {
 			if denied {
-				return r.subqueryFault(page, serverErr)
+				return r.subqueryDeniedFault(page, serverErr)
 			}
-			return conditionFault(page.Where, serverErr)
+			return invalidConditionFault(page.Where, serverErr)
 		}
 	}
 	if denied {
@@ -281,8 +281,8 @@ func (r *reader) invisibleTableFault(table string) error {
 		WaitFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user))
 }
 
-// ruleFault returns the fault for a table to which its rule cannot be applied.
-func ruleFault(table string, err error) error {
+// invalidTableRuleFault returns the fault for a table to which its rule cannot be applied.
+func invalidTableRuleFault(table string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the rows of " + table + " cannot be read", Err: err, Fix: "correct the rule for " + table}
 	if known := (*kafkasync.Fault)(nil); errors.As(err, &known) && known.Fix != "" {
 		fault.What, fault.Err, fault.Fix = fault.What+": "+known.What, known.Err, known.Fix

@@ -55,8 +55,8 @@ func (r *reader) setTimeZone(ctx context.Context, zone string) error {
 	return err
 }
 
-// conditionFault returns the fault for an invalid condition.
-func conditionFault(where string, err error) error {
+// invalidConditionFault returns the fault for an invalid condition.
+func invalidConditionFault(where string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the condition %q cannot be used", where), Err: err,
 		Fix: "start a new backfill with a corrected condition: it must be valid SQL for a WHERE clause on this table",
@@ -67,9 +67,9 @@ func conditionFault(where string, err error) error {
 // `database`.`table` on MariaDB.
 var deniedTable = regexp.MustCompile("['`]([^'`]+)['`]$")
 
-// subqueryFault returns the fault for a condition that reads a table or column that the user may
-// not read.
-func (r *reader) subqueryFault(page source.Page, serverErr *mysql.MyError) error {
+// subqueryDeniedFault returns the fault for a condition that reads a table or column that the user
+// may not read.
+func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("user %s lacks SELECT on a table or column used in a WHERE condition on %s",
 			r.source.address.user, page.Table), Err: serverErr,

@@ -17,9 +17,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
 )
 
-// TestReader_MatchesBinlogMessages reads a table with a column of each type, and a table for each
-// type that can be a primary key.
-func TestReader_MatchesBinlogMessages(t *testing.T) {
+// TestReader_BackfillProducesSameMessagesAsBinlog reads a table with a column of each type, and a
+// table for each type that can be a primary key.
+func TestReader_BackfillProducesSameMessagesAsBinlog(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)

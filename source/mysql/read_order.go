@@ -25,9 +25,9 @@ type keyPart struct {
 	timestamp bool     // a TIMESTAMP, which the server parses in the session's time zone
 }
 
-// chooseQuoting sets k.quote, which formats a key value as an SQL literal, for the column type that
-// the server reports.
-func (k *keyPart) chooseQuoting(f *mysql.Field) {
+// chooseLiteralFormat sets k.quote, which formats a key value as an SQL literal, for the column
+// type that the server reports.
+func (k *keyPart) chooseLiteralFormat(f *mysql.Field) {
 	k.timestamp = f.Type == mysql.MYSQL_TYPE_TIMESTAMP
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,

@@ -99,7 +99,7 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 	primary, _ := facts.keyColumns()
 	wanted, err := s.selector.Columns(table, names, primary)
 	if err != nil {
-		return nil, ruleFault(table, err)
+		return nil, invalidTableRuleFault(table, err)
 	}
 	index := facts.chooseScanIndex(s.selector.Key(table, primary))
 	if index == nil {
@@ -111,7 +111,7 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 	for _, name := range wanted {
 		c := facts.column(name)
 		if c == nil {
-			return nil, ruleFault(table, fmt.Errorf("there is no column %q", name))
+			return nil, invalidTableRuleFault(table, fmt.Errorf("there is no column %q", name))
 		}
 		p.list, p.types = append(p.list, quoteName(name)), append(p.types, c.dataType)
 		p.table.Types = append(p.table.Types, rows.TypeFromCatalog(c.dataType, c.definition))
@@ -121,7 +121,7 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 	for i := range p.order {
 		k := &p.order[i]
 		c := facts.column(k.column)
-		p.selectKeyPart(k, c)
+		p.addKeyColumnToSelect(k, c)
 		_, _ = fmt.Fprintf(shape, "%q %q %t\n", c.name, c.definition, k.descends)
 	}
 	for _, name := range wanted {
@@ -132,9 +132,9 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 	return p, nil
 }
 
-// selectKeyPart adds a key column to the select list unless it is already there. ENUM and SET are
-// selected as numbers, which define their order.
-func (p *readPlan) selectKeyPart(k *keyPart, c *columnFacts) {
+// addKeyColumnToSelect adds a key column to the select list unless it is already there. ENUM and
+// SET are selected as numbers, which define their order.
+func (p *readPlan) addKeyColumnToSelect(k *keyPart, c *columnFacts) {
 	expression := quoteName(k.column)
 	k.elements, k.numbered = c.elements, c.dataType == "enum" || c.dataType == "set"
 	if k.numbered {
@@ -278,7 +278,7 @@ func (p *readPlan) bindResultDecoder(sent [][]byte) error {
 		}
 	}
 	for i := range p.order {
-		p.order[i].chooseQuoting(&fields[key[i]])
+		p.order[i].chooseLiteralFormat(&fields[key[i]])
 	}
 	p.fields, p.result = sent, result
 	return nil

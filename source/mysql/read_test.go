@@ -102,7 +102,7 @@ func TestReader_FiltersByCondition(t *testing.T) {
 	})
 }
 
-func TestReader_OperatorConditionUsesServerTimeZone(t *testing.T) {
+func TestReader_UserSuppliedWhereClauseUsesServerTimeZone(t *testing.T) {
 	t.Parallel()
 	onOwn(t, map[string]string{"default_time_zone": "-05:30"}, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET sql_mode = ''", "CREATE TABLE orders (id int PRIMARY KEY, made datetime)",
@@ -136,7 +136,7 @@ func TestReader_LimitsPageSize(t *testing.T) {
 	})
 }
 
-func TestDescribe_ColumnsOfSameFormFormatValuesIdentically(t *testing.T) {
+func TestDescribe_ReportsPrimaryKeyAndTextFormatOfColumns(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, `CREATE TABLE t (id BIGINT UNSIGNED, small SMALLINT, folded VARCHAR(9) COLLATE utf8mb4_general_ci, exact CHAR(9) CHARACTER SET ascii COLLATE ascii_bin,
 			padded VARCHAR(9) COLLATE utf8mb4_bin, price DECIMAL(10,2), raw BINARY(4), PRIMARY KEY (small, id))`)
@@ -268,7 +268,7 @@ func TestReader_TimesOutOnLockedTable(t *testing.T) {
 
 // By default the binlog has no column names. The catalog shows them only to users who may read the
 // table.
-func TestCoverage_ResumesTableAfterGrant(t *testing.T) {
+func TestCapture_ResumesSkippedTableAfterSelectIsGranted(t *testing.T) {
 	t.Parallel()
 	for flavour, without := range map[string]string{"MySQL": "MINIMAL", "MariaDB": "NO_LOG"} {
 		t.Run(flavour, func(t *testing.T) {

@@ -32,7 +32,7 @@ func (s *Source) verifyResume(ctx context.Context, c *session, at position) erro
 	case at.kind == kindFile && !s.mariaDB():
 		return s.verifyResumeFile(ctx, c, at.file)
 	}
-	return faults.DatabaseKindChanged(s.cfg.Flavour, string(at.encode()))
+	return faults.DatabaseKindChangedFault(s.cfg.Flavour, string(at.encode()))
 }
 
 func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
@@ -51,10 +51,10 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	}
 	switch lacks := at.Minus(executed); {
 	case lacks.Empty():
-	case lacks.HasSource(c.server.uuid), from.readOn == c.server.uuid && !at.Overlaps(executed):
+	case lacks.HasTransactionFrom(c.server.uuid), from.readOn == c.server.uuid && !at.Overlaps(executed):
 		// The server lost its own transactions, which no other server will resend and whose GTIDs
 		// it will reuse; or its binlog was reset.
-		return newLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
+		return newBinlogLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
 	case !at.Overlaps(executed):
 		return otherServerFault(c.server.host, "the server has none of the transactions that the pipeline has read")
 	default:
@@ -65,10 +65,10 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	if gone.Empty() {
 		return nil
 	}
-	if never, err := c.wereNeverLogged(ctx, from, gone); err != nil || never {
+	if never, err := c.wereGTIDsNeverInBinlog(ctx, from, gone); err != nil || never {
 		return err
 	}
-	return source.WrapLost(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
+	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
 }
 
 // verifyResumeMariaDB cannot detect a purged binlog, which MariaDB reports only in response to a
@@ -93,9 +93,9 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	fault := lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
 	case from.readOn == c.server.uuid && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
-		return &lostError{source.WrapLost(fault), true} // domains deleted, or binlog reset
+		return &lostError{source.WrapAsLostLog(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
-		return newLostError(fault) // as in verifyResumeMySQL
+		return newBinlogLostError(fault) // as in verifyResumeMySQL
 	case foreign && len(lacks) == at.Len():
 		// The server has none of the position's GTIDs, so it is probably unrelated. It may also be
 		// a replica that has not yet applied its new primary's first transaction.
@@ -124,7 +124,7 @@ func appliedWithoutLoggingFault(host, setting string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
 		Risk: "the changes made by the transactions that are missing from the binlog",
-		Fix: "point the source URL at a server that has these transactions in its binlog; or " + optionFileFix(setting+"=ON") +
+		Fix: "point the source URL at a server that has these transactions in its binlog; or " + editOptionFileAdvice(setting+"=ON") +
 			", and then run " + fixNewSlot,
 	}
 }
@@ -176,19 +176,19 @@ func (s *Source) verifyResumeFile(ctx context.Context, c *session, at filePositi
 		return err
 	}
 	if how := at.describeTruncation(files); how != "" {
-		return newLostError(lostTransactionsFault(errors.New(how)))
+		return newBinlogLostError(lostTransactionsFault(errors.New(how)))
 	}
 	if slices.ContainsFunc(files, func(f binlogFile) bool { return f.name == at.file }) {
 		return nil
 	}
-	return source.WrapLost(binlogPurgedFault(errors.New("missing file: " + at.file)))
+	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing file: " + at.file)))
 }
 
 // hasOwnTransactionsIn reports whether a position contains transactions that originated on this
 // server. File positions are checked by verifyResumeFile instead.
 func (c *session) hasOwnTransactionsIn(ctx context.Context, at position) (bool, error) {
 	if at.kind != kindMariaDB {
-		return at.set.HasSource(c.server.uuid), nil
+		return at.set.HasTransactionFrom(c.server.uuid), nil
 	}
 	own, err := c.ownServerID(ctx)
 	return at.maria.WithoutServer(own).Len() < at.maria.Len(), err

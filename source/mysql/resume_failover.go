@@ -122,9 +122,10 @@ type catchUpTimer struct {
 // different failover.
 const forgetAfter = 5 * time.Minute
 
-// check takes the result of verifyResume. While the server may still be catching up, check returns
-// a fault of class Wait, so that the next run tries again. Otherwise it returns err.
-func (p *catchUpTimer) check(err error) error {
+// waitFaultIfCatchingUp takes the result of verifyResume. While the server may still be catching
+// up, check returns a fault of class Wait, so that the next run tries again. Otherwise it returns
+// err.
+func (p *catchUpTimer) waitFaultIfCatchingUp(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pause := time.Since(p.last)

@@ -26,7 +26,7 @@ type lostError struct {
 
 func (e *lostError) Unwrap() error { return e.error }
 
-func newLostError(fault error) error { return &lostError{source.WrapLost(fault), false} }
+func newBinlogLostError(fault error) error { return &lostError{source.WrapAsLostLog(fault), false} }
 
 // recordGapsIfBinlogLost records a gap (missed changes) for all tables if err is a lostError, and
 // returns err. It does so once per position, because a waiting pipeline is restarted repeatedly.
@@ -90,12 +90,12 @@ func (s *Source) detectTruncation(ctx context.Context, c *session, memory source
 	for i := range covered {
 		covered[i].Since = at.encode()
 	}
-	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
+	return (&captureTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
 }
 
 // recordGaps records a gap (missed changes) for some tables, without needing an open stream.
 func (s *Source) recordGaps(ctx context.Context, memory source.Memory, of []source.Coverage, at source.Position, cause string) error {
-	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, memory.CapturedTables(), gapsForTables(of, at, cause))
+	return (&captureTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), gapsForTables(of, at, cause))
 }
 
 // RecoverFromLogLoss implements source.Repairable. Nothing has to be prepared: reading resumes at
@@ -115,7 +115,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position
 	if err != nil {
 		return "", err
 	}
-	if err := s.probeDump(ctx, c, end); source.IsLost(err) {
+	if err := s.probeDump(ctx, c, end); source.IsLostLog(err) {
 		return "", faults.WaitFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err
@@ -142,7 +142,7 @@ func (s *Source) connectAfterLogLoss(ctx context.Context, earlier source.Positio
 		case found == nil:
 			found = c
 		default:
-			newer, older, err := s.orderByProgress(ctx, found, c)
+			newer, older, err := s.orderServersByProgress(ctx, found, c)
 			older.close()
 			if err != nil {
 				newer.close()
@@ -157,8 +157,8 @@ func (s *Source) connectAfterLogLoss(ctx context.Context, earlier source.Positio
 	return nil, refused
 }
 
-// orderByProgress determines which of two servers has all transactions of the other.
-func (s *Source) orderByProgress(ctx context.Context, a, b *session) (newer, older *session, err error) {
+// orderServersByProgress determines which of two servers has all transactions of the other.
+func (s *Source) orderServersByProgress(ctx context.Context, a, b *session) (newer, older *session, err error) {
 	for range 2 {
 		end, err := b.currentPosition(ctx, s.mariaDB())
 		if err != nil {
@@ -184,7 +184,7 @@ func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos sourc
 	err = s.verifyResume(ctx, c, at)
 	var lost *lostError
 	if !errors.As(err, &lost) || lost.whole {
-		if source.IsLost(err) {
+		if source.IsLostLog(err) {
 			return nil
 		}
 		return err

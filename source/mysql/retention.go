@@ -38,9 +38,9 @@ func (c *checker) checkRetention(f serverFacts) {
 		// non-zero.
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
-	fix := f.setVariablesFix("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
+	fix := f.setVariablesAdvice("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
 	limit := f.binlogSizeLimit()
-	more := f.setVariablesFix("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
+	more := f.setVariablesAdvice("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
 	early := f.oldestBinlogAge > 0 && f.oldestBinlogAge < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
 	case f.purgesImmediately():
@@ -68,7 +68,7 @@ func (c *checker) checkRetention(f serverFacts) {
 func (c *checker) checkPurging(f serverFacts) {
 	if f.purgesOnlyWithReaders() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
-			f.setVariablesFix("", "slave_connections_needed_for_purge = 0").Text,
+			f.setVariablesAdvice("", "slave_connections_needed_for_purge = 0").Text,
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
 			f.displayName(), f.variables["slave_connections_needed_for_purge"])
 	}

@@ -17,7 +17,7 @@ func TestSemiSync_PositionNeverPassesLastCommittedTransaction(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		ctx := t.Context()
-		replica, err := primary.Replica(ctx, devstack.MySQLConfig{})
+		replica, err := primary.StartReplica(ctx, devstack.MySQLConfig{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -33,7 +33,7 @@ func TestSemiSync_PositionNeverPassesLastCommittedTransaction(t *testing.T) {
 		other := db.begin(t, columns{"u": nil})
 		db.run(t, "INSERT INTO u VALUES (1)", "INSERT INTO t VALUES (1)")
 		p.wants(t, "t c id=1")
-		if err := primary.SemiSync(ctx, true); err != nil {
+		if err := primary.SetSemiSync(ctx, true); err != nil {
 			t.Fatal(err)
 		}
 		// An open stream learns at its next poll that the server waits; a new stream knows

@@ -216,7 +216,7 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err erro
 
 // isReplicatingMySQL reports whether MySQL's replica SQL thread is running.
 func (c *session) isReplicatingMySQL(ctx context.Context) (bool, error) {
-	statement, _ := replicaStatements(false, serverFacts{version: c.server.version})
+	statement, _ := showReplicaStatements(false, serverFacts{version: c.server.version})
 	result, err := execSQL(ctx, c.conn, "checking whether the server is a replica", statement)
 	if err != nil || result.Resultset == nil {
 		return false, err
@@ -237,19 +237,19 @@ func (c *session) isReplicatingMySQL(ctx context.Context) (bool, error) {
 func (c *session) isReplicatingMariaDB(ctx context.Context) (bool, error) {
 	rows, err := c.queryStrings(ctx, "checking whether the server is a replica",
 		"SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', 'wsrep_cluster_size')")
-	return slices.ContainsFunc(rows, func(row []string) bool { return showsReplication(row[0], row[1]) }), err
+	return slices.ContainsFunc(rows, func(row []string) bool { return statusShowsReplication(row[0], row[1]) }), err
 }
 
-// showsReplication reports whether a MariaDB status variable shows that the server applies changes
-// from other servers: a running replica thread, or a Galera cluster size above 1.
-func showsReplication(counter, value string) bool {
+// statusShowsReplication reports whether a MariaDB status variable shows that the server applies
+// changes from other servers: a running replica thread, or a Galera cluster size above 1.
+func statusShowsReplication(counter, value string) bool {
 	n, err := strconv.Atoi(value)
 	return err == nil && (n > 1 || n == 1 && counter == "Slaves_running")
 }
 
-// logsNothing reports whether the binlog can receive no changes: the server is read-only, and does
-// not log replicated changes.
-func (r role) logsNothing() bool { return r.applies && r.readOnly }
+// binlogReceivesNoChanges reports whether the binlog can receive no changes: the server is
+// read-only, and does not log replicated changes.
+func (r role) binlogReceivesNoChanges() bool { return r.applies && r.readOnly }
 
 // unloggedChangesFault returns the fault for a server that applies replicated changes without
 // logging them.
@@ -257,7 +257,7 @@ func unloggedChangesFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
 			"its binlog: %s is OFF", host, setting),
-		Risk: "the replicated changes", Fix: optionFileFix(setting+"=ON") + ", or read from the primary" + thenBackfill,
+		Risk: "the replicated changes", Fix: editOptionFileAdvice(setting+"=ON") + ", or read from the primary" + thenBackfill,
 	}
 }
 
@@ -277,26 +277,26 @@ func (s *Source) recordUnloggedChanges(ctx context.Context, host string, r role)
 	}
 }
 
-// wereNeverLogged reports whether the purged transactions in gone were never in MySQL's binlog,
-// because they were replicated and the server does not log replicated changes. That can be
+// wereGTIDsNeverInBinlog reports whether the purged transactions in gone were never in MySQL's
+// binlog, because they were replicated and the server does not log replicated changes. That can be
 // concluded only on the server that was read up to the position. On another server, they may be the
 // next transactions to read.
-func (c *session) wereNeverLogged(ctx context.Context, at position, gone gtid.Set) (bool, error) {
-	if at.readOn != c.server.uuid || gone.HasSource(c.server.uuid) {
+func (c *session) wereGTIDsNeverInBinlog(ctx context.Context, at position, gone gtid.Set) (bool, error) {
+	if at.readOn != c.server.uuid || gone.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
 	r, err := c.queryRole(ctx, false)
 	return r.unlogged != "", err
 }
 
-// withUnloggedGTIDs adds to a position the transactions that MySQL applied without logging.
+// addGTIDsMissingFromBinlog adds to a position the transactions that MySQL applied without logging.
 // Otherwise the server would refuse the dump request. applyPurgedGTIDs adds them to the checkpoint.
-func (c *session) withUnloggedGTIDs(ctx context.Context, r role, at position) (position, error) {
+func (c *session) addGTIDsMissingFromBinlog(ctx context.Context, r role, at position) (position, error) {
 	if r.unlogged == "" || at.kind != kindMySQL {
 		return at, nil
 	}
 	purged, err := c.queryPurgedGTIDs(ctx, false)
-	if err != nil || purged.Minus(at.set).HasSource(c.server.uuid) {
+	if err != nil || purged.Minus(at.set).HasTransactionFrom(c.server.uuid) {
 		// Leave the position unchanged: purged transactions that originated on this server were
 		// logged, and must not be skipped.
 		return at, err

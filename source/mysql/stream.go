@@ -28,7 +28,7 @@ type stream struct {
 
 // newStream returns a stream that starts at a position. waits is whether the server's commits wait
 // for a replica.
-func (s *Source) newStream(from server, d *dump, at position, c *coverage, waits bool) *stream {
+func (s *Source) newStream(from server, d *dump, at position, c *captureTracker, waits bool) *stream {
 	acked := newSemiSync(waits)
 	catalog := &catalogClient{pinnedServer: pinnedServer{s, from}}
 	at.set, at.maria = at.set.Clone(), at.maria.Clone() // the decoder mutates them
@@ -62,7 +62,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 
 func (s *stream) gatherBatch(ctx context.Context, b *source.Batch) error {
 	b.Reset()
-	var g source.Gathering
+	var g source.BatchLinger
 	for {
 		if err := s.fillBatch(ctx, b); err != nil {
 			return s.source.withPipelineName(s.classifyDumpEnd(err))
@@ -148,7 +148,7 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 // recordUnloggedChanges.
 func (s *stream) applyPurgedGTIDs(ctx context.Context) {
 	gone := s.monitor.purged.Load()
-	if gone == nil || s.decoder.tx.open || s.decoder.isBefore(&gone.asOf) {
+	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
 		return
 	}
 	s.monitor.purged.CompareAndSwap(gone, nil)
@@ -167,10 +167,10 @@ func (s *stream) applyTableListing(ctx context.Context) error {
 	l := s.monitor.listing.Swap(nil)
 	// An older connection may lack the privileges to see a newly listed table.
 	s.catalog.close()
-	if s.decoder.coverage.listsOmittedTableAgain(l) {
+	if s.decoder.coverage.hasSkippedTableReappeared(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
 		if s.decoder.coverage.caughtUp {
-			if err := s.decoder.coverage.recheckOmittedTables(ctx, s.decoder.at, anyTable); err != nil {
+			if err := s.decoder.coverage.recheckOmittedTables(ctx, s.decoder.at, matchEveryTable); err != nil {
 				return err
 			}
 		}

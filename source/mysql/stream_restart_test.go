@@ -302,7 +302,7 @@ func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
 func TestFailover_ReadsWritableServer(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
-		replica, err := primary.Replica(t.Context(), devstack.MySQLConfig{})
+		replica, err := primary.StartReplica(t.Context(), devstack.MySQLConfig{})
 		if err != nil {
 			t.Fatal(err)
 		}

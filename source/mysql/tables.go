@@ -63,7 +63,7 @@ type tableObserver interface {
 type catalog interface {
 	describe(ctx context.Context, schema, table string) (*rows.TableInfo, error)
 	describeAsOf(ctx context.Context, schema, table string) (*rows.TableInfo, *endPosition, error)
-	sideEffectReason(ctx context.Context, table string, temporary bool) (why string, err error)
+	whyMayChangeOtherTables(ctx context.Context, table string, temporary bool) (why string, err error)
 }
 
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.
@@ -169,7 +169,7 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	}
 	d, err := t.buildDefinition(ctx, e, schema, table)
 	switch {
-	case t.shouldOmit(name, err):
+	case t.shouldSkipTable(name, err):
 		delete(t.published, name)
 		return &tableDefinition{name: name, omitErr: err}, t.observer.omitTable(ctx, name, err)
 	case err != nil || d.table == nil:
@@ -177,7 +177,7 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	}
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.substituteKeyAltersIDs(ctx, name, former.PrimaryKey); err != nil {
+		if rekeyed, err = t.uniqueIndexChangeAltersIDs(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}
@@ -185,10 +185,11 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	return d, t.observer.onTableRows(ctx, name, rekeyed)
 }
 
-// shouldOmit reports whether a table with this error is skipped while the other tables continue. It
-// returns false if a rule names the table literally and correcting the config file would be enough.
-// The pipeline then stops, so that the rows can still be read after the correction.
-func (t *tableCache) shouldOmit(table string, err error) bool {
+// shouldSkipTable reports whether a table with this error is skipped while the other tables
+// continue. It returns false if a rule names the table literally and correcting the config file
+// would be enough. The pipeline then stops, so that the rows can still be read after the
+// correction.
+func (t *tableCache) shouldSkipTable(table string, err error) bool {
 	var unpublishable *unpublishableError
 	if !errors.As(err, &unpublishable) {
 		return false
@@ -248,7 +249,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schem
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
 	d.fromCatalog, d.table.Types = !complete, d.layout.Types(info)
 	if !named {
-		d.table.Lossy = info.ColumnsWithLossyLabels()
+		d.table.Lossy = info.ColumnsWithLossyEnumLabels()
 	}
 	d.layout.IgnoreColumns(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
 	return d, nil
@@ -328,8 +329,8 @@ func (t *tableCache) selectColumns(info *rows.TableInfo, name string, today func
 	return d, ordinals, nil
 }
 
-// byID returns the definition for the table id of a rows event.
-func (t *tableCache) byID(id uint64) (*tableDefinition, error) {
+// definitionByTableID returns the definition for the table id of a rows event.
+func (t *tableCache) definitionByTableID(id uint64) (*tableDefinition, error) {
 	d, ok := t.open[id]
 	if !ok {
 		return nil, fmt.Errorf("decoding the binlog: a rows event refers to table id %d, which has no table map event", id)
@@ -337,9 +338,9 @@ func (t *tableCache) byID(id uint64) (*tableDefinition, error) {
 	return d, nil
 }
 
-// mappedTables returns the captured tables that the current statement has mapped. known is false if
-// the statement has mapped no table at all.
-func (t *tableCache) mappedTables() (names []string, known bool) {
+// tablesOfCurrentStatement returns the captured tables that the current statement has mapped. known
+// is false if the statement has mapped no table at all.
+func (t *tableCache) tablesOfCurrentStatement() (names []string, known bool) {
 	for _, d := range t.open {
 		if d.name != "" && !slices.Contains(names, d.name) {
 			names = append(names, d.name)

@@ -26,8 +26,8 @@ func (dec *decoder) onCatalogDefinition(table string, substitute bool, asOf endP
 	dec.guesses[table] = catalogGuess{asOf: asOf, substitute: substitute}
 }
 
-// isBefore reports whether the current event precedes e in the same binlog.
-func (dec *decoder) isBefore(e *endPosition) bool {
+// isCurrentEventBefore reports whether the current event precedes e in the same binlog.
+func (dec *decoder) isCurrentEventBefore(e *endPosition) bool {
 	if e.at.kind == kindMariaDB {
 		return !dec.at.hasReached(e.at)
 	}
@@ -36,35 +36,36 @@ func (dec *decoder) isBefore(e *endPosition) bool {
 	return err != nil || lastErr != nil || number < last || number == last && dec.offset < e.offset
 }
 
-// checkCatalogGuesses is called for each statement that may have changed a table's columns. It
+// checkForMisdecodedRows is called for each statement that may have changed a table's columns. It
 // records a gap (which triggers a backfill) if earlier rows were decoded with the definition that
 // this statement produced.
-func (dec *decoder) checkCatalogGuesses(ctx context.Context, s ddl.Statement) {
-	tables := []string{dec.foldName(s.Redefined)}
-	if table := dec.foldName(s.Reindexed); dec.guesses[table].substitute {
+func (dec *decoder) checkForMisdecodedRows(ctx context.Context, s ddl.Statement) {
+	tables := []string{dec.lowercaseIfServerDoes(s.Redefined)}
+	if table := dec.lowercaseIfServerDoes(s.Reindexed); dec.guesses[table].substitute {
 		tables = append(tables, table)
 	}
 	if s.Verb == ddl.Rename { // a copy may have replaced the table
-		tables = append(tables, dec.foldNames(s.Tables)...)
+		tables = append(tables, dec.lowercaseAllIfServerDoes(s.Tables)...)
 	}
 	for _, table := range tables {
-		dec.checkCatalogGuess(ctx, table)
+		dec.recordGapIfMisdecoded(ctx, table)
 	}
 }
 
-// checkCatalogGuess records a gap (which triggers a backfill) if a table's rows were decoded with a
-// definition that was read from the catalog after the current event, which changed the columns.
-func (dec *decoder) checkCatalogGuess(ctx context.Context, table string) {
+// recordGapIfMisdecoded records a gap (which triggers a backfill) if a table's rows were decoded
+// with a definition that was read from the catalog after the current event, which changed the
+// columns.
+func (dec *decoder) recordGapIfMisdecoded(ctx context.Context, table string) {
 	g, ok := dec.guesses[table]
 	delete(dec.guesses, table)
-	if ok && dec.isBefore(&g.asOf) {
+	if ok && dec.isCurrentEventBefore(&g.asOf) {
 		dec.coverage.queueGap(ctx, dec.at, causeMisread, table)
 	}
 }
 
 // describeFromCatalog reads a table definition that the binlog lacks. The catalog describes the
 // present and the binlog the past. Detectable mismatches are errors, here and in rows.NewLayout.
-// checkCatalogGuesses finds the others when the stream reaches the DDL.
+// checkForMisdecodedRows finds the others when the stream reaches the DDL.
 func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, schema, table string) (*rows.TableInfo, error) {
 	info, asOf, err := t.catalog.describeAsOf(ctx, schema, table)
 	if err != nil {
@@ -101,14 +102,14 @@ func unknownColumnsFault(table, why string) error {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
 			"and the current table definition cannot be used instead: %s", table, why),
 		Risk: "the changes of " + table + " that were written before the table was altered",
-		Fix: setVariableFix("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
+		Fix: setVariableAdvice("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
 			"The table's rows are resent automatically, unless backfills are disabled",
 	}}
 }
 
-// markMismatch makes a definition skip its rows. They do not match the catalog, because the table
-// was altered after they were written.
-func (t *tableCache) markMismatch(d *tableDefinition, why error) {
+// skipRowsOfStaleDefinition makes a definition skip its rows. They do not match the catalog,
+// because the table was altered after they were written.
+func (t *tableCache) skipRowsOfStaleDefinition(d *tableDefinition, why error) {
 	name := d.table.Name
 	delete(t.published, name)
 	*d = tableDefinition{name: name, omitErr: unknownColumnsFault(name, why.Error())}

@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// unmatchableKey returns a primary key that equals no real one, because no column can have this
-// name.
-func unmatchableKey() []string { return []string{"\x00"} }
+// impossiblePrimaryKey returns a primary key that equals no real one, because no column can have
+// this name.
+func impossiblePrimaryKey() []string { return []string{"\x00"} }
 
 // containsAny reports whether any of columns is in others. Column names are case-insensitive.
 func containsAny(columns, others []string) bool {
@@ -33,10 +33,10 @@ func (t *tableCache) keyChangeAltersIDs(ctx context.Context, name string, former
 	return t.idColumnsDiffer(info, name, former, named), nil
 }
 
-// substituteKeyAltersIDs reports whether a table's message ids have changed, when its key columns
-// differ although no statement replaced the primary key. That is possible only if a unique index
-// serves as the key. With a real primary key, a column was only renamed.
-func (t *tableCache) substituteKeyAltersIDs(ctx context.Context, name string, former []string) (bool, error) {
+// uniqueIndexChangeAltersIDs reports whether a table's message ids have changed, when its key
+// columns differ although no statement replaced the primary key. That is possible only if a unique
+// index serves as the key. With a real primary key, a column was only renamed.
+func (t *tableCache) uniqueIndexChangeAltersIDs(ctx context.Context, name string, former []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil || !info.Substitute {
@@ -52,7 +52,7 @@ func (t *tableCache) idColumnsDiffer(info *rows.TableInfo, name string, former, 
 	}
 	now := info.Definition()
 	if containsAny(now.PrimaryKey, named) {
-		former = unmatchableKey()
+		former = impossiblePrimaryKey()
 	}
 	is, err := t.selector.Columns(name, now.Columns, now.PrimaryKey)
 	if err != nil {

@@ -50,7 +50,7 @@ func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trac
 			root, unknown := catalog.Relation(ctx, []string{schema, name})
 			switch {
 			case root != nil && root.View != "":
-				return trace.ViewFault(root)
+				return trace.TableIsViewError(root)
 			case root == nil && unknown == nil, isDenied(err), hasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
 				return cmp.Or(catalog.missingGrantsFault(ctx, q), err)
 			}
@@ -137,9 +137,9 @@ const (
 	passedCast      = "cast "     // followed by the type to which the text is cast
 )
 
-// inputSQL returns an input's JSON_TABLE column type, and the expression that converts the input
-// back to the column's value.
-func inputSQL(passed, name string) (columnType, value string) {
+// jsonTableColumnSQL returns an input's JSON_TABLE column type, and the expression that converts
+// the input back to the column's value.
+func jsonTableColumnSQL(passed, name string) (columnType, value string) {
 	if digits, ok := strings.CutPrefix(passed, passedHex); ok {
 		return digits + " CHARACTER SET ascii", "UNHEX(" + name + ")"
 	}
@@ -183,7 +183,7 @@ func lookupSQL(page trace.Page) string {
 	var columns, values, parts []string
 	for i, passed := range page.Lookup.Types {
 		name := "c" + strconv.Itoa(i+1)
-		columnType, value := inputSQL(passed, name)
+		columnType, value := jsonTableColumnSQL(passed, name)
 		columns = append(columns, fmt.Sprintf("%s %s PATH '$.%[1]s' NULL ON EMPTY ERROR ON ERROR", name, columnType))
 		values = append(values, value+" AS "+name)
 	}
@@ -220,7 +220,7 @@ func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]sour
 			return s.execute(stmt, func(row []source.Value) {
 				key := slices.Clone(row[1:])
 				for i := range key {
-					key[i].Bytes = values.Copy(key[i].Bytes)
+					key[i].Bytes = values.CopyToArena(key[i].Bytes)
 				}
 				keys, last = append(keys, key), string(row[0].Bytes)
 			})

@@ -34,7 +34,7 @@ func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*t
 		return nil, err
 	}
 	if !server.variableIs("binlog_row_image", "FULL", "FULL_NODUP") {
-		c.imageFix = server.setVariablesFix("", "binlog_row_image = 'FULL'")
+		c.imageFix = server.setVariablesAdvice("", "binlog_row_image = 'FULL'")
 	}
 	c.unloggedCascades = c.mariaDB || !server.versionAtLeast(loggedMajor, loggedMinor) || server.isEnabled("innodb_native_foreign_keys")
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
@@ -79,7 +79,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	if err := c.addIndexes(ctx, r, where); err != nil {
 		return nil, err
 	}
-	return r, c.addCascades(ctx, r, schema)
+	return r, c.loadCascadingForeignKeys(ctx, r, schema)
 }
 
 // shownName matches an identifier as SHOW CREATE VIEW prints it.
@@ -128,7 +128,7 @@ func (c *traceCatalog) loadColumns(ctx context.Context, where string) ([]trace.C
 	columns := make([]trace.Column, len(rows))
 	for i, row := range rows {
 		length, _ := strconv.Atoi(row[5]) // NULL unless it is a string
-		column := tracedColumn(row[1], row[2], row[3], row[4], length)
+		column := describeColumnForTracing(row[1], row[2], row[3], row[4], length)
 		column.Name, column.NotNull, column.Hidden = row[0], row[6] == "NO", strings.Contains(row[7], "INVISIBLE")
 		column.Definition, column.Computed = row[2]+" "+row[8], row[8]
 		if !c.mariaDB { // MySQL escapes the expression like a string
@@ -140,8 +140,9 @@ func (c *traceCatalog) loadColumns(ctx context.Context, where string) ([]trace.C
 	return columns, err
 }
 
-// tracedColumn describes how a column's values compare, and how they are passed to a lookup.
-func tracedColumn(dataType, columnType, charset, collation string, length int) trace.Column {
+// describeColumnForTracing describes how a column's values compare, and how they are passed to a
+// lookup.
+func describeColumnForTracing(dataType, columnType, charset, collation string, length int) trace.Column {
 	c := trace.Column{Family: dataType, Type: columnType}
 	const longestInRow = 4000  // JSON_TABLE is subject to the row size limit
 	const longestIndexed = 255 // three such columns fit into an InnoDB index key
@@ -201,9 +202,9 @@ func (c *traceCatalog) addIndexes(ctx context.Context, r *trace.Relation, where 
 // parent's columns and the actions.
 var cascadeLine = regexp.MustCompile(`(?m)^  CONSTRAINT .* FOREIGN KEY \((.*)\) REFERENCES (.+) \(([^()]*)\)(.*)$`)
 
-// addCascades reads the table's definition, because information_schema shows a foreign key only to
-// a user who may change the table.
-func (c *traceCatalog) addCascades(ctx context.Context, r *trace.Relation, schema string) error {
+// loadCascadingForeignKeys reads the table's definition, because information_schema shows a foreign
+// key only to a user who may change the table.
+func (c *traceCatalog) loadCascadingForeignKeys(ctx context.Context, r *trace.Relation, schema string) error {
 	if !c.unloggedCascades || r.Unlogged != "" {
 		return nil
 	}

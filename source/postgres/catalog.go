@@ -121,11 +121,11 @@ func (h *heap) inReplicaIdentity(column string) bool {
 
 // hasUsableReplicaIdentity reports whether the application can still run UPDATE and DELETE on the
 // table once it is published. replicaIdentityProblem gives the reason for a single partition.
-func (t *table) hasUsableReplicaIdentity() bool { return t.firstWithBadIdentity() == nil }
+func (t *table) hasUsableReplicaIdentity() bool { return t.relationWithBadIdentity() == nil }
 
-// firstWithBadIdentity returns the table or its first partition whose replica identity would make
-// UPDATE and DELETE fail once it is published, or nil.
-func (t *table) firstWithBadIdentity() *heap {
+// relationWithBadIdentity returns the table or its first partition whose replica identity would
+// make UPDATE and DELETE fail once it is published, or nil.
+func (t *table) relationWithBadIdentity() *heap {
 	for _, h := range t.storageRelations() {
 		if h.replicaIdentityProblem() != "" {
 			return &h

@@ -135,7 +135,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 func (t *table) describe() source.Description {
 	d := source.Description{Definition: source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, Forms: map[string]source.Form{}}
 	for i := range t.Columns {
-		d.Forms[t.Columns[i].Name] = t.Columns[i].textForm()
+		d.Forms[t.Columns[i].Name] = t.Columns[i].valueTextFormat()
 		if t.Columns[i].TypeOID == pgtype.BPCharOID {
 			d.Padded = append(d.Padded, t.Columns[i].Name)
 		}
@@ -143,9 +143,9 @@ func (t *table) describe() source.Description {
 	return d
 }
 
-// textForm returns how the column's values are formatted, or FormUnknown for types that are rare in
-// keys.
-func (a *attribute) textForm() source.Form {
+// valueTextFormat returns how the column's values are formatted, or FormUnknown for types that are
+// rare in keys.
+func (a *attribute) valueTextFormat() source.Form {
 	if a.Folds {
 		return source.FormUnknown
 	}

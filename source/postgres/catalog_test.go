@@ -254,17 +254,17 @@ func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 	}
 }
 
-func TestTableOIDOfCoverage_IgnoresPrimaryKeySuffix(t *testing.T) {
+func TestParseTableOIDFromEntryID_IgnoresPrimaryKeySuffix(t *testing.T) {
 	for _, key := range [][]string{{"id"}, {"a.7@", "[b]"}} {
-		id, err := joinCoverageID(coverageID('t', 16390, 16385, "742"), key)
+		id, err := joinMembershipAndPrimaryKey(publicationMembershipID('t', 16390, 16385, "742"), key)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := tableOIDOfCoverage(id); got != 16385 {
+		if got := parseTableOIDFromEntryID(id); got != 16385 {
 			t.Errorf("got table %d in %s, want 16385", got, id)
 		}
 	}
-	if got := tableOIDOfCoverage(`x["a.7@"]`); got != 0 {
+	if got := parseTableOIDFromEntryID(`x["a.7@"]`); got != 0 {
 		t.Errorf("got table %d in an id without one, want 0", got)
 	}
 }

@@ -80,7 +80,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkReplicationLimits()
 	c.checkRetention()
 	c.hintIfSuperuser()
-	c.checkRules(ctx, conn)
+	c.checkTableRules(ctx, conn)
 	c.checkTables()
 	c.checkInheritanceChildren(ctx, conn)
 	c.checkSelectPrivilege(ctx, conn)
@@ -92,7 +92,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkFailover(ctx, conn)
 	c.checkPatroni()
 	c.checkDecodingSpill(ctx, conn)
-	c.checkHeartbeat(ctx, conn)
+	c.checkHeartbeatDelivery(ctx, conn)
 	c.checkOpenTransactions(ctx, conn)
 	c.checkInactiveSlots(ctx, conn)
 	c.checkSyncReplication(ctx, conn)
@@ -138,7 +138,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 // not start.
 func (c *checker) reportFailure(id string, err error) {
 	c.ReportFailure(id, err, func(fix string) string {
-		if source.IsLost(err) && c.opts.Backfill {
+		if source.IsLostLog(err) && c.opts.Backfill {
 			fix = "no action is needed if kafkasync is running: the pipeline resumes automatically after a minute. " +
 				"If the pipeline's recover setting is manual: " + fix
 		}

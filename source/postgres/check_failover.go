@@ -30,7 +30,7 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	}
 	primary, standbys := c.inspectStandbys(ctx)
 	if c.server.Version < 170000 {
-		c.checkSlotCopies(standbys)
+		c.checkSlotCopiesOnStandbys(standbys)
 		if len(standbys) == 0 {
 			c.hintAtUnlistedStandbys(ctx, conn)
 		}
@@ -43,7 +43,7 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	}
 	replicated := len(standbys) > 0 || len(physical) > 0
 	if replicated && c.slot != nil && !c.slot.Failover {
-		c.reportFailoverOff(primary, len(standbys) > 0)
+		c.reportSlotWithoutFailover(primary, len(standbys) > 0)
 	}
 	if c.slot == nil || c.slot.Failover {
 		c.checkSynchronizedSlots(replicated, physical, listed)
@@ -56,9 +56,9 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
-// reportFailoverOff reports a slot without the failover option. The fix uses psql, because only a
-// replication protocol command can set the option.
-func (c *checker) reportFailoverOff(primary string, standbys bool) {
+// reportSlotWithoutFailover reports a slot without the failover option. The fix uses psql, because
+// only a replication protocol command can set the option.
+func (c *checker) reportSlotWithoutFailover(primary string, standbys bool) {
 	host, port, _ := net.SplitHostPort(primary) // address has joined them
 	fix := fmt.Sprintf(`psql "host=%s port=%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
 		host, port, c.source.conn.User, c.source.conn.Database, c.slot.Name)
@@ -114,7 +114,7 @@ func (c *checker) checkSynchronizedSlots(replicated bool, physical []physicalSlo
 	// waitFor returns the advice to list the live standbys in synchronized_standby_slots. If none
 	// is alive, the list is empty, so that the server sends changes again.
 	waitFor := func(remark string) string {
-		return c.server.settingFix(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark}).Text
+		return c.server.adviseSettingChange(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark}).Text
 	}
 	for _, name := range listed {
 		state := "is a slot that no standby is reading"
@@ -159,7 +159,7 @@ type standby struct {
 func (c *checker) checkStandby(s standby) {
 	const why = "the standby does not synchronize the slot, so the slot would be missing after a failover"
 	switchOn := func(name string) string {
-		return c.server.settingFix(setting{name: name, value: "on", remark: "do this on the standby " + s.Address}).Text
+		return c.server.adviseSettingChange(setting{name: name, value: "on", remark: "do this on the standby " + s.Address}).Text
 	}
 	if s.Err != nil {
 		c.warnOfUnreachableStandby("P22", s)
@@ -228,9 +228,9 @@ func (s *standby) lacksSlotSyncSettings() bool {
 	return s.SyncOff || !s.Feedback || s.SlotName == "" || s.Shown && !s.HasDatabase
 }
 
-// checkSlotCopies checks the standbys on Postgres 16 and earlier, which need an extension or an
-// external tool to synchronize slots.
-func (c *checker) checkSlotCopies(standbys []standby) {
+// checkSlotCopiesOnStandbys checks the standbys on Postgres 16 and earlier, which need an extension
+// or an external tool to synchronize slots.
+func (c *checker) checkSlotCopiesOnStandbys(standbys []standby) {
 	for _, s := range standbys {
 		switch {
 		case s.Err != nil:
@@ -313,7 +313,7 @@ func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []
 	inspections := make([]chan *standby, len(all))
 	for i, a := range all {
 		inspections[i] = make(chan *standby, 1)
-		go func() { inspections[i] <- c.inspectStandby(ctx, singleHost(c.source.conn, a), a) }()
+		go func() { inspections[i] <- c.inspectStandby(ctx, configForSingleHost(c.source.conn, a), a) }()
 	}
 	for i, l := range inspections {
 		if s := <-l; s != nil {
@@ -325,8 +325,8 @@ func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []
 	return primary, found
 }
 
-// singleHost returns the settings for one server in the URL, whether primary or standby.
-func singleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
+// configForSingleHost returns the settings for one server in the URL, whether primary or standby.
+func configForSingleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
 	one := settings.Copy()
 	one.ValidateConnect = nil
 	attempts := append([]*pgconn.FallbackConfig{{Host: one.Host, Port: one.Port, TLSConfig: one.TLSConfig}}, one.Fallbacks...)

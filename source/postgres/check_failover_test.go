@@ -24,7 +24,7 @@ func failoverPair(t *testing.T) (p, standby *checkFixture, primary, second serve
 		t.Fatal(err)
 	}
 	closeAfter(t, one)
-	two, err := one.Standby(t.Context(), devstack.PostgresConfig{})
+	two, err := one.StartStandby(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}

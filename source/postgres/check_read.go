@@ -15,9 +15,9 @@ import (
 // tablesToRead returns the captured tables that the pipeline SELECTs from: all that produce
 // messages if backfills are enabled, otherwise only those that a table rule has to query.
 func (c *checker) tablesToRead() []table {
-	rules, knows := c.sel.(interface{ HasNoOwnMessages(table string) bool })
+	rules, knows := c.sel.(interface{ PublishesOnlyRelatedRows(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
-		return knows && rules.HasNoOwnMessages(t.Name) || !c.opts.Backfill && !findings.RereadsTable(c.sel, t.Name)
+		return knows && rules.PublishesOnlyRelatedRows(t.Name) || !c.opts.Backfill && !findings.RereadsTable(c.sel, t.Name)
 	})
 }
 
@@ -33,16 +33,16 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	case f != nil:
 		c.Warnf("P32", findings.BackfillImpossible, f.Fix, "%s", f.What)
 	default:
-		c.checkConditions(ctx, found)
+		c.checkFanOutWherePrivileges(ctx, found)
 	}
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkConditions checks the WHERE conditions of the touches setting, which select the related rows
-// to republish when a row changes. It requests an empty page, to test that the role can read all
-// that they refer to, such as a table in a subquery. Only privilege errors are reported: others may
-// be caused by the NULL that replaces the values of the changed row.
-func (c *checker) checkConditions(ctx context.Context, found []table) {
+// checkFanOutWherePrivileges checks the WHERE conditions of the touches setting, which select the
+// related rows to republish when a row changes. It requests an empty page, to test that the role
+// can read all that they refer to, such as a table in a subquery. Only privilege errors are
+// reported: others may be caused by the NULL that replaces the values of the changed row.
+func (c *checker) checkFanOutWherePrivileges(ctx context.Context, found []table) {
 	rules, ok := c.sel.(interface{ RelatedRowConditions(table string) []string })
 	if !ok {
 		return

@@ -107,7 +107,7 @@ func TestCheck_SuggestedFixesResolveBackfillProblems(t *testing.T) {
 	}
 }
 
-func TestCheck_ColumnPrivilegesSuffice(t *testing.T) {
+func TestCheck_AcceptsColumnLevelSelectPrivileges(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
 	p.do(t, "INSERT INTO products VALUES (1, 'a'); ALTER TABLE products OWNER TO postgres; GRANT SELECT (id) ON products TO "+p.role)
@@ -118,7 +118,7 @@ func TestCheck_ColumnPrivilegesSuffice(t *testing.T) {
 
 // Rows of two partitions with the same seq have different keys, and a page that ends between them
 // would skip one.
-func TestPaginationColumns_RejectsPartitionIndexWithoutKey(t *testing.T) {
+func TestPaginationColumns_RejectsPartitionIndexLackingMessageKey(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, `CREATE TABLE items (id int NOT NULL, seq int, day int) PARTITION BY LIST (day);
 		CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (1); CREATE TABLE items_2 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (2);

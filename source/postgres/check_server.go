@@ -83,7 +83,7 @@ func (s *serverFacts) requireLogicalWAL() *kafkasync.Fault {
 	if s.WALLevel == "logical" {
 		return nil
 	}
-	return s.settingFix(setting{name: "wal_level", value: "logical", restart: true}).
+	return s.adviseSettingChange(setting{name: "wal_level", value: "logical", restart: true}).
 		WaitFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
 }
 
@@ -93,10 +93,10 @@ func (s *serverFacts) requireFreeSlotAndSender(slot *slotState) *kafkasync.Fault
 	switch {
 	case slot == nil && s.Slots >= s.MaxSlots:
 		return faults.WaitFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
-			s.settingFix(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
+			s.adviseSettingChange(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
 	case s.Senders >= s.MaxSenders:
 		return faults.WaitFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
-			s.settingFix(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
+			s.adviseSettingChange(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (c *checker) checkReplicationLimits() {
 // checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
 func (c *checker) checkRetention() {
 	s := c.server
-	p, keep := s.detectProvider(), s.retentionFix(50<<10, "choose the largest size that the disk has room for")
+	p, keep := s.detectProvider(), s.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
 	if p.drops != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+hostedPage,
@@ -193,16 +193,16 @@ func (c *checker) checkRetention() {
 	}
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
-			s.settingFix(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "259200 seconds is three days; or use 0 (no timeout), " +
+			s.adviseSettingChange(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "259200 seconds is three days; or use 0 (no timeout), " +
 				"and rely on max_slot_wal_keep_size"}).Text,
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
 	c.Okf("P21", "the server keeps an inactive slot for at least a day")
 }
 
-// retentionFix returns the advice for the operator to set max_slot_wal_keep_size.
-func (s *serverFacts) retentionFix(megabytes int, remark string) string {
-	return s.settingFix(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark}).Text
+// adviseWALRetention returns the advice for the operator to set max_slot_wal_keep_size.
+func (s *serverFacts) adviseWALRetention(megabytes int, remark string) string {
+	return s.adviseSettingChange(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark}).Text
 }
 
 // reportConnectError reports a failed connection: under check ID P05 if a connection pooler caused
@@ -277,7 +277,7 @@ func (c *checker) checkSyncReplication(ctx context.Context, conn *pgx.Conn) {
 	}
 	if strings.Contains(standbys, "*") {
 		c.Errorf("P31", "if this pipeline becomes a synchronous standby, the application's commits block while Kafka is unreachable",
-			"replace * with the application_name of each standby: "+c.server.settingFix(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}).Text,
+			"replace * with the application_name of each standby: "+c.server.adviseSettingChange(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}).Text,
 			"any replication client, including this pipeline, can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}

@@ -136,7 +136,7 @@ func TestCheck_AuthenticationFixesWork(t *testing.T) {
 	p.requireNoProblems(t)
 }
 
-func TestCheck_ServerDownIsOnlyFinding(t *testing.T) {
+func TestCheck_ReportsNothingElseIfServerIsDown(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))

@@ -51,7 +51,9 @@ func (c *checker) checkSlot() {
 // checkWALHeadroom warns if the server will soon drop WAL that the slot needs.
 func (c *checker) checkWALHeadroom() {
 	s := c.slot
-	raise := func(megabytes int) string { return c.server.retentionFix(megabytes, "then let kafkasync catch up") }
+	raise := func(megabytes int) string {
+		return c.server.adviseWALRetention(megabytes, "then let kafkasync catch up")
+	}
 	switch slotRiskOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case unreserved:
 		c.Warnf("P16", "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",

@@ -60,9 +60,9 @@ const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 	WHERE p.proname = 'pg_logical_emit_message' AND p.pronamespace = 'pg_catalog'::regnamespace
 	  AND p.proargtypes[2] = 'text'::regtype AND NOT has_function_privilege(p.oid, 'EXECUTE')`
 
-// checkHeartbeat writes a heartbeat and waits until the slot delivers it, either to a running node
-// or to this check. The heartbeat takes the same path as every change.
-func (c *checker) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
+// checkHeartbeatDelivery writes a heartbeat and waits until the slot delivers it, either to a
+// running node or to this check. The heartbeat takes the same path as every change.
+func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
 	// If one of these checks has already failed, the heartbeat would only time out.
 	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby {
 		return

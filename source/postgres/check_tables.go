@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// checkRules compares the config file's table rules with the tables that exist.
-func (c *checker) checkRules(ctx context.Context, conn *pgx.Conn) {
+// checkTableRules compares the config file's table rules with the tables that exist.
+func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 	var left []string
 	for _, t := range c.tables {
 		if !c.sel.Captures(t.Name) {
@@ -51,19 +51,19 @@ func (c *checker) checkTables() {
 	for i := range c.captured {
 		t := &c.captured[i]
 		for _, found := range append(c.source.tableProblems(p, t), c.source.filterProblems(p, t)...) {
-			c.reportFault(found.id, c.withRisk(t, found.fault))
+			c.reportFault(found.id, c.withConsequenceText(t, found.fault))
 		}
 		c.checkForeignPartitions(t)
 		c.checkKeyNotNull(t)
 		c.checkFanOutColumns(t)
-		c.checkIgnoredColumns(t)
-		c.checkComparedColumns(t)
+		c.checkOldRowForIgnoreList(t)
+		c.checkOldRowForFanOutFilter(t)
 		c.hintAtPartitionKeys(t)
 	}
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
-			c.reportFault("P11", c.withRisk(t, c.source.unpublishFault(c.pub, t)))
+			c.reportFault("P11", c.withConsequenceText(t, c.source.mustUnpublishTableFault(c.pub, t)))
 		}
 	}
 	c.hintAtPostgres18Upgrade()
@@ -74,9 +74,9 @@ func (c *checker) checkTables() {
 	c.Okf("P14", "the tables are WAL-logged")
 }
 
-// withRisk sets f.Risk, the consequence shown to the operator, according to whether the table is
-// already published. The pipeline still starts as long as it can publish another table.
-func (c *checker) withRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
+// withConsequenceText sets f.Risk, the consequence shown to the operator, according to whether the
+// table is already published. The pipeline still starts as long as it can publish another table.
+func (c *checker) withConsequenceText(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
 	case c.isInPublication(t) && !t.hasUsableReplicaIdentity():
 		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
@@ -116,7 +116,7 @@ func (c *checker) hintAtPostgres18Upgrade() {
 	if len(names) > 0 && c.server.Version < 180000 {
 		c.Hintf("P11", "in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
 			"its generated columns",
-			"after you upgrade to Postgres 18, run this before you start the application: "+publishGeneratedFix(c.source.cfg.Publication)+otherPublicationsNote,
+			"after you upgrade to Postgres 18, run this before you start the application: "+publishGeneratedColumnsSQL(c.source.cfg.Publication)+otherPublicationsNote,
 			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.JoinNames(names))
 	}
 }
@@ -134,7 +134,7 @@ func (c *checker) checkKeyNotNull(t *table) {
 	key := c.sel.Key(t.Name, t.primaryKey())
 	for i := range t.Columns {
 		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
-			c.Errorf("P12", "a row without a key cannot be published", t.notNullFix(a), "the key column %q of %s may be NULL", a.Name, t.Name)
+			c.Errorf("P12", "a row without a key cannot be published", t.enforceNotNullSQL(a), "the key column %q of %s may be NULL", a.Name, t.Name)
 		}
 	}
 }
@@ -155,15 +155,15 @@ func (c *checker) checkFanOutColumns(t *table) {
 		if len(missing) > 0 && h.replicaIdentityProblem() == "" {
 			c.ErrorSQLf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
-				h.identityFix(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
+				h.adviseReplicaIdentity(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
 				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", h.Name, strings.Join(missing, ", "))
 		}
 	}
 }
 
-// checkIgnoredColumns checks that the WAL contains the full old row, which the ignore setting
+// checkOldRowForIgnoreList checks that the WAL contains the full old row, which the ignore setting
 // needs.
-func (c *checker) checkIgnoredColumns(t *table) {
+func (c *checker) checkOldRowForIgnoreList(t *table) {
 	ignored := source.IgnoredColumns(c.sel, t.Name, t.primaryKey())
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
 		return
@@ -172,25 +172,25 @@ func (c *checker) checkIgnoredColumns(t *table) {
 	for _, h := range t.storageRelations() {
 		if h.Identity != 'f' {
 			c.WarnSQLf("P35", "the rule's ignore list has no effect: "+
-				"updates that change only these columns are still published", h.oldRowFix("ignore"),
+				"updates that change only these columns are still published", h.adviseLoggingFullOldRows("ignore"),
 				"the WAL does not show whether an update of %s changed only the ignored columns (%s)", h.Name, strings.Join(ignored, ", "))
 		}
 	}
 }
 
-// checkComparedColumns checks that the WAL contains the full old row. The touches[].changed setting
-// needs it, to republish related rows only when certain columns change.
-func (c *checker) checkComparedColumns(t *table) {
-	rules, ok := c.sel.(interface{ ComparedColumns(table string) []string })
-	if !ok || len(rules.ComparedColumns(t.Name)) == 0 {
+// checkOldRowForFanOutFilter checks that the WAL contains the full old row. The touches[].changed
+// setting needs it, to republish related rows only when certain columns change.
+func (c *checker) checkOldRowForFanOutFilter(t *table) {
+	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
+	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
 		return
 	}
 	c.Okf("P35", "the WAL contains the old row values that the changed settings under touches require")
 	for _, h := range t.storageRelations() {
 		if h.Identity != 'f' {
 			c.WarnSQLf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
-				h.oldRowFix("changed"),
-				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.ComparedColumns(t.Name), ", "))
+				h.adviseLoggingFullOldRows("changed"),
+				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.ColumnsNeedingOldValue(t.Name), ", "))
 		}
 	}
 }
@@ -291,7 +291,7 @@ func (c *checker) checkPublication() {
 		c.reportFailure("P07", missingPublicationError(name))
 		return
 	case p == nil && len(publishable) == 0:
-		return // reported by checkRules and checkTables
+		return // reported by checkTableRules and checkTables
 	case p == nil:
 		c.reportFault("P07", c.source.requireCreatePrivilege(c.server.Creates, publishable))
 		c.Okf("P07", "publication %s will be created", name)

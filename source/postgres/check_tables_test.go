@@ -20,7 +20,7 @@ func database18(t *testing.T) string {
 	return url
 }
 
-func TestCheck_GeneratedColumnFixesWork(t *testing.T) {
+func TestCheck_SuggestedFixesResolveGeneratedColumnProblems(t *testing.T) {
 	const (
 		table = `CREATE TABLE "Order lines" (id int PRIMARY KEY, x int NOT NULL, g int NOT NULL GENERATED ALWAYS AS (x * 2) STORED);
 			INSERT INTO "Order lines" VALUES (1, 1); ALTER TABLE "Order lines" OWNER TO %[1]s; `
@@ -61,7 +61,7 @@ func TestCheck_GeneratedColumnFixesWork(t *testing.T) {
 
 // The server checks the replica identity against every publication of the table, and FULL holds all
 // columns.
-func TestCheck_FixesNeverBreakUpdates(t *testing.T) {
+func TestCheck_SuggestedSQLNeverBreaksApplicationUpdates(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		database func(*testing.T) string
@@ -97,7 +97,7 @@ func TestCheck_FixesNeverBreakUpdates(t *testing.T) {
 	}
 }
 
-func TestCheck_HintsAtPostgres18Breakage(t *testing.T) {
+func TestCheck_HintsThatGeneratedColumnsBreakUpdatesOnPostgres18(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "ALTER TABLE products ADD twice bigint GENERATED ALWAYS AS (id * 2) STORED, REPLICA IDENTITY FULL;")
 	named := slices.ContainsFunc(p.check(t), func(f kafkasync.Finding) bool {

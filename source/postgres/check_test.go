@@ -43,7 +43,7 @@ type rules struct {
 	conditions []string // by which every table is touched
 }
 
-func (r rules) ComparedColumns(string) []string { return r.compared }
+func (r rules) ColumnsNeedingOldValue(string) []string { return r.compared }
 
 func (r rules) RelatedRowConditions(string) []string { return r.conditions }
 
@@ -386,7 +386,7 @@ func TestCheck_AcceptsTableRulesFromConfig(t *testing.T) {
 	}
 }
 
-func TestCheck_AllTablesPublicationFixWorks(t *testing.T) {
+func TestCheck_SuggestedSQLRepairsUpdatesBrokenByAllTablesPublication(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, `CREATE TABLE audit (line text); INSERT INTO audit VALUES ('x');
 		CREATE PUBLICATION shop FOR ALL TABLES WITH (publish_via_partition_root = true);`)

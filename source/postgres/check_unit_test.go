@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestTimeToInvalidation_OnlyIfRateIsKnown(t *testing.T) {
+func TestTimeToSlotInvalidation_IsEstimatedOnlyIfWALRateIsKnown(t *testing.T) {
 	now := time.Now()
 	for name, c := range map[string]struct {
 		slot slotState
@@ -29,7 +29,7 @@ func TestTimeToInvalidation_OnlyIfRateIsKnown(t *testing.T) {
 	}
 }
 
-func TestCheck_DistinguishesAbandonedSlotFromCopy(t *testing.T) {
+func TestCheck_TellsAbandonedSlotOnStandbyFromSynchronizedCopy(t *testing.T) {
 	const gb = 1 << 30
 	for name, c := range map[string]struct {
 		version int
@@ -47,7 +47,7 @@ func TestCheck_DistinguishesAbandonedSlotFromCopy(t *testing.T) {
 		checks := &checker{server: serverFacts{Version: c.version}, slot: &slotState{Failover: true, Retained: 5 * gb}}
 		s := standby{Address: "db2:5432", Slot: &c.slot, SyncOff: c.syncOff, Feedback: true, SlotName: "standby_1"}
 		if c.version < 170000 {
-			checks.checkSlotCopies([]standby{s})
+			checks.checkSlotCopiesOnStandbys([]standby{s})
 		} else {
 			checks.checkStandby(s)
 		}
@@ -62,7 +62,7 @@ func TestCheck_DistinguishesAbandonedSlotFromCopy(t *testing.T) {
 func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 	for _, feedback := range []bool{false, true} {
 		checks := &checker{server: serverFacts{Version: 150000, Patroni: true}, slot: &slotState{}}
-		checks.checkSlotCopies([]standby{{Address: "db1:5432", Slot: &slotState{Name: "kafkasync_shop"}, Feedback: feedback}})
+		checks.checkSlotCopiesOnStandbys([]standby{{Address: "db1:5432", Slot: &slotState{Name: "kafkasync_shop"}, Feedback: feedback}})
 		got := checks.All()
 		if len(got) != 1 || strings.HasPrefix(got[0].Fix, "SELECT pg_drop_replication_slot(") == feedback {
 			t.Errorf("hot_standby_feedback %t: got %+v, want the statement that drops the slot: %t", feedback, got, !feedback)
@@ -70,9 +70,9 @@ func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 	}
 }
 
-func TestCheck_UnreachableStandbyIsNotMissingSlot(t *testing.T) {
+func TestCheck_ReportsUnreachableStandbyAsConnectionError(t *testing.T) {
 	checks := &checker{server: serverFacts{Version: 150000}}
-	checks.checkSlotCopies([]standby{{Address: "db1:5432", Err: errors.New("connection refused")}})
+	checks.checkSlotCopiesOnStandbys([]standby{{Address: "db1:5432", Err: errors.New("connection refused")}})
 	if got := checks.All(); len(got) != 1 || got[0].ID != "P23" || got[0].What != "the server db1:5432 cannot be inspected: connection refused" {
 		t.Errorf("got %+v, want the connection error", got)
 	}
@@ -80,7 +80,7 @@ func TestCheck_UnreachableStandbyIsNotMissingSlot(t *testing.T) {
 
 // patronictl edit-config gives all members one value. After a switchover, the new primary would
 // wait for its own slot, and send nothing.
-func TestSettingFix_PatroniListsStandbySlotsPerMember(t *testing.T) {
+func TestSettingAdvice_SetsStandbySlotsPerPatroniMember(t *testing.T) {
 	for _, listed := range [][]string{nil, {"db1"}} {
 		checks := &checker{server: serverFacts{Version: 180000, Patroni: true}}
 		checks.checkSynchronizedSlots(true, []physicalSlot{{Name: "db2", Active: true}}, listed)
@@ -112,7 +112,7 @@ func TestCheck_WarnsOfKeylessParentOnOldServer(t *testing.T) {
 	}
 }
 
-func TestSettingFix_AvoidsIneffectiveAlterSystem(t *testing.T) {
+func TestSettingAdvice_AvoidsAlterSystemWhereItHasNoEffect(t *testing.T) {
 	facts, err := inspectServer(t.Context(), catalogConn(t))
 	if err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func TestSettingFix_AvoidsIneffectiveAlterSystem(t *testing.T) {
 		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = 1 in the server's configuration file"},
 		"with the roles of a dump of RDS": {serverFacts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
 	} {
-		if got := c.facts.settingFix(setting{name: "port", value: "1"}).Text; !strings.HasPrefix(got, c.want) {
+		if got := c.facts.adviseSettingChange(setting{name: "port", value: "1"}).Text; !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

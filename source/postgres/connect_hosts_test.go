@@ -36,7 +36,7 @@ func primaryAndStandby(t *testing.T) (db *database, primary, standby *devstack.P
 	t.Helper()
 	primary = ownServer(t, nil).Postgres
 	db = connectTo(t, devtest.DatabaseOn(t, primary), "CREATE TABLE t (id int PRIMARY KEY)")
-	standby, err := primary.Standby(t.Context(), devstack.PostgresConfig{})
+	standby, err := primary.StartStandby(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,16 +39,16 @@ const (
 // range of missed changes), even after a crash at any point.
 type coverageTracker struct {
 	source *Source
-	memory *lockedMemory
+	memory *lockedPipelineState
 	// origin is where streaming starts. All positions of this run share its server and timeline.
 	origin walPosition
 
-	last inventory // of the last refresh
+	last tableInventory // of the last refresh
 	// compared holds the database's tables as last compared with the stored list of captured
 	// tables.
 	compared []inventoryEntry
-	shape    string                   // inventory.shape of the same comparison
-	joining  map[string]*joiningTable // by membership
+	shape    string                           // inventory.shape of the same comparison
+	joining  map[string]*tableAwaitingCapture // by membership
 	// problems holds, by table, why its changes are not all captured, as of the last call to
 	// inspectTables.
 	problems    map[string]error
@@ -63,9 +63,9 @@ type coverageTracker struct {
 }
 
 func (s *Source) newCoverageTracker(memory source.Memory) *coverageTracker {
-	shared := &lockedMemory{Memory: memory}
+	shared := &lockedPipelineState{Memory: memory}
 	return &coverageTracker{
-		source: s, memory: shared, joining: map[string]*joiningTable{}, problems: map[string]error{}, uncoverable: map[string]bool{},
+		source: s, memory: shared, joining: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncoverable: map[string]bool{},
 		skipped: &skippedTables{
 			source: s, memory: shared, catalog: &catalogClient{conn: s.conn}, skipped: map[uint32]bool{}, gaveUp: map[uint32]uint64{},
 			lost: lostRows{tables: map[string]string{}, readable: map[uint32]bool{}},
@@ -73,9 +73,9 @@ func (s *Source) newCoverageTracker(memory source.Memory) *coverageTracker {
 	}
 }
 
-// lockedMemory wraps the pipeline's state in Raft, which the tracker and the stream update
+// lockedPipelineState wraps the pipeline's state in Raft, which the tracker and the stream update
 // concurrently.
-type lockedMemory struct {
+type lockedPipelineState struct {
 	source.Memory
 
 	// mu is held while the list of captured tables is saved, so that addGaps cannot write back an
@@ -84,14 +84,14 @@ type lockedMemory struct {
 }
 
 // SaveCapturedTables implements source.Register.
-func (r *lockedMemory) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+func (r *lockedPipelineState) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.Memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
 // addGaps stores gaps (ranges of missed changes), and keeps the list of captured tables unchanged.
-func (r *lockedMemory) addGaps(ctx context.Context, gaps []source.Gap) error {
+func (r *lockedPipelineState) addGaps(ctx context.Context, gaps []source.Gap) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.Memory.SaveCapturedTables(ctx, r.CapturedTables(), gaps)
@@ -101,16 +101,16 @@ func (r *lockedMemory) addGaps(ctx context.Context, gaps []source.Gap) error {
 // tables, or an error if the WAL lacks changes that the pipeline is supposed to capture.
 func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
 	ct.origin = at
-	ct.restoreRewriteState()
+	ct.restoreTableRewriteState()
 	ct.loadPrimaryKeys()
 	oldest, err := oldestOpenXID(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
-	if err := ct.detectRewrites(ctx, conn, oldest); err != nil {
+	if err := ct.detectTableRewrites(ctx, conn, oldest); err != nil {
 		return nil, err
 	}
-	inv, err := takeInventory(ctx, conn, ct.source.cfg.Publication)
+	inv, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at w
 	if err != nil {
 		return nil, err
 	}
-	if err := ct.syncCoverage(ctx, conn, &inv); err != nil {
+	if err := ct.syncCapturedTables(ctx, conn, &inv); err != nil {
 		return nil, err
 	}
 	compared, shape := inv.entries, inv.shape
@@ -128,17 +128,17 @@ func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at w
 	}
 	// A pipeline without table rules captures tables only for stores (sinks), so it has none once
 	// its last store is dropped. It keeps reading, or its slot would retain WAL.
-	if len(published) == 0 && (len(ct.problems) > 0 || source.HasRules(ct.source.selector)) {
+	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.source.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
 	ct.last, ct.compared, ct.shape = inv, compared, shape
-	ct.storeUncovered()
+	ct.storeCaptureProblems()
 	return published, nil
 }
 
 // publishTables adds the missing tables to the publication. It returns the tables whose
 // changes the server sends from then on.
-func (ct *coverageTracker) publishTables(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) ([]table, error) {
+func (ct *coverageTracker) publishTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) ([]table, error) {
 	if err := ct.storePrimaryKeys(ctx, conn, found); err != nil {
 		return nil, err
 	}
@@ -174,35 +174,35 @@ func (ct *coverageTracker) refresh(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	inv, err := takeInventory(ctx, conn, ct.source.cfg.Publication)
+	inv, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
 	ct.refreshTook = time.Since(began)
 	if err != nil {
 		return err
 	}
-	if now := time.Now(); ct.inventoryChanged(&inv) || ct.isRetryDue(&inv, now) {
+	if now := time.Now(); ct.inventoryChanged(&inv) || ct.isPublishRetryDue(&inv, now) {
 		ct.retryAt = now.Add(retryEvery)
-		if err := ct.applyChanges(ctx, conn, &inv); err != nil {
+		if err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
 			return err
 		}
 	}
-	if err := ct.detectRewrites(ctx, conn, oldest); err != nil {
+	if err := ct.detectTableRewrites(ctx, conn, oldest); err != nil {
 		return err
 	}
 	ct.last = inv
 	ct.source.coverageReadAt.Store(&began)
-	err = ct.coverPendingTables(ctx, conn)
-	ct.storeUncovered()
+	err = ct.startCapturingNewTables(ctx, conn)
+	ct.storeCaptureProblems()
 	return err
 }
 
-// applyChanges updates the stored list of captured tables, and the publication, after the catalog
-// has changed.
-func (ct *coverageTracker) applyChanges(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
+// applyCatalogChanges updates the stored list of captured tables, and the publication, after the
+// catalog has changed.
+func (ct *coverageTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
 	found, err := ct.inspectTables(ctx, conn, inv)
 	if err != nil {
 		return err
 	}
-	if err := ct.syncCoverage(ctx, conn, inv); err != nil {
+	if err := ct.syncCapturedTables(ctx, conn, inv); err != nil {
 		return err
 	}
 	// publishTables may reload inv. Remember the version that was compared, so that the next poll
@@ -217,31 +217,31 @@ func (ct *coverageTracker) applyChanges(ctx context.Context, conn *pgx.Conn, inv
 
 // inventoryChanged reports whether tables or publication differ from the last comparison, or the
 // publication is missing or incomplete.
-func (ct *coverageTracker) inventoryChanged(inv *inventory) bool {
+func (ct *coverageTracker) inventoryChanged(inv *tableInventory) bool {
 	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.shape != ct.shape || !slices.Equal(inv.entries, ct.compared)
 }
 
-// isRetryDue reports whether it is time to retry publishing the captured tables that are not in the
-// publication. The inventory does not show whether the obstacle, such as a missing privilege, is
-// gone.
-func (ct *coverageTracker) isRetryDue(inv *inventory, now time.Time) bool {
+// isPublishRetryDue reports whether it is time to retry publishing the captured tables that are not
+// in the publication. The inventory does not show whether the obstacle, such as a missing
+// privilege, is gone.
+func (ct *coverageTracker) isPublishRetryDue(inv *tableInventory, now time.Time) bool {
 	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
 		return !e.Published && ct.source.selector.Captures(e.Name)
 	})
 }
 
-// syncCoverage compares the stored list of captured tables with the catalog state inv, and stores
-// the differences. It returns a Fault if the publication is missing or omits operations.
-func (ct *coverageTracker) syncCoverage(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
+// syncCapturedTables compares the stored list of captured tables with the catalog state inv, and
+// stores the differences. It returns a Fault if the publication is missing or omits operations.
+func (ct *coverageTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
 	if inv.publication == nil {
 		return missingPublicationError(ct.source.cfg.Publication)
 	}
 	incomplete := inv.publication.requireAllOperations()
-	before := ct.restoreOriginalNames(inv, ct.memory.CapturedTables())
+	before := ct.restoreOriginalTableNames(inv, ct.memory.CapturedTables())
 	var after []source.Coverage
 	var errs []error
 	for _, c := range before {
-		c, stays, err := ct.updateTableCoverage(ctx, c, inv, incomplete == nil)
+		c, stays, err := ct.updateTableCaptureState(ctx, c, inv, incomplete == nil)
 		if err != nil {
 			errs = append(errs, err)
 		}
@@ -256,22 +256,22 @@ func (ct *coverageTracker) syncCoverage(ctx context.Context, conn *pgx.Conn, inv
 	if err != nil {
 		return err
 	}
-	after = source.ForgetDropped(after, time.Now())
+	after = source.PruneDroppedTables(after, time.Now())
 	if !slices.Equal(before, after) {
 		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
-		ct.skipped.invalidate() // rows of a table that is no longer covered may have to be skipped
+		ct.skipped.invalidateSkipDecisions() // rows of a table that is no longer covered may have to be skipped
 		ct.unpublishUnneededTables(ctx, conn, before)
 	}
 	return incomplete
 }
 
-// updateTableCoverage updates c, the stored capture state of one table, from the catalog, and
+// updateTableCaptureState updates c, the stored capture state of one table, from the catalog, and
 // reports whether to keep the entry. complete is false if the publication omits operations.
-func (ct *coverageTracker) updateTableCoverage(ctx context.Context, c source.Coverage, inv *inventory, complete bool) (_ source.Coverage, stays bool, _ error) {
-	membership, _ := splitCoverageID(c.ID)
-	e := inv.byMembership(membership)
+func (ct *coverageTracker) updateTableCaptureState(ctx context.Context, c source.Coverage, inv *tableInventory, complete bool) (_ source.Coverage, stays bool, _ error) {
+	membership, _ := splitMembershipAndPrimaryKey(c.ID)
+	e := inv.findByMembershipID(membership)
 	if e == nil || c.Until != "" {
 		e = inv.byName(c.Table) // another table may have taken the name of a dropped one
 	}
@@ -300,7 +300,7 @@ func (ct *coverageTracker) updateTableCoverage(ctx context.Context, c source.Cov
 			log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
 			return c, false, nil
 		}
-		if err := ct.requireRule(c.Table); err != nil {
+		if err := ct.requireConfigRuleForTable(c.Table); err != nil {
 			return c, true, err
 		}
 		log.WarnContext(ctx, "a previously captured table now matches a rule with skip: true; its changes are no longer published",
@@ -333,10 +333,10 @@ func (ct *coverageTracker) positionAt(lsn pglogrepl.LSN) source.Position {
 	return at.position()
 }
 
-// requireRule returns a Fault if no rule in the config file mentions a captured table any more.
-// Usually the rule was mistyped or deleted by accident, and the table's changes would be lost once
-// the position advances.
-func (ct *coverageTracker) requireRule(table string) error {
+// requireConfigRuleForTable returns a Fault if no rule in the config file mentions a captured table
+// any more. Usually the rule was mistyped or deleted by accident, and the table's changes would be
+// lost once the position advances.
+func (ct *coverageTracker) requireConfigRuleForTable(table string) error {
 	book, ok := ct.source.selector.(findings.Rules)
 	if ok && book.AnyRuleMatches(table) {
 		return nil

@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// inventory lists every table that a rule could match, with its membership in the publication.
-type inventory struct {
+// tableInventory lists every table that a rule could match, with its membership in the publication.
+type tableInventory struct {
 	// lsn is the end of the WAL, read before everything else: all changes that committed
 	// before it were published as the inventory shows.
 	lsn         pglogrepl.LSN
@@ -30,7 +30,7 @@ type inventoryEntry struct {
 	OID        uint32
 	Name       string
 	Published  bool
-	Membership string // see coverageID; "" if it is not published
+	Membership string // see publicationMembershipID; "" if it is not published
 }
 
 // These queries list the tables. Their results change whenever a table changes, or enters or leaves
@@ -56,25 +56,26 @@ const (
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
 )
 
-// takeInventory reads all user tables, and whether each is in the publication, from the catalog.
-func takeInventory(ctx context.Context, conn *pgx.Conn, publication string) (inventory, error) {
+// readTableInventory reads all user tables, and whether each is in the publication, from the
+// catalog.
+func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string) (tableInventory, error) {
 	lsn, err := endOfWAL(ctx, conn)
 	if err != nil {
-		return inventory{}, err
+		return tableInventory{}, err
 	}
 	p, err := findPublication(ctx, conn, publication)
 	if err != nil {
-		return inventory{}, err
+		return tableInventory{}, err
 	}
 	var shape string // before the entries, so that no change between the two is missed
 	if err := conn.QueryRow(ctx, shapeSQL).Scan(&shape); err != nil {
-		return inventory{}, classifyError(err, "checking for schema changes")
+		return tableInventory{}, classifyError(err, "checking for schema changes")
 	}
 	entries, err := queryInventoryEntries(ctx, conn, p)
 	if err != nil {
-		return inventory{}, classifyError(err, "listing the tables")
+		return tableInventory{}, classifyError(err, "listing the tables")
 	}
-	inv := inventory{
+	inv := tableInventory{
 		lsn: lsn, publication: p, entries: entries, shape: shape,
 		names: make(map[string]int, len(entries)), memberships: map[string]int{},
 	}
@@ -109,31 +110,34 @@ func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *publication) 
 		switch {
 		case p == nil:
 		case member != 0:
-			e.Membership = coverageID('t', member, e.OID, p.Version)
+			e.Membership = publicationMembershipID('t', member, e.OID, p.Version)
 		case schema != 0:
-			e.Membership = coverageID('s', schema, e.OID, p.Version)
+			e.Membership = publicationMembershipID('s', schema, e.OID, p.Version)
 		case p.AllTables:
-			e.Membership = coverageID('a', p.OID, e.OID, p.Version)
+			e.Membership = publicationMembershipID('a', p.OID, e.OID, p.Version)
 		}
 		e.Published = e.Membership != ""
 		return e, nil
 	})
 }
 
-// coverageID returns the ID of a table's membership in the publication. It consists of:
+// publicationMembershipID returns the ID of a table's membership in the publication. It consists
+// of:
 //
 //   - the OID that makes the table a member (of its pg_publication_rel row, its schema's row, or
 //     the publication), which changes if the table is removed and added again;
 //   - the OID of the table, which changes if the table is dropped and recreated;
 //   - the version of the publication, which changes when its options are altered, because the
 //     publication may have omitted operations between two inventories.
-func coverageID(kind byte, by, table uint32, version string) string {
+func publicationMembershipID(kind byte, by, table uint32, version string) string {
 	return string(kind) + strconv.FormatUint(uint64(by), 10) + "." + strconv.FormatUint(uint64(table), 10) + "@" + version
 }
 
-// tableOIDOfCoverage extracts the table's OID from the ID of a stored entry (see coverageID).
-func tableOIDOfCoverage(id string) uint32 {
-	// Avoid splitCoverageID, which also parses the key: with many tables this is a hot path.
+// parseTableOIDFromEntryID extracts the table's OID from the ID of a stored entry (see
+// publicationMembershipID).
+func parseTableOIDFromEntryID(id string) uint32 {
+	// Avoid splitMembershipAndPrimaryKey, which also parses the key: with many tables this is a hot
+	// path.
 	membership, _, _ := strings.Cut(id, "[")
 	_, digits, _ := strings.Cut(membership, ".")
 	digits, _, _ = strings.Cut(digits, "@")
@@ -144,17 +148,20 @@ func tableOIDOfCoverage(id string) uint32 {
 	return uint32(oid)
 }
 
-// byMembership returns the table with that publication membership ID (see coverageID), or nil.
-func (inv *inventory) byMembership(id string) *inventoryEntry {
+// findByMembershipID returns the table with that publication membership ID (see
+// publicationMembershipID), or nil.
+func (inv *tableInventory) findByMembershipID(id string) *inventoryEntry {
 	return inv.lookupEntry(inv.memberships, id)
 }
 
 // byName returns the table of that name, or nil.
-func (inv *inventory) byName(name string) *inventoryEntry { return inv.lookupEntry(inv.names, name) }
+func (inv *tableInventory) byName(name string) *inventoryEntry {
+	return inv.lookupEntry(inv.names, name)
+}
 
-func (inv *inventory) hasTable(name string) bool { return inv.byName(name) != nil }
+func (inv *tableInventory) hasTable(name string) bool { return inv.byName(name) != nil }
 
-func (inv *inventory) lookupEntry(at map[string]int, key string) *inventoryEntry {
+func (inv *tableInventory) lookupEntry(at map[string]int, key string) *inventoryEntry {
 	i, ok := at[key]
 	if !ok {
 		return nil

@@ -19,9 +19,9 @@ import (
 // last known key is stored in the table's coverage ID, after the membership:
 // t16411.16385["tenant","id"].
 
-// joinCoverageID builds the ID under which a captured table is stored, from its publication
-// membership ID and its primary key columns.
-func joinCoverageID(membership string, key []string) (string, error) {
+// joinMembershipAndPrimaryKey builds the ID under which a captured table is stored, from its
+// publication membership ID and its primary key columns.
+func joinMembershipAndPrimaryKey(membership string, key []string) (string, error) {
 	if len(key) == 0 {
 		return membership, nil
 	}
@@ -32,9 +32,9 @@ func joinCoverageID(membership string, key []string) (string, error) {
 	return membership + string(order), nil
 }
 
-// splitCoverageID splits the stored ID of a captured table into its publication membership ID and
-// its primary key columns. The key is nil if it is not known, or cannot be read.
-func splitCoverageID(id string) (membership string, key []string) {
+// splitMembershipAndPrimaryKey splits the stored ID of a captured table into its publication
+// membership ID and its primary key columns. The key is nil if it is not known, or cannot be read.
+func splitMembershipAndPrimaryKey(id string) (membership string, key []string) {
 	at := strings.IndexByte(id, '[')
 	if at < 0 {
 		return id, nil
@@ -95,8 +95,8 @@ func (o *primaryKeyHistory) lastKey(table uint32, fits func(key []string) bool) 
 func (ct *coverageTracker) loadPrimaryKeys() {
 	ct.source.keys.clearAttnums()
 	for _, c := range ct.memory.CapturedTables() {
-		_, key := splitCoverageID(c.ID)
-		ct.source.keys.setNewest(tableOIDOfCoverage(c.ID), key)
+		_, key := splitMembershipAndPrimaryKey(c.ID)
+		ct.source.keys.setNewest(parseTableOIDFromEntryID(c.ID), key)
 	}
 }
 
@@ -121,16 +121,16 @@ func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn,
 	var gaps []source.Gap
 	for i := range after {
 		c := &after[i]
-		t := byOID[tableOIDOfCoverage(c.ID)]
+		t := byOID[parseTableOIDFromEntryID(c.ID)]
 		if t == nil || len(t.primaryKey()) == 0 {
 			continue // the table, or its key, is gone
 		}
-		membership, old := splitCoverageID(c.ID)
-		if c.ID, err = joinCoverageID(membership, t.primaryKey()); err != nil {
+		membership, old := splitMembershipAndPrimaryKey(c.ID)
+		if c.ID, err = joinMembershipAndPrimaryKey(membership, t.primaryKey()); err != nil {
 			return err
 		}
-		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.keyChangeAltersIDs(t, old) {
-			if gaps, err = ct.appendGapUnlessEmpty(ctx, conn, gaps, *c, causeMoved); err != nil {
+		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.keyChangeAltersMessages(t, old) {
+			if gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, *c, causeMoved); err != nil {
 				return err
 			}
 		}
@@ -144,22 +144,23 @@ func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn,
 	return nil
 }
 
-// appendGapUnlessEmpty appends a gap (a record of missed changes) for a captured table whose rows
-// changed without row changes in the WAL. An empty table gets no gap, because the removal of its
-// rows is in the WAL.
-func (ct *coverageTracker) appendGapUnlessEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+// appendGapUnlessTableEmpty appends a gap (a record of missed changes) for a captured table whose
+// rows changed without row changes in the WAL. An empty table gets no gap, because the removal of
+// its rows is in the WAL.
+func (ct *coverageTracker) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its coverage is interrupted; the gap is recorded when it joins again
 	}
-	empty, err := isTableEmpty(ctx, conn, tableOIDOfCoverage(c.ID))
+	empty, err := isTableEmpty(ctx, conn, parseTableOIDFromEntryID(c.ID))
 	if err != nil || empty {
 		return gaps, err
 	}
-	return ct.appendGapUntilNow(ctx, conn, gaps, c, cause)
+	return ct.appendGapUpToEndOfWAL(ctx, conn, gaps, c, cause)
 }
 
-// appendGapUntilNow appends a record that a table's changes were missed up to the end of the WAL.
-func (ct *coverageTracker) appendGapUntilNow(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+// appendGapUpToEndOfWAL appends a record that a table's changes were missed up to the end of the
+// WAL.
+func (ct *coverageTracker) appendGapUpToEndOfWAL(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	end, err := endOfWAL(ctx, conn) // after the migration, which is already visible in the catalog
 	if err != nil {
 		return gaps, err
@@ -232,9 +233,9 @@ func (o *primaryKeyHistory) clearAttnums() {
 	o.attnums = nil
 }
 
-// keyChangeAltersIDs reports whether the change of the primary key from old changes the columns in
-// the table's messages, or their values.
-func (s *Source) keyChangeAltersIDs(t *table, old []string) bool {
+// keyChangeAltersMessages reports whether the change of the primary key from old changes the
+// columns in the table's messages, or their values.
+func (s *Source) keyChangeAltersMessages(t *table, old []string) bool {
 	columns, now := attributeNames(t.Columns), t.primaryKey()
 	is, err := s.selector.Columns(t.Name, columns, now)
 	if err != nil {

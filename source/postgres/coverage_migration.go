@@ -50,25 +50,25 @@ func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, b
 // withoutTopicConflicts removes renamed tables whose topic belongs to another table: one that was
 // already captured, or one that now has the old name, as when an application archives its events
 // table and creates a new one. From then on the rows of the removed tables are skipped.
-func (ct *coverageTracker) withoutTopicConflicts(inv *inventory, before, after []source.Coverage) []source.Coverage {
+func (ct *coverageTracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
 	known, ok := ct.source.selector.(topicAssigner)
 	if !ok || len(renamed) == 0 {
 		return after
 	}
-	first := slices.DeleteFunc(registeredTables(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
-	refused := known.Refused(append(first, registeredTables(after, inv.hasTable)...))
+	first := slices.DeleteFunc(storedTableNames(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
+	refused := known.Refused(append(first, storedTableNames(after, inv.hasTable)...))
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 
-// restoreOriginalNames gives a renamed table its old name back in the list of captured tables, if a
-// new table has taken that name and needs the same topic. The rename and the CREATE TABLE may be
-// seen by different catalog polls; this way the next comparison sees both changes together.
-func (ct *coverageTracker) restoreOriginalNames(inv *inventory, covered []source.Coverage) []source.Coverage {
+// restoreOriginalTableNames gives a renamed table its old name back in the list of captured tables,
+// if a new table has taken that name and needs the same topic. The rename and the CREATE TABLE may
+// be seen by different catalog polls; this way the next comparison sees both changes together.
+func (ct *coverageTracker) restoreOriginalTableNames(inv *tableInventory, covered []source.Coverage) []source.Coverage {
 	known, ok := ct.source.selector.(topicAssigner)
 	for i := range covered {
 		c := &covered[i]
-		oid := tableOIDOfCoverage(c.ID)
+		oid := parseTableOIDFromEntryID(c.ID)
 		was := ct.source.originalNames[oid]
 		if !ok || was == "" || c.Until != "" {
 			continue
@@ -107,7 +107,7 @@ func (ct *coverageTracker) gapsForRenamedTables(ctx context.Context, conn *pgx.C
 	var gaps []source.Gap
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
 		if !slices.ContainsFunc(before, func(c source.Coverage) bool { return c.Table == name }) {
-			empty, err := isTableEmpty(ctx, conn, tableOIDOfCoverage(renamed[name]))
+			empty, err := isTableEmpty(ctx, conn, parseTableOIDFromEntryID(renamed[name]))
 			if err != nil {
 				return nil, err
 			}
@@ -144,9 +144,9 @@ type rewriteState struct {
 	server walPosition
 }
 
-// restoreRewriteState takes over the state of the previous run if it is recent. A rewrite can
+// restoreTableRewriteState takes over the state of the previous run if it is recent. A rewrite can
 // itself end a run, for example by changing a column's type.
-func (ct *coverageTracker) restoreRewriteState() {
+func (ct *coverageTracker) restoreTableRewriteState() {
 	// Older state is not used: over a longer time, VACUUM FULL followed by ANALYZE may look like
 	// TRUNCATE.
 	const moment = time.Minute
@@ -199,7 +199,7 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 			// slow.
 			found[root] = true
 		default:
-			if found[root], err = firstRowIsNewer(ctx, conn, name, lastInspection); err != nil {
+			if found[root], err = isFirstRowWrittenSinceXID(ctx, conn, name, lastInspection); err != nil {
 				return nil, err
 			}
 		}
@@ -207,11 +207,11 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 	return found, nil
 }
 
-// firstRowIsNewer reports whether the first row of a table, given as a quoted name, is at least as
-// new as the transaction lastInspection. It returns false for an empty table, and true if the
-// server rejects the query: the table may be locked, or the role may not be allowed to read all
+// isFirstRowWrittenSinceXID reports whether the first row of a table, given as a quoted name, is at
+// least as new as the transaction lastInspection. It returns false for an empty table, and true if
+// the server rejects the query: the table may be locked, or the role may not be allowed to read all
 // rows.
-func firstRowIsNewer(ctx context.Context, conn *pgx.Conn, table string, lastInspection int64) (bool, error) {
+func isFirstRowWrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string, lastInspection int64) (bool, error) {
 	// Statements in one simple query run as one transaction. With row_security off, the server
 	// fails rather than hide rows.
 	const first = "SET LOCAL row_security = off; SET LOCAL lock_timeout = 100; SELECT age(xmin) <= age('%d'::xid) FROM ONLY %s LIMIT 1"
@@ -256,9 +256,9 @@ func collectTableOIDs(rows pgx.Rows) (map[uint32]bool, error) {
 	return found, err
 }
 
-// detectRewrites records a gap (missed changes) for each captured table that ALTER TABLE rewrote,
-// or that had a partition truncated, since the last call.
-func (ct *coverageTracker) detectRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
+// detectTableRewrites records a gap (missed changes) for each captured table that ALTER TABLE
+// rewrote, or that had a partition truncated, since the last call.
+func (ct *coverageTracker) detectTableRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
 	now := time.Now()
 	files, err := queryRelfilenodes(ctx, conn)
 	if err != nil {
@@ -273,7 +273,7 @@ func (ct *coverageTracker) detectRewrites(ctx context.Context, conn *pgx.Conn, o
 	if len(other) > 0 {
 		var covered []uint32
 		for _, c := range ct.memory.CapturedTables() {
-			covered = append(covered, tableOIDOfCoverage(c.ID))
+			covered = append(covered, parseTableOIDFromEntryID(c.ID))
 		}
 		found, err := queryRewrittenTables(ctx, conn, covered, other, ct.rewrites.oldest)
 		if err != nil {
@@ -300,13 +300,13 @@ func (ct *coverageTracker) recordRewriteGaps(ctx context.Context, conn *pgx.Conn
 	var gaps []source.Gap
 	for _, c := range covered {
 		var err error
-		switch table := tableOIDOfCoverage(c.ID); {
+		switch table := parseTableOIDFromEntryID(c.ID); {
 		case rewritten[table]:
-			gaps, err = ct.appendGapUnlessEmpty(ctx, conn, gaps, c, causeRewritten)
+			gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, c, causeRewritten)
 		case truncated[table] && c.Until == "":
 			// Record the missed changes even if the table is now empty, because consumers still
 			// hold its rows.
-			gaps, err = ct.appendGapUntilNow(ctx, conn, gaps, c, causeTruncated)
+			gaps, err = ct.appendGapUpToEndOfWAL(ctx, conn, gaps, c, causeTruncated)
 		}
 		if err != nil {
 			return err

@@ -39,7 +39,7 @@ func selectorFromRules(t *testing.T, rules ...string) source.Selector {
 
 // A deployment migrates the database, often in one transaction, while no stream is open. Then the
 // WAL is older than the tables and the config file.
-func TestMigration_EarlierWALIsFullyRead(t *testing.T) {
+func TestMigration_WALWrittenBeforeSchemaChangeIsFullyRead(t *testing.T) {
 	const region = "CREATE TABLE t (id int, region text, PRIMARY KEY (region, id)) PARTITION BY LIST (region)"
 	for _, c := range []struct {
 		name          string
@@ -122,7 +122,7 @@ func TestMigration_EarlierWALIsFullyRead(t *testing.T) {
 
 // The first start after a migration stores the new key column names. A later start may still have
 // to read rows with the old names.
-func TestMigration_OldKeyNamesSurviveRestart(t *testing.T) {
+func TestMigration_RemembersOldKeyColumnNamesAcrossRestart(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE whole (id int PRIMARY KEY)", "ALTER TABLE whole REPLICA IDENTITY FULL",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))")
 	p := db.begin(t, selectorFromRules(t, "public.* - -"))
@@ -137,7 +137,7 @@ func TestMigration_OldKeyNamesSurviveRestart(t *testing.T) {
 	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, next.memory.NextRun()).wants(t, "public.whole c id=1", "public.pair c tenant=a line=1")
 }
 
-func TestMigration_GapForRowsWrittenAfterKeyIsDropped(t *testing.T) {
+func TestMigration_RecordsRowsAsMissedAfterPrimaryKeyIsDropped(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)")
 	p := db.begin(t, selectorFromRules(t, "public.* - -"))
 	if err := p.stream.Close(); err != nil {
@@ -200,7 +200,7 @@ func TestMigration_OutdatedPartitionKeyDoesNotStopStream(t *testing.T) {
 	}
 }
 
-func TestMigration_DetectsUnloggedPartitionKeyInAnyOrder(t *testing.T) {
+func TestMigration_DetectsPartitionWhoseReplicaIdentityLacksKey(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int NOT NULL, at int, v int NOT NULL) PARTITION BY RANGE (at)",
 		"CREATE TABLE t1 PARTITION OF t (PRIMARY KEY (id), UNIQUE (v)) FOR VALUES FROM (1) TO (2)",
 		"CREATE TABLE t2 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (2) TO (3)")
@@ -258,7 +258,7 @@ func TestMigration_DroppedTableIsFullyRead(t *testing.T) {
 	}
 }
 
-func TestMigration_StoresKeyOrder(t *testing.T) {
+func TestMigration_StoresOrderOfPrimaryKeyColumns(t *testing.T) {
 	db := newDatabase(t, `CREATE TABLE pair (b int, "a""[b" int, PRIMARY KEY ("a""[b", b))`)
 	p := db.begin(t, columns{"public.pair": nil})
 	order := func(want string) func() bool {
@@ -273,7 +273,7 @@ func TestMigration_StoresKeyOrder(t *testing.T) {
 	}
 }
 
-func TestMigration_GapWhenMessageKeysChange(t *testing.T) {
+func TestMigration_RecordsMissedChangesWhenMessageKeysChange(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		work  string

@@ -13,11 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// joiningTable is a table that is in the publication, but does not count as captured yet. A
+// tableAwaitingCapture is a table that is in the publication, but does not count as captured yet. A
 // transaction that was open when the table was added may have written rows that the server does not
 // send, and may commit at any later time. So capture is complete only from the LSN where all such
 // transactions have ended. Earlier changes are published if the server sends them.
-type joiningTable struct {
+type tableAwaitingCapture struct {
 	// barrier is a transaction ID allocated after the table was published. All transactions with a
 	// lower ID must end first.
 	barrier      int64
@@ -29,27 +29,27 @@ type joiningTable struct {
 // explainWaitAfter is how long a new table waits for an open transaction before that is logged.
 const explainWaitAfter = 5 * time.Second
 
-// coverPendingTables records each table that is new in the publication as captured, once the
+// startCapturingNewTables records each table that is new in the publication as captured, once the
 // transactions that were open when it was added have ended.
-func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Conn) error {
+func (ct *coverageTracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) error {
 	covered := ct.memory.CapturedTables()
-	pending := ct.pendingTables(covered)
+	pending := ct.tablesAwaitingCapture(covered)
 	if len(pending) == 0 {
 		clear(ct.joining)
 		return nil
 	}
 	// The transaction ID must be allocated after the catalog has shown the tables as published.
-	oldest, own, err := ct.transactionBarrier(ctx, conn, pending)
+	oldest, own, err := ct.xidsForNewTableWait(ctx, conn, pending)
 	if err != nil {
 		return err
 	}
 	var ready []inventoryEntry
 	empty := map[uint32]bool{} // by table: no rows of it are missing
-	waiting := map[string]*joiningTable{}
+	waiting := map[string]*tableAwaitingCapture{}
 	for _, e := range pending {
 		c := ct.joining[e.Membership]
 		if c == nil {
-			c = &joiningTable{barrier: own, since: time.Now()}
+			c = &tableAwaitingCapture{barrier: own, since: time.Now()}
 			if c.empty, err = isTableEmpty(ctx, conn, e.OID); err != nil {
 				return err
 			}
@@ -67,25 +67,25 @@ func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Con
 	if len(ready) == 0 {
 		return nil
 	}
-	ready, later, err := ct.invalidateServerCache(ctx, conn, ready)
+	ready, later, err := ct.invalidateWalsenderCache(ctx, conn, ready)
 	for _, e := range later {
 		// With no transaction ID to wait for, the table is tried again at the next catalog poll.
-		ct.joining[e.Membership] = &joiningTable{since: time.Now(), empty: empty[e.OID]}
+		ct.joining[e.Membership] = &tableAwaitingCapture{since: time.Now(), empty: empty[e.OID]}
 	}
 	if err != nil || len(ready) == 0 {
 		return err
 	}
 	for _, e := range ready {
-		empty[e.OID] = !ct.skipped.takeSkipped(e.OID) && empty[e.OID]
+		empty[e.OID] = !ct.skipped.takeRowsSkippedFlag(e.OID) && empty[e.OID]
 	}
-	ct.skipped.invalidate()
+	ct.skipped.invalidateSkipDecisions()
 	// The end of the WAL is read after all transactions older than the tables' publication have
 	// ended, so no change that commits after that LSN is missing.
 	end, err := endOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
-	if err := ct.markCovered(ctx, covered, ready, empty, ct.positionAt(end)); err != nil {
+	if err := ct.storeTablesAsCaptured(ctx, covered, ready, empty, ct.positionAt(end)); err != nil {
 		return err
 	}
 	return ct.recordGapsForSkippedRows(ctx, conn, ready)
@@ -94,8 +94,8 @@ func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Con
 // recordGapsForSkippedRows records a gap (missed changes) for each table whose rows the decoder
 // skipped while it was being stored as captured. That happens if it loses its key at that moment.
 func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) error {
-	ct.skipped.invalidate()
-	ready = slices.DeleteFunc(ready, func(e inventoryEntry) bool { return !ct.skipped.takeSkipped(e.OID) })
+	ct.skipped.invalidateSkipDecisions()
+	ready = slices.DeleteFunc(ready, func(e inventoryEntry) bool { return !ct.skipped.takeRowsSkippedFlag(e.OID) })
 	if len(ready) == 0 {
 		return nil
 	}
@@ -110,7 +110,7 @@ func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *p
 	return ct.memory.SaveCapturedTables(ctx, ct.memory.CapturedTables(), gaps)
 }
 
-// invalidateServerCache drops the tables from the publication and adds them again, which
+// invalidateWalsenderCache drops the tables from the publication and adds them again, which
 // invalidates the walsender's cache entries. It returns the tables with their new memberships, and
 // the tables that have to wait.
 //
@@ -123,8 +123,8 @@ func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *p
 // If our role cannot alter the publication, or the publication does not list tables by name, the
 // stream has to reconnect instead, because the cache is per connection. The stream ends once the
 // LSN at which the older transactions had ended is confirmed.
-func (ct *coverageTracker) invalidateServerCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
-	if !hasStaleCacheBug(ct.last.publication.Server) {
+func (ct *coverageTracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
+	if !hasWalsenderCacheBug(ct.last.publication.Server) {
 		return ready, nil, nil
 	}
 	var names []string
@@ -159,7 +159,7 @@ func (ct *coverageTracker) invalidateServerCache(ctx context.Context, conn *pgx.
 	if len(names) == 0 {
 		return fresh, later, nil
 	}
-	inv, err := takeInventory(ctx, conn, ct.source.cfg.Publication)
+	inv, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
 	if err != nil {
 		return nil, later, err
 	}
@@ -176,9 +176,9 @@ func (ct *coverageTracker) invalidateServerCache(ctx context.Context, conn *pgx.
 // errStaleCache ends the stream to force a new replication connection.
 var errStaleCache = errors.New("the pipeline must reconnect before the server sends the changes of a new table")
 
-// hasStaleCacheBug reports whether a server_version_num has the bug described at
-// invalidateServerCache.
-func hasStaleCacheBug(version int) bool {
+// hasWalsenderCacheBug reports whether a server_version_num has the bug described at
+// invalidateWalsenderCache.
+func hasWalsenderCacheBug(version int) bool {
 	switch version / 10000 {
 	case 14:
 		return version < 140018
@@ -192,21 +192,22 @@ func hasStaleCacheBug(version int) bool {
 	return false
 }
 
-// coveredMemberships returns the publication membership IDs of the tables now being captured.
-func coveredMemberships(covered []source.Coverage) map[string]bool {
+// capturedMembershipIDs returns the publication membership IDs of the tables now being captured.
+func capturedMembershipIDs(covered []source.Coverage) map[string]bool {
 	list := make(map[string]bool, len(covered))
 	for _, c := range covered {
 		if c.Until == "" {
-			membership, _ := splitCoverageID(c.ID)
+			membership, _ := splitMembershipAndPrimaryKey(c.ID)
 			list[membership] = true
 		}
 	}
 	return list
 }
 
-// pendingTables returns the published tables that can be captured but are not stored as such yet.
-func (ct *coverageTracker) pendingTables(covered []source.Coverage) []inventoryEntry {
-	known := coveredMemberships(covered)
+// tablesAwaitingCapture returns the published tables that can be captured but are not stored as
+// such yet.
+func (ct *coverageTracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
+	known := capturedMembershipIDs(covered)
 	var pending []inventoryEntry
 	for _, e := range ct.last.entries {
 		if e.Published && !known[e.Membership] && !ct.uncoverable[e.Name] && ct.source.selector.Captures(e.Name) {
@@ -216,9 +217,9 @@ func (ct *coverageTracker) pendingTables(covered []source.Coverage) []inventoryE
 	return pending
 }
 
-// markCovered stores the tables in ready as captured from the position since, with a gap (a record
-// of missed changes) for each table that may lack earlier changes.
-func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, since source.Position) error {
+// storeTablesAsCaptured stores the tables in ready as captured from the position since, with a gap
+// (a record of missed changes) for each table that may lack earlier changes.
+func (ct *coverageTracker) storeTablesAsCaptured(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, since source.Position) error {
 	// Both maps are keyed by table name; joining holds the OIDs.
 	gaps, joining := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
 	for _, e := range ready {
@@ -234,7 +235,7 @@ func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Cov
 		if joins {
 			// Record missed changes even for an empty table: consumers may still hold deleted rows.
 			cause := causeInterrupted
-			if oid != tableOIDOfCoverage(c.ID) {
+			if oid != parseTableOIDFromEntryID(c.ID) {
 				cause = source.Recreated
 			}
 			gaps[c.Table] = source.Gap{Table: c.Table, To: since, Cause: cause}
@@ -242,7 +243,7 @@ func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Cov
 		return joins
 	})
 	for _, e := range ready {
-		id, err := joinCoverageID(e.Membership, ct.source.keys.lastKey(e.OID, nil))
+		id, err := joinMembershipAndPrimaryKey(e.Membership, ct.source.keys.lastKey(e.OID, nil))
 		if err != nil {
 			return err
 		}
@@ -270,9 +271,9 @@ func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Cov
 	return nil
 }
 
-// transactionBarrier returns the ID of the oldest open transaction. If a table in pending is seen
+// xidsForNewTableWait returns the ID of the oldest open transaction. If a table in pending is seen
 // for the first time, it also allocates a transaction ID, own; otherwise own is 0.
-func (ct *coverageTracker) transactionBarrier(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, own int64, err error) {
+func (ct *coverageTracker) xidsForNewTableWait(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, own int64, err error) {
 	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.joining[e.Membership] == nil }) {
 		return oldestAndNewXID(ctx, conn)
 	}
@@ -321,7 +322,7 @@ func isTableEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool
 }
 
 // logBlockingTransaction logs, once each, the open transactions that delay a new table's capture.
-func (ct *coverageTracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *joiningTable) {
+func (ct *coverageTracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *tableAwaitingCapture) {
 	if time.Since(c.since) < explainWaitAfter {
 		return
 	}
@@ -341,8 +342,8 @@ type loggedProblems struct {
 	logged map[string]string // by table
 }
 
-// record stores the last text that was logged for a table, and reports whether it is new.
-func (n *loggedProblems) record(table, text string) bool {
+// recordIfNew stores the last text that was logged for a table, and reports whether it is new.
+func (n *loggedProblems) recordIfNew(table, text string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.logged[table] == text {
@@ -355,8 +356,8 @@ func (n *loggedProblems) record(table, text string) bool {
 	return true
 }
 
-// prune forgets the tables that have no problem any more.
-func (n *loggedProblems) prune(problems map[string]error) {
+// forgetResolved forgets the tables that have no problem any more.
+func (n *loggedProblems) forgetResolved(problems map[string]error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	maps.DeleteFunc(n.logged, func(table, _ string) bool { return problems[table] == nil })
@@ -371,8 +372,9 @@ func (s *Source) CaptureProblems() map[string]error {
 	return nil
 }
 
-// storeUncovered saves, for CaptureProblems, why tables were not captured at the last catalog poll.
-func (ct *coverageTracker) storeUncovered() {
+// storeCaptureProblems saves, for CaptureProblems, why tables were not captured at the last catalog
+// poll.
+func (ct *coverageTracker) storeCaptureProblems() {
 	why := maps.Clone(ct.problems)
 	for _, e := range ct.last.entries {
 		if c := ct.joining[e.Membership]; c != nil {
@@ -383,7 +385,7 @@ func (ct *coverageTracker) storeUncovered() {
 }
 
 // describeWait describes the transactions that have to end before the table's capture starts.
-func (c *joiningTable) describeWait() string {
+func (c *tableAwaitingCapture) describeWait() string {
 	if c.loggedHolder == "" {
 		return "the transactions that were open when the table was added have ended"
 	}

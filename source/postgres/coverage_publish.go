@@ -10,10 +10,10 @@ import (
 // addToPublication adds new tables to the publication. A table that cannot be added is not
 // captured, and the reason is logged once. It must not block the others, or retained WAL would fill
 // the server's disk.
-func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) error {
+func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) error {
 	clear(ct.uncoverable)
 	registered := ct.memory.CapturedTables()
-	uncoverable, covered := ct.source.uncoverableTables(inv.publication, registeredTables(registered, inv.hasTable), found), coveredMemberships(registered)
+	uncoverable, covered := ct.source.uncapturableTables(inv.publication, storedTableNames(registered, inv.hasTable), found), capturedMembershipIDs(registered)
 	fit, added := map[uint32]bool{}, false
 	for i := range found {
 		t := &found[i]
@@ -30,7 +30,7 @@ func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn,
 			err = extendPublication(ctx, conn, inv.publication, []table{*t})
 			fit[t.OID], added = err == nil, added || err == nil
 		default:
-			err = withPublishFix(err, inv.publication, t)
+			err = withAddTableAdvice(err, inv.publication, t)
 		}
 		if err != nil && ctx.Err() != nil {
 			return err
@@ -40,12 +40,12 @@ func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn,
 			ct.logProblem(ctx, t.Name, err)
 		}
 	}
-	ct.skipped.setCoverable(fit)
-	ct.source.logged.prune(ct.problems)
+	ct.skipped.setCapturableTables(fit)
+	ct.source.logged.forgetResolved(ct.problems)
 	if !added {
 		return nil
 	}
-	now, err := takeInventory(ctx, conn, ct.source.cfg.Publication)
+	now, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn,
 // logProblem records why a table is not captured, and logs the reason unless it was logged before.
 func (ct *coverageTracker) logProblem(ctx context.Context, table string, err error) {
 	ct.problems[table] = err
-	if ct.source.logged.record(table, err.Error()) {
+	if ct.source.logged.recordIfNew(table, err.Error()) {
 		ct.source.log.WarnContext(ctx, "a table matches a rule, but some of its changes cannot be published", "table", table, "err", err)
 	}
 }

@@ -27,7 +27,7 @@ import (
 // between then and the storing of the table as captured get a separate gap.
 type skippedTables struct {
 	source  *Source
-	memory  *lockedMemory
+	memory  *lockedPipelineState
 	catalog *catalogClient
 	// generation is incremented when the decoder must decide again which tables to skip, because
 	// the capture of a table may soon start.
@@ -49,25 +49,25 @@ type skippedTables struct {
 	lost   lostRows
 }
 
-// coveredName returns the name under which a table is stored as captured, or "". The names are
-// cached until o.generation changes, because listing them for each table would be quadratic. The
-// tracker increments o.generation when a table stops being captured.
-func (o *skippedTables) coveredName(oid uint32) string {
+// capturedTableName returns the name under which a table is stored as captured, or "". The names
+// are cached until o.generation changes, because listing them for each table would be quadratic.
+// The tracker increments o.generation when a table stops being captured.
+func (o *skippedTables) capturedTableName(oid uint32) string {
 	now := o.generation.Load()
 	if o.coveredIn == now && o.covered[oid] != "" {
 		return o.covered[oid]
 	}
-	o.covered, o.coveredIn = o.coveredNamesByOID(), now
+	o.covered, o.coveredIn = o.capturedNamesByOID(), now
 	return o.covered[oid]
 }
 
-// coveredNamesByOID returns the names of the tables that are stored as captured, whose changes have
-// to be published.
-func (o *skippedTables) coveredNamesByOID() map[uint32]string {
+// capturedNamesByOID returns the names of the tables that are stored as captured, whose changes
+// have to be published.
+func (o *skippedTables) capturedNamesByOID() map[uint32]string {
 	all := map[uint32]string{}
 	for _, c := range o.memory.CapturedTables() {
 		if c.Until == "" {
-			all[tableOIDOfCoverage(c.ID)] = c.Table
+			all[parseTableOIDFromEntryID(c.ID)] = c.Table
 		}
 	}
 	return all
@@ -80,11 +80,11 @@ func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name s
 	if o.gaveUp[oid] == now {
 		return nil
 	}
-	if covered := o.coveredName(oid); covered != "" {
+	if covered := o.capturedTableName(oid); covered != "" {
 		return o.skipUndecodableRow(ctx, oid, covered, why)
 	}
 	if !o.markSkipped(ctx, oid, name, why) { // it has just been covered
-		return o.skipUndecodableRow(ctx, oid, o.coveredNamesByOID()[oid], why)
+		return o.skipUndecodableRow(ctx, oid, o.capturedNamesByOID()[oid], why)
 	}
 	o.gaveUp[oid] = now
 	return nil
@@ -92,20 +92,20 @@ func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name s
 
 // SkipsTable reports whether the rows of a captured table are skipped.
 func (o *skippedTables) SkipsTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
-	registered := o.coveredName(oid)
-	if registered == name || registered == "" && o.isCoverable(oid) {
+	registered := o.capturedTableName(oid)
+	if registered == name || registered == "" && o.canBeCaptured(oid) {
 		return false, nil
 	}
 	err = o.catalog.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		skips, err = o.decideSkip(ctx, conn, oid, name, registered)
+		skips, err = o.shouldSkipTable(ctx, conn, oid, name, registered)
 		return err
 	})
 	return skips, err
 }
 
-// decideSkip implements SkipsTable for a table that is not stored as captured under its current
-// name. registered is the name under which it is stored, or "".
-func (o *skippedTables) decideSkip(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
+// shouldSkipTable implements SkipsTable for a table that is not stored as captured under its
+// current name. registered is the name under which it is stored, or "".
+func (o *skippedTables) shouldSkipTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	var others []string // captured tables that may be covered first, and take the same topic
 	exist := map[string]bool{}
 	found, err := listTables(ctx, conn, func(other string) bool {
@@ -119,27 +119,27 @@ func (o *skippedTables) decideSkip(ctx context.Context, conn *pgx.Conn, oid uint
 		return false, err
 	}
 	if registered != "" {
-		return false, o.requireFreeTopic(name, exist)
+		return false, o.requireNoTopicConflict(name, exist)
 	}
 	p, err := findPublication(ctx, conn, o.source.cfg.Publication)
 	if err != nil {
 		return false, err
 	}
 	p.markGeneratedColumnsSent(found)
-	why := o.source.uncoverableTables(p, append(registeredTables(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
+	why := o.source.uncapturableTables(p, append(storedTableNames(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
-// requireFreeTopic returns an error if a table was renamed since the last catalog poll and its new
-// topic belongs to another captured table. The pipeline then restarts, polls the catalog, and skips
-// the renamed table's rows.
-func (o *skippedTables) requireFreeTopic(name string, exist map[string]bool) error {
+// requireNoTopicConflict returns an error if a table was renamed since the last catalog poll and
+// its new topic belongs to another captured table. The pipeline then restarts, polls the catalog,
+// and skips the renamed table's rows.
+func (o *skippedTables) requireNoTopicConflict(name string, exist map[string]bool) error {
 	known, ok := o.source.selector.(topicAssigner)
 	if !ok {
 		return nil
 	}
 	exists := func(other string) bool { return exist[other] }
-	others := slices.DeleteFunc(registeredTables(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
+	others := slices.DeleteFunc(storedTableNames(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
 	if why := known.Refused(append(others, name))[name]; why != nil {
 		// Do not wrap the error why: it is a Fault, which would keep the pipeline from restarting.
 		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
@@ -148,14 +148,14 @@ func (o *skippedTables) requireFreeTopic(name string, exist map[string]bool) err
 	return nil
 }
 
-// isCoverable reports whether the last catalog poll found that the table can be captured.
-func (o *skippedTables) isCoverable(oid uint32) bool {
+// canBeCaptured reports whether the last catalog poll found that the table can be captured.
+func (o *skippedTables) canBeCaptured(oid uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.coverable[oid]
 }
 
-func (o *skippedTables) setCoverable(fit map[uint32]bool) {
+func (o *skippedTables) setCapturableTables(fit map[uint32]bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.coverable = fit
@@ -169,9 +169,9 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 	first := !o.skipped[oid]
 	o.skipped[oid] = true
 	o.mu.Unlock()
-	covered := o.coveredNamesByOID()[oid] != ""
+	covered := o.capturedNamesByOID()[oid] != ""
 	if covered && first {
-		o.takeSkipped(oid)
+		o.takeRowsSkippedFlag(oid)
 	}
 	if covered {
 		return false
@@ -185,11 +185,11 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 // Generation implements pgoutput.Skipped.
 func (o *skippedTables) Generation() uint64 { return o.generation.Load() }
 
-// invalidate makes the decoder decide again about the tables that it skips.
-func (o *skippedTables) invalidate() { o.generation.Add(1) }
+// invalidateSkipDecisions makes the decoder decide again about the tables that it skips.
+func (o *skippedTables) invalidateSkipDecisions() { o.generation.Add(1) }
 
-// takeSkipped reports whether rows of a table were skipped, and clears the record.
-func (o *skippedTables) takeSkipped(oid uint32) bool {
+// takeRowsSkippedFlag reports whether rows of a table were skipped, and clears the record.
+func (o *skippedTables) takeRowsSkippedFlag(oid uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	missed := o.skipped[oid]
@@ -258,9 +258,9 @@ func (s *Source) probeTableRead(ctx context.Context, table string) error {
 	return err
 }
 
-// gapsDueAt returns when the skipped rows may next be stored as gaps (missed changes), or the zero
-// time if there are none.
-func (l *lostRows) gapsDueAt() time.Time {
+// nextSaveTime returns when the skipped rows may next be stored as gaps (missed changes), or the
+// zero time if there are none.
+func (l *lostRows) nextSaveTime() time.Time {
 	if len(l.tables) == 0 {
 		return time.Time{}
 	}

@@ -145,7 +145,7 @@ func TestSkipped_TopicConflictDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
-func TestSkipped_ReplacementOfArchivedTableIsPublished(t *testing.T) {
+func TestSkipped_NewTableWithNameOfRenamedTableIsPublished(t *testing.T) {
 	db := newDatabase(t, "CREATE SCHEMA archive", "CREATE TABLE events (id int PRIMARY KEY)")
 	s, memory, head := db.openAll(t)
 	p := openRecorder(t, s, head, memory.NextRun())
@@ -271,7 +271,7 @@ func TestSkipped_GapIsStoredBeforePositionAdvances(t *testing.T) {
 	}
 }
 
-func TestSuite_DetectsPlantedBugThatLosesGapOfSkippedRows(t *testing.T) {
+func TestSuite_DetectsPlantedBugThatForgetsSkippedRows(t *testing.T) {
 	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestSkipped_GapIsStoredBeforePositionAdvances")
 }
 

@@ -57,7 +57,7 @@ func lsnOf(t *testing.T, url, text string) uint64 {
 	return lsn
 }
 
-func TestCoverage_InitialTablesHaveNoGap(t *testing.T) {
+func TestCapture_InitialTablesHaveNoMissedChanges(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", `CREATE TABLE "Odd.Name" (id int PRIMARY KEY)`)
 	p := db.begin(t, columns{"public.t": nil, `public."Odd.Name"`: nil})
 	db.run(t, "INSERT INTO t VALUES (1)")
@@ -72,7 +72,7 @@ func TestCoverage_InitialTablesHaveNoGap(t *testing.T) {
 
 // A table that is created while the WAL is read is covered within seconds, and
 // the gap ends before the first change that is certain to be published.
-func TestCoverage_NewTableStartsWithGap(t *testing.T) {
+func TestCapture_RecordsEarlierChangesOfNewTableAsMissed(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil})
 	db.run(t, "BEGIN", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)", "COMMIT")
@@ -94,7 +94,7 @@ func TestCoverage_NewTableStartsWithGap(t *testing.T) {
 
 // A transaction that was open when the table was added to the publication may
 // have written rows that the server does not send, and may commit them at any time.
-func TestCoverage_WaitsForOlderTransactions(t *testing.T) {
+func TestCapture_NewTableWaitsForOlderOpenTransactions(t *testing.T) {
 	for _, read := range []bool{true, false} {
 		t.Run(fmt.Sprintf("the server decodes the table before the older transaction %t", read), func(t *testing.T) {
 			olderTransaction(t, read)
@@ -148,7 +148,7 @@ func olderTransaction(t *testing.T, read bool) {
 
 // On an idle server, the end of a snapshot (pg_snapshot_xmax) is the id of the open transaction
 // itself, not a higher one. So this test needs a server of its own.
-func TestCoverage_WaitsForNewestTransaction(t *testing.T) {
+func TestCapture_NewTableWaitsForOpenTransactionWithNewestXID(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, map[string]string{"autovacuum": "off"})
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {
@@ -182,7 +182,7 @@ func TestCoverage_WaitsForNewestTransaction(t *testing.T) {
 	}
 }
 
-func TestCoverage_GapAfterTableLeavesPublication(t *testing.T) {
+func TestCapture_RecordsMissedChangesAfterTableLeavesPublication(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.u": nil})
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
@@ -202,7 +202,7 @@ func TestCoverage_GapAfterTableLeavesPublication(t *testing.T) {
 	}
 }
 
-func TestCoverage_GapAfterTableIsRecreated(t *testing.T) {
+func TestCapture_RecordsMissedChangesAfterTableIsRecreated(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.u": nil})
 	db.run(t, "DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
@@ -227,7 +227,7 @@ func TestCoverage_GapAfterTableIsRecreated(t *testing.T) {
 }
 
 // A publication that leaves out operations interrupts the coverage of all tables.
-func TestCoverage_GapAfterPublicationOmitsOperations(t *testing.T) {
+func TestCapture_RecordsMissedChangesIfPublicationOmitsOperations(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil, "public.u": nil}
 	p := db.begin(t, wanted)
@@ -261,7 +261,7 @@ func TestCoverage_GapAfterPublicationOmitsOperations(t *testing.T) {
 
 // The coverage is also interrupted if the publication was restored before the next refresh, or
 // while no stream was open.
-func TestCoverage_GapAfterPublicationBrieflyOmitsOperations(t *testing.T) {
+func TestCapture_RecordsMissedChangesIfPublicationBrieflyOmitsOperations(t *testing.T) {
 	for _, reading := range []bool{true, false} {
 		t.Run(fmt.Sprintf("while it is read %t", reading), func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -286,7 +286,7 @@ func TestCoverage_GapAfterPublicationBrieflyOmitsOperations(t *testing.T) {
 	}
 }
 
-func TestCoverage_RenamedTableStaysCoveredOrIsReported(t *testing.T) {
+func TestCapture_RenamedTableStaysCapturedOnlyIfNewNameIsConfigured(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.t2": nil, "public.u": nil})
 	db.run(t, "ALTER TABLE t RENAME TO t2", "ALTER TABLE u RENAME TO other", "INSERT INTO t2 VALUES (1)")
@@ -308,7 +308,7 @@ func TestCoverage_CapturesNewTableInPublishedSchema(t *testing.T) {
 
 // A table that was published before its first row has missed nothing. A gap would cause a needless
 // backfill.
-func TestCoverage_NewEmptyTableHasNoGap(t *testing.T) {
+func TestCapture_NewEmptyTableHasNoMissedChanges(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil, "public.parted": nil, "public.filled": nil})
 	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)", "CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id)",
@@ -322,7 +322,7 @@ func TestCoverage_NewEmptyTableHasNoGap(t *testing.T) {
 	p.wants(t, "public.late c id=1", "public.parted c id=1")
 }
 
-func TestCoverage_GapIfTableLeavesPublicationBetweenRuns(t *testing.T) {
+func TestCapture_RecordsMissedChangesIfTableIsUnpublishedBetweenRuns(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
@@ -343,7 +343,7 @@ func (db *database) gapHolds(t *testing.T, memory *sourcetest.FakeState, at stri
 
 // A change of the publication between an inventory and the addition of another table must be found
 // by the next refresh.
-func TestCoverage_GapIfTableLeavesPublicationWhileAnotherIsAdded(t *testing.T) {
+func TestCapture_RecordsMissedChangesIfTableIsUnpublishedWhileAnotherIsAdded(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE left_at (lsn pg_lsn)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil})
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
@@ -360,7 +360,7 @@ func TestCoverage_GapIfTableLeavesPublicationWhileAnotherIsAdded(t *testing.T) {
 	db.gapHolds(t, p.memory, query(t, db.url, "SELECT lsn FROM left_at"))
 }
 
-func TestCoverage_DistinguishesDottedNames(t *testing.T) {
+func TestCapture_DistinguishesTableNamesThatContainDots(t *testing.T) {
 	db := newDatabase(t, `CREATE SCHEMA "public.v1"`, `CREATE TABLE "public.v1".orders (id int PRIMARY KEY)`, `CREATE TABLE "v1.orders" (id int PRIMARY KEY)`)
 	rules, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{})
 	if err != nil {

@@ -89,7 +89,7 @@ func (ct *trackerFixture) covers(names ...string) bool {
 }
 
 // refreshUntil shows that none of these tables waits for retryEvery.
-func TestCoverageTracker_DetectsAddedKey(t *testing.T) {
+func TestCoverageTracker_CapturesTableOnceItGetsPrimaryKey(t *testing.T) {
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	ct.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
 	ct.refreshUntil(t, func() bool { return ct.covers("public.other", "public.t") })
@@ -130,7 +130,7 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 
 // Migrations fill a new table and give it the name of the old one. The WAL does not hold the rows
 // of the new table under that name.
-func TestCoverageTracker_GapWhenTableTakesNameOfCapturedTable(t *testing.T) {
+func TestCoverageTracker_RecordsMissedChangesWhenTableTakesCapturedName(t *testing.T) {
 	all := columnsOf{"public.t": nil, "public.old": nil, "public.fresh": nil}
 	for _, c := range []struct {
 		name    string
@@ -226,7 +226,7 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 	}
 }
 
-func TestCoverageTracker_RenamedEmptyTableHasNoGap(t *testing.T) {
+func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	ct.run(t, "ALTER TABLE t RENAME TO other")
 	ct.refreshOnce(t)
@@ -237,7 +237,7 @@ func TestCoverageTracker_RenamedEmptyTableHasNoGap(t *testing.T) {
 
 // Earlier releases kept the dropped table in the coverage next to the one that took its name, so
 // its gap could never end.
-func TestCoverageTracker_EndsGapOfDroppedTableUnderReusedName(t *testing.T) {
+func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.origin.walStart()}}, ct.notes.CapturedTables()...)
 	if err := ct.notes.SaveCapturedTables(t.Context(), stored, nil); err != nil {
@@ -251,7 +251,7 @@ func TestCoverageTracker_EndsGapOfDroppedTableUnderReusedName(t *testing.T) {
 	}
 }
 
-func TestCoverageTracker_GapAfterTableRewrite(t *testing.T) {
+func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 	rules := columnsOf{
 		"public.t": nil, "public.parts": nil, "public.blank": nil, "public.moved": nil, "public.emptied": nil, "public.wider": nil,
 		"public.half": nil, "public.guarded": nil, "public.hidden": nil,
@@ -293,7 +293,7 @@ func TestCoverageTracker_GapAfterTableRewrite(t *testing.T) {
 }
 
 // The server sends TRUNCATE of a partitioned table, but not that of a partition.
-func TestCoverageTracker_GapAfterPartitionTruncate(t *testing.T) {
+func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T) {
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
 		"CREATE TABLE a PARTITION OF t FOR VALUES FROM (0) TO (10)", "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY RANGE (id)",
 		"CREATE TABLE c PARTITION OF b FOR VALUES FROM (10) TO (20)")

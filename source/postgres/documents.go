@@ -36,7 +36,7 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 }
 
 func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: watchCommits, Explain: s.withPipelineName, Selector: s.selector, Replica: s.readReplica()}, checkpoint)
+	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: newCommitVisibilityCheck, Explain: s.withPipelineName, Selector: s.selector, Replica: s.readReplicaCallbacks()}, checkpoint)
 }
 
 // connectForDocuments connects to the primary that the checkpoint refers to.
@@ -102,9 +102,9 @@ type txSnapshot struct {
 	end     pglogrepl.LSN
 }
 
-// watchCommits implements documents.Database.Watch. It returns a function that tests whether the
-// commits are visible to queries on a connection, or nil if none has a transaction ID.
-func watchCommits(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
+// newCommitVisibilityCheck implements documents.Database.Watch. It returns a function that tests
+// whether the commits are visible to queries on a connection, or nil if none has a transaction ID.
+func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
 	if !slices.ContainsFunc(commits, func(c source.Commit) bool { return c.Xid != 0 }) {
 		return nil
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// readReplica returns the callbacks that connect to the read replica and compare its WAL position
-// with the primary's, or nil if Config.ReadURL is not set.
-func (s *Source) readReplica() *documents.Replica[*documentConn] {
+// readReplicaCallbacks returns the callbacks that connect to the read replica and compare its WAL
+// position with the primary's, or nil if Config.ReadURL is not set.
+func (s *Source) readReplicaCallbacks() *documents.Replica[*documentConn] {
 	if s.cfg.ReadURL == "" {
 		return nil
 	}
@@ -60,7 +60,7 @@ const visiblePositionSQL = `SELECT (SELECT system_identifier FROM pg_control_sys
 		|| ':' || pg_last_wal_replay_lsn()
 	ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int || ':' || pg_current_wal_insert_lsn() END`
 
-func (c *documentConn) visiblePosition(ctx context.Context) (walPosition, error) {
+func (c *documentConn) queryVisibleWALPosition(ctx context.Context) (walPosition, error) {
 	row, err := queryRow(ctx, c.conn.PgConn(), visiblePositionSQL, 1)
 	if err != nil {
 		return walPosition{}, classifyError(err, "reading the server's WAL position")
@@ -73,7 +73,7 @@ func (c *documentConn) visiblePosition(ctx context.Context) (walPosition, error)
 // asynchronous commits. An idle server sends WAL up to that LSN only with the next commit, so the
 // function allocates a transaction ID, whose commit waits for neither the disk nor a standby.
 func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
-	at, err := c.visiblePosition(ctx)
+	at, err := c.queryVisibleWALPosition(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -88,7 +88,7 @@ func (c *documentConn) replicaPosition(ctx context.Context, mark source.Position
 	if err != nil {
 		return "", false, err
 	}
-	at, err := c.visiblePosition(ctx)
+	at, err := c.queryVisibleWALPosition(ctx)
 	return at.position(), at.includes(wanted), err
 }
 
@@ -99,7 +99,7 @@ func (c *documentConn) containsPosition(ctx context.Context, replayed source.Pos
 	if err != nil {
 		return false, err
 	}
-	own, err := c.visiblePosition(ctx)
+	own, err := c.queryVisibleWALPosition(ctx)
 	return own.includes(at), err
 }
 

@@ -19,11 +19,11 @@ const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inher
 		UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace`
 
-// setChildTableScope decides whether listing the keys of t includes its inheritance children. It
-// does, unless the user's query reads none of them, as with FROM ONLY: listing their keys could
-// then scan a large table without an index. A table without children is listed without ONLY, so
-// that a child created later is not missed.
-func (s *documentStatement) setChildTableScope(ctx context.Context, t *table) error {
+// decideIfChildTablesIncluded decides whether listing the keys of t includes its inheritance
+// children. It does, unless the user's query reads none of them, as with FROM ONLY: listing their
+// keys could then scan a large table without an index. A table without children is listed without
+// ONLY, so that a child created later is not missed.
+func (s *documentStatement) decideIfChildTablesIncluded(ctx context.Context, t *table) error {
 	if s.scope.Children = true; t.Kind == 'p' {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (s *documentStatement) setChildTableScope(ctx context.Context, t *table) er
 	if err != nil || len(children) == 0 {
 		return err
 	}
-	plan, err := (&traceCatalog{conn: s.c.conn}).explainAccesses(ctx, s.executeWithoutKeysSQL())
+	plan, err := (&traceCatalog{conn: s.c.conn}).explainTableAccesses(ctx, s.executeWithEmptyKeysSQL())
 	s.scope.Children = slices.ContainsFunc(plan, func(a trace.Access) bool { return slices.Contains(children, a.Table) })
 	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.quotedName()); ok && !s.scope.Children {
 		s.scope.KeysSQL = list + "ONLY " + t.quotedName()
@@ -44,8 +44,8 @@ func (s *documentStatement) setChildTableScope(ctx context.Context, t *table) er
 	return err
 }
 
-// executeWithoutKeysSQL returns an EXECUTE of the prepared statement with empty key arrays, for
+// executeWithEmptyKeysSQL returns an EXECUTE of the prepared statement with empty key arrays, for
 // EXPLAIN.
-func (s *documentStatement) executeWithoutKeysSQL() string {
+func (s *documentStatement) executeWithEmptyKeysSQL() string {
 	return "EXECUTE " + s.name + "('{}'" + strings.Repeat(", '{}'", len(s.key)-1) + ")"
 }

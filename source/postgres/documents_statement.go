@@ -75,7 +75,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		}
 		return nil, err
 	}
-	if err := s.setChildTableScope(ctx, t); err != nil {
+	if err := s.decideIfChildTablesIncluded(ctx, t); err != nil {
 		return nil, s.classifyError(err)
 	}
 	return s, nil
@@ -243,7 +243,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	for results.NextResult() {
 		rows := results.ResultReader()
 		for readErr == nil && rows.NextRow() {
-			readErr = s.emitIfRequested(rows.Values(), keys, found)
+			readErr = s.emitRowIfKeyMatches(rows.Values(), keys, found)
 		}
 		_, _ = rows.Close() // results has the error, too
 	}
@@ -253,9 +253,9 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	return readErr
 }
 
-// emitIfRequested decodes a row and passes it to found, unless its key differs from the requested
-// key.
-func (s *documentStatement) emitIfRequested(row [][]byte, keys []documents.Key, found func(int, []source.Field)) error {
+// emitRowIfKeyMatches decodes a row and passes it to found, unless its key differs from the
+// requested key.
+func (s *documentStatement) emitRowIfKeyMatches(row [][]byte, keys []documents.Key, found func(int, []source.Field)) error {
 	n, err := strconv.Atoi(string(row[0]))
 	if err != nil || n < 1 || n > len(keys) {
 		return fmt.Errorf("reading documents: the server returned a row for key number %q, which is not one of the %d requested keys", row[0], len(keys))

@@ -45,7 +45,7 @@ func newFailoverReader(t *testing.T) *failoverReader {
 		t.Fatal(err)
 	}
 	query(t, primary.URL("shop"), "CREATE TABLE t (id int PRIMARY KEY, x text)")
-	standby, err := primary.Standby(t.Context(), devstack.PostgresConfig{})
+	standby, err := primary.StartStandby(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -48,9 +48,9 @@ func firstFault(found ...*kafkasync.Fault) error {
 // classifyError wraps err with doing, the failed operation, and converts a known error to a Fault
 // (see faults.Classify). An error about missing WAL becomes a source.LostError.
 func classifyError(err error, doing string) error {
-	gone := lostWALFault(err) != nil && !source.IsLost(err)
+	gone := lostWALFault(err) != nil && !source.IsLostLog(err)
 	if err = faults.Classify(err, doing, faultOf); gone {
-		return source.WrapLost(err)
+		return source.WrapAsLostLog(err)
 	}
 	return err
 }
@@ -107,7 +107,7 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	}
 	switch pg.Code {
 	case "55000":
-		return objectStateFault(pg)
+		return faultForSQLState55000(pg)
 	case "53200":
 		if isLockTableFull(pg) {
 			// Retry, because locks may be released in a moment.
@@ -246,10 +246,10 @@ func faultForSQLState(code string) kafkasync.Fault {
 	return kafkasync.Fault{}
 }
 
-// objectStateFault distinguishes the causes of SQLSTATE 55000 (object not in prerequisite state) by
-// words of the message. Names of settings and terms of the protocol are not translated. For an
-// unknown cause, the pipeline waits (class Wait).
-func objectStateFault(pg *pgconn.PgError) *kafkasync.Fault {
+// faultForSQLState55000 distinguishes the causes of SQLSTATE 55000 (object not in prerequisite
+// state) by words of the message. Names of settings and terms of the protocol are not translated.
+// For an unknown cause, the pipeline waits (class Wait).
+func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 	text := pg.Message + " " + pg.Detail
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
@@ -277,6 +277,6 @@ func predatesPublicationFault() *kafkasync.Fault {
 
 // missingPublicationError returns the error for a slot whose publication does not exist.
 func missingPublicationError(name string) error {
-	return source.WrapLost(stopFault("changes made after the publication was dropped are not published", fixNewSlot,
+	return source.WrapAsLostLog(stopFault("changes made after the publication was dropped are not published", fixNewSlot,
 		"the publication %s no longer exists", name))
 }

@@ -9,27 +9,27 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// repairIdentityFix returns the cheapest statement that makes UPDATE and DELETE work while the
-// table or partition is in publication p.
-func (h *heap) repairIdentityFix(p *publication) faults.Fix {
+// adviseReplicaIdentityRepair returns the cheapest statement that makes UPDATE and DELETE work
+// while the table or partition is in publication p.
+func (h *heap) adviseReplicaIdentityRepair(p *publication) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
-		return faults.Fix{Text: publishGeneratedFix(p.Name) + otherPublicationsNote}
+		return faults.Fix{Text: publishGeneratedColumnsSQL(p.Name) + otherPublicationsNote}
 	}
-	return h.identityFix(nil)
+	return h.adviseReplicaIdentity(nil)
 }
 
 // otherPublicationsNote is appended to the advice to publish generated columns, when UPDATE and
 // DELETE fail until every publication does so.
 const otherPublicationsNote = " -- repeat this for every other publication that includes the table"
 
-func publishGeneratedFix(publication string) string {
+func publishGeneratedColumnsSQL(publication string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", quoteName(publication))
 }
 
-// identityFix returns the cheapest statement that adds the columns to the replica identity of the
-// table or partition. If columns is empty, any usable replica identity will do.
-func (h *heap) identityFix(columns []string) faults.Fix {
-	if fix := h.identityIndexFix(columns); fix.SQL != "" {
+// adviseReplicaIdentity returns the cheapest statement that adds the columns to the replica
+// identity of the table or partition. If columns is empty, any usable replica identity will do.
+func (h *heap) adviseReplicaIdentity(columns []string) faults.Fix {
+	if fix := h.adviseReplicaIdentityIndex(columns); fix.SQL != "" {
 		return fix
 	}
 	if h.UnsentIfFull {
@@ -40,9 +40,9 @@ func (h *heap) identityFix(columns []string) faults.Fix {
 		return faults.Fix{Text: "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
 	}
 	if h.primaryKey() != nil {
-		return h.identityFullFix()
+		return h.adviseReplicaIdentityFull()
 	}
-	return h.identityFullFix().Append("; adding a primary key instead would generate less WAL")
+	return h.adviseReplicaIdentityFull().Append("; adding a primary key instead would generate less WAL")
 }
 
 // brokenByFull is the warning for a table on which REPLICA IDENTITY FULL may break UPDATE and
@@ -50,13 +50,13 @@ func (h *heap) identityFix(columns []string) faults.Fix {
 const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
 	"omits a generated column"
 
-func (h *heap) identityFullFix() faults.Fix {
+func (h *heap) adviseReplicaIdentityFull() faults.Fix {
 	return faults.SQLFix("ALTER TABLE "+h.quotedName()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
 }
 
-// identityIndexFix returns the statement that makes an existing index with these columns the
-// replica identity, or the zero Fix if no index fits.
-func (h *heap) identityIndexFix(columns []string) faults.Fix {
+// adviseReplicaIdentityIndex returns the statement that makes an existing index with these columns
+// the replica identity, or the zero Fix if no index fits.
+func (h *heap) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 	alter := "ALTER TABLE " + h.quotedName() + " REPLICA IDENTITY "
 	fits := func(x index) bool {
 		return x.Usable && containsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
@@ -78,19 +78,20 @@ func (h *heap) identityIndexFix(columns []string) faults.Fix {
 	return faults.Fix{}
 }
 
-// oldRowFix returns the advice for a table whose WAL lacks the full old rows that the config
-// setting named key needs.
-func (h *heap) oldRowFix(key string) faults.Fix {
+// adviseLoggingFullOldRows returns the advice for a table whose WAL lacks the full old rows that
+// the config setting named key needs.
+func (h *heap) adviseLoggingFullOldRows(key string) faults.Fix {
 	or := "remove " + key + " from the rule"
 	if h.UnsentIfFull {
 		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
 	}
-	return h.identityFullFix().Append("; or " + or)
+	return h.adviseReplicaIdentityFull().Append("; or " + or)
 }
 
-// missingKeyFix returns the statement that adds the primary key that a table's rule needs. It
-// returns "" if the rule needs none, or if a primary key alone would not satisfy the rule.
-func missingKeyFix(sel source.Selector, t *table) string {
+// adviseMissingPrimaryKey returns the statement that adds the primary key that a table's rule
+// needs. It returns "" if the rule needs none, or if a primary key alone would not satisfy the
+// rule.
+func adviseMissingPrimaryKey(sel source.Selector, t *table) string {
 	all := attributeNames(t.Columns)
 	if len(t.primaryKey()) > 0 || len(all) == 0 {
 		return ""
@@ -123,9 +124,9 @@ func addPrimaryKeyFix(t *table, all []string) string {
 		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quotedName(), quoteName(name))
 }
 
-// removeFiltersFix returns the statements that re-add a table to the publication without a row
-// filter or column list.
-func removeFiltersFix(publication string, t *table) string {
+// removePublicationFiltersSQL returns the statements that re-add a table to the publication without
+// a row filter or column list.
+func removePublicationFiltersSQL(publication string, t *table) string {
 	return "BEGIN; " + readdTableSQL(publication, t.quotedName()) + " COMMIT;"
 }
 

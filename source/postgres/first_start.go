@@ -50,7 +50,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 		if err := s.requireCompatibleSlot(slot); err != nil {
 			return "", err
 		}
-		return "", s.foreignSlotFault(slot)
+		return "", s.slotNotCreatedByUsFault(slot)
 	}
 	found, err := s.initialTables(ctx, conn, memory.CapturedTables())
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	// Store the list of captured tables before creating the slot. If the next run finds the slot
 	// after a crash, a table published in the meantime is then not in the list. That is correct:
 	// the slot may lack its earlier changes, so it must be treated as a new table.
-	if err := s.storeInitialCoverage(ctx, conn, memory, found, server); err != nil {
+	if err := s.storeInitialCapturedTables(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}
 	server.lsn, err = createSlot(ctx, replication, s.cfg.Slot)
@@ -93,7 +93,7 @@ func tablesRequiredForNewSlot(found []table, before []source.Coverage) []table {
 	covered := make(map[uint32]bool, len(before))
 	for _, c := range before {
 		if c.Until == "" {
-			covered[tableOIDOfCoverage(c.ID)] = true
+			covered[parseTableOIDFromEntryID(c.ID)] = true
 		}
 	}
 	if known := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return !covered[t.OID] }); len(known) > 0 {
@@ -102,17 +102,17 @@ func tablesRequiredForNewSlot(found []table, before []source.Coverage) []table {
 	return found
 }
 
-// storeInitialCoverage stores the published tables in found as captured. If a list is already
+// storeInitialCapturedTables stores the published tables in found as captured. If a list is already
 // stored, by an interrupted run or from before `recover` skipped changes, it adds no table: an
 // unlisted table lacks more than the skipped changes, so it is added later, with its whole history
 // recorded as missed. An interrupted or dropped table keeps that state until it is added again.
-func (s *Source) storeInitialCoverage(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
+func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
 		names[found[i].Name] = true
 	}
 	before := memory.CapturedTables()
-	covered, err := s.buildCoverage(ctx, conn, before, func(table string) bool { return names[table] })
+	covered, err := s.buildCapturedTableList(ctx, conn, before, func(table string) bool { return names[table] })
 	if err != nil {
 		return err
 	}
@@ -128,17 +128,17 @@ func (s *Source) storeInitialCoverage(ctx context.Context, conn *pgx.Conn, memor
 	return memory.SaveCapturedTables(ctx, covered, nil)
 }
 
-// buildCoverage returns the list of captured tables to store, limited to those that wants accepts.
-// before is the list stored so far. See storeInitialCoverage.
-func (s *Source) buildCoverage(ctx context.Context, conn *pgx.Conn, before []source.Coverage, wants func(table string) bool) (covered []source.Coverage, err error) {
-	inv, err := takeInventory(ctx, conn, s.cfg.Publication)
+// buildCapturedTableList returns the list of captured tables to store, limited to those that wants
+// accepts. before is the list stored so far. See storeInitialCapturedTables.
+func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, before []source.Coverage, wants func(table string) bool) (covered []source.Coverage, err error) {
+	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
 	if err != nil {
 		return nil, err
 	}
 	of := make(map[uint32]source.Coverage, len(before)) // by table
 	for _, c := range before {
 		if _, dropped := c.DroppedAt(); !dropped {
-			of[tableOIDOfCoverage(c.ID)] = c
+			of[parseTableOIDFromEntryID(c.ID)] = c
 		}
 	}
 	for _, e := range inv.entries {
@@ -202,7 +202,7 @@ func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []so
 	}
 	p.markGeneratedColumnsSent(found)
 	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
-	uncoverable := s.uncoverableTables(p, registeredTables(covered, exists), found)
+	uncoverable := s.uncapturableTables(p, storedTableNames(covered, exists), found)
 	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
 	if len(fit) == 0 {
 		for i := range found {
@@ -242,7 +242,7 @@ func (s *Source) unmatchedRuleProblems(ctx context.Context, conn *pgx.Conn, all 
 				"capture the underlying tables instead, or remove the rule from the config file")})
 		default:
 			found = append(found, problem{"T01", faults.WaitFault(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
-				findings.MissingTableFix(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
+				findings.MissingTableAdvice(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
 		}
 	}
 	return found, nil
@@ -261,9 +261,9 @@ func relationKind(ctx context.Context, conn *pgx.Conn, name string) (string, err
 	return kind, classifyError(err, "looking for "+name)
 }
 
-// foreignSlotFault returns the Fault for a slot that exists although this pipeline has never
+// slotNotCreatedByUsFault returns the Fault for a slot that exists although this pipeline has never
 // created one.
-func (s *Source) foreignSlotFault(slot *slotState) error {
+func (s *Source) slotNotCreatedByUsFault(slot *slotState) error {
 	reader := ""
 	if slot.ActivePID != 0 {
 		reader = fmt.Sprintf(" (read by process %d, %s)", slot.ActivePID, slot.Application)
@@ -298,15 +298,15 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 	if len(memory.CapturedTables()) > 0 {
 		return at.position(), nil
 	}
-	return at.position(), s.storeInterruptedCoverage(ctx, conn, memory, at)
+	return at.position(), s.storeTablesAsNotYetCaptured(ctx, conn, memory, at)
 }
 
-// storeInterruptedCoverage stores the published tables as not captured since the start of the WAL.
-// Each is later added like a new table, and its changes until then are recorded as missed. This is
-// needed because an adopted slot may be older than a table's entry in the publication, and the
-// server sends no changes from before that entry.
-func (s *Source) storeInterruptedCoverage(ctx context.Context, conn *pgx.Conn, memory source.Memory, at walPosition) error {
-	covered, err := s.buildCoverage(ctx, conn, nil, s.selector.Captures)
+// storeTablesAsNotYetCaptured stores the published tables as not captured since the start of the
+// WAL. Each is later added like a new table, and its changes until then are recorded as missed.
+// This is needed because an adopted slot may be older than a table's entry in the publication, and
+// the server sends no changes from before that entry.
+func (s *Source) storeTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.Memory, at walPosition) error {
+	covered, err := s.buildCapturedTableList(ctx, conn, nil, s.selector.Captures)
 	if err != nil {
 		return err
 	}

@@ -56,7 +56,7 @@ func TestFirstStart_RejectsSetupThatLosesChanges(t *testing.T) {
 	}
 }
 
-func TestStream_StopsWhenReplicaIdentityNarrows(t *testing.T) {
+func TestStream_StopsWhenReplicaIdentityLosesNeededColumns(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, email text NOT NULL UNIQUE)")
 	p := db.begin(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1, 'a')", "ALTER TABLE t REPLICA IDENTITY USING INDEX t_email_key", "UPDATE t SET id = 2")
@@ -127,7 +127,7 @@ func TestCoverage_UnaddableTableDoesNotBlockOthers(t *testing.T) {
 
 // The start is repeated every few seconds, and each attempt would write an error to the server's
 // log, with a statement that names every table.
-func TestPublication_NotAttemptedWithoutPrivileges(t *testing.T) {
+func TestPublication_DDLIsNotAttemptedWithoutPrivileges(t *testing.T) {
 	const add = "ALTER PUBLICATION %s ADD TABLE ONLY \"public\".\"t\";"
 	for _, c := range []struct{ name, prepare, want string }{
 		{"no publication, another's table", "GRANT CREATE ON DATABASE %[1]s TO %[1]s", "CREATE PUBLICATION %s FOR TABLE"},
@@ -169,7 +169,7 @@ func (d rulesSelector) AnyRuleMatches(table string) bool {
 	return d.Captures(table) || table == "public.skipped"
 }
 
-func TestCoverage_RejectsTableWhoseRuleWasRemoved(t *testing.T) {
+func TestCapture_RejectsCapturedTableRemovedFromConfigFile(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE skipped (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	memory := sourcetest.NewState()
 	head, err := db.open(t, rulesSelector{columns{"public.t": nil, "public.u": nil, "public.skipped": nil}}).PrepareFirstStart(t.Context(), memory)

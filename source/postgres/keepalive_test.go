@@ -135,7 +135,7 @@ func TestKeepalive_DoesNotAdvanceInsideTransaction(t *testing.T) {
 
 // Some Postgres releases cannot decode every in-progress transaction: they fail to find the table
 // for rows between two schema changes.
-func TestStreaming_FallsBackAfterServerError(t *testing.T) {
+func TestStreaming_RereadsTransactionAfterCommitOnServerError(t *testing.T) {
 	s := newFakeWalsender(t)
 	const end = 0x2000
 	// What the server has written so far may belong to the transaction.

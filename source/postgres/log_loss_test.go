@@ -51,7 +51,7 @@ func TestRecoverFromLogLoss_ResumesAfterWALLoss(t *testing.T) {
 					_ = stream.Close()
 				}
 			}
-			if !source.IsLost(err) || kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), c.what) {
+			if !source.IsLostLog(err) || kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), c.what) {
 				t.Fatalf("got %v, want a loss, because %q", err, c.what)
 			}
 			db.awaitUnread(t)
@@ -88,13 +88,13 @@ func TestRecoverFromLogLoss_RejectsOtherServer(t *testing.T) {
 	}
 }
 
-func TestEvictWalsender_ReportsSlotReaderWithCopiedDataDir(t *testing.T) {
+func TestEvictWalsender_ReportsSlotReaderRunningOnCopyOfOurDataDir(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "SELECT pg_replication_slot_advance(current_database(), pg_current_wal_lsn())")
 	pid := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
 	_, err := s.Open(t.Context(), head, memory.NextRun())
-	if kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), "copy of this instance's data_dir") || !strings.Contains(err.Error(), "5eed5eed.1") {
+	if kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLostLog(err) || !strings.Contains(err.Error(), "copy of this instance's data_dir") || !strings.Contains(err.Error(), "5eed5eed.1") {
 		t.Errorf("got %v, want a stop that names the reader", err)
 	}
 	if now := db.slotReaderPID(t); now != pid {
@@ -113,7 +113,7 @@ func requireWALLoss(t *testing.T, db *database, p *streamRecorder, earlier sourc
 			_ = stream.Close()
 		}
 	}
-	if !source.IsLost(err) || !strings.Contains(err.Error(), what) {
+	if !source.IsLostLog(err) || !strings.Contains(err.Error(), what) {
 		t.Fatalf("got %v, want a loss, because %q", err, what)
 	}
 	db.awaitUnread(t)
@@ -187,7 +187,7 @@ func copied(t *testing.T, from, to string) {
 }
 
 // If a new slot were created, the abandoned old slot would fill the server's disk.
-func TestOpen_ChangedSlotNameIsNotLossWhileOldSlotExists(t *testing.T) {
+func TestOpen_ChangedSlotNameReportsNoWALLossWhileOldSlotExists(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
 	db.closeRecorder(t, p)
@@ -200,11 +200,11 @@ func TestOpen_ChangedSlotNameIsNotLossWhileOldSlotExists(t *testing.T) {
 	// This slot belongs to another program that is not running.
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_other', 'pgoutput')")
 	_, err = renamed.Open(t.Context(), p.pos, p.memory.NextRun())
-	if want := "restore its previous value to resume without data loss (inactive slots: " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), want) {
+	if want := "restore its previous value to resume without data loss (inactive slots: " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLostLog(err) || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a stop with %q", err, want)
 	}
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
-	if _, err = renamed.Open(t.Context(), p.pos, p.memory.NextRun()); !source.IsLost(err) {
+	if _, err = renamed.Open(t.Context(), p.pos, p.memory.NextRun()); !source.IsLostLog(err) {
 		t.Errorf("got %v without the former slot, want a loss of log", err)
 	}
 	db.run(t, "SELECT pg_drop_replication_slot(current_database() || '_other')")

@@ -59,9 +59,9 @@ func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
 // for only part of that time.
 func (m *monitor) timeSinceResponse() time.Duration { return time.Since(*m.answeredAt.Load()) }
 
-// updateCaughtUp sets caughtUpAt if the stream, whose position is at, has reached the end of the
-// WAL.
-func (m *monitor) updateCaughtUp(at pglogrepl.LSN) {
+// updateCaughtUpTime sets caughtUpAt if the stream, whose position is at, has reached the end of
+// the WAL.
+func (m *monitor) updateCaughtUpTime(at pglogrepl.LSN) {
 	if now := time.Now(); m.caughtUpAt.Load() == nil || m.lagBytes(at) == 0 {
 		m.caughtUpAt.Store(&now)
 	}
@@ -107,7 +107,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 	var refreshes wait.DutyCycle
 	for {
 		if time.Until(refreshAt) < headEvery/2 { // round to the nearest poll
-			if err := m.refreshCoverage(ctx, conn); err != nil {
+			if err := m.refreshCapturedTables(ctx, conn); err != nil {
 				return err
 			}
 			// Only the time for reading the catalog counts, not the wait for a lock to change the
@@ -123,7 +123,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 		if err := m.readEndOfWAL(ctx, conn); err != nil {
 			return err
 		}
-		m.updateCaughtUp(at())
+		m.updateCaughtUpTime(at())
 		if err := m.reenableStreaming(ctx, conn, at()); err != nil {
 			return err
 		}
@@ -135,15 +135,15 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			}
 			since = time.Now()
 		}
-		if !wait.For(ctx, wait.Aligned(headEvery)) {
+		if !wait.For(ctx, wait.ClockAlignedPause(headEvery)) {
 			return ctx.Err()
 		}
 	}
 }
 
-// refreshCoverage polls the catalog for changes to the tables and the publication. It ends the
-// stream if that fails with an error that is not retryable.
-func (m *monitor) refreshCoverage(ctx context.Context, conn *pgx.Conn) error {
+// refreshCapturedTables polls the catalog for changes to the tables and the publication. It ends
+// the stream if that fails with an error that is not retryable.
+func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) error {
 	limited, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()
 	err := m.tracker.refresh(limited, conn)
@@ -221,7 +221,7 @@ func (w *watchdog) wait() { <-w.done }
 // run watches the server until ctx ends.
 func (w *watchdog) run(ctx context.Context) {
 	defer close(w.done)
-	for wait.For(ctx, wait.Aligned(watchdogEvery)) {
+	for wait.For(ctx, wait.ClockAlignedPause(watchdogEvery)) {
 		if w.silence() < probeAfter {
 			continue
 		}

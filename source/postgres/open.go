@@ -35,7 +35,7 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.M
 func parseCheckpoint(from source.Position) (walPosition, error) {
 	at, err := parsePosition(from)
 	if err != nil {
-		return walPosition{}, faults.DatabaseKindChanged("postgres", string(from))
+		return walPosition{}, faults.DatabaseKindChangedFault("postgres", string(from))
 	}
 	return at, nil
 }
@@ -77,8 +77,8 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 		return nil, err
 	}
 	start, err := s.resumePosition(ctx, replication, server, slot, at)
-	if source.IsLost(err) && server.lsn < at.lsn {
-		return nil, errors.Join(recordLostWALEnd(ctx, memory, at), err)
+	if source.IsLostLog(err) && server.lsn < at.lsn {
+		return nil, errors.Join(recordGapsForTruncatedWAL(ctx, memory, at), err)
 	}
 	if err != nil {
 		return nil, err
@@ -115,10 +115,11 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	return st, nil
 }
 
-// recordLostWALEnd records a gap (missed changes) for all captured tables when the server's WAL
-// ends before the checkpoint. This is detectable only now: once the server has written enough, its
-// WAL reaches the checkpoint again, with different changes, and the next run resumes there.
-func recordLostWALEnd(ctx context.Context, memory source.Memory, at walPosition) error {
+// recordGapsForTruncatedWAL records a gap (missed changes) for all captured tables when the
+// server's WAL ends before the checkpoint. This is detectable only now: once the server has written
+// enough, its WAL reaches the checkpoint again, with different changes, and the next run resumes
+// there.
+func recordGapsForTruncatedWAL(ctx context.Context, memory source.Memory, at walPosition) error {
 	const cause = "the server's WAL ends before the position that was already read: " +
 		"the server was restored to an earlier point, or lost the end of its WAL"
 	covered := memory.CapturedTables()

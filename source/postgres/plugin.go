@@ -213,7 +213,7 @@ func (s *stream) unsendableTxFault(err error) error {
 	}
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + unsendableReason(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLineError{pg}}
 	if !s.decoder.Open {
-		return source.WrapLost(fault)
+		return source.WrapAsLostLog(fault)
 	}
 	after := s.at
 	after.lsn = s.decoder.CommitLSN + 1

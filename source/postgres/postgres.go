@@ -80,7 +80,7 @@ type Source struct {
 	// reconnectAt holds the tables whose stale entry in the walsender's cache only a new connection
 	// can clear, because our role could not drop them from the publication and add them again. It
 	// maps the publication membership ID to the LSN from which to reconnect (see
-	// invalidateServerCache). Only the coverageTracker of the running stream uses it.
+	// invalidateWalsenderCache). Only the coverageTracker of the running stream uses it.
 	reconnectAt map[string]pglogrepl.LSN
 	// originalNames holds, by OID, the names under which renamed tables were first captured. Only
 	// the coverageTracker of the running stream uses it.

@@ -107,8 +107,8 @@ type setting struct {
 	remark      string // "": none
 }
 
-// settingFix returns the instructions for the operator to change a setting on this server.
-func (s *serverFacts) settingFix(to setting) faults.Fix {
+// adviseSettingChange returns the instructions for the operator to change a setting on this server.
+func (s *serverFacts) adviseSettingChange(to setting) faults.Fix {
 	p, remarks := s.detectProvider(), []string{to.remark}
 	if to.restart {
 		remarks = []string{"then restart Postgres", to.remark}

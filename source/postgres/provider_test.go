@@ -62,7 +62,7 @@ func TestCheck_FixesAreProviderSpecific(t *testing.T) {
 	})
 }
 
-func TestCheck_DetectsUnlistedStandby(t *testing.T) {
+func TestCheck_DetectsStandbyMissingFromURL(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))

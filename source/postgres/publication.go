@@ -230,9 +230,9 @@ func (p *publication) canAddTables(missing []table) bool {
 	return p.Owned && len(tablesNotOwned(missing)) == 0
 }
 
-// withPublishFix appends ALTER PUBLICATION to the remedy that err suggests for an unpublishable
+// withAddTableAdvice appends ALTER PUBLICATION to the remedy that err suggests for an unpublishable
 // table, if our role could not add the table itself afterwards.
-func withPublishFix(err error, p *publication, t *table) error {
+func withAddTableAdvice(err error, p *publication, t *table) error {
 	missing := []table{*t}
 	var fault *kafkasync.Fault
 	if p.canAddTables(missing) || !errors.As(err, &fault) || fault.Fix == "" {

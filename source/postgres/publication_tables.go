@@ -31,10 +31,10 @@ type topicAssigner interface {
 	Release(table string)
 }
 
-// uncoverableTables returns, by name, why tables in found cannot be captured. If several tables map
-// to the same topic, it goes to the first one in before (the tables already captured), or else to
-// the oldest one in found. p is nil if there is no publication yet.
-func (s *Source) uncoverableTables(p *publication, before []string, found []table) map[string]error {
+// uncapturableTables returns, by name, why tables in found cannot be captured. If several tables
+// map to the same topic, it goes to the first one in before (the tables already captured), or else
+// to the oldest one in found. p is nil if there is no publication yet.
+func (s *Source) uncapturableTables(p *publication, before []string, found []table) map[string]error {
 	fit, why := s.splitPublishable(p, found)
 	if known, ok := s.selector.(topicAssigner); ok {
 		slices.SortFunc(fit, func(a, b table) int { return cmp.Compare(a.OID, b.OID) })
@@ -65,10 +65,10 @@ func (s *Source) splitPublishable(p *publication, found []table) (fit []table, w
 	return fit, why
 }
 
-// registeredTables returns the names of the tables stored as captured, which keep their topics if
+// storedTableNames returns the names of the tables stored as captured, which keep their topics if
 // another table maps to the same one. A dropped table is omitted, unless another table has its
 // name.
-func registeredTables(covered []source.Coverage, exists func(name string) bool) []string {
+func storedTableNames(covered []source.Coverage, exists func(name string) bool) []string {
 	names := make([]string, 0, len(covered))
 	for _, c := range covered {
 		if _, dropped := c.DroppedAt(); !dropped || exists(c.Table) {
@@ -108,7 +108,7 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 		}
 		found = append(found, problem{id, fix.WaitFault(what + ": " + why)})
 	}
-	keyFix := missingKeyFix(s.selector, t)
+	keyFix := adviseMissingPrimaryKey(s.selector, t)
 	heaps := t.storageRelations()
 	for i := range heaps {
 		h := &heaps[i]
@@ -119,7 +119,7 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 		// Adding the primary key that the rule needs also fixes the replica identity, and is
 		// reported below.
 		if why := h.replicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
-			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.repairIdentityFix(p))
+			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.adviseReplicaIdentityRepair(p))
 		}
 	}
 	primary := t.primaryKey()
@@ -135,18 +135,18 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 		case h.replicaIdentityProblem() != "":
 		case len(missing) > 0:
 			// Consumers would silently keep a deleted row, or a row under its old key.
-			add("P12", h, "its replica identity lacks "+strings.Join(missing, ", "), h.identityFix(identifying))
+			add("P12", h, "its replica identity lacks "+strings.Join(missing, ", "), h.adviseReplicaIdentity(identifying))
 		// pgoutput sends a partition's old row according to the root's replica identity. If that is
 		// FULL, columns that the partition does not log arrive as NULL.
 		case t.Identity == 'f' && slices.ContainsFunc(wanted, func(name string) bool { return !h.inReplicaIdentity(name) }):
-			add("P12", h, "the partition's replica identity has fewer columns than the parent table's", h.identityFix(wanted))
+			add("P12", h, "the partition's replica identity has fewer columns than the parent table's", h.adviseReplicaIdentity(wanted))
 		}
 	}
 	return found
 }
 
 // ruleMismatchFault converts the selector's error for a rule that does not fit its table to a
-// Fault. keyFix is the result of missingKeyFix.
+// Fault. keyFix is the result of adviseMissingPrimaryKey.
 func ruleMismatchFault(t *table, err error, keyFix string) *kafkasync.Fault {
 	fault := faults.WaitFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
@@ -159,7 +159,7 @@ func ruleMismatchFault(t *table, err error, keyFix string) *kafkasync.Fault {
 // filterProblems reports rows and columns that the table's rule needs but the publication filters
 // out.
 func (s *Source) filterProblems(p *publication, t *table) (found []problem) {
-	m, unfilter := p.member(t.OID), removeFiltersFix(p.Name, t)
+	m, unfilter := p.member(t.OID), removePublicationFiltersSQL(p.Name, t)
 	if m != nil && m.Filter != "" {
 		found = append(found, problem{"P09", &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
@@ -182,7 +182,7 @@ func (s *Source) filterProblems(p *publication, t *table) (found []problem) {
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
 	fault.Fix, fault.SQL = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name), ""
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
-		fault.Fix = publishGeneratedFix(p.Name)
+		fault.Fix = publishGeneratedColumnsSQL(p.Name)
 	}
 	return append(found, problem{"P13", fault})
 }
@@ -225,14 +225,14 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 func (p *publication) markGeneratedColumnsSent(found []table) {
 	for i := range found {
 		t := &found[i]
-		p.markHeapColumnsSent(t.OID, &t.heap)
+		p.clearUnsentGeneratedFlag(t.OID, &t.heap)
 		for j := range t.Leaves {
-			p.markHeapColumnsSent(t.OID, &t.Leaves[j])
+			p.clearUnsentGeneratedFlag(t.OID, &t.Leaves[j])
 		}
 	}
 }
 
-func (p *publication) markHeapColumnsSent(root uint32, h *heap) {
+func (p *publication) clearUnsentGeneratedFlag(root uint32, h *heap) {
 	if p == nil {
 		return
 	}
@@ -260,7 +260,7 @@ func dropFromPublicationSQL(publication, quoted string) string {
 // inspectTables reads the definitions of the captured and the published tables, and returns the
 // captured ones. It removes a table from the publication if being in it makes UPDATE and DELETE
 // fail.
-func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *inventory) ([]table, error) {
+func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
 	captures := ct.source.selector.Captures
 	all, err := listTables(ctx, conn, func(name string) bool {
 		e := inv.byName(name)
@@ -304,7 +304,7 @@ func (s *Source) UnpublishUnwritableTables(ctx context.Context, from source.Posi
 		return err
 	}
 	defer closeConn(ctx, conn)
-	inv, err := takeInventory(ctx, conn, s.cfg.Publication)
+	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
 	if err != nil || inv.publication == nil {
 		return err
 	}
@@ -328,7 +328,7 @@ func (s *Source) UnpublishUnwritableTables(ctx context.Context, from source.Posi
 // unpublishUnwritableTables takes tables out of the publication whose UPDATE and DELETE fail: a
 // table that lost its primary key while it was published, or one that inherits from a published
 // table and was added to the publication along with it.
-func (ct *coverageTracker) unpublishUnwritableTables(ctx context.Context, conn *pgx.Conn, inv *inventory, failing []table) error {
+func (ct *coverageTracker) unpublishUnwritableTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []table) error {
 	withdrawn, again := false, false
 	for i := range failing {
 		t := &failing[i]
@@ -344,10 +344,10 @@ func (ct *coverageTracker) unpublishUnwritableTables(ctx context.Context, conn *
 		withdrawn = true
 		ct.source.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
 			"table failed while it was published",
-			"table", t.Name, "why", t.firstWithBadIdentity().replicaIdentityProblem())
+			"table", t.Name, "why", t.relationWithBadIdentity().replicaIdentityProblem())
 	}
 	if withdrawn {
-		now, err := takeInventory(ctx, conn, ct.source.cfg.Publication)
+		now, err := readTableInventory(ctx, conn, ct.source.cfg.Publication)
 		if err != nil {
 			return err
 		}
@@ -363,26 +363,26 @@ func (ct *coverageTracker) unpublishUnwritableTables(ctx context.Context, conn *
 // statement that an operator has to run.
 func (s *Source) unpublishUnwritableTable(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
 	// Other programs may subscribe to a publication that another role owns.
-	if !p.listsOnlyByName(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
-		return s.unpublishFault(p, t)
+	if !p.includesTableOnlyByName(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
+		return s.mustUnpublishTableFault(p, t)
 	}
 	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
 }
 
-// unpublishFault returns the Fault for a table whose UPDATE and DELETE fail because it is
+// mustUnpublishTableFault returns the Fault for a table whose UPDATE and DELETE fail because it is
 // published.
-func (s *Source) unpublishFault(p *publication, t *table) *kafkasync.Fault {
-	h := t.firstWithBadIdentity()
+func (s *Source) mustUnpublishTableFault(p *publication, t *table) *kafkasync.Fault {
+	h := t.relationWithBadIdentity()
 	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
-	if !p.listsOnlyByName(t) {
-		fix = h.repairIdentityFix(p)
+	if !p.includesTableOnlyByName(t) {
+		fix = h.adviseReplicaIdentityRepair(p)
 	}
 	return fix.WaitFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
 		h.Name, p.Name, h.replicaIdentityProblem()))
 }
 
-// listsOnlyByName reports whether a table is in the publication by name and not through its schema,
-// so that it can be removed.
-func (p *publication) listsOnlyByName(t *table) bool {
+// includesTableOnlyByName reports whether a table is in the publication by name and not through its
+// schema, so that it can be removed.
+func (p *publication) includesTableOnlyByName(t *table) bool {
 	return p.member(t.OID) != nil && !slices.Contains(p.Schemas, t.Schema)
 }

@@ -147,7 +147,7 @@ func TestUnpublish_RemovesKeylessTableWhileNotStreaming(t *testing.T) {
 
 // If the role lacks the privileges to take a table out, the reason in CaptureProblems contains the
 // statement that helps.
-func TestUnpublish_FailureReportsFix(t *testing.T) {
+func TestUnpublish_SuggestsSQLIfTableCannotBeRemovedFromPublication(t *testing.T) {
 	for _, c := range []struct{ name, publication, want string }{
 		{"everything is published", "FOR ALL TABLES", "REPLICA IDENTITY FULL;"},
 		{"its schema is published", "FOR TABLES IN SCHEMA public", "REPLICA IDENTITY FULL;"},

@@ -59,7 +59,7 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	var fixes []string
 	for i := range t.Columns {
 		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
-			fixes = append(fixes, t.notNullFix(a))
+			fixes = append(fixes, t.enforceNotNullSQL(a))
 		}
 	}
 	columns := make([]string, len(key))
@@ -81,8 +81,8 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	return faults.WaitFault(what, fix)
 }
 
-// notNullFix returns the statement that enforces NOT NULL on the column.
-func (t *table) notNullFix(a *attribute) string {
+// enforceNotNullSQL returns the statement that enforces NOT NULL on the column.
+func (t *table) enforceNotNullSQL(a *attribute) string {
 	if a.Unvalidated != "" {
 		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- first replace all NULL values in the column", t.quotedName(), quoteName(a.Unvalidated))
 	}

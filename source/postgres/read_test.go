@@ -172,7 +172,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	}
 }
 
-func TestDescribe_ColumnsOfSameFormFormatValuesIdentically(t *testing.T) {
+func TestDescribe_ReportsSameFormatOnlyForColumnsThatPrintValuesAlike(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 		CREATE TABLE t (id bigint, small smallint, name varchar(9), folded text COLLATE folds, padded char(9), price numeric(10,2), free numeric, ref uuid, PRIMARY KEY (small, id))`)
 	described, err := r.source(t, columnsOf{"public.t": {"id"}}).Describe(t.Context(), []string{"public.t", "public.none"})
@@ -221,7 +221,7 @@ func TestReader_PlaceholderRowSupportsEveryType(t *testing.T) {
 	}
 }
 
-func TestReader_UnreadableTableHasFix(t *testing.T) {
+func TestReader_ErrorForUnreadableTableSuggestsRemedy(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE hidden (id int PRIMARY KEY)`, `ALTER TABLE hidden ENABLE ROW LEVEL SECURITY`,
 		`CREATE TABLE twice (id int)`)
 	role := "reads_" + r.cfg.Slot
@@ -274,7 +274,7 @@ func TestReader_ReportsFullLockTable(t *testing.T) {
 	}
 }
 
-func TestReader_UnsendableRowNamesTable(t *testing.T) {
+func TestReader_ErrorForRowThatServerCannotSendNamesTable(t *testing.T) {
 	r := newDualFormatReader(t)
 	name := r.cfg.Slot + "_ascii"
 	r.run(t, "CREATE DATABASE "+quoteName(name)+" ENCODING 'SQL_ASCII' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")

@@ -193,28 +193,29 @@ func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at 
 		pipeline: pipeline, application: s.application, node: s.node, selector: s.selector, log: s.log, conn: s.conn.Copy(),
 	}
 	other.conn.Database = slot.Database
-	if here, err = other.publishesAnyOf(ctx, covered); !here || err != nil {
+	if here, err = other.publicationHasAnyTable(ctx, covered); !here || err != nil {
 		return false, nil, err
 	}
 	left, err = other.DropServerObjects(ctx)
 	return true, left, err
 }
 
-// publishesAnyOf reports whether the publication contains any table in covered, another pipeline's
-// captured tables. It compares the IDs of their publication memberships, not their names.
-func (s *Source) publishesAnyOf(ctx context.Context, covered []source.Coverage) (bool, error) {
+// publicationHasAnyTable reports whether the publication contains any table in covered, another
+// pipeline's captured tables. It compares the IDs of their publication memberships, not their
+// names.
+func (s *Source) publicationHasAnyTable(ctx context.Context, covered []source.Coverage) (bool, error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer closeConn(ctx, conn)
-	inv, err := takeInventory(ctx, conn, s.cfg.Publication)
+	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
 	if err != nil {
 		return false, err
 	}
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool {
-		membership, _ := splitCoverageID(c.ID)
-		return inv.byMembership(membership) != nil
+		membership, _ := splitMembershipAndPrimaryKey(c.ID)
+		return inv.findByMembershipID(membership) != nil
 	}), nil
 }
 
@@ -269,7 +270,7 @@ func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
 		return classifyError(err, "identifying the server")
 	}
 	if was, err := parsePosition(at); err != nil || was.system != system {
-		return s.foreignSlotFault(slot)
+		return s.slotNotCreatedByUsFault(slot)
 	}
 	return nil
 }

@@ -124,7 +124,7 @@ func TestDecode_RowsInTextAndBinary(t *testing.T) {
 	}
 }
 
-func TestDecode_RuleEncodingInTextAndBinary(t *testing.T) {
+func TestDecode_AppliesBigintAndBase64OptionsInTextAndBinaryFormat(t *testing.T) {
 	r := newDualFormatReader(t, "CREATE DOMAIN raw AS bytea; CREATE TABLE t (id bigint, k raw, n int, oid oid, x xid8, PRIMARY KEY (k, id))")
 	r.run(t, `INSERT INTO t VALUES (9007199254740993, '\x00ff6b', 7, 8, '9')`)
 	payload := []route.Column{{Name: "id", Source: "id"}, {Name: "k", Source: "k"}, {Name: "n", Source: "n"}, {Name: "oid", Source: "oid"}, {Name: "x", Source: "x"}}
@@ -192,7 +192,7 @@ func TestDecode_FollowsColumnTypeChange(t *testing.T) {
 	wants(t, rules, route.Encoding{}, text, want)
 }
 
-func TestBinary_IgnoresUnwantedColumns(t *testing.T) {
+func TestBinaryFormat_ChoiceIgnoresTypesOfUnselectedColumns(t *testing.T) {
 	conn := catalogConn(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
 	found, err := listTables(t.Context(), conn, all)
 	if err != nil {
@@ -367,7 +367,7 @@ func identical(t *testing.T, text, binary []source.Change) {
 	}
 }
 
-func TestIgnore_SkipsUpdatesWhenOldRowIsLogged(t *testing.T) {
+func TestIgnoredColumns_UpdateIsSkippedIfWALHasFullOldRow(t *testing.T) {
 	const columns = " (id int PRIMARY KEY, name text, body text, updated_at timestamptz, seen int)"
 	r := newDualFormatReader(t,
 		"CREATE TABLE items"+columns, "ALTER TABLE items ALTER body SET STORAGE EXTERNAL, REPLICA IDENTITY FULL",

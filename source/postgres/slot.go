@@ -157,10 +157,10 @@ func (s *slotState) requireValid() error {
 	return nil
 }
 
-// missingSlotFix returns the advice for a missing slot, given the inactive slots. If the slot name
-// in the config file was changed, one of them is the pipeline's previous slot and still has all
-// changes.
-func missingSlotFix(inactive []string) string {
+// missingSlotAdvice returns the advice for a missing slot, given the inactive slots. If the slot
+// name in the config file was changed, one of them is the pipeline's previous slot and still has
+// all changes.
+func missingSlotAdvice(inactive []string) string {
 	if len(inactive) == 0 {
 		return fixNewSlot
 	}
@@ -187,7 +187,7 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 		return classifyError(err, "reading the server's system identifier and timeline")
 	}
 	if system != at.system {
-		return otherServerFault(system, nil, at)
+		return systemIDMismatchFault(system, nil, at)
 	}
 	inactive, err := inactiveSlots(ctx, conn, s.cfg.Slot, s.slots)
 	if err != nil {
@@ -196,7 +196,7 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 	if before != "" {
 		inactive = slices.DeleteFunc(inactive, func(name string) bool { return name != before })
 	}
-	fault.Fix = missingSlotFix(inactive)
+	fault.Fix = missingSlotAdvice(inactive)
 	if timeline != at.timeline {
 		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+
 			"The server was promoted or restored from a backup without the slot (server on timeline %d, checkpoint on timeline %d). "+

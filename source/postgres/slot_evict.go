@@ -50,9 +50,9 @@ func parseApplicationName(name string) (base, cluster string, epoch uint64, ok b
 	return name[:space], name[space+1 : dot], epoch, true
 }
 
-// isEarlierRun reports whether the application name reader belongs to an earlier run of the same
-// pipeline as ours. A truncated base is compared as a prefix.
-func isEarlierRun(reader, ours string) bool {
+// isEarlierRunOfPipeline reports whether the application name reader belongs to an earlier run of
+// the same pipeline as ours. A truncated base is compared as a prefix.
+func isEarlierRunOfPipeline(reader, ours string) bool {
 	base, cluster, epoch, ok := parseApplicationName(reader)
 	ourBase, ourCluster, ourEpoch, ourOK := parseApplicationName(ours)
 	if !ok || !ourOK || cluster != ourCluster || epoch >= ourEpoch {
@@ -87,7 +87,7 @@ func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *
 	if slot.ActivePID == 0 {
 		return nil
 	}
-	if !isEarlierRun(slot.Application, applicationName(s.application, memory.Cluster(), memory.Epoch())) {
+	if !isEarlierRunOfPipeline(slot.Application, applicationName(s.application, memory.Cluster(), memory.Epoch())) {
 		return slot.slotInUseFault(memory.Cluster())
 	}
 	if slot.ConfirmedFlush > at.lsn {

@@ -148,7 +148,7 @@ func TestEvictWalsender_DoesNothingAfterLeaseLoss(t *testing.T) {
 	}
 }
 
-func TestEvictWalsender_NeedsGrantForOtherRole(t *testing.T) {
+func TestEvictWalsender_NeedsGrantToTerminateWalsenderOfOtherRole(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	_, memory, head := db.prepared(t, columns{"public.t": nil})
 	name := db.conn.Config().Database

@@ -55,7 +55,7 @@ func TestIsEarlierRun_MatchesOnlySamePipeline(t *testing.T) {
 		{"a name that was cut alike", applicationName(long, someCluster, 10), applicationName(long, someCluster, 11), true},
 		{"a cut name of something else", applicationName(long, someCluster, 9), applicationName("kafkasync y"+long, someCluster, 10), false},
 	} {
-		if got := isEarlierRun(c.reader, c.ours); got != c.want {
+		if got := isEarlierRunOfPipeline(c.reader, c.ours); got != c.want {
 			t.Errorf("%s: %q precedes %q: got %t, want %t", c.name, c.reader, c.ours, got, c.want)
 		}
 	}
@@ -73,7 +73,7 @@ func FuzzApplication(f *testing.F) {
 		if len(name) > 63 || !ok || read != epoch || !strings.HasPrefix(cluster, theirs) {
 			t.Errorf("%q was read as %q %d %t", name, theirs, read, ok)
 		}
-		if epoch > 0 && !isEarlierRun(applicationName(base, cluster, epoch-1), name) {
+		if epoch > 0 && !isEarlierRunOfPipeline(applicationName(base, cluster, epoch-1), name) {
 			t.Errorf("the run before %q does not precede it", name)
 		}
 	})

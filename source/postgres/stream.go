@@ -141,7 +141,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-s.ended:
-		return s.endError()
+		return s.terminationError()
 	}
 	err := <-done // until then the goroutine writes to b
 	if errors.Is(err, errStopped) {
@@ -150,7 +150,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	return s.source.withPipelineName(err)
 }
 
-func (s *stream) endError() error {
+func (s *stream) terminationError() error {
 	if s.err != nil {
 		return s.source.withPipelineName(s.err)
 	}
@@ -172,7 +172,7 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 	// Nothing was read since the last request, so measure the silence from now.
 	s.markReceived()
 	defer s.received.Store(-1)
-	var g source.Gathering
+	var g source.BatchLinger
 	for {
 		if err := s.decodeBuffered(ctx, r.batch); err != nil {
 			return err
@@ -182,7 +182,7 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 		}
 		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.lsn {
-			until = s.skipped.lost.gapsDueAt()
+			until = s.skipped.lost.nextSaveTime()
 		}
 		err := s.receive(ctx, r.stop, until)
 		if errors.Is(err, errStopped) && g.IsWaiting() {
@@ -287,7 +287,7 @@ func (s *stream) decodeBuffered(ctx context.Context, b *source.Batch) error {
 			b.Changes = b.Changes[:whole]
 		}
 	}
-	if due := s.skipped.lost.gapsDueAt(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
+	if due := s.skipped.lost.nextSaveTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
 		s.at.lsn = s.decoder.End
 		if err := s.skipped.register(ctx, s.at.position()); err != nil {
 			return err

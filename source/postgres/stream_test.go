@@ -346,7 +346,7 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 
 // Once the server has written enough, its WAL reaches the checkpoint again, and nothing shows the
 // loss any more.
-func TestOpen_RecordsGapWhenWALEndIsLost(t *testing.T) {
+func TestOpen_RecordsMissedChangesIfWALEndsBeforeCheckpoint(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s := db.open(t, columns{"public.t": nil})
 	memory := sourcetest.NewState()
@@ -356,7 +356,7 @@ func TestOpen_RecordsGapWhenWALEndIsLost(t *testing.T) {
 	}
 	beyond := head[:strings.LastIndex(string(head), ":")] + ":FFFF/0"
 	for range 2 { // a run that waits finds it again and again
-		if _, err := s.Open(t.Context(), beyond, memory.NextRun()); !source.IsLost(err) {
+		if _, err := s.Open(t.Context(), beyond, memory.NextRun()); !source.IsLostLog(err) {
 			t.Fatalf("got %v, want a loss of log", err)
 		}
 	}

@@ -33,7 +33,7 @@ const (
 // Two slots read the same WAL. One reader gets large transactions streamed while in progress, and
 // restarts at random. The other gets each transaction after its COMMIT. Both must see the same
 // changes.
-func TestStreaming_MatchesUnstreamedChanges(t *testing.T) {
+func TestStreaming_InProgressTransactionYieldsSameChangesAsAfterCommit(t *testing.T) {
 	for _, c := range []struct {
 		version, setting string
 		// all allows schema changes in savepoints that are rolled back. The server cannot always
@@ -216,7 +216,7 @@ func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 
 // Changes that exceed the memory limit are spooled to a file. Without a directory for it, the
 // transaction is read after it ends.
-func TestStreaming_SpoolsToFileOrFallsBack(t *testing.T) {
+func TestStreaming_SpoolsLargeTransactionToFileOrReadsItAfterCommit(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
 	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
 	memory := sourcetest.NewState()
@@ -433,7 +433,7 @@ func TestStreaming_RetriesAsTextWithoutBinaryOutput(t *testing.T) {
 	openRecorder(t, reader, p.pos, memory.NextRun()).wants(t, "public.t c id=1")
 }
 
-func TestStreaming_SkipsUnsendableTransactionAtReportedPosition(t *testing.T) {
+func TestStreaming_ResumingAtSuggestedPositionSkipsUnsendableTransaction(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	for _, c := range []struct {

@@ -102,7 +102,7 @@ func (s *Source) requireResumable(ctx context.Context, slot *slotState, at walPo
 func requireCheckpointInWAL(server walPosition, slot *slotState, at walPosition) error {
 	switch {
 	case server.system != at.system:
-		return otherServerFault(server.system, slot, at)
+		return systemIDMismatchFault(server.system, slot, at)
 	case server.timeline < at.timeline:
 		return stopFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.timeline),
 			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+fixNewSlot,
@@ -110,29 +110,29 @@ func requireCheckpointInWAL(server walPosition, slot *slotState, at walPosition)
 				"the server is the old primary from before a failover, or was restored to an earlier point",
 			server.timeline, at.lsn, at.timeline)
 	case server.lsn < at.lsn:
-		return source.WrapLost(stopFault("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
+		return source.WrapAsLostLog(stopFault("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
 			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.lsn))
 	case slot.ConfirmedFlush > at.lsn:
-		return source.WrapLost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+		return source.WrapAsLostLog(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+
 				"another client has read the slot, or the slot was recreated", slot.Name, slot.ConfirmedFlush, at.lsn))
 	}
 	return nil
 }
 
-// otherServerFault returns the Fault for a server with another system identifier than the
+// systemIDMismatchFault returns the Fault for a server with another system identifier than the
 // checkpoint.
-func otherServerFault(system string, slot *slotState, at walPosition) error {
-	return stopFault("changes since the checkpoint are not published", otherServerFix(slot),
+func systemIDMismatchFault(system string, slot *slotState, at walPosition) error {
+	return stopFault("changes since the checkpoint are not published", systemIDMismatchAdvice(slot),
 		"the pipeline's checkpoint is from a different server: "+
 			"this server has system identifier %s, but the checkpoint has %s", system, at.system)
 }
 
-// otherServerFix returns the fix for a server whose system identifier differs from the
+// systemIDMismatchAdvice returns the fix for a server whose system identifier differs from the
 // checkpoint's. slot is the pipeline's slot on that server, or nil. Since Postgres 17, pg_upgrade
 // copies slots to the new server, which has a new identifier. Such a slot starts before the first
 // write there, so dropping it would lose every change since the upgrade.
-func otherServerFix(slot *slotState) string {
+func systemIDMismatchAdvice(slot *slotState) string {
 	const before = "if the URL is wrong, point source.postgres.url at the previous server; if "
 	if slot != nil {
 		return before + "you ran pg_upgrade and it copied the slot, run: " + fixAdoptSlot
@@ -156,12 +156,12 @@ func timelineSwitchPoint(history []timelineAncestor, server walPosition, slot *s
 	end := history[i].end
 	switch {
 	case slot.ConfirmedFlush > at.lsn:
-		return 0, source.WrapLost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+		return 0, source.WrapAsLostLog(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the server was promoted to timeline %d, and its replication slot %s is at %s, beyond the pipeline's checkpoint at %s on timeline %d: "+
 				"another client has read the slot, or the slot was recreated",
 			server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline))
 	case slot.ConfirmedFlush > end:
-		return 0, source.WrapLost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+		return 0, source.WrapAsLostLog(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the server's history branched off from timeline %d at %s, but the replication slot %s has moved past that point, to %s: "+
 				"another client has read the slot, or the slot was recreated",
 			at.timeline, end, slot.Name, slot.ConfirmedFlush))
@@ -296,7 +296,7 @@ func (s *Source) resumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, re
 	if err := s.evictStaleWalsender(ctx, conn, slot, at, memory); err != nil {
 		return 0, err
 	}
-	if _, err := s.resumePosition(ctx, replication, server, slot, at); source.IsLost(err) {
+	if _, err := s.resumePosition(ctx, replication, server, slot, at); source.IsLostLog(err) {
 		return slot.ConfirmedFlush, nil
 	} else if err != nil {
 		return 0, err
@@ -314,7 +314,7 @@ func requireDescendantTimeline(ctx context.Context, replication *pgconn.PgConn, 
 	end := server.lsn
 	switch {
 	case server.system != at.system:
-		return otherServerFault(server.system, nil, at)
+		return systemIDMismatchFault(server.system, nil, at)
 	case server.timeline < at.timeline:
 		return requireCheckpointInWAL(server, &slotState{}, at)
 	case server.timeline > at.timeline:

@@ -72,7 +72,7 @@ func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog,
 	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
 	case root == nil:
 	case root.View != "":
-		return trace.ViewFault(root)
+		return trace.TableIsViewError(root)
 	case root.Name != q.Table:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -89,7 +89,7 @@ func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog,
 const preferIndexesSQL = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
 
 func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*source.Trace, error) {
-	plan, err := c.explainAccesses(ctx, s.executeWithoutKeysSQL())
+	plan, err := c.explainTableAccesses(ctx, s.executeWithEmptyKeysSQL())
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*sour
 // Explain implements trace.Catalog.
 func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
 	// The subquery hides the length of the arrays from the planner.
-	plan, err := c.explainAccesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
+	plan, err := c.explainTableAccesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
 	return plan, classifyLookupError(err)
 }
 
@@ -166,9 +166,9 @@ const scannedSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_
 // aliasSuffix is what EXPLAIN appends to an alias that is used again, as by each partition.
 var aliasSuffix = regexp.MustCompile(`(_\d+)+$`)
 
-// explainAccesses returns the tables in the plan of a statement. The scans of a table's partitions
-// are added up.
-func (c *traceCatalog) explainAccesses(ctx context.Context, sql string) (all []trace.Access, err error) {
+// explainTableAccesses returns the tables in the plan of a statement. The scans of a table's
+// partitions are added up.
+func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (all []trace.Access, err error) {
 	var plans []struct{ Plan *planStep }
 	if err := c.conn.QueryRow(ctx, "EXPLAIN (VERBOSE, FORMAT JSON) "+sql, pgx.QueryExecModeExec).Scan(&plans); err != nil {
 		return nil, err

@@ -57,7 +57,7 @@ func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Rel
 	if r.Columns, err = c.loadColumns(ctx, oid, len(children) > 0); err != nil {
 		return nil, err
 	}
-	if err := c.markOverriddenColumns(ctx, r, oid); err != nil {
+	if err := c.markOverriddenGeneratedCols(ctx, r, oid); err != nil {
 		return nil, err
 	}
 	for _, oid := range children {
@@ -80,7 +80,7 @@ const overriddenSQL = `WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT
 	JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
 	GROUP BY a.attname HAVING count(DISTINCT pg_get_expr(d.adbin, d.adrelid)) > 1`
 
-func (c *traceCatalog) markOverriddenColumns(ctx context.Context, r *trace.Relation, oid uint32) error {
+func (c *traceCatalog) markOverriddenGeneratedCols(ctx context.Context, r *trace.Relation, oid uint32) error {
 	if !slices.ContainsFunc(r.Columns, func(column trace.Column) bool { return column.Generated != "" }) {
 		return nil
 	}
@@ -115,8 +115,8 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 	// Do not advise REPLICA IDENTITY FULL where it could make UPDATE and DELETE fail.
 	if !slices.ContainsFunc(partial, func(h heap) bool { return h.UnsentIfFull }) {
 		for _, h := range partial {
-			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.identityFullFix().Text)
-			r.IdentitySQL += h.identityFullFix().SQL
+			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.adviseReplicaIdentityFull().Text)
+			r.IdentitySQL += h.adviseReplicaIdentityFull().SQL
 		}
 	}
 	return err

@@ -20,8 +20,8 @@ import (
 // missingGrantsFault returns the Fault for a query that the role may not run. Every role can read
 // the catalog, so the Fault has all missing grants and the advice for the query's tables.
 func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
-	c := &unplannedCatalog{traceCatalog: catalog}
-	in, err := s.inputWithoutPlan(ctx, catalog.conn, q)
+	c := &unprivilegedCatalog{traceCatalog: catalog}
+	in, err := s.analysisInputWithoutPlan(ctx, catalog.conn, q)
 	if err != nil {
 		return err
 	}
@@ -32,14 +32,14 @@ func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, 
 	for i := range denied.Trace.Tables {
 		denied.Tables = append(denied.Tables, denied.Trace.Tables[i].Table)
 	}
-	fault := c.grantsFix(s.conn.User).WaitFault("role " + s.conn.User + " is not allowed to run the query")
+	fault := c.adviseMissingGrants(s.conn.User).WaitFault("role " + s.conn.User + " is not allowed to run the query")
 	fault.Err = denied
 	return fault
 }
 
-// inputWithoutPlan returns the input for the dependency analysis of a query that the server refuses
-// to prepare, so that there is no query plan.
-func (s *Source) inputWithoutPlan(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
+// analysisInputWithoutPlan returns the input for the dependency analysis of a query that the server
+// refuses to prepare, so that there is no query plan.
+func (s *Source) analysisInputWithoutPlan(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
 	in := trace.Input{Table: q.Table}
 	t, _, err := findTable(ctx, conn, q.Table, fixDroppedTable)
 	if err != nil {
@@ -54,17 +54,17 @@ func (s *Source) inputWithoutPlan(ctx context.Context, conn *pgx.Conn, q source.
 	return in, err
 }
 
-// unplannedCatalog is a trace.Catalog that needs no privileges. It records what the role lacks on
-// each relation that is asked for. In place of a plan, it assumes that every table is scanned, so
-// that the analysis names each missing index on a large table.
-type unplannedCatalog struct {
+// unprivilegedCatalog is a trace.Catalog that needs no privileges. It records what the role lacks
+// on each relation that is asked for. In place of a plan, it assumes that every table is scanned,
+// so that the analysis names each missing index on a large table.
+type unprivilegedCatalog struct {
 	*traceCatalog
 
 	plan            []trace.Access
 	schemas, tables []string // quoted; the role lacks USAGE or SELECT on them
 }
 
-func (c *unplannedCatalog) analyze(ctx context.Context, in trace.Input) (*source.Trace, error) {
+func (c *unprivilegedCatalog) analyze(ctx context.Context, in trace.Input) (*source.Trace, error) {
 	// The analysis finds the tables behind views, but stops at SQL that it does not understand.
 	tokens, _ := sqltree.Lex(in.SQL, sqltree.Syntax{})
 	for _, path := range sqltree.TableNames(tokens) {
@@ -91,7 +91,7 @@ const relationPrivilegesSQL = `SELECT n.nspname, has_schema_privilege(n.oid, 'US
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = (` + namedRelationSQL + `)`
 
 // Relation implements trace.Catalog.
-func (c *unplannedCatalog) Relation(ctx context.Context, path []string) (*trace.Relation, error) {
+func (c *unprivilegedCatalog) Relation(ctx context.Context, path []string) (*trace.Relation, error) {
 	r, err := c.traceCatalog.Relation(ctx, path)
 	if r == nil || err != nil {
 		return nil, err
@@ -117,12 +117,12 @@ func (c *unplannedCatalog) Relation(ctx context.Context, path []string) (*trace.
 }
 
 // Explain implements trace.Catalog.
-func (c *unplannedCatalog) Explain(context.Context, *source.Lookup) ([]trace.Access, error) {
+func (c *unprivilegedCatalog) Explain(context.Context, *source.Lookup) ([]trace.Access, error) {
 	return c.plan, nil
 }
 
-// grantsFix returns the fix that lets a role read the relations.
-func (c *unplannedCatalog) grantsFix(role string) faults.Fix {
+// adviseMissingGrants returns the fix that lets a role read the relations.
+func (c *unprivilegedCatalog) adviseMissingGrants(role string) faults.Fix {
 	var fixes []string
 	add := func(privilege string, objects []string) {
 		if objects = slices.Compact(slices.Sorted(slices.Values(objects))); len(objects) > 0 {

@@ -45,14 +45,14 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 			schemas, names = append(schemas, schema), append(names, name)
 		}
 	}
-	var sum relationSum
+	var sum relationSetHash
 	var empty []string
 	var relation string
 	var isEmpty bool
 	// ForEachRow returns the error.
 	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions)
 	_, err := pgx.ForEachRow(rows, []any{&relation, &isEmpty}, func() error {
-		if sum.toggle(relation); isEmpty {
+		if sum.addOrRemove(relation); isEmpty {
 			empty = append(empty, relation)
 		}
 		return nil
@@ -62,21 +62,22 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	}
 	t.Identity = sum.String()
 	for _, partition := range empty {
-		sum.toggle(partition)
+		sum.addOrRemove(partition)
 		t.Earlier = append(t.Earlier, sum.String())
 	}
 	return nil
 }
 
-// relationSum is an XOR of relation hashes, so that a relation can be removed from the set again.
-type relationSum [8]byte
+// relationSetHash is an XOR of relation hashes, so that a relation can be removed from the set
+// again.
+type relationSetHash [8]byte
 
-// toggle adds a relation to the set, or removes a relation that the set has.
-func (s *relationSum) toggle(relation string) {
+// addOrRemove adds a relation to the set, or removes a relation that the set has.
+func (s *relationSetHash) addOrRemove(relation string) {
 	hash := sha256.Sum256([]byte(relation))
 	for i := range s {
 		s[i] ^= hash[i]
 	}
 }
 
-func (s *relationSum) String() string { return hex.EncodeToString(s[:]) }
+func (s *relationSetHash) String() string { return hex.EncodeToString(s[:]) }

@@ -155,7 +155,7 @@ func skippedChangesError(m *pgproto3.NoticeResponse) error {
 	}
 	fault := predatesPublicationFault()
 	fault.What, fault.Err = "reading the WAL: "+fault.What, fmt.Errorf("%s: %s", m.Severity, m.Message)
-	return source.WrapLost(fault)
+	return source.WrapAsLostLog(fault)
 }
 
 // parseErrorResponse returns the error in an ErrorResponse.

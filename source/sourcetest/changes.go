@@ -21,21 +21,21 @@ func testChangesInCommitOrder(t *testing.T, h Harness) {
 		{{Kind: Insert, Row: Item(1, "again")}},
 		{{Kind: Insert, Row: Item(-9223372036854775808, "least")}, {Kind: Insert, Row: Item(9223372036854775807, "most")}},
 	}
-	w.exec(t, txs...)
+	w.commitTransactions(t, txs...)
 	f := w.openStream(t, w.head)
 	f.expectChanges(t, txs...)
 
 	// The stream must also return a transaction that is committed while it waits.
 	live := Tx{{Kind: Update, Row: Item(2, "live")}}
-	w.exec(t, live)
+	w.commitTransactions(t, live)
 	f.expectChanges(t, live)
 	f.close(t)
-	checkPositions(t, w, txs)
+	checkOnePositionPerTransaction(t, w, txs)
 }
 
-// checkPositions checks that all changes of a transaction have the same log position
-// (Change.Place), and that no other transaction has it.
-func checkPositions(t *testing.T, w fixture, txs []Tx) {
+// checkOnePositionPerTransaction checks that all changes of a transaction have the same log
+// position (Change.Place), and that no other transaction has it.
+func checkOnePositionPerTransaction(t *testing.T, w fixture, txs []Tx) {
 	t.Helper()
 	f := w.openStream(t, w.head)
 	used := make(map[string]int) // position to transaction
@@ -64,9 +64,9 @@ func testRollbackIsNotDelivered(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	before := Tx{{Kind: Insert, Row: Item(1, "kept")}}
 	after := Tx{{Kind: Insert, Row: Item(3, "kept")}}
-	w.exec(t, before)
+	w.commitTransactions(t, before)
 	w.db.Rollback(t, Tx{{Kind: Insert, Row: Item(2, "dropped")}, {Kind: Update, Row: Item(1, "dropped")}})
-	w.exec(t, after)
+	w.commitTransactions(t, after)
 	w.openStream(t, w.head).expectChanges(t, before, after)
 }
 
@@ -78,31 +78,31 @@ func testKeyChangeHasOldKey(t *testing.T, h Harness) {
 		{{Kind: Rekey, From: []int64{7, 1}, Row: Line(7, 5, "moved")}},
 		{{Kind: Delete, Row: Item(10, "")}},
 	}
-	w.exec(t, txs...)
+	w.commitTransactions(t, txs...)
 	w.openStream(t, w.head).expectChanges(t, txs...)
 }
 
-func testTruncate(t *testing.T, h Harness) {
+func testTruncateIsDelivered(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: Item(1, "one")}, {Kind: Insert, Row: Line(7, 1, "stays")}},
 		{{Kind: Truncate, Row: Row{Table: Items}}},
 		{{Kind: Insert, Row: Item(1, "new")}},
 	}
-	w.exec(t, txs...)
+	w.commitTransactions(t, txs...)
 	w.openStream(t, w.head).expectChanges(t, txs...)
 }
 
 // A change has the columns that the table had when the row was written, even if it is read after a
 // schema change.
-func testAddedColumn(t *testing.T, h Harness) {
+func testChangeHasColumnsAsWritten(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: Item(1, "narrow")}},
 		{{Kind: AddColumn, Row: Row{Table: Items}}},
 		{{Kind: Insert, Row: Item(2, "wide")}, {Kind: Update, Row: Item(1, "wider")}},
 	}
-	w.exec(t, txs...)
+	w.commitTransactions(t, txs...)
 	f := w.openStream(t, w.head)
 	var widths []int
 	var got []changeText
@@ -125,7 +125,7 @@ func testLargeTransaction(t *testing.T, h Harness) {
 	small := Tx{{Kind: Insert, Row: Item(-1, "before")}}
 	large := Tx{{Kind: Fill, Row: Item(0, "large"), Count: 2*h.MaxChanges + h.MaxChanges/2 + 1}}
 	after := Tx{{Kind: Insert, Row: Item(-2, "after")}}
-	w.exec(t, small, large, after)
+	w.commitTransactions(t, small, large, after)
 
 	f := w.openStream(t, w.head)
 	want := expectedChanges(small, large, after)
@@ -156,18 +156,18 @@ func testLargeTransaction(t *testing.T, h Harness) {
 	}
 }
 
-func testBatchReuse(t *testing.T, h Harness) {
+func testNextClearsReusedBatch(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	first := Tx{{Kind: Insert, Row: Item(1, "first")}, {Kind: Insert, Row: Line(1, 1, "first")}}
 	second := Tx{{Kind: Delete, Row: Item(1, "")}}
 	f := w.openStream(t, w.head)
-	w.exec(t, first)
+	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 
 	// Next must remove the old content of the batch, also what the caller has changed in it.
 	f.batch.Pos, f.batch.Behind = "stale", 99
 	f.batch.Changes = append(f.batch.Changes, source.Change{Place: "stale"})
-	w.exec(t, second)
+	w.commitTransactions(t, second)
 	f.expectChanges(t, second)
 	if f.batch.Pos == "stale" || f.batch.Behind == 99 {
 		t.Fatalf("got position %q and %d bytes behind, want those of the new batch", f.batch.Pos, f.batch.Behind)

@@ -77,10 +77,10 @@ func toChangeText(c *source.Change, prefix string) (changeText, error) {
 	if (c.New == nil) != (c.Op == kafkasync.Deleted) {
 		return "", fmt.Errorf("%s: op %v with the new row %v", table, c.Op, c.New)
 	}
-	return describeRow(c, table)
+	return formatRowChange(c, table)
 }
 
-func describeRow(c *source.Change, table string) (changeText, error) {
+func formatRowChange(c *source.Change, table string) (changeText, error) {
 	key, err := keyText(c.Table, c.New)
 	if err != nil {
 		return "", fmt.Errorf("%s, new row: %w", table, err)

@@ -50,7 +50,7 @@ func (w *fixture) prepareFirstStart(t *testing.T, memory *FakeState) source.Posi
 	return head
 }
 
-func (w fixture) exec(t *testing.T, txs ...Tx) {
+func (w fixture) commitTransactions(t *testing.T, txs ...Tx) {
 	t.Helper()
 	for _, tx := range txs {
 		w.db.Exec(t, tx)
@@ -172,8 +172,8 @@ func assertSameChanges(t *testing.T, got, want []changeText) {
 	}
 }
 
-// wantClass fails the test unless err is a Fault of the class.
-func wantClass(t *testing.T, err error, want kafkasync.Class) {
+// assertErrorClass fails the test unless err is a Fault of the class.
+func assertErrorClass(t *testing.T, err error, want kafkasync.Class) {
 	t.Helper()
 	var fault *kafkasync.Fault
 	if !errors.As(err, &fault) || fault.Class != want {

@@ -133,15 +133,15 @@ func (m *Memory) Disconnect() {
 	m.wakeStreams()
 }
 
-// End returns the position after the last transaction.
-func (m *Memory) End() source.Position {
+// EndPosition returns the position after the last transaction.
+func (m *Memory) EndPosition() source.Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return memoryPosition(len(m.log))
 }
 
-// Confirmed returns the last confirmed position; "" before the first PrepareFirstStart.
-func (m *Memory) Confirmed() source.Position {
+// ConfirmedPosition returns the last confirmed position; "" before the first PrepareFirstStart.
+func (m *Memory) ConfirmedPosition() source.Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.prepared {
@@ -232,7 +232,7 @@ func (m *Memory) attachStream(from source.Position) (*memoryStream, error) {
 	defer m.mu.Unlock()
 	switch {
 	case !m.prepared:
-		return nil, source.WrapLost(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"})
+		return nil, source.WrapAsLostLog(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"})
 	case m.stream != nil:
 		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: "the slot is in use"}
 	case number < m.confirmed || number > len(m.log):

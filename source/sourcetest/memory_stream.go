@@ -74,7 +74,7 @@ func (c *change) toSourceChange(b *source.Batch, t *transaction, number int) sou
 	}
 	if c.key != nil {
 		out.New = keyOnlyRow(b, c.table, c.key)
-		out.New[len(c.key)] = source.Value{Kind: source.Text, Bytes: b.Copy([]byte(c.text))}
+		out.New[len(c.key)] = source.Value{Kind: source.Text, Bytes: b.CopyToArena([]byte(c.text))}
 		for i := len(c.key) + 1; i < len(out.New); i++ {
 			out.New[i].Kind = source.Null
 		}
@@ -94,7 +94,7 @@ func keyOnlyRow(b *source.Batch, table *source.Table, key []int64) []source.Valu
 		if table.Columns[i] == "line" {
 			kind = source.Int
 		}
-		row[i] = source.Value{Kind: kind, Bytes: b.Copy(strconv.AppendInt(digits[:0], k, 10))}
+		row[i] = source.Value{Kind: kind, Bytes: b.CopyToArena(strconv.AppendInt(digits[:0], k, 10))}
 	}
 	return row
 }

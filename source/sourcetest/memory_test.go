@@ -43,7 +43,7 @@ func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := stream.Confirm(t.Context(), m.End()); err == nil {
+	if err := stream.Confirm(t.Context(), m.EndPosition()); err == nil {
 		t.Error("Confirm beyond what was read: got no error")
 	}
 	var b source.Batch
@@ -57,7 +57,7 @@ func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := m.Open(t.Context(), head, sourcetest.NewResumedState()); err == nil {
-		t.Errorf("Open(%q) behind the confirmed %q: got a stream, want an error", head, m.Confirmed())
+		t.Errorf("Open(%q) behind the confirmed %q: got a stream, want an error", head, m.ConfirmedPosition())
 	}
 }
 
@@ -72,7 +72,7 @@ func TestMemory_HookErrorFailsTheCall(t *testing.T) {
 	if _, err := m.PrepareFirstStart(t.Context(), sourcetest.NewState()); !errors.Is(err, want) {
 		t.Fatalf("got the error %v, want %v", err, want)
 	}
-	if m.Confirmed() == "" {
+	if m.ConfirmedPosition() == "" {
 		t.Error("a call that failed after it took effect has left nothing behind")
 	}
 }

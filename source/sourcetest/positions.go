@@ -12,10 +12,10 @@ import (
 
 func testFirstStartIsAtLogEnd(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
-	w.exec(t, Tx{{Kind: Insert, Row: Item(1, "before")}})
+	w.commitTransactions(t, Tx{{Kind: Insert, Row: Item(1, "before")}})
 	w.head = w.prepareFirstStart(t, NewState())
 	after := Tx{{Kind: Insert, Row: Item(2, "after")}}
-	w.exec(t, after)
+	w.commitTransactions(t, after)
 	w.openStream(t, w.head).expectChanges(t, after)
 }
 
@@ -28,11 +28,11 @@ func testResumedSetupAdoptsSlot(t *testing.T, h Harness) {
 		return
 	}
 	after := Tx{{Kind: Insert, Row: Item(1, "after")}}
-	w.exec(t, after)
+	w.commitTransactions(t, after)
 
 	fresh := NewState()
 	_, err := w.db.Source(t).PrepareFirstStart(t.Context(), fresh)
-	wantClass(t, err, kafkasync.Stop)
+	assertErrorClass(t, err, kafkasync.Stop)
 	if fresh.WasSetupEverStarted() {
 		t.Fatal("Head: an intent was declared over what belongs to somebody else: the next run would adopt it")
 	}
@@ -74,7 +74,7 @@ func testReopenAtEveryPosition(t *testing.T, h Harness) {
 	at := []source.Position{w.head}
 	f := w.openStream(t, w.head)
 	for _, tx := range txs {
-		w.exec(t, tx)
+		w.commitTransactions(t, tx)
 		f.expectChanges(t, tx)
 		at = append(at, f.pos)
 	}
@@ -88,7 +88,7 @@ func testReopenAtEveryPosition(t *testing.T, h Harness) {
 	// At the last position, nothing follows until the next commit.
 	end := w.openStream(t, at[len(txs)])
 	last := Tx{{Kind: Insert, Row: Item(4, "e")}}
-	w.exec(t, last)
+	w.commitTransactions(t, last)
 	end.expectChanges(t, last)
 }
 
@@ -97,11 +97,11 @@ func testUnconfirmedIsResent(t *testing.T, h Harness) {
 	confirmed := Tx{{Kind: Insert, Row: Item(1, "confirmed")}}
 	read := Tx{{Kind: Insert, Row: Item(2, "only read")}, {Kind: Insert, Row: Item(3, "only read")}}
 	f := w.openStream(t, w.head)
-	w.exec(t, confirmed)
+	w.commitTransactions(t, confirmed)
 	f.expectChanges(t, confirmed)
 	checkpoint := f.pos
 	f.confirm(t, checkpoint)
-	w.exec(t, read)
+	w.commitTransactions(t, read)
 	f.expectChanges(t, read)
 	f.close(t)
 
@@ -115,7 +115,7 @@ func testResumeAfterConfirm(t *testing.T, h Harness) {
 	at := w.head
 	for id := range int64(3) {
 		tx := Tx{{Kind: Insert, Row: Item(id, fmt.Sprint("run ", id))}}
-		w.exec(t, tx)
+		w.commitTransactions(t, tx)
 		f := w.openStream(t, at)
 		f.expectChanges(t, tx)
 		at = f.pos
@@ -130,7 +130,7 @@ func testConfirmDuringNext(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.head)
 	first := Tx{{Kind: Insert, Row: Item(1, "first")}}
-	w.exec(t, first)
+	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -147,7 +147,7 @@ func testConfirmDuringNext(t *testing.T, h Harness) {
 		confirmed <- err
 	}()
 	second := Tx{{Kind: Insert, Row: Item(2, "second")}}
-	w.exec(t, second)
+	w.commitTransactions(t, second)
 	f.expectChanges(t, second)
 	if err := <-confirmed; err != nil {
 		t.Fatalf("Confirm beside Next: %v", err)
@@ -170,13 +170,13 @@ func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.head)
 	first := Tx{{Kind: Insert, Row: Item(1, "first")}}
-	w.exec(t, first)
+	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 	if h.IdleWithin > 0 {
 		ctx, cancel := context.WithTimeout(t.Context(), h.IdleWithin)
 		defer cancel()
 		before := f.pos
-		w.exec(t, Tx{{Kind: Other, Row: Row{Key: []int64{1}}}})
+		w.commitTransactions(t, Tx{{Kind: Other, Row: Row{Key: []int64{1}}}})
 		for f.pos == before {
 			if err := f.stream.Next(ctx, &f.batch); err != nil {
 				t.Fatalf("waiting for the position to move past %q: %v", before, err)
@@ -192,9 +192,9 @@ func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
 			}
 		}
 	} else {
-		w.exec(t, Tx{{Kind: Other, Row: Row{Key: []int64{1}}}})
+		w.commitTransactions(t, Tx{{Kind: Other, Row: Row{Key: []int64{1}}}})
 	}
 	second := Tx{{Kind: Insert, Row: Item(2, "second")}}
-	w.exec(t, second)
+	w.commitTransactions(t, second)
 	f.expectChanges(t, second)
 }

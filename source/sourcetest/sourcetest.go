@@ -52,10 +52,10 @@ func Run(t *testing.T, h Harness) {
 		{"ChangesArriveInCommitOrder", testChangesInCommitOrder},
 		{"RolledBackDoesNotArrive", testRollbackIsNotDelivered},
 		{"KeyChangeHasTheOldKey", testKeyChangeHasOldKey},
-		{"TruncateArrives", testTruncate},
-		{"AddedColumnArrives", testAddedColumn},
+		{"TruncateArrives", testTruncateIsDelivered},
+		{"AddedColumnArrives", testChangeHasColumnsAsWritten},
 		{"LargeTransactionComesInBoundedBatches", testLargeTransaction},
-		{"BatchIsResetAndReusable", testBatchReuse},
+		{"BatchIsResetAndReusable", testNextClearsReusedBatch},
 		{"ReopeningReplaysExactlyWhatFollowed", testReopenAtEveryPosition},
 		{"UnconfirmedIsSentAgain", testUnconfirmedIsResent},
 		{"ConfirmedIsNotNeededAgain", testResumeAfterConfirm},
@@ -63,7 +63,7 @@ func Run(t *testing.T, h Harness) {
 		{"ForeignPositionIsRefused", testInvalidPositionRejected},
 		{"NextReturnsWhenItsContextEnds", testNextHonorsCancel},
 		{"StreamOutlivesTheContextOfOpen", testStreamOutlivesContext},
-		{"CloseTwiceIsHarmless", testCloseTwice},
+		{"CloseTwiceIsHarmless", testStreamCanBeClosedTwice},
 		{"IdleLogMovesThePosition", testPositionAdvancesWhenIdle},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, h) })

@@ -18,7 +18,7 @@ func testNextHonorsCancel(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.head)
 	first := Tx{{Kind: Insert, Row: Item(1, "first")}}
-	w.exec(t, first)
+	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 
 	// Next may also return because the position has moved, so it is called until it fails.
@@ -48,7 +48,7 @@ func testNextHonorsCancel(t *testing.T, h Harness) {
 	f.confirm(t, f.pos)
 	f.close(t)
 	second := Tx{{Kind: Insert, Row: Item(2, "second")}}
-	w.exec(t, second)
+	w.commitTransactions(t, second)
 	w.openStream(t, f.pos).expectChanges(t, second)
 }
 
@@ -65,17 +65,17 @@ func testStreamOutlivesContext(t *testing.T, h Harness) {
 	cancel()
 	f := &streamReader{stream: stream, prefix: h.Prefix}
 	tx := Tx{{Kind: Insert, Row: Item(1, "after")}}
-	w.exec(t, tx)
+	w.commitTransactions(t, tx)
 	f.expectChanges(t, tx)
 	f.confirm(t, f.pos)
 	f.close(t)
 }
 
-func testCloseTwice(t *testing.T, h Harness) {
+func testStreamCanBeClosedTwice(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.head)
 	tx := Tx{{Kind: Insert, Row: Item(1, "first")}}
-	w.exec(t, tx)
+	w.commitTransactions(t, tx)
 	f.expectChanges(t, tx)
 	f.close(t)
 	f.close(t)

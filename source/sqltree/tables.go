@@ -8,20 +8,20 @@ import (
 // TableNames returns the names in the FROM clauses of a query and its subqueries, except those of
 // CTEs. Unlike Parse it never fails, so it also works on SQL that no server has accepted yet.
 func TableNames(tokens []Token) [][]string {
-	var w tableWalk
-	w.walk(tokens, false)
+	var w tableNameCollector
+	w.collect(tokens, false)
 	return slices.DeleteFunc(w.tables, func(path []string) bool {
 		return len(path) == 1 && slices.Contains(w.ctes, strings.ToLower(path[0]))
 	})
 }
 
-type tableWalk struct {
+type tableNameCollector struct {
 	tables [][]string
 	ctes   []string // in lower case
 }
 
-// walk reads one level of parentheses. inFrom is set for a join in parentheses.
-func (w *tableWalk) walk(tokens []Token, inFrom bool) {
+// collect reads one level of parentheses. inFrom is set for a join in parentheses.
+func (w *tableNameCollector) collect(tokens []Token, inFrom bool) {
 	p := &parser{rest: tokens}
 	inQuery, atTable := false, inFrom // FROM also occurs in EXTRACT(... FROM ...)
 	for previous := new(Token); len(p.rest) > 0; {
@@ -29,7 +29,7 @@ func (w *tableWalk) walk(tokens []Token, inFrom bool) {
 		atTable = false
 		switch {
 		case t.Kind == Group:
-			w.walk(t.Inner, wasAtTable && !IsQuery(t.Inner))
+			w.collect(t.Inner, wasAtTable && !IsQuery(t.Inner))
 		case t.Is("select"):
 			inQuery, inFrom = true, false
 		case t.Is("from") && inQuery && !previous.Is("distinct"):

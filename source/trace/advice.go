@@ -16,10 +16,10 @@ func addAdvice(d *source.Dependency, advice source.Advice) {
 	}
 }
 
-// adviseLoadIndexes recommends the indexes that let the document query read the table of a FROM
-// item without a full scan.
-func (a *analysis) adviseLoadIndexes(d *source.Dependency, it *item) {
-	fixes, _ := a.missingIndexes(it, it.guards, expr.asColumnRef, isLinked)
+// adviseIndexesForDocumentQuery recommends the indexes that let the document query read the table
+// of a FROM item without a full scan.
+func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromItem) {
+	fixes, _ := a.missingIndexes(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey)
 	for _, fix := range fixes {
 		addAdvice(d, source.Advice{Kind: source.AdviceIndex, What: "to load a document, the query scans all of " + d.Table, Fix: fix, SQL: fix})
 	}
@@ -30,7 +30,7 @@ func (a *analysis) adviseLoadIndexes(d *source.Dependency, it *item) {
 // because the server may join in the opposite direction.
 func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []Access) {
 	plan = slices.DeleteFunc(slices.Clone(plan), func(step Access) bool { return step.Scanned <= largeTable })
-	scans := func(it *item) bool {
+	scans := func(it *fromItem) bool {
 		return slices.ContainsFunc(plan, func(step Access) bool {
 			return step.Alias == itemAlias(it) || step.Alias == itemAlias(a.key) && it.relation.Name == a.key.relation.Name
 		})
@@ -40,7 +40,7 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 			if len(plan) == 0 || at == 0 || it.relation == nil || it == a.key {
 				continue
 			}
-			nearer := func(other *item) bool { return slices.Contains(p.items[:at], other) }
+			nearer := func(other *fromItem) bool { return slices.Contains(p.items[:at], other) }
 			fixes, indexed := a.missingIndexes(it, slices.Concat(p.where, it.on), p.resolveColumn, nearer)
 			if fix := a.ginIndexSQL(it, p); !indexed && len(fixes) == 0 && (fix != "" || scans(it)) {
 				fixes = []string{fix}
@@ -59,7 +59,7 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 // missingIndexes returns the CREATE INDEX statements that a table needs for its equality joins with
 // the FROM items that known accepts. Each branch of an OR needs its own index. indexed is set if
 // all indexes exist.
-func (a *analysis) missingIndexes(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (fixes []string, indexed bool) {
+func (a *analysis) missingIndexes(it *fromItem, terms []expr, resolve func(expr) (columnRef, bool), known func(*fromItem) bool) (fixes []string, indexed bool) {
 	if constants, links := equalityColumns(it, terms, resolve, known); len(links) > 0 {
 		if hasIndex(it.relation, constants, links) {
 			return nil, true
@@ -87,7 +87,7 @@ func (a *analysis) missingIndexes(it *item, terms []expr, resolve func(expr) (re
 
 // equalityColumns returns the columns of a table that the conditions in terms equate with
 // constants, and those that they equate with columns of the FROM items that known accepts.
-func equalityColumns(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (constants, links []string) {
+func equalityColumns(it *fromItem, terms []expr, resolve func(expr) (columnRef, bool), known func(*fromItem) bool) (constants, links []string) {
 	for _, term := range terms {
 		term.forEqualitySides(func(side, other expr) {
 			r, _ := resolve(side)
@@ -125,7 +125,7 @@ func (a *analysis) btreeIndexSQL(r *Relation, columns []string) string {
 	return a.createIndexSQL(r, "("+strings.Join(parts, ", ")+")")
 }
 
-func (a *analysis) ginIndexSQL(it *item, p *path) string {
+func (a *analysis) ginIndexSQL(it *fromItem, p *joinPath) string {
 	for _, term := range p.where {
 		if array, _, ok := p.asArrayMembership(term); ok && array.item == it {
 			if name := it.relation.Columns[array.column].Name; !hasIndex(it.relation, nil, []string{name}) {
@@ -156,7 +156,7 @@ func (a *analysis) misplacedIDFilterWarnings() (warnings []source.Advice) {
 		}
 		for _, b := range holder.query.blocks() {
 			for _, restricted := range b.ids {
-				if it := a.tableNotBoundToKey(restricted.rowFields()); it != nil {
+				if it := a.tableWithUnsafeIDFilter(restricted.rowFields()); it != nil {
 					warning := source.Advice{
 						Kind: source.AdviceIDs, Fix: "remove the condition that contains /*ids*/ from the query",
 						What: "the /*ids*/ filter on " + it.alias + " can change the query's result: a document also depends on rows of " +
@@ -172,18 +172,18 @@ func (a *analysis) misplacedIDFilterWarnings() (warnings []source.Advice) {
 	return warnings
 }
 
-// tableNotBoundToKey returns the table that the filtered columns belong to, if a row of that table
-// can affect a document whose key differs from the row's values in these columns. Otherwise it
-// returns nil.
-func (a *analysis) tableNotBoundToKey(columns []expr) *item {
+// tableWithUnsafeIDFilter returns the table that the filtered columns belong to, if a row of that
+// table can affect a document whose key differs from the row's values in these columns. Otherwise
+// it returns nil.
+func (a *analysis) tableWithUnsafeIDFilter(columns []expr) *fromItem {
 	for i, e := range columns {
 		r, ok := e.asColumnRef()
 		if !ok || r.item.relation == nil || len(columns) != len(a.keys) {
 			continue
 		}
 		key, _ := a.keys[i].asColumnRef()
-		paths := findPaths(r.item, a.key, func(expr, int) bool { return true })
-		if paths == nil || slices.ContainsFunc(paths, func(p *path) bool { return !slices.Contains(p.columnsEqualTo(key), r) }) {
+		paths := findJoinPathsToKey(r.item, a.key, func(expr, int) bool { return true })
+		if paths == nil || slices.ContainsFunc(paths, func(p *joinPath) bool { return !slices.Contains(p.columnsEqualTo(key), r) }) {
 			return r.item
 		}
 	}

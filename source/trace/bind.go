@@ -22,7 +22,7 @@ type binder struct {
 	relations       map[string]*Relation
 	functions       map[string]Function
 
-	items       []*item
+	items       []*fromItem
 	copying     bool     // set while selectBlock.rebind runs
 	volatile    []string // see source.Trace
 	definitions []string // of views and functions, for the fingerprint
@@ -50,11 +50,11 @@ func (b *binder) markUnsupported(err error) {
 
 func (b *binder) failed() bool { return b.unknown != nil || b.err != nil }
 
-func (b *binder) newItem(alias string) *item {
+func (b *binder) newItem(alias string) *fromItem {
 	if len(b.items) >= maxItems {
 		b.markUnsupported(fmt.Errorf("the query has more than %d tables and subqueries", maxItems))
 	}
-	it := &item{id: len(b.items), alias: alias, reads: map[int]bool{}, inCopy: b.copying}
+	it := &fromItem{id: len(b.items), alias: alias, reads: map[int]bool{}, inCopy: b.copying}
 	b.items = append(b.items, it)
 	return it
 }
@@ -79,7 +79,7 @@ func (b *binder) bindQuery(s *scope, parsed *sqltree.Query) *query {
 // right after the first operand of a UNION, because in a recursive CTE the next operand refers to
 // them.
 func (b *binder) bindQueryInto(q *query, s *scope, parsed *sqltree.Query) {
-	s = withCTEs(s, parsed)
+	s = scopeWithCTEs(s, parsed)
 	if parsed.Select != nil {
 		q.block, q.names = b.bindSelect(s, parsed)
 		return
@@ -96,20 +96,20 @@ func (b *binder) bindQueryInto(q *query, s *scope, parsed *sqltree.Query) {
 	}
 	q.operators, q.limited = parsed.Operators, len(parsed.Limit) > 0
 	if q.removesDuplicates() || len(parsed.OrderBy) > 0 {
-		q.markAllRead()
+		q.markAllOutputsRead()
 	}
 	var order []expr
 	for _, entry := range parsed.OrderBy {
-		e := opaqueExpr(b.bindExpr(s, entry))
+		e := uncopyableExpr(b.bindExpr(s, entry))
 		if at := b.outputIndex(q.names, nil, entry); at >= 0 {
 			e = asOrdinalReference(at, entry)
 		}
 		order = append(order, e)
 	}
-	q.tail = slices.Concat(keywordClause("order by", order...), b.bindExpr(s, parsed.Limit))
+	q.tail = slices.Concat(clauseWithKeyword("order by", order...), b.bindExpr(s, parsed.Limit))
 }
 
-func withCTEs(s *scope, parsed *sqltree.Query) *scope {
+func scopeWithCTEs(s *scope, parsed *sqltree.Query) *scope {
 	if parsed.Recursive { // each CTE can reference all of them
 		s = &scope{parent: s}
 	}
@@ -123,7 +123,7 @@ func withCTEs(s *scope, parsed *sqltree.Query) *scope {
 	return s
 }
 
-func keywordClause(word string, list ...expr) expr {
+func clauseWithKeyword(word string, list ...expr) expr {
 	if e := joinExprs(list, ","); len(e) > 0 {
 		return append(expr{keywordNode(word)}, e...)
 	}
@@ -134,14 +134,14 @@ func keywordClause(word string, list ...expr) expr {
 type blockBinder struct {
 	*binder
 
-	block *block
+	block *selectBlock
 	scope *scope // on MySQL, includes the aliases of the select list
 	names []string
 }
 
-func (b *binder) bindSelect(outer *scope, parsed *sqltree.Query) (*block, []string) {
-	sel, blk := parsed.Select, &block{}
-	blk.rebind = func() *block {
+func (b *binder) bindSelect(outer *scope, parsed *sqltree.Query) (*selectBlock, []string) {
+	sel, blk := parsed.Select, &selectBlock{}
+	blk.rebind = func() *selectBlock {
 		b.copying = true
 		defer func() { b.copying = false }()
 		copied, _ := b.bindSelect(outer, parsed)
@@ -155,32 +155,32 @@ func (b *binder) bindSelect(outer *scope, parsed *sqltree.Query) (*block, []stri
 	blk.where = append(blk.where, b.bindCondition(blk, s, sel.Where)...)
 	bb := &blockBinder{binder: b, block: blk, scope: &scope{parent: outer, namespace: all}}
 	for _, output := range sel.Outputs {
-		if b.MySQL && output.Alias != "" && !b.aliasesItself(output) {
+		if b.MySQL && output.Alias != "" && !b.aliasEqualsColumnName(output) {
 			bb.scope.aliases = append(bb.scope.aliases, output.Alias)
 		}
 	}
 	earlier := len(b.usedAliases)
 	for _, output := range sel.Outputs {
-		bb.addOutput(s, output)
+		bb.addSelectListEntry(s, output)
 	}
 	bb.bindClauses(parsed)
 	for i, name := range bb.names {
 		if b.hasColumn(b.usedAliases[earlier:], name) {
-			blk.outputs[i].markRead()
+			blk.outputs[i].markColumnsRead()
 		}
 	}
 	return blk, bb.names
 }
 
-// aliasesItself reports whether an output is a column that is aliased to its own name.
-func (b *binder) aliasesItself(output sqltree.Output) bool {
+// aliasEqualsColumnName reports whether an output is a column that is aliased to its own name.
+func (b *binder) aliasEqualsColumnName(output sqltree.Output) bool {
 	path := tokenAt(output.Expr, 0).Path
 	return len(output.Expr) == 1 && len(path) > 0 && b.sameColumn(path[len(path)-1], output.Alias)
 }
 
 // bindCondition resolves the names in a WHERE or ON clause and splits it at AND. It omits the
 // conditions marked with /*ids*/, which only select the documents to load.
-func (b *binder) bindCondition(blk *block, s *scope, tokens []sqltree.Token) []expr {
+func (b *binder) bindCondition(blk *selectBlock, s *scope, tokens []sqltree.Token) []expr {
 	return slices.DeleteFunc(b.bindExpr(s, tokens).splitConjuncts(), func(term expr) bool {
 		n := len(term)
 		marked := n > 2 && term[n-1].IDs && term[n-2].Is("in") && term[:n-2].isComparisonOperand() && !term.hasSubquery()
@@ -191,24 +191,24 @@ func (b *binder) bindCondition(blk *block, s *scope, tokens []sqltree.Token) []e
 	})
 }
 
-func (b *blockBinder) addOutput(s *scope, output sqltree.Output) {
+func (b *blockBinder) addSelectListEntry(s *scope, output sqltree.Output) {
 	first := tokenAt(output.Expr, 0)
 	if len(output.Expr) == 1 && (first.Is("*") || len(first.Path) > 1 && first.Path[len(first.Path)-1] == "") {
-		b.addStar(s, first)
+		b.expandSelectStar(s, first)
 		return
 	}
 	if n := len(output.Expr); n > 1 && output.Expr[n-1].Is("*") {
 		b.markUnsupported(errors.New("unsupported expansion of a composite value"))
 	}
 	if output.Guessed {
-		b.findField(s.fields, output.Alias).markRead()
+		b.findField(s.fields, output.Alias).markColumnsRead()
 	}
 	if slices.ContainsFunc(output.Expr, containsSubquery) {
 		s = b.scope
 	}
 	e := b.bindTokens(s, output.Expr, nil)
 	if _, bare := e.asColumnRef(); !bare {
-		e.markRead()
+		e.markColumnsRead()
 	}
 	name := output.Alias
 	named := len(output.Expr) == 1 || !b.MySQL && (len(output.Expr) == 3 && output.Expr[1].Is("::") || len(e) == 2 && e[0].aggregate)
@@ -222,7 +222,7 @@ func containsSubquery(t sqltree.Token) bool {
 	return sqltree.IsQuery(t.Inner) || slices.ContainsFunc(t.Inner, containsSubquery)
 }
 
-func (b *blockBinder) addStar(s *scope, star *sqltree.Token) {
+func (b *blockBinder) expandSelectStar(s *scope, star *sqltree.Token) {
 	fields, tables := s.fields, s.tables
 	if len(star.Path) > 1 {
 		table := b.findTable(s, star.Path[:len(star.Path)-1])
@@ -263,7 +263,7 @@ func (b *binder) outputIndex(names []string, inputs []field, entry []sqltree.Tok
 // asOrdinalReference rewrites a GROUP BY, ORDER BY or DISTINCT ON entry to reference its output
 // column by number, because the generated SQL renames the output columns.
 func asOrdinalReference(output int, entry []sqltree.Token) expr {
-	return append(expr{keywordNode(strconv.Itoa(output + 1))}, unboundExpr(entry[1:])...)
+	return append(expr{keywordNode(strconv.Itoa(output + 1))}, unresolvedExpr(entry[1:])...)
 }
 
 // bindExprList resolves the names in GROUP BY, ORDER BY or DISTINCT ON. It returns the entries in
@@ -272,13 +272,13 @@ func asOrdinalReference(output int, entry []sqltree.Token) expr {
 func (b *blockBinder) bindExprList(entries [][]sqltree.Token, inputs []field) (written, values []expr) {
 	for _, entry := range entries {
 		if at := b.outputIndex(b.names, inputs, entry); at >= 0 {
-			b.block.outputs[at].markRead()
+			b.block.outputs[at].markColumnsRead()
 			written, values = append(written, asOrdinalReference(at, entry)), append(values, b.block.outputs[at])
 			continue
 		}
 		e := b.bindExpr(b.scope, entry)
 		if len(entry) == 1 && len(entry[0].Path) == 1 && inputs == nil && slices.Contains(b.names, "") {
-			e = opaqueExpr(e) // may be the name that the server generated for an output
+			e = uncopyableExpr(e) // may be the name that the server generated for an output
 		}
 		written, values = append(written, e), append(values, e)
 	}
@@ -289,7 +289,7 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	sel, blk := parsed.Select, b.block
 	if blk.distinct = sel.Distinct; blk.distinct {
 		blk.head = expr{keywordNode("distinct")}
-		joinExprs(blk.outputs, ",").markRead()
+		joinExprs(blk.outputs, ",").markColumnsRead()
 	}
 	if written, values := b.bindExprList(sel.DistinctOn, nil); len(values) > 0 {
 		blk.head, blk.partitions = expr{keywordNode("distinct on"), parenthesize(joinExprs(written, ","))}, append(blk.partitions, values)
@@ -297,11 +297,11 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	groupBy, groups := b.bindExprList(sel.GroupBy, b.scope.fields)
 	orderBy, _ := b.bindExprList(parsed.OrderBy, nil)
 	windows := b.bindExpr(b.scope, sel.Windows)
-	blk.tail = keywordClause("group by", groupBy...)
+	blk.tail = clauseWithKeyword("group by", groupBy...)
 	if sel.WithRollup {
 		blk.tail = append(blk.tail, keywordNode("with rollup"))
 	}
-	blk.tail = slices.Concat(blk.tail, keywordClause("having", b.bindExpr(b.scope, sel.Having)), keywordClause("window", windows), keywordClause("order by", orderBy...),
+	blk.tail = slices.Concat(blk.tail, clauseWithKeyword("having", b.bindExpr(b.scope, sel.Having)), clauseWithKeyword("window", windows), clauseWithKeyword("order by", orderBy...),
 		withLeadingSpace(b.bindExpr(b.scope.parent, parsed.Limit)))
 	computed := slices.Concat(joinExprs(blk.outputs, ","), blk.head, blk.tail)
 	blk.rollup = sel.WithRollup || slices.ContainsFunc(groupBy, isGroupingSet)
@@ -313,7 +313,7 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 		blk.partitions = append(blk.partitions, nil)
 	}
 	if blk.rollup { // GROUP BY ROLLUP (name) may name an output
-		joinExprs(blk.outputs, ",").markRead()
+		joinExprs(blk.outputs, ",").markColumnsRead()
 	}
 	blk.partitions = append(blk.partitions, computed.windowPartitions(windows.split(","))...)
 }
@@ -354,14 +354,14 @@ func (e expr) hasAggregate() bool {
 func (e expr) windowPartitions(named []expr) (lists [][]expr) {
 	for i := range e {
 		if e[i].Is("over") && i > 0 && i+1 < len(e) && e[i].ref.item == nil {
-			lists = append(lists, partitionBy(e[i+1:i+2], named))
+			lists = append(lists, partitionByExprs(e[i+1:i+2], named))
 		}
 		lists = append(lists, e[i].inner.windowPartitions(named)...)
 	}
 	return lists
 }
 
-func partitionBy(window expr, named []expr) []expr {
+func partitionByExprs(window expr, named []expr) []expr {
 	if window[0].IsParenGroup() {
 		window = window[0].inner
 	}
@@ -374,7 +374,7 @@ func partitionBy(window expr, named []expr) []expr {
 	}
 	for i, entry := range named {
 		if len(window) > 0 && len(entry) == 3 && entry[0].Is(window[0].Word) {
-			return partitionBy(entry[2:], named[:i])
+			return partitionByExprs(entry[2:], named[:i])
 		}
 	}
 	return nil

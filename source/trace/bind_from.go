@@ -12,7 +12,7 @@ import (
 
 // bindFrom adds an entry of a FROM clause to a block, and returns the names that the entry defines.
 // earlier holds the names that LATERAL can see.
-func (b *binder) bindFrom(blk *block, outer *scope, earlier namespace, f *sqltree.From) namespace {
+func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *sqltree.From) namespace {
 	if b.failed() {
 		return namespace{}
 	}
@@ -33,9 +33,9 @@ func (b *binder) bindFrom(blk *block, outer *scope, earlier namespace, f *sqltre
 	switch {
 	case f.Call != nil:
 		it.alias = cmp.Or(it.alias, f.Call[0].Path[len(f.Call[0].Path)-1])
-		it.call, it.columns, table.open = b.bindExpr(outer.withNamespace(earlier), f.Call), unboundExpr(f.ColumnList), true
+		it.call, it.columns, table.open = b.bindExpr(outer.withNamespace(earlier), f.Call), unresolvedExpr(f.ColumnList), true
 		for _, name := range f.Columns {
-			table.fields = append(table.fields, field{name: name, value: columnExpr(ref{item: it, name: name})})
+			table.fields = append(table.fields, field{name: name, value: columnExpr(columnRef{item: it, name: name})})
 		}
 	case f.Query != nil:
 		if f.Lateral {
@@ -52,10 +52,10 @@ func (b *binder) bindFrom(blk *block, outer *scope, earlier namespace, f *sqltre
 	return namespace{[]tableName{table}, table.fields}
 }
 
-func outputFields(it *item, names []string) []field {
+func outputFields(it *fromItem, names []string) []field {
 	fields := make([]field, len(names))
 	for i, name := range names {
-		fields[i] = field{name: name, value: columnExpr(ref{item: it, column: i})}
+		fields[i] = field{name: name, value: columnExpr(columnRef{item: it, column: i})}
 	}
 	return fields
 }
@@ -69,7 +69,7 @@ func renameFields(fields []field, names []string) []field {
 }
 
 // bindTableName binds a reference to a CTE, a view or a table. For a CTE, schema is "".
-func (b *binder) bindTableName(it *item, s *scope, path []string) (fields []field, schema string) {
+func (b *binder) bindTableName(it *fromItem, s *scope, path []string) (fields []field, schema string) {
 	for ; s != nil && len(path) == 1; s = s.parent {
 		if i := slices.IndexFunc(s.ctes, func(c *cte) bool { return b.sameAlias(c.Name, path[0]) }); i >= 0 {
 			return b.expandCTE(it, s.ctes[i]), ""
@@ -92,10 +92,10 @@ func (b *binder) bindTableName(it *item, s *scope, path []string) (fields []fiel
 	return relationFields(it, r), r.Schema
 }
 
-func relationFields(it *item, r *Relation) []field {
+func relationFields(it *fromItem, r *Relation) []field {
 	fields := make([]field, len(r.Columns))
 	for i, c := range r.Columns {
-		fields[i] = field{name: c.Name, value: columnExpr(ref{item: it, column: i}), hidden: c.Hidden}
+		fields[i] = field{name: c.Name, value: columnExpr(columnRef{item: it, column: i}), hidden: c.Hidden}
 	}
 	return fields
 }
@@ -111,7 +111,7 @@ func (b *binder) cachedRelation(path []string) *Relation {
 }
 
 // expandCTE binds one use of a CTE.
-func (b *binder) expandCTE(it *item, c *cte) []field {
+func (b *binder) expandCTE(it *fromItem, c *cte) []field {
 	if q := c.binding; q != nil && c.recursive {
 		if q.recursion != nil || q.names == nil {
 			b.markUnsupported(fmt.Errorf("unsupported recursion in the CTE %s", c.Name))
@@ -123,15 +123,15 @@ func (b *binder) expandCTE(it *item, c *cte) []field {
 	c.binding = it.query
 	b.bindQueryInto(it.query, c.scope, c.Query)
 	if c.binding = nil; it.query.recursion != nil {
-		it.query.markAllRead()
+		it.query.markAllOutputsRead()
 	}
 	return renameFields(outputFields(it, it.query.names), c.Columns)
 }
 
 // bindJoin adds a join to a block. A RIGHT JOIN becomes a LEFT JOIN. A FULL JOIN, and a nullable
 // side that is itself a join, are wrapped in a derived table.
-func (b *binder) bindJoin(blk *block, outer *scope, earlier namespace, j *sqltree.Join) namespace {
-	lefts, rights := &block{}, &block{}
+func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *sqltree.Join) namespace {
+	lefts, rights := &selectBlock{}, &selectBlock{}
 	left := b.bindFrom(lefts, outer, earlier, j.Left)
 	right := b.bindFrom(rights, outer, earlier.concat(left), j.Right)
 	blk.ids = slices.Concat(blk.ids, lefts.ids, rights.ids)
@@ -147,7 +147,7 @@ func (b *binder) bindJoin(blk *block, outer *scope, earlier namespace, j *sqltre
 	if j.Kind == sqltree.Right {
 		lefts, rights = rights, lefts
 	}
-	both := &block{items: slices.Concat(lefts.items, rights.items), where: slices.Concat(lefts.where, rights.where), full: j.Kind == sqltree.Full}
+	both := &selectBlock{items: slices.Concat(lefts.items, rights.items), where: slices.Concat(lefts.where, rights.where), full: j.Kind == sqltree.Full}
 	if j.Kind == sqltree.Inner {
 		both.where = append(both.where, on...)
 	} else {
@@ -161,7 +161,7 @@ func (b *binder) bindJoin(blk *block, outer *scope, earlier namespace, j *sqltre
 }
 
 // collapseNullableSide turns the nullable side of an outer join into a single FROM item.
-func (b *binder) collapseNullableSide(side *block, n namespace) (*block, namespace) {
+func (b *binder) collapseNullableSide(side *selectBlock, n namespace) (*selectBlock, namespace) {
 	if len(side.items) != 1 || len(side.where) > 0 {
 		side, n = b.wrapInDerivedTable(side, n)
 	}
@@ -170,7 +170,7 @@ func (b *binder) collapseNullableSide(side *block, n namespace) (*block, namespa
 }
 
 // wrapInDerivedTable returns a block whose only item is a derived table with all columns of a join.
-func (b *binder) wrapInDerivedTable(inner *block, n namespace) (*block, namespace) {
+func (b *binder) wrapInDerivedTable(inner *selectBlock, n namespace) (*selectBlock, namespace) {
 	it := b.newItem("")
 	it.query = &query{block: inner}
 	expose := func(fields []field) []field {
@@ -180,7 +180,7 @@ func (b *binder) wrapInDerivedTable(inner *block, n namespace) (*block, namespac
 			if at < 0 {
 				at, inner.outputs, it.query.names = len(inner.outputs), append(inner.outputs, fields[i].value), append(it.query.names, fields[i].name)
 			}
-			fields[i].value = columnExpr(ref{item: it, column: at})
+			fields[i].value = columnExpr(columnRef{item: it, column: at})
 		}
 		return fields
 	}
@@ -188,7 +188,7 @@ func (b *binder) wrapInDerivedTable(inner *block, n namespace) (*block, namespac
 	for _, t := range n.tables {
 		exposed.tables = append(exposed.tables, tableName{alias: t.alias, schema: t.schema, fields: expose(t.fields), open: t.open})
 	}
-	return &block{items: []*item{it}}, exposed
+	return &selectBlock{items: []*fromItem{it}}, exposed
 }
 
 // bindUsing returns the namespace of a join, and the terms that its USING or NATURAL implies.
@@ -225,7 +225,7 @@ func (b *binder) bindUsing(j *sqltree.Join, left, right namespace) (all namespac
 			continue
 		}
 		on = append(on, equalsExpr(l, r))
-		on[len(on)-1].markRead()
+		on[len(on)-1].markColumnsRead()
 		switch {
 		case j.Kind == sqltree.Full:
 			l = expr{keywordNode("coalesce"), parenthesize(joinExprs([]expr{l, r}, ","))}

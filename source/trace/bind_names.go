@@ -31,8 +31,8 @@ type tableName struct {
 	alias  string
 	schema string // of a table or a view
 	fields []field
-	item   *item // nil for a join, and for a table in a join that binder.wrap has wrapped
-	open   bool  // the table may have more columns than those in fields
+	item   *fromItem // nil for a join, and for a table in a join that binder.wrap has wrapped
+	open   bool      // the table may have more columns than those in fields
 }
 
 type field struct {
@@ -93,7 +93,7 @@ func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
 		case b.findField(table.fields, name) != nil:
 			return b.findField(table.fields, name)
 		case table.item != nil && table.item.call != nil:
-			return columnExpr(ref{item: table.item, name: name})
+			return columnExpr(columnRef{item: table.item, name: name})
 		case b.MySQL && !table.open:
 			// Unlike Postgres, MySQL goes on to an outer table with the same alias.
 			continue
@@ -115,7 +115,7 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 		}
 		if value := b.findField(s.fields, name); value != nil {
 			if aliased || len(open) > 0 {
-				return opaqueExpr(value)
+				return uncopyableExpr(value)
 			}
 			return value
 		}
@@ -134,9 +134,9 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 	}
 	switch {
 	case len(open) == 1 && !aliased && open[0].item != nil && open[0].item.call != nil:
-		return columnExpr(ref{item: open[0].item, name: name})
+		return columnExpr(columnRef{item: open[0].item, name: name})
 	case len(open) > 0 || aliased:
-		return opaqueExpr(nil)
+		return uncopyableExpr(nil)
 	}
 	return nil
 }
@@ -153,9 +153,9 @@ func (b *binder) isKnownColumn(s *scope, name string) bool {
 	return s != nil && (b.findField(s.fields, name) != nil || b.isKnownColumn(s.parent, name))
 }
 
-// opaqueExpr returns a placeholder for value that is never copied into generated SQL. The columns
-// in value still count as read by the query.
-func opaqueExpr(value expr) expr {
+// uncopyableExpr returns a placeholder for value that is never copied into generated SQL. The
+// columns in value still count as read by the query.
+func uncopyableExpr(value expr) expr {
 	n := parenthesize(value)
 	n.opaque = true
 	return expr{n, keywordNode("?")} // the second node stops stripParens from removing the first
@@ -163,7 +163,7 @@ func opaqueExpr(value expr) expr {
 
 func wholeRowExpr(table *tableName) expr {
 	if table.item != nil && table.item.call != nil {
-		return columnExpr(ref{item: table.item})
+		return columnExpr(columnRef{item: table.item})
 	}
 	if table.item != nil {
 		table.item.readsAll = true
@@ -172,13 +172,13 @@ func wholeRowExpr(table *tableName) expr {
 	for _, f := range table.fields {
 		values = append(values, f.value...)
 	}
-	return opaqueExpr(values)
+	return uncopyableExpr(values)
 }
 
 // bindExpr resolves the names and subqueries of an expression, and marks its columns as read.
 func (b *binder) bindExpr(s *scope, tokens []sqltree.Token) expr {
 	e := b.bindTokens(s, tokens, nil)
-	e.markRead()
+	e.markColumnsRead()
 	return e
 }
 
@@ -198,23 +198,23 @@ func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, called *sqltree.To
 		case t.Is("select", "table") && !before.Is("as", "."):
 			b.markUnsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
 		case t.Is("columns") && called != nil && called.Is("json_table") && b.MySQL:
-			return append(e, unboundExpr(tokens[i:])...)
+			return append(e, unresolvedExpr(tokens[i:])...)
 		case t.IsParenGroup() && sqltree.IsQuery(t.Inner):
 			n.sub = b.bindSubquery(s, t.Inner, before.Is("exists"))
 		case t.Kind == sqltree.Group && before.Is("operator"):
-			n.inner, n.opaque = unboundExpr(t.Inner), b.checkVolatileCall(qualifiedOperator(t))
+			n.inner, n.opaque = unresolvedExpr(t.Inner), b.checkVolatileCall(qualifiedOperator(t))
 		case t.Kind == sqltree.Group:
 			n.inner = b.bindTokens(s, t.Inner, before)
-			n.opaque = t.IDs || before.Is("isnull") && n.inner.zeroIsNull()
+			n.opaque = t.IDs || before.Is("isnull") && n.inner.zeroDateMatchesIsNull()
 		case t.Kind == sqltree.Operator:
 			n = b.bindOperator(n)
 		case t.Kind != sqltree.Name:
 		case after.IsParenGroup():
 			b.annotateCall(&n)
 		case before.Is(".") && !b.MySQL: // (p).f is a field, or a call of f(p)
-			n.opaque = !b.isColumn(s, tokenAt(tokens, i-2), t) && b.checkVolatileCall(t)
+			n.opaque = !b.tableHasColumn(s, tokenAt(tokens, i-2), t) && b.checkVolatileCall(t)
 		case t.Is("null") && before.Is("is", "<=>") && i > 1:
-			n.opaque = e[i-2 : i-1].zeroIsNull()
+			n.opaque = e[i-2 : i-1].zeroDateMatchesIsNull()
 		default:
 			keyword := before.Is("::", "as", "collate", "over", "using", ".", "@") || after.Is("=>") || after.Kind == sqltree.String && !b.MySQL ||
 				i == 0 && called != nil && called.Is("extract", "timestampdiff", "timestampadd") || endsOperand(e)
@@ -225,9 +225,9 @@ func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, called *sqltree.To
 	return e
 }
 
-// isColumn reports whether row, with or without parentheses, names a table that has the column
-// name.
-func (b *binder) isColumn(s *scope, row, name *sqltree.Token) bool {
+// tableHasColumn reports whether row, with or without parentheses, names a table that has the
+// column name.
+func (b *binder) tableHasColumn(s *scope, row, name *sqltree.Token) bool {
 	if len(row.Inner) == 1 {
 		row = &row.Inner[0]
 	}
@@ -238,10 +238,10 @@ func (b *binder) isColumn(s *scope, row, name *sqltree.Token) bool {
 	return table != nil && b.findField(table.fields, name.Path[0]) != nil
 }
 
-// zeroIsNull reports whether MySQL's IS NULL may be true for the date 0000-00-00 in an expression.
-// The result depends on the column's constraint and on the clause, so such an IS NULL must not be
-// copied into generated SQL.
-func (e expr) zeroIsNull() bool {
+// zeroDateMatchesIsNull reports whether MySQL's IS NULL may be true for the date 0000-00-00 in an
+// expression. The result depends on the column's constraint and on the clause, so such an IS NULL
+// must not be copied into generated SQL.
+func (e expr) zeroDateMatchesIsNull() bool {
 	c := e.columnInfo()
 	return c != nil && c.ZeroIsNull
 }
@@ -253,9 +253,9 @@ func tokenAt(tokens []sqltree.Token, i int) *sqltree.Token {
 	return &tokens[i]
 }
 
-func unboundExpr(tokens []sqltree.Token) (e expr) {
+func unresolvedExpr(tokens []sqltree.Token) (e expr) {
 	for _, t := range tokens {
-		e = append(e, node{Token: t, inner: unboundExpr(t.Inner)})
+		e = append(e, node{Token: t, inner: unresolvedExpr(t.Inner)})
 	}
 	return e
 }
@@ -293,7 +293,7 @@ func (b *binder) resolveName(s *scope, n node, keyword bool, before *sqltree.Tok
 		"order", "asc", "desc", "where", "as", "all", "using", "collate", "limit", "group"):
 	case keyword:
 		for ; s != nil; s = s.parent {
-			b.findField(s.fields, n.Path[0]).markRead()
+			b.findField(s.fields, n.Path[0]).markColumnsRead()
 		}
 	case n.Is("between", "symmetric", "end", "by", "partition", "xor", "ilike", "similar", "regexp", "rlike", "interval", "binary", "array") &&
 		!b.isKnownColumn(s, n.Path[0]):
@@ -326,7 +326,7 @@ func (b *binder) bindOperator(n node) node {
 }
 
 // bindSubquery binds a query within an expression.
-func (b *binder) bindSubquery(s *scope, tokens []sqltree.Token, exists bool) *item {
+func (b *binder) bindSubquery(s *scope, tokens []sqltree.Token, exists bool) *fromItem {
 	parsed, err := sqltree.Parse(tokens, b.Syntax)
 	if err != nil {
 		b.markUnsupported(err)
@@ -334,7 +334,7 @@ func (b *binder) bindSubquery(s *scope, tokens []sqltree.Token, exists bool) *it
 	}
 	it := b.newItem("")
 	if it.query = b.bindQuery(s, parsed); !exists {
-		it.query.markAllRead()
+		it.query.markAllOutputsRead()
 	}
 	return it
 }

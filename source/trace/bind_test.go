@@ -52,7 +52,7 @@ func TestTrace_DependsOnEveryColumnNamedInQuery(t *testing.T) {
 	})
 }
 
-func TestLookup_KeepsTheLiteralsOfAView(t *testing.T) {
+func TestLookup_PreservesNonASCIILiteralsInMySQLView(t *testing.T) {
 	onMySQLs(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int);INSERT INTO r VALUES (1, 7);"+
 			"CREATE TABLE p (id int PRIMARY KEY, sign varchar(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin, "+
@@ -90,7 +90,7 @@ func TestLookup_NaturalJoinOmitsInvisibleColumns(t *testing.T) {
 	})
 }
 
-func TestLookup_ExpandsAJSONArray(t *testing.T) {
+func TestLookup_FindsDocumentJoinedThroughJSONArrayOfIDs(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY);INSERT INTO r VALUES (1), (2);"+
 			"CREATE TABLE p (id int PRIMARY KEY, ids json);"+
@@ -142,7 +142,7 @@ func TestTrace_ReadsAllInputsOfGeneratedColumnOverriddenInChild(t *testing.T) {
 	}
 }
 
-func TestAnalyze_SystemColumnIsUntraced(t *testing.T) {
+func TestAnalyze_BuildsNoLookupsIfQueryReadsPostgresSystemColumn(t *testing.T) {
 	t.Parallel()
 	const aliased = " FROM (SELECT id, x AS xmin FROM r) j"
 	cases := map[string]string{

@@ -13,9 +13,9 @@ type expr []node
 type node struct {
 	sqltree.Token
 
-	inner expr  // of a group
-	ref   ref   // of a column
-	sub   *item // of a subquery
+	inner expr      // of a group
+	ref   columnRef // of a column
+	sub   *fromItem // of a subquery
 
 	// opaque is set if the token must not be copied into generated SQL, where it might have a
 	// different value: the current time, a whole row, or a name that could not be resolved with
@@ -29,7 +29,7 @@ func keywordNode(word string) node {
 	return node{Token: sqltree.Token{Kind: sqltree.Operator, Text: word, Word: word, Space: true}}
 }
 
-func columnExpr(r ref) expr {
+func columnExpr(r columnRef) expr {
 	return expr{{Token: sqltree.Token{Kind: sqltree.Name, Space: true}, ref: r}}
 }
 
@@ -75,18 +75,18 @@ func (e expr) forEachNode(do func(*node)) { e.anyNode(func(n *node) bool { do(n)
 
 func (e expr) hasSubquery() bool { return e.anyNode(func(n *node) bool { return n.sub != nil }) }
 
-// isOpaque reports whether an expression or one of its subqueries must not be copied into generated
-// SQL, where it might have a different value, as now() would.
-func (e expr) isOpaque() bool {
+// isUnsafeToCopy reports whether an expression or one of its subqueries must not be copied into
+// generated SQL, where it might have a different value, as now() would.
+func (e expr) isUnsafeToCopy() bool {
 	return e.anyNode(func(n *node) bool {
-		return n.opaque || n.sub != nil && slices.ContainsFunc(n.sub.query.exprs(), expr.isOpaque)
+		return n.opaque || n.sub != nil && slices.ContainsFunc(n.sub.query.exprs(), expr.isUnsafeToCopy)
 	})
 }
 
 // isScalar reports whether generated SQL can evaluate an expression for a single row: it is safe to
 // copy, and calls no aggregate, window or set-returning function.
 func (e expr) isScalar() bool {
-	return !e.isOpaque() && !e.anyNode(func(n *node) bool { return n.aggregate || n.expands })
+	return !e.isUnsafeToCopy() && !e.anyNode(func(n *node) bool { return n.aggregate || n.expands })
 }
 
 // isSubstitutable reports whether a subquery's output expression can be inlined where the outer
@@ -95,27 +95,27 @@ func (e expr) isSubstitutable() bool { return !e.hasSubquery() && e.isScalar() }
 
 // columnRefs returns the columns that an expression references, except those that are local to its
 // subqueries.
-func (e expr) columnRefs() (all []ref) {
+func (e expr) columnRefs() (all []columnRef) {
 	e.forEachNode(func(n *node) {
 		if n.ref.item != nil {
 			all = append(all, n.ref)
 		} else if n.sub != nil {
-			all = append(all, n.sub.query.freeRefs()...)
+			all = append(all, n.sub.query.outerColumnRefs()...)
 		}
 	})
 	return all
 }
 
 // referencesAny reports whether an expression references an item that satisfies a predicate.
-func (e expr) referencesAny(is func(*item) bool) bool {
-	return slices.ContainsFunc(e.columnRefs(), func(r ref) bool { return is(r.item) })
+func (e expr) referencesAny(is func(*fromItem) bool) bool {
+	return slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return is(r.item) })
 }
 
-func (e expr) referencesItem(it *item) bool {
-	return e.referencesAny(func(other *item) bool { return other == it })
+func (e expr) referencesItem(it *fromItem) bool {
+	return e.referencesAny(func(other *fromItem) bool { return other == it })
 }
 
-func (e expr) markRead() {
+func (e expr) markColumnsRead() {
 	for _, r := range e.columnRefs() {
 		r.markRead()
 	}
@@ -152,7 +152,7 @@ func (e expr) rowFields() []expr {
 
 // asColumnRef returns the column if an expression is just a column reference. It ignores the no-op
 // cast to text that Postgres adds to a varchar in a view definition.
-func (e expr) asColumnRef() (ref, bool) {
+func (e expr) asColumnRef() (columnRef, bool) {
 	e = e.stripParens()
 	if len(e) == 3 && e[1].Is("::") && e[2].Is("text") {
 		if c := e[:1].columnInfo(); c != nil && c.Family == FamilyText {
@@ -162,7 +162,7 @@ func (e expr) asColumnRef() (ref, bool) {
 	if len(e) == 1 && e[0].ref.item != nil && !e[0].opaque {
 		return e[0].ref, true
 	}
-	return ref{}, false
+	return columnRef{}, false
 }
 
 // FamilyText is the Family of Postgres text and varchar columns with a deterministic collation.
@@ -175,7 +175,7 @@ func (e expr) columnInfo() *Column {
 	return nil
 }
 
-func (e expr) notNull() bool {
+func (e expr) isNotNullColumn() bool {
 	c := e.columnInfo()
 	return c != nil && c.NotNull
 }
@@ -264,8 +264,8 @@ func (e expr) forEqualitySides(do func(side, other expr)) {
 	}
 }
 
-// anyArgument returns the argument of ANY (...).
-func (e expr) anyArgument() (*node, bool) {
+// argumentOfSQLAny returns the argument of ANY (...).
+func (e expr) argumentOfSQLAny() (*node, bool) {
 	if len(e) == 2 && e[0].Is("any", "some") {
 		return &e[1], true
 	}
@@ -297,7 +297,7 @@ func (e expr) leftOperandOfIn(at int) (left expr, whole bool) {
 
 // asSemiJoin recognizes a term that is true only if a subquery returns a row: EXISTS, IN or `=
 // (subquery)`. It returns the subquery, and the values that the row's outputs must equal.
-func (e expr) asSemiJoin() (sub *item, equals []expr) {
+func (e expr) asSemiJoin() (sub *fromItem, equals []expr) {
 	e = e.stripParens()
 	last := len(e) - 1
 	if last == 1 && e[0].Is("exists") && e[1].sub != nil {
@@ -310,7 +310,7 @@ func (e expr) asSemiJoin() (sub *item, equals []expr) {
 	}
 	e.forEqualitySides(func(side, other expr) {
 		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.isSubstitutable() && len(side[0].sub.query.names) == len(other.rowFields()) {
-			if _, quantified := other.anyArgument(); !quantified {
+			if _, quantified := other.argumentOfSQLAny(); !quantified {
 				sub, equals = side[0].sub, other.rowFields()
 			}
 		}
@@ -318,10 +318,10 @@ func (e expr) asSemiJoin() (sub *item, equals []expr) {
 	return sub, equals
 }
 
-// substitute replaces the references to a derived table's columns with the expressions that compute
-// them. It fails if such an expression cannot be inlined, or if a subquery in e references the
-// derived table.
-func (e expr) substitute(it *item, outputs []expr) (expr, bool) {
+// substituteOutputs replaces the references to a derived table's columns with the expressions that
+// compute them. It fails if such an expression cannot be inlined, or if a subquery in e references
+// the derived table.
+func (e expr) substituteOutputs(it *fromItem, outputs []expr) (expr, bool) {
 	result := slices.Clone(e)
 	for i := range result {
 		var ok bool
@@ -332,7 +332,7 @@ func (e expr) substitute(it *item, outputs []expr) (expr, bool) {
 		case n.sub != nil:
 			ok = !e[i : i+1].referencesItem(it)
 		default:
-			n.inner, ok = n.inner.substitute(it, outputs)
+			n.inner, ok = n.inner.substituteOutputs(it, outputs)
 		}
 		if !ok {
 			return nil, false

@@ -14,12 +14,12 @@ import (
 type lookup struct {
 	source.Lookup
 
-	paths []*path
+	paths []*joinPath
 }
 
 // generationExpr returns the expression of a generated column that is missing from the WAL or
 // binlog, or nil for any other column.
-func (a *analysis) generationExpr(it *item, column int) expr {
+func (a *analysis) generationExpr(it *fromItem, column int) expr {
 	text := it.relation.Columns[column].Generated
 	if text == "" {
 		return nil
@@ -27,14 +27,14 @@ func (a *analysis) generationExpr(it *item, column int) expr {
 	tokens, err := sqltree.Lex(text, a.Syntax)
 	if err != nil || it.relation.Columns[column].Overridden {
 		it.readsAll = true
-		return opaqueExpr(nil)
+		return uncopyableExpr(nil)
 	}
 	return a.bindTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
 
 // loggedInputColumns returns the columns in the WAL or binlog that determine a column's value: the
 // column itself, or the inputs of its generation expression.
-func (a *analysis) loggedInputColumns(it *item, column int) []int {
+func (a *analysis) loggedInputColumns(it *fromItem, column int) []int {
 	e := a.generationExpr(it, column)
 	if e == nil {
 		return []int{column}
@@ -47,7 +47,7 @@ func (a *analysis) loggedInputColumns(it *item, column int) []int {
 }
 
 // columnsRead returns the columns that the query reads from the table of a FROM item.
-func (a *analysis) columnsRead(it *item) source.Reads {
+func (a *analysis) columnsRead(it *fromItem) source.Reads {
 	if it.walk != nil {
 		it = it.walk.of
 	}
@@ -57,10 +57,10 @@ func (a *analysis) columnsRead(it *item) source.Reads {
 			names = append(names, it.relation.Columns[column].Name)
 		}
 	}
-	return unionReads(source.Reads{All: it.readsAll}, source.Reads{Columns: names})
+	return unionColumnsRead(source.Reads{All: it.readsAll}, source.Reads{Columns: names})
 }
 
-func unionReads(a, b source.Reads) source.Reads {
+func unionColumnsRead(a, b source.Reads) source.Reads {
 	if a.All || b.All {
 		return source.Reads{All: true}
 	}
@@ -69,10 +69,10 @@ func unionReads(a, b source.Reads) source.Reads {
 
 // joinPaths returns the joins that lead from a table's changed rows to the document key. They use
 // only those columns of the changed rows for which has returns true.
-func (a *analysis) joinPaths(it *item, has func(name string) bool) []*path {
-	return findPaths(it, a.key, func(term expr, column int) bool {
+func (a *analysis) joinPaths(it *fromItem, has func(name string) bool) []*joinPath {
+	return findJoinPathsToKey(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
-		return columns[column].Type != "" && !a.generationExpr(it, column).isOpaque() && (!columns[column].Enum || comparesText(term)) &&
+		return columns[column].Type != "" && !a.generationExpr(it, column).isUnsafeToCopy() && (!columns[column].Enum || comparesText(term)) &&
 			!slices.ContainsFunc(a.loggedInputColumns(it, column), func(i int) bool { return columns[i].Type == "" || !has(columns[i].Name) })
 	})
 }
@@ -87,10 +87,10 @@ func comparesText(term expr) bool {
 	return ok && text(left) && text(right)
 }
 
-// lookupForOccurrence builds the query that finds the documents affected by changes to table, which
+// buildLookupForTable builds the query that finds the documents affected by changes to table, which
 // is the FROM item's own table or inherits from it. It returns nil if no such query can be built.
-func (a *analysis) lookupForOccurrence(it *item, table *Relation) *lookup {
-	whole := a.lookupUsingColumns(it, func(string) bool { return true })
+func (a *analysis) buildLookupForTable(it *fromItem, table *Relation) *lookup {
+	whole := a.buildLookupFromColumns(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
 	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {
 		return whole
@@ -99,9 +99,9 @@ func (a *analysis) lookupForOccurrence(it *item, table *Relation) *lookup {
 	// conditions on them is always correct, but what remains may be as unselective as a tenant id.
 	// So the reduced lookup must take the key directly from the row, identify the row, or keep all
 	// join conditions.
-	if reduced := a.lookupUsingColumns(it, hasOld); reduced != nil {
+	if reduced := a.buildLookupFromColumns(it, hasOld); reduced != nil {
 		identifies := !slices.ContainsFunc(table.Identity, func(name string) bool { return !slices.Contains(reduced.Inputs, name) })
-		if reduced.Direct || identifies || reduced.countJoinTerms() == whole.countJoinTerms() {
+		if reduced.Direct || identifies || reduced.countJoinConditions() == whole.countJoinConditions() {
 			return reduced
 		}
 	}
@@ -109,11 +109,11 @@ func (a *analysis) lookupForOccurrence(it *item, table *Relation) *lookup {
 	return whole
 }
 
-// countJoinTerms counts the conditions that join the changed rows with another FROM item.
-func (l *lookup) countJoinTerms() (n int) {
+// countJoinConditions counts the conditions that join the changed rows with another FROM item.
+func (l *lookup) countJoinConditions() (n int) {
 	for _, p := range l.paths {
 		for _, term := range p.where {
-			if term.referencesItem(p.changed) && term.referencesAny(func(it *item) bool { return it != p.changed }) {
+			if term.referencesItem(p.changed) && term.referencesAny(func(it *fromItem) bool { return it != p.changed }) {
 				n++
 			}
 		}
@@ -121,7 +121,7 @@ func (l *lookup) countJoinTerms() (n int) {
 	return n
 }
 
-func (a *analysis) lookupUsingColumns(it *item, has func(name string) bool) *lookup {
+func (a *analysis) buildLookupFromColumns(it *fromItem, has func(name string) bool) *lookup {
 	l := &lookup{paths: a.joinPaths(it, has)}
 	if l.paths == nil {
 		return nil
@@ -129,11 +129,11 @@ func (a *analysis) lookupUsingColumns(it *item, has func(name string) bool) *loo
 	if inputs := a.columnsEqualToKey(l.paths, formatsLikeKey); inputs != nil && it.walk == nil {
 		direct := l.paths[0].newPath()
 		for i, input := range inputs {
-			direct.addTerm(equalsExpr(columnExpr(ref{item: it, column: input}), a.keys[i]))
+			direct.addWhereCondition(equalsExpr(columnExpr(columnRef{item: it, column: input}), a.keys[i]))
 		}
-		l.paths, l.Direct = []*path{direct}, len(slices.Compact(slices.Sorted(slices.Values(inputs)))) == len(inputs)
+		l.paths, l.Direct = []*joinPath{direct}, len(slices.Compact(slices.Sorted(slices.Values(inputs)))) == len(inputs)
 	}
-	p := &printer{Dialect: a.Dialect, generated: a.generationExpr}
+	p := &sqlPrinter{Dialect: a.Dialect, generated: a.generationExpr}
 	var selects []string
 	for _, p.path = range l.paths {
 		selects = append(selects, p.printSelects(a.keys, maxPaths/len(l.paths))...)
@@ -148,7 +148,7 @@ func (a *analysis) lookupUsingColumns(it *item, has func(name string) bool) *loo
 		}
 		l.Step = p.printRecursiveStep(it)
 	} else if len(l.paths) == 1 {
-		l.Equals = a.rootColumns(l.paths[0], p.inputs)
+		l.Equals = a.rootColumnsEqualToInputs(l.paths[0], p.inputs)
 	}
 	for _, input := range p.inputs {
 		c := &it.relation.Columns[input]
@@ -157,9 +157,10 @@ func (a *analysis) lookupUsingColumns(it *item, has func(name string) bool) *loo
 	return l
 }
 
-// rootColumns returns the columns of the root table (one row per document) that the join equates
-// with the changed row's columns in inputs, or nil if the join has any other condition.
-func (a *analysis) rootColumns(p *path, inputs []int) (names []string) {
+// rootColumnsEqualToInputs returns the columns of the root table (one row per document) that the
+// join equates with the changed row's columns in inputs, or nil if the join has any other
+// condition.
+func (a *analysis) rootColumnsEqualToInputs(p *joinPath, inputs []int) (names []string) {
 	root, others := a.key, 0
 	if len(p.items) == 3 && sameTable(p.items[1], a.key) {
 		// items[1] is the query's own reference to the root table, joined on the document key.
@@ -167,13 +168,13 @@ func (a *analysis) rootColumns(p *path, inputs []int) (names []string) {
 	}
 	if len(p.where) != len(inputs)+others || slices.ContainsFunc(a.keys, func(e expr) bool {
 		key, _ := e.asColumnRef()
-		return !slices.Contains(p.columnsEqualTo(key), ref{item: root, column: key.column})
+		return !slices.Contains(p.columnsEqualTo(key), columnRef{item: root, column: key.column})
 	}) {
 		return nil
 	}
 	for _, input := range inputs {
-		class := p.columnsEqualTo(ref{item: p.changed, column: input})
-		at := slices.IndexFunc(class, func(r ref) bool { return r.item == root })
+		class := p.columnsEqualTo(columnRef{item: p.changed, column: input})
+		at := slices.IndexFunc(class, func(r columnRef) bool { return r.item == root })
 		if at < 0 {
 			return nil
 		}
@@ -190,14 +191,14 @@ func formatsLikeKey(c, key *Column) bool {
 
 // columnsEqualToKey returns, for each key column, a column of the changed rows that equals it in
 // all paths and satisfies fits. It returns nil if a key column has no such match.
-func (a *analysis) columnsEqualToKey(paths []*path, fits func(c, key *Column) bool) []int {
+func (a *analysis) columnsEqualToKey(paths []*joinPath, fits func(c, key *Column) bool) []int {
 	var columns []int
 	for _, key := range a.keys {
 		own, _ := key.asColumnRef()
 		candidates := paths[0].columnsEqualTo(own)
-		at := slices.IndexFunc(candidates, func(r ref) bool {
+		at := slices.IndexFunc(candidates, func(r columnRef) bool {
 			return r.item == paths[0].changed && fits(r.columnInfo(), own.columnInfo()) &&
-				!slices.ContainsFunc(paths[1:], func(p *path) bool { return !slices.Contains(p.columnsEqualTo(own), r) })
+				!slices.ContainsFunc(paths[1:], func(p *joinPath) bool { return !slices.Contains(p.columnsEqualTo(own), r) })
 		})
 		if at < 0 {
 			return nil
@@ -209,8 +210,8 @@ func (a *analysis) columnsEqualToKey(paths []*path, fits func(c, key *Column) bo
 
 // columnsEqualTo returns the columns that WHERE makes equal to start. Equality is transitive only
 // among columns that compare values in the same way (Column.Family).
-func (p *path) columnsEqualTo(start ref) []ref {
-	class, family := []ref{start}, start.columnInfo().Family
+func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
+	class, family := []columnRef{start}, start.columnInfo().Family
 	for i := 0; i < len(class); i++ {
 		for _, term := range p.where {
 			term.forEqualitySides(func(side, other expr) {
@@ -228,10 +229,10 @@ func (p *path) columnsEqualTo(start ref) []ref {
 
 // affectsOnlyOwnDocument reports whether each row that a FROM item reads affects only the document
 // that has the row's own key.
-func (a *analysis) affectsOnlyOwnDocument(it *item, table *Relation) bool {
+func (a *analysis) affectsOnlyOwnDocument(it *fromItem, table *Relation) bool {
 	if table.Name != a.key.relation.Name || it.walk != nil {
 		return false
 	}
-	paths := findPaths(it, a.key, func(expr, int) bool { return true })
+	paths := findJoinPathsToKey(it, a.key, func(expr, int) bool { return true })
 	return paths != nil && a.columnsEqualToKey(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
 }

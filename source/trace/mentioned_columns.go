@@ -18,11 +18,11 @@ func identifiersIn(tokens []sqltree.Token) (names []string) {
 // query. Updates of these columns are never skipped, even if name resolution has made a mistake. It
 // also records the generated columns that use the current time.
 func (a *analysis) addMentionedColumns() {
-	for _, it := range a.tableOccurrences() {
-		a.checkVolatileGenerated(it)
+	for _, it := range a.tableReferences() {
+		a.checkVolatileGeneratedColumns(it)
 		for _, table := range it.tables() {
-			d := a.dependencyFor(table.Name)
-			for _, c := range a.columnsWithTheirInputs(table, a.mentioned) {
+			d := a.getOrCreateDependency(table.Name)
+			for _, c := range a.columnsWithGenerationInputs(table, a.mentioned) {
 				if c.Generated == "" { // otherwise only the column's inputs are logged
 					d.Mentioned = append(d.Mentioned, c.Name)
 				}
@@ -32,16 +32,16 @@ func (a *analysis) addMentionedColumns() {
 	}
 }
 
-// checkVolatileGenerated marks the query as volatile if it reads a generated column that uses the
-// current time. MariaDB allows that in a virtual column, which it computes at each read.
-func (a *analysis) checkVolatileGenerated(it *item) {
+// checkVolatileGeneratedColumns marks the query as volatile if it reads a generated column that
+// uses the current time. MariaDB allows that in a virtual column, which it computes at each read.
+func (a *analysis) checkVolatileGeneratedColumns(it *fromItem) {
 	var read []string
 	for i := range it.relation.Columns {
 		if it.reads[i] || it.readsAll {
 			read = append(read, it.relation.Columns[i].Name)
 		}
 	}
-	for _, c := range a.columnsWithTheirInputs(it.relation, read) {
+	for _, c := range a.columnsWithGenerationInputs(it.relation, read) {
 		tokens, _ := sqltree.Lex(c.Computed, a.Syntax) // on an error, use the tokens before it
 		if what := a.firstVolatileToken(tokens); what != "" {
 			a.noteVolatile("the query reads the generated column " + c.Name + " of " + it.relation.Name +
@@ -62,9 +62,9 @@ func (a *analysis) firstVolatileToken(tokens []sqltree.Token) string {
 	return ""
 }
 
-// columnsWithTheirInputs returns the columns of a table that have one of the names, and the columns
-// whose names occur in their generation expressions, at any depth.
-func (a *analysis) columnsWithTheirInputs(table *Relation, names []string) (found []*Column) {
+// columnsWithGenerationInputs returns the columns of a table that have one of the names, and the
+// columns whose names occur in their generation expressions, at any depth.
+func (a *analysis) columnsWithGenerationInputs(table *Relation, names []string) (found []*Column) {
 	add := func(is func(name string) bool) {
 		for i := range table.Columns {
 			if c := &table.Columns[i]; is(c.Name) && !slices.Contains(found, c) {

@@ -9,7 +9,7 @@ import (
 // query is a sqltree.Query with its names resolved and its views and CTEs expanded. Each use of a
 // view gets its own query.
 type query struct {
-	block     *block // nil for a set operation
+	block     *selectBlock // nil for a set operation
 	operands  []*query
 	operators []string
 	tail      expr // ORDER BY and LIMIT of a set operation
@@ -17,15 +17,16 @@ type query struct {
 	names     []string // of the outputs; "" for a name that the server generates
 	// recursion is the self-reference of a recursive CTE, which stands for the rows of the previous
 	// iteration. It is nil for any other query.
-	recursion *item
+	recursion *fromItem
 
-	free     []ref // cached result of freeRefs
+	free     []columnRef // cached result of outerColumnRefs
 	freeDone bool
 }
 
-// block is one SELECT. Its items are a flat list of inner and left joins: see binder.bindJoin.
-type block struct {
-	items   []*item
+// selectBlock is one SELECT. Its items are a flat list of inner and left joins: see
+// binder.bindJoin.
+type selectBlock struct {
+	items   []*fromItem
 	where   []expr // the terms of WHERE and of the ON clauses of inner joins
 	outputs []expr
 	head    expr // DISTINCT
@@ -42,13 +43,13 @@ type block struct {
 	rollup    bool
 	full      bool // its two items are the sides of a FULL JOIN
 
-	ids    []expr        // the expressions that /*ids*/ filters on
-	rebind func() *block // binds the same SQL again, and returns an independent copy
+	ids    []expr              // the expressions that /*ids*/ filters on
+	rebind func() *selectBlock // binds the same SQL again, and returns an independent copy
 }
 
-// item is an entry of a FROM clause: a table, a derived table or a table function. A subquery in an
-// expression is also an item, so that join conditions can reference its outputs.
-type item struct {
+// fromItem is an entry of a FROM clause: a table, a derived table or a table function. A subquery
+// in an expression is also an item, so that join conditions can reference its outputs.
+type fromItem struct {
 	id       int
 	alias    string
 	relation *Relation
@@ -69,26 +70,26 @@ type item struct {
 }
 
 // tables returns the FROM item's table and, without ONLY, the tables that inherit from it.
-func (it *item) tables() []*Relation {
+func (it *fromItem) tables() []*Relation {
 	if it.only {
 		return []*Relation{it.relation}
 	}
 	return append([]*Relation{it.relation}, it.relation.Children...)
 }
 
-// ref is a reference to a column of a FROM item.
-type ref struct {
-	item   *item
+// columnRef is a reference to a column of a FROM item.
+type columnRef struct {
+	item   *fromItem
 	column int    // an index into the columns of the relation or the outputs of the query
 	name   string // the column of a function; "" for its whole result
 }
 
 // blocks returns the SELECTs of a query, without those of its subqueries.
-func (q *query) blocks() []*block {
+func (q *query) blocks() []*selectBlock {
 	if q.block != nil {
-		return []*block{q.block}
+		return []*selectBlock{q.block}
 	}
-	var all []*block
+	var all []*selectBlock
 	for _, operand := range q.operands {
 		all = append(all, operand.blocks()...)
 	}
@@ -110,24 +111,25 @@ func (q *query) exprs() []expr {
 	if b := q.block; b != nil {
 		all = slices.Concat(all, b.where, b.outputs, []expr{b.head, b.tail})
 		for _, it := range b.items {
-			all = append(append(all, it.on...), it.body())
+			all = append(append(all, it.on...), it.subqueryOrCall())
 		}
 	}
 	return all
 }
 
-// body returns the expression that a derived table or a function evaluates, or nil for a table.
-func (it *item) body() expr {
+// subqueryOrCall returns the expression that a derived table or a function evaluates, or nil for a
+// table.
+func (it *fromItem) subqueryOrCall() expr {
 	if it.query != nil {
 		return expr{{Token: sqltree.Token{Kind: sqltree.Group}, sub: it}}
 	}
 	return it.call
 }
 
-// freeRefs returns the references of a query to items outside of it.
-func (q *query) freeRefs() []ref {
+// outerColumnRefs returns the references of a query to items outside of it.
+func (q *query) outerColumnRefs() []columnRef {
 	if !q.freeDone {
-		own := map[*item]bool{}
+		own := map[*fromItem]bool{}
 		for _, b := range q.blocks() {
 			for _, it := range b.items {
 				own[it] = true
@@ -163,7 +165,7 @@ func (q *query) outputColumnInfo(output int) *Column {
 }
 
 // columnInfo returns a copy of the description of a column, or nil if the column is computed.
-func (r ref) columnInfo() *Column {
+func (r columnRef) columnInfo() *Column {
 	var c *Column
 	switch it := r.item; {
 	case it.relation != nil:
@@ -179,7 +181,7 @@ func (r ref) columnInfo() *Column {
 
 // markRead records that the query reads a column. A column that a subquery merely passes through
 // counts as read only if the outer query reads that output.
-func (r ref) markRead() {
+func (r columnRef) markRead() {
 	switch it := r.item; {
 	case it.reads[r.column]:
 	case it.relation != nil:
@@ -187,15 +189,15 @@ func (r ref) markRead() {
 	case it.query != nil:
 		it.reads[r.column] = true
 		for _, b := range it.query.blocks() {
-			b.outputs[r.column].markRead()
+			b.outputs[r.column].markColumnsRead()
 		}
 	}
 }
 
-func (q *query) markAllRead() {
+func (q *query) markAllOutputsRead() {
 	for _, b := range q.blocks() {
 		for _, output := range b.outputs {
-			output.markRead()
+			output.markColumnsRead()
 		}
 	}
 }

@@ -13,23 +13,23 @@ const (
 	maxInlined = 4
 )
 
-// path is a join from the changed rows of one table to the document key. It may return more keys
-// than are affected, but never fewer.
-type path struct {
+// joinPath is a join from the changed rows of one table to the document key. It may return more
+// keys than are affected, but never fewer.
+type joinPath struct {
 	*pathFinder
 
-	items   []*item // in the order in which they were reached
-	pending []*item
-	outer   map[*item]bool // items that are left-joined, with their whole ON clause
+	items   []*fromItem // in the order in which they were reached
+	pending []*fromItem
+	outer   map[*fromItem]bool // items that are left-joined, with their whole ON clause
 	where   []expr
 
 	// inlined holds the output expressions of each derived table that was flattened into this join.
-	inlined  map[*item][]expr
-	borrowed map[*item]bool // the items of the inlined tables
+	inlined  map[*fromItem][]expr
+	borrowed map[*fromItem]bool // the items of the inlined tables
 	// optional holds the WHERE conditions of the flattened subqueries. Each is added to the join
 	// once it references a table that the join contains.
 	optional []expr
-	used     map[ref]bool
+	used     map[columnRef]bool
 
 	// For each flattened subquery, options holds the number of its operands (as in a UNION), and
 	// choices the index of the operand that this join uses.
@@ -39,23 +39,23 @@ type path struct {
 
 // pathFinder builds the joins from the changed rows of one table to the document key.
 type pathFinder struct {
-	changed *item
+	changed *fromItem
 	// available reports whether a condition can use a column of the changed rows.
 	available func(term expr, column int) bool
 	// banned holds the FROM items that cannot be copied into the generated SQL. Conditions that
 	// reference them are dropped.
-	banned   map[*item]bool
-	verbatim map[*item]bool // must not be inlined
+	banned   map[*fromItem]bool
+	verbatim map[*fromItem]bool // must not be inlined
 }
 
-// findPaths returns joins that together find the keys of all documents that the changed rows
-// affect, or nil if one of the joins does not reach the document key.
-func findPaths(changed, key *item, available func(expr, int) bool) []*path {
-	f := &pathFinder{changed: changed, available: available, banned: map[*item]bool{}, verbatim: map[*item]bool{}}
+// findJoinPathsToKey returns joins that together find the keys of all documents that the changed
+// rows affect, or nil if one of the joins does not reach the document key.
+func findJoinPathsToKey(changed, key *fromItem, available func(expr, int) bool) []*joinPath {
+	f := &pathFinder{changed: changed, available: available, banned: map[*fromItem]bool{}, verbatim: map[*fromItem]bool{}}
 	for _, it := range changed.visibility.hidden {
 		f.banned[it] = true
 	}
-	var all []*path
+	var all []*joinPath
 	for choices := []int{}; choices != nil; {
 		p := f.buildPath(choices)
 		if p.retry { // terminates, because each retry adds an item to banned or verbatim
@@ -65,14 +65,14 @@ func findPaths(changed, key *item, available func(expr, int) bool) []*path {
 		if all = append(all, p); !slices.Contains(p.items, key) || len(all) > maxPaths {
 			return nil
 		}
-		choices = p.nextChoices()
+		choices = p.nextOperandCombination()
 	}
 	return all
 }
 
-// nextChoices returns the next way to choose one operand from each flattened set operation, such as
-// UNION, or nil after the last one.
-func (p *path) nextChoices() []int {
+// nextOperandCombination returns the next way to choose one operand from each flattened set
+// operation, such as UNION, or nil after the last one.
+func (p *joinPath) nextOperandCombination() []int {
 	for i, options := range slices.Backward(p.options) {
 		if p.choices[i]+1 < options {
 			return append(slices.Clone(p.choices[:i]), p.choices[i]+1)
@@ -81,22 +81,22 @@ func (p *path) nextChoices() []int {
 	return nil
 }
 
-func (f *pathFinder) newPath() *path {
-	return &path{
-		pathFinder: f, items: []*item{f.changed},
-		outer: map[*item]bool{}, inlined: map[*item][]expr{}, borrowed: map[*item]bool{}, used: map[ref]bool{},
+func (f *pathFinder) newPath() *joinPath {
+	return &joinPath{
+		pathFinder: f, items: []*fromItem{f.changed},
+		outer: map[*fromItem]bool{}, inlined: map[*fromItem][]expr{}, borrowed: map[*fromItem]bool{}, used: map[columnRef]bool{},
 	}
 }
 
-func (f *pathFinder) buildPath(choices []int) *path {
+func (f *pathFinder) buildPath(choices []int) *joinPath {
 	p := f.newPath()
 	p.choices = choices
-	p.addTerms(f.changed.guards)
+	p.addWhereConditions(f.changed.guards)
 	for !p.retry {
 		if i := slices.IndexFunc(p.optional, func(e expr) bool { return e.referencesAny(p.hasItem) }); i >= 0 {
 			term := p.optional[i]
 			p.optional = slices.Delete(p.optional, i, i+1)
-			p.addTerm(term)
+			p.addWhereCondition(term)
 			continue
 		}
 		if len(p.pending) == 0 {
@@ -104,23 +104,24 @@ func (f *pathFinder) buildPath(choices []int) *path {
 		}
 		// Join the items in the reverse of the planned read order, so that all conditions that
 		// reference an item are known by the time it is joined.
-		it := slices.MaxFunc(p.pending, func(a, b *item) int { return a.seq - b.seq })
-		p.pending = slices.DeleteFunc(p.pending, func(other *item) bool { return other == it })
+		it := slices.MaxFunc(p.pending, func(a, b *fromItem) int { return a.seq - b.seq })
+		p.pending = slices.DeleteFunc(p.pending, func(other *fromItem) bool { return other == it })
 		p.joinItem(it)
 	}
 	return p
 }
 
-func (p *path) hasItem(it *item) bool { return slices.Contains(p.items, it) }
+func (p *joinPath) hasItem(it *fromItem) bool { return slices.Contains(p.items, it) }
 
-func (p *path) addTerms(terms []expr) {
+func (p *joinPath) addWhereConditions(terms []expr) {
 	for _, term := range terms {
-		p.addTerm(term)
+		p.addWhereCondition(term)
 	}
 }
 
-// addTerm adds a condition to the join's WHERE clause, unless the generated SQL cannot evaluate it.
-func (p *path) addTerm(term expr) {
+// addWhereCondition adds a condition to the join's WHERE clause, unless the generated SQL cannot
+// evaluate it.
+func (p *joinPath) addWhereCondition(term expr) {
 	sub, equals := term.asSemiJoin()
 	if sub != nil && p.inlineSubquery(sub, equals) {
 		return
@@ -132,12 +133,12 @@ func (p *path) addTerm(term expr) {
 }
 
 // canEvaluate reports whether all columns of an expression are available to the path.
-func (p *path) canEvaluate(e expr) bool {
-	return !slices.ContainsFunc(e.columnRefs(), func(r ref) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
+func (p *joinPath) canEvaluate(e expr) bool {
+	return !slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
 }
 
 // addReferencedItems adds to the join the FROM items that an expression references.
-func (p *path) addReferencedItems(e expr) {
+func (p *joinPath) addReferencedItems(e expr) {
 	for _, r := range e.columnRefs() {
 		p.used[r] = true
 		outputs, inlined := p.inlined[r.item]
@@ -153,7 +154,7 @@ func (p *path) addReferencedItems(e expr) {
 }
 
 // resolveColumn returns the column that an expression consists of, looking through inlined tables.
-func (p *path) resolveColumn(e expr) (ref, bool) {
+func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 	r, ok := e.asColumnRef()
 	if outputs, inlined := p.inlined[r.item]; inlined {
 		return p.resolveColumn(outputs[r.column])
@@ -163,7 +164,7 @@ func (p *path) resolveColumn(e expr) (ref, bool) {
 
 // joinItem decides how an item is joined. An outer join stays outer, with its whole ON clause,
 // unless WHERE rejects its null-extended rows.
-func (p *path) joinItem(it *item) {
+func (p *joinPath) joinItem(it *fromItem) {
 	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.matching, it), it.guards
 	if p.borrowed[it] {
 		outer, conditions = it.outer, it.on
@@ -174,45 +175,45 @@ func (p *path) joinItem(it *item) {
 			outer = outer && r.item != it
 		})
 	}
-	copied := it.body()
+	copied := it.subqueryOrCall()
 	if outer {
 		p.outer[it], copied = true, slices.Concat(copied, joinExprs(it.on, "and"))
-	} else if p.addTerms(conditions); p.inlineDerived(it) {
+	} else if p.addWhereConditions(conditions); p.inlineDerivedTable(it) {
 		return
 	}
-	if recursion := it.relation == nil && it.body() == nil; recursion || copied.isOpaque() || !p.canEvaluate(copied) {
+	if recursion := it.relation == nil && it.subqueryOrCall() == nil; recursion || copied.isUnsafeToCopy() || !p.canEvaluate(copied) {
 		p.banned[it], p.retry = true, true
 		return
 	}
 	p.addReferencedItems(copied)
 }
 
-// inlineDerived replaces a derived table with the tables in its FROM clause, and drops its
+// inlineDerivedTable replaces a derived table with the tables in its FROM clause, and drops its
 // grouping, windows and LIMIT. That can only add rows, and it lets the server use the tables'
 // indexes.
-func (p *path) inlineDerived(it *item) bool {
+func (p *joinPath) inlineDerivedTable(it *fromItem) bool {
 	if it.query == nil || p.verbatim[it] {
 		return false
 	}
 	var used []int
 	for i := range it.query.names {
-		if p.used[ref{item: it, column: i}] {
+		if p.used[columnRef{item: it, column: i}] {
 			used = append(used, i)
 		}
 	}
-	outputs := p.inlineOperand(it.query, used, false)
+	outputs := p.inlineSetOperand(it.query, used, false)
 	if outputs == nil {
 		return false
 	}
 	p.inlined[it] = outputs
 	for _, i := range used {
-		p.addReferencedItems(columnExpr(ref{item: it, column: i}))
+		p.addReferencedItems(columnExpr(columnRef{item: it, column: i}))
 	}
 	return true
 }
 
 // inlineSubquery rewrites EXISTS, IN or `= (subquery)` as a join.
-func (p *path) inlineSubquery(sub *item, equals []expr) bool {
+func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 	if _, done := p.inlined[sub]; done {
 		return false
 	}
@@ -220,7 +221,7 @@ func (p *path) inlineSubquery(sub *item, equals []expr) bool {
 	for i := range used {
 		used[i] = i
 	}
-	outputs := p.inlineOperand(sub.query, used, len(equals) > 0)
+	outputs := p.inlineSetOperand(sub.query, used, len(equals) > 0)
 	if outputs == nil {
 		return false
 	}
@@ -231,14 +232,14 @@ func (p *path) inlineSubquery(sub *item, equals []expr) bool {
 	return true
 }
 
-// inlineOperand flattens a subquery, or one operand of its set operation, into the join: it adds
+// inlineSetOperand flattens a subquery, or one operand of its set operation, into the join: it adds
 // the SELECT's conditions and returns its outputs. It returns nil if the subquery must be copied
 // unchanged.
-func (p *path) inlineOperand(q *query, used []int, rejectsNull bool) []expr {
+func (p *joinPath) inlineSetOperand(q *query, used []int, rejectsNull bool) []expr {
 	blocks := q.blocks()
 	if q.recursion != nil || len(blocks) > maxInlined ||
 		len(blocks) > 1 && slices.ContainsFunc(used, func(i int) bool { return q.outputColumnInfo(i) == nil }) ||
-		slices.ContainsFunc(blocks, func(b *block) bool { return b.outputsFromOneInputRow(used, rejectsNull) == nil }) {
+		slices.ContainsFunc(blocks, func(b *selectBlock) bool { return b.outputsFromOneInputRow(used, rejectsNull) == nil }) {
 		return nil
 	}
 	if len(p.choices) == len(p.options) {
@@ -256,7 +257,7 @@ func (p *path) inlineOperand(q *query, used []int, rejectsNull bool) []expr {
 // outputsFromOneInputRow expresses the used outputs of a result row in terms of a single input row.
 // For example, min(y) becomes y, because some input row has that value. It returns nil if there may
 // be no such input row.
-func (b *block) outputsFromOneInputRow(used []int, rejectsNull bool) []expr {
+func (b *selectBlock) outputsFromOneInputRow(used []int, rejectsNull bool) []expr {
 	if b.full || b.rollup {
 		return nil
 	}

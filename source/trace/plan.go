@@ -16,7 +16,7 @@ type placement struct {
 	linked     bool   // a chain of guards connects the item to the key
 	reduced    bool   // the item's outer join can be treated as an inner join
 	visibility visibility
-	walk       *walk
+	walk       *recursiveWalk
 }
 
 // visibility says which FROM items the conditions at one position in the query may use, and whether
@@ -24,17 +24,17 @@ type placement struct {
 type visibility struct {
 	// hidden items must not be used, because they are read later or because their columns have
 	// different values at this position.
-	hidden []*item
+	hidden []*fromItem
 	// matching lists the left-joined items whose own ON clause is being planned. Inside ON they
 	// stand for real rows, not for the null-extended result of the outer join.
-	matching []*item
+	matching []*fromItem
 }
 
-func (v visibility) hide(items ...*item) visibility {
+func (v visibility) withHiddenItems(items ...*fromItem) visibility {
 	return visibility{slices.Concat(v.hidden, items), v.matching}
 }
 
-func (v visibility) hides(it *item) bool { return slices.Contains(v.hidden, it) }
+func (v visibility) isHidden(it *fromItem) bool { return slices.Contains(v.hidden, it) }
 
 // term is one of the conditions that AND combines.
 type term struct {
@@ -46,42 +46,42 @@ type term struct {
 // planner chooses the order in which a query's tables count as read, and assigns each table its
 // guards: the conditions that a row must satisfy to affect a document.
 type planner struct {
-	placed []*item
+	placed []*fromItem
 }
 
-func isLinked(it *item) bool { return it.linked }
+func isJoinedToDocumentKey(it *fromItem) bool { return it.linked }
 
 // appendToReadOrder makes a FROM item the next one read. The item is linked to the document key if
 // its conditions or its body reference an item that is. Otherwise changed rows cannot be mapped to
 // documents, as for a here ("a table without a link is untraced"):
 //
 //	SELECT r.id, (SELECT max(x) FROM a) AS top FROM r
-func (p *planner) appendToReadOrder(it *item, guards []expr, v visibility) {
+func (p *planner) appendToReadOrder(it *fromItem, guards []expr, v visibility) {
 	p.placed = append(p.placed, it)
 	it.seq, it.guards, it.visibility = len(p.placed), guards, v
-	it.linked = it.linked || it.body().referencesAny(isLinked) || slices.ContainsFunc(guards, func(g expr) bool { return g.referencesAny(isLinked) })
+	it.linked = it.linked || it.subqueryOrCall().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(guards, func(g expr) bool { return g.referencesAny(isJoinedToDocumentKey) })
 }
 
 // addItemToReadOrder appends a FROM item to the read order, after the tables of its subqueries.
-func (p *planner) addItemToReadOrder(it *item, guards []expr, v visibility) {
-	p.placeSubqueries(it.call, false, v)
+func (p *planner) addItemToReadOrder(it *fromItem, guards []expr, v visibility) {
+	p.planSubqueries(it.call, false, v)
 	if it.query != nil {
-		p.placeQuery(it.query, it, guards, v)
+		p.planQuery(it.query, it, guards, v)
 	}
 	p.appendToReadOrder(it, guards, v)
 }
 
-// blockPlan chooses the order in which the FROM items of one SELECT are read.
-type blockPlan struct {
+// selectPlanner chooses the order in which the FROM items of one SELECT are read.
+type selectPlanner struct {
 	*planner
 
 	visibility visibility
 	pool       []*term // the terms of WHERE and of the ON clauses of inner joins
-	on         map[*item][]*term
-	unplaced   []*item
+	on         map[*fromItem][]*term
+	unplaced   []*fromItem
 }
 
-// placeFromItems adds a SELECT's FROM items, and the subqueries in its conditions, to the read
+// planFromClause adds a SELECT's FROM items, and the subqueries in its conditions, to the read
 // order. pushed holds the outer query's conditions that were pushed down into the SELECT.
 //
 // A FULL JOIN keeps the unmatched rows of both sides, so no condition filters either side. Here
@@ -95,36 +95,36 @@ type blockPlan struct {
 //
 //	SELECT r.id, (SELECT sum(a.z) FROM a LEFT JOIN b ON b.y = a.id WHERE b.x = r.id) AS s
 //	FROM r
-func (p *planner) placeFromItems(b *block, pushed []expr, v visibility) {
+func (p *planner) planFromClause(b *selectBlock, pushed []expr, v visibility) {
 	if b.full {
 		for _, it := range b.items {
 			// Subqueries in ON see each side of the FULL JOIN as an ordinary, unfiltered table.
 			it.reduced = true
 			p.addItemToReadOrder(it, nil, v)
 		}
-		p.placeSubqueries(joinExprs(b.items[1].on, "and"), false, v)
+		p.planSubqueries(joinExprs(b.items[1].on, "and"), false, v)
 		return
 	}
-	bp := &blockPlan{planner: p, visibility: v, pool: newTerms(b.where, false), on: map[*item][]*term{}, unplaced: slices.Clone(b.items)}
-	bp.pool = append(bp.pool, newTerms(pushed, true)...)
+	bp := &selectPlanner{planner: p, visibility: v, pool: newConjuncts(b.where, false), on: map[*fromItem][]*term{}, unplaced: slices.Clone(b.items)}
+	bp.pool = append(bp.pool, newConjuncts(pushed, true)...)
 	for _, it := range slices.Backward(b.items) {
 		// Go backward: once a left join becomes an inner join, its ON can do the same to an earlier
 		// left join.
 		switch {
 		case !it.outer:
 		case slices.ContainsFunc(bp.pool, func(t *term) bool { return t.rejectsNull(it) }):
-			it.reduced, bp.pool = true, append(bp.pool, newTerms(it.on, false)...)
+			it.reduced, bp.pool = true, append(bp.pool, newConjuncts(it.on, false)...)
 		default:
-			bp.on[it] = newTerms(it.on, false)
+			bp.on[it] = newConjuncts(it.on, false)
 		}
 	}
 	for len(bp.unplaced) > 0 {
-		bp.placeBestRankedItem()
+		bp.planNextFromItem()
 	}
-	bp.placeTermSubqueries(bp.pool, v)
+	bp.planConditionSubqueries(bp.pool, v)
 }
 
-func newTerms(exprs []expr, settled bool) (terms []*term) {
+func newConjuncts(exprs []expr, settled bool) (terms []*term) {
 	for _, e := range exprs {
 		terms = append(terms, &term{e, settled || !e.hasSubquery()})
 	}
@@ -133,7 +133,7 @@ func newTerms(exprs []expr, settled bool) (terms []*term) {
 
 // rejectsNull reports whether a term cannot be true when an outer join fills an item's columns with
 // NULLs. It recognizes only an equality on one of these columns.
-func (e expr) rejectsNull(it *item) (rejects bool) {
+func (e expr) rejectsNull(it *fromItem) (rejects bool) {
 	e.forEqualitySides(func(side, _ expr) {
 		r, ok := side.asColumnRef()
 		rejects = rejects || ok && r.item == it
@@ -141,19 +141,19 @@ func (e expr) rejectsNull(it *item) (rejects bool) {
 	return rejects
 }
 
-func (it *item) staysOuterJoined() bool { return it.outer && !it.reduced }
+func (it *fromItem) staysOuterJoined() bool { return it.outer && !it.reduced }
 
-// placeTermSubqueries adds the tables of the conditions' subqueries to the read order.
-func (p *blockPlan) placeTermSubqueries(terms []*term, v visibility) {
+// planConditionSubqueries adds the tables of the conditions' subqueries to the read order.
+func (p *selectPlanner) planConditionSubqueries(terms []*term, v visibility) {
 	for _, t := range terms {
 		if !t.settled {
-			p.placeSubqueries(t.expr, true, v)
+			p.planSubqueries(t.expr, true, v)
 			t.settled = true
 		}
 	}
 }
 
-// candidateGuards returns the guards that a FROM item would have if it were read next: the
+// applicableConditions returns the guards that a FROM item would have if it were read next: the
 // conditions that its rows must satisfy to affect a document.
 //
 // A guard references no later read. Here a is read before b, so b.y = a.z guards only b. If it also
@@ -172,23 +172,23 @@ func (p *blockPlan) placeTermSubqueries(terms []*term, v visibility) {
 // ("WHERE never guards the nullable side"):
 //
 //	SELECT r.id FROM r LEFT JOIN a ON a.x = r.y WHERE a.id IS NULL
-func (p *blockPlan) candidateGuards(it *item) (terms []*term) {
+func (p *selectPlanner) applicableConditions(it *fromItem) (terms []*term) {
 	all := p.pool
 	if it.staysOuterJoined() {
 		all = p.on[it]
 	}
 	for _, t := range all {
-		if t.referencesItem(it) && !p.referencesUnplaced(it, t.expr) && !t.referencesAny(p.visibility.hides) && t.isScalar() {
+		if t.referencesItem(it) && !p.referencesUnplannedItem(it, t.expr) && !t.referencesAny(p.visibility.isHidden) && t.isScalar() {
 			terms = append(terms, t)
 		}
 	}
 	return terms
 }
 
-// referencesUnplaced reports whether an expression references another FROM item of the SELECT that
-// is not in the read order yet.
-func (p *blockPlan) referencesUnplaced(it *item, e expr) bool {
-	return e.referencesAny(func(other *item) bool { return other != it && slices.Contains(p.unplaced, other) })
+// referencesUnplannedItem reports whether an expression references another FROM item of the SELECT
+// that is not in the read order yet.
+func (p *selectPlanner) referencesUnplannedItem(it *fromItem, e expr) bool {
+	return e.referencesAny(func(other *fromItem) bool { return other != it && slices.Contains(p.unplaced, other) })
 }
 
 // Ranks for choosing the FROM item that is read next, best first.
@@ -207,18 +207,18 @@ const (
 // lookup for c joins back through b and a ("a lookup follows the guards of earlier items"):
 //
 //	SELECT r.id, c.z FROM c, b, a, r WHERE a.x = r.id AND b.id = a.y AND c.id = b.y
-func (p *blockPlan) rankAsNextRead(it *item) int {
-	if p.referencesUnplaced(it, it.body()) || it.staysOuterJoined() && p.referencesUnplaced(it, joinExprs(it.on, "and")) {
+func (p *selectPlanner) rankAsNextRead(it *fromItem) int {
+	if p.referencesUnplannedItem(it, it.subqueryOrCall()) || it.staysOuterJoined() && p.referencesUnplannedItem(it, joinExprs(it.on, "and")) {
 		return rankWaiting
 	}
 	rank := rankUnlinked
-	if it.body().referencesAny(isLinked) {
+	if it.subqueryOrCall().referencesAny(isJoinedToDocumentKey) {
 		rank = rankEquality
 	}
-	for _, t := range p.candidateGuards(it) {
+	for _, t := range p.applicableConditions(it) {
 		_, _, equality := t.asEquality()
 		switch sub, _ := t.asSemiJoin(); {
-		case !t.referencesAny(isLinked):
+		case !t.referencesAny(isJoinedToDocumentKey):
 		case t.settled && equality:
 			rank = rankEquality
 		case t.settled:
@@ -236,7 +236,7 @@ func (p *blockPlan) rankAsNextRead(it *item) int {
 	return rankOuter
 }
 
-// placeBestRankedItem appends the best-ranked FROM item to the read order, and assigns its guards:
+// planNextFromItem appends the best-ranked FROM item to the read order, and assigns its guards:
 // the conditions (terms) that its rows must satisfy to affect a document.
 //
 // A term with a subquery is not a guard, because the subquery is read after the item. Here only a.x
@@ -262,29 +262,29 @@ func (p *blockPlan) rankAsNextRead(it *item) int {
 //
 //	SELECT r.id, a.z FROM r LEFT JOIN a
 //	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))
-func (p *blockPlan) placeBestRankedItem() {
-	it := slices.MinFunc(p.unplaced, func(a, b *item) int { return p.rankAsNextRead(a) - p.rankAsNextRead(b) })
-	terms := p.candidateGuards(it)
-	linked := it.body().referencesAny(isLinked) || slices.ContainsFunc(terms, func(t *term) bool { return t.settled && t.referencesAny(isLinked) })
+func (p *selectPlanner) planNextFromItem() {
+	it := slices.MinFunc(p.unplaced, func(a, b *fromItem) int { return p.rankAsNextRead(a) - p.rankAsNextRead(b) })
+	terms := p.applicableConditions(it)
+	linked := it.subqueryOrCall().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(terms, func(t *term) bool { return t.settled && t.referencesAny(isJoinedToDocumentKey) })
 	var guards []expr
 	for _, t := range terms {
-		if sub, _ := t.asSemiJoin(); !linked && !t.settled && sub != nil && t.referencesAny(isLinked) {
-			p.placeTermSubqueries([]*term{t}, p.visibility.hide(it))
+		if sub, _ := t.asSemiJoin(); !linked && !t.settled && sub != nil && t.referencesAny(isJoinedToDocumentKey) {
+			p.planConditionSubqueries([]*term{t}, p.visibility.withHiddenItems(it))
 			linked = true
 		}
 		if t.settled {
 			guards = append(guards, t.expr)
 		}
 	}
-	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *item) bool { return other == it })
+	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *fromItem) bool { return other == it })
 	p.addItemToReadOrder(it, guards, p.visibility)
-	p.placeTermSubqueries(p.on[it], visibility{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
+	p.planConditionSubqueries(p.on[it], visibility{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
 	if !it.linked && it.relation != nil && !it.staysOuterJoined() {
-		p.linkThroughTableFunction(it)
+		p.joinThroughTableFunction(it)
 	}
 }
 
-// linkThroughTableFunction links a table to the document key through a function that expands its
+// joinThroughTableFunction links a table to the document key through a function that expands its
 // rows, as JSON_TABLE or unnest do with a list of ids. The function reads nothing else, so both
 // count as one read, and the function's join conditions apply to the table too. Here j.n = r.id
 // links a ("a function that expands a row links its table"):
@@ -297,18 +297,18 @@ func (p *blockPlan) placeBestRankedItem() {
 //
 //	SELECT r.id, (SELECT count(*) FROM a LEFT JOIN unnest(ARRAY[a.x]) j (n) ON j.n = r.id) AS s
 //	FROM r
-func (p *blockPlan) linkThroughTableFunction(table *item) {
+func (p *selectPlanner) joinThroughTableFunction(table *fromItem) {
 	for i, f := range p.unplaced {
-		if !f.call.referencesItem(table) || f.call.hasSubquery() || f.staysOuterJoined() || p.referencesUnplaced(f, f.call) {
+		if !f.call.referencesItem(table) || f.call.hasSubquery() || f.staysOuterJoined() || p.referencesUnplannedItem(f, f.call) {
 			continue
 		}
 		var guards []expr
-		for _, t := range p.candidateGuards(f) {
+		for _, t := range p.applicableConditions(f) {
 			if t.settled {
 				guards = append(guards, t.expr)
 			}
 		}
-		if joinExprs(guards, "and").referencesAny(isLinked) {
+		if joinExprs(guards, "and").referencesAny(isJoinedToDocumentKey) {
 			p.unplaced = slices.Delete(p.unplaced, i, i+1)
 			p.addItemToReadOrder(f, guards, p.visibility)
 			table.guards, table.linked = slices.Concat(table.guards, guards), true
@@ -317,23 +317,23 @@ func (p *blockPlan) linkThroughTableFunction(table *item) {
 	}
 }
 
-// placeSubqueries adds the tables of an expression's subqueries to the read order. isTerm is set if
+// planSubqueries adds the tables of an expression's subqueries to the read order. isTerm is set if
 // the expression is a whole condition of WHERE or ON, where false and NULL have the same effect.
-func (p *planner) placeSubqueries(e expr, isTerm bool, v visibility) {
+func (p *planner) planSubqueries(e expr, isTerm bool, v visibility) {
 	for i := range e {
 		sub := e[i].sub
 		if sub == nil {
-			p.placeSubqueries(e[i].inner, false, v)
+			p.planSubqueries(e[i].inner, false, v)
 			continue
 		}
 		left, whole := e.leftOperandOfIn(i)
 		var guards []expr
 		if left != nil {
 			for n, value := range left.rowFields() {
-				guards = append(guards, conditionForInSubquery(columnExpr(ref{item: sub, column: n}), value, isTerm && whole))
+				guards = append(guards, conditionForInSubquery(columnExpr(columnRef{item: sub, column: n}), value, isTerm && whole))
 			}
 		}
-		p.placeQuery(sub.query, sub, guards, v)
+		p.planQuery(sub.query, sub, guards, v)
 	}
 }
 
@@ -352,15 +352,15 @@ func (p *planner) placeSubqueries(e expr, isTerm bool, v visibility) {
 func conditionForInSubquery(output, value expr, onlyTrue bool) expr {
 	cases := []expr{equalsExpr(output, value)}
 	for _, side := range []expr{output, value} {
-		if !onlyTrue && !side.notNull() {
+		if !onlyTrue && !side.isNotNullColumn() {
 			cases = append(cases, isNullExpr(side))
 		}
 	}
 	return joinExprs(cases, "or")
 }
 
-// placeOutputSubqueries adds to the read order the subqueries of the select list and of the clauses
-// after WHERE.
+// planSelectListSubqueries adds to the read order the subqueries of the select list and of the
+// clauses after WHERE.
 //
 // If the SELECT can return a row that matches no input row, these subqueries cannot use its tables.
 // Here ROLLUP adds a row in which a.y is NULL, so b.x = 7 matters although no row of a leads to it,
@@ -369,9 +369,9 @@ func conditionForInSubquery(output, value expr, onlyTrue bool) expr {
 //	SELECT r.id, g.n FROM r, LATERAL (
 //	  SELECT (SELECT count(*) FROM b WHERE b.x = coalesce(a.y, 7)) AS n
 //	  FROM a WHERE a.x = r.id GROUP BY ROLLUP (y)) g
-func (p *planner) placeOutputSubqueries(b *block, e expr, v visibility) {
+func (p *planner) planSelectListSubqueries(b *selectBlock, e expr, v visibility) {
 	if !b.synthetic {
-		p.placeSubqueries(e, false, v)
+		p.planSubqueries(e, false, v)
 		return
 	}
 	// The arguments of an aggregate see real rows. Anywhere else, a column may be a NULL that is in
@@ -379,11 +379,11 @@ func (p *planner) placeOutputSubqueries(b *block, e expr, v visibility) {
 	for i := range e {
 		switch {
 		case i > 0 && e[i-1].aggregate && !b.rollup && !e[i:].anyNode(func(n *node) bool { return n.Is("over") }):
-			p.placeSubqueries(e[i:i+1], false, v)
+			p.planSubqueries(e[i:i+1], false, v)
 		case e[i].sub != nil:
-			p.placeSubqueries(e[i:i+1], false, v.hide(b.items...))
+			p.planSubqueries(e[i:i+1], false, v.withHiddenItems(b.items...))
 		default:
-			p.placeOutputSubqueries(b, e[i].inner, v)
+			p.planSelectListSubqueries(b, e[i].inner, v)
 		}
 	}
 }

@@ -2,27 +2,27 @@ package trace
 
 import "slices"
 
-// walk describes how to find the documents that a changed row affects through a recursive CTE, such
-// as the ancestors in a tree. The search starts with the changed row's value in column `from`. It
-// then repeatedly adds the `from` value of each row whose column `to` holds a value already found.
-// The table's join condition is applied to all of these values.
-type walk struct {
-	of       *item // the occurrence whose columns the query reads
+// recursiveWalk describes how to find the documents that a changed row affects through a recursive
+// CTE, such as the ancestors in a tree. The search starts with the changed row's value in column
+// `from`. It then repeatedly adds the `from` value of each row whose column `to` holds a value
+// already found. The table's join condition is applied to all of these values.
+type recursiveWalk struct {
+	of       *fromItem // the occurrence whose columns the query reads
 	from, to int
 }
 
-// step is the recursive operand of a CTE that follows the edges in one table. Its join condition is
-// `table.joined = previous.output`, and it returns table.passed as that output.
-type step struct {
-	table          *item
+// recursiveStep is the recursive operand of a CTE that follows the edges in one table. Its join
+// condition is `table.joined = previous.output`, and it returns table.passed as that output.
+type recursiveStep struct {
+	table          *fromItem
 	output         int
 	joined, passed int
 }
 
-// placeRecursiveCTE adds the tables of a recursive CTE to the read order. The recursive operand
+// planRecursiveCTE adds the tables of a recursive CTE to the read order. The recursive operand
 // must join one table to the previous iteration by an equality. Otherwise nothing is added, and
 // changes to the CTE's tables cannot be mapped to documents.
-func (p *planner) placeRecursiveCTE(q *query, self *item, guards []expr, v visibility) {
+func (p *planner) planRecursiveCTE(q *query, self *fromItem, guards []expr, v visibility) {
 	s, ok := findRecursiveStep(q)
 	if !ok {
 		return
@@ -32,18 +32,18 @@ func (p *planner) placeRecursiveCTE(q *query, self *item, guards []expr, v visib
 	// CTE's non-recursive SELECT.
 	carried := slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
 		return g.referencesColumn(self, func(at int) bool {
-			return !recursive.outputs[at].equals(columnExpr(ref{item: q.recursion, column: at}))
+			return !recursive.outputs[at].equals(columnExpr(columnRef{item: q.recursion, column: at}))
 		})
 	})
-	linked := func(e expr) bool { return e.referencesAny(isLinked) }
+	linked := func(e expr) bool { return e.referencesAny(isJoinedToDocumentKey) }
 	start := anchor.outputs[s.output]
 	if slices.ContainsFunc(carried, linked) || slices.ContainsFunc(anchor.where, linked) {
 		// The document key selects the CTE's starting rows, so the lookup follows the edges
 		// backward from the changed row to a starting row.
 		if start.isSubstitutable() && !anchor.synthetic {
-			p.placeSelect(anchor, self, carried, v)
-			s.table.walk = &walk{of: s.table, from: s.joined, to: s.passed}
-			p.appendToReadOrder(s.table, []expr{equalsExpr(columnExpr(ref{item: s.table, column: s.joined}), start)}, v)
+			p.planSelect(anchor, self, carried, v)
+			s.table.walk = &recursiveWalk{of: s.table, from: s.joined, to: s.passed}
+			p.appendToReadOrder(s.table, []expr{equalsExpr(columnExpr(columnRef{item: s.table, column: s.joined}), start)}, v)
 		}
 		return
 	}
@@ -53,28 +53,28 @@ func (p *planner) placeRecursiveCTE(q *query, self *item, guards []expr, v visib
 	if !bare || !isSimpleBlock(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
 		return
 	}
-	p.placeSelect(anchor, self, guards, v)
-	p.placeSelect(recursive, self, guards, v.hide(q.recursion))
-	for _, of := range []*item{r.item, s.table} {
-		earlier := &item{id: -1 - of.id, relation: of.relation, only: of.only}
-		earlier.walk = &walk{of: of, from: s.passed, to: s.joined}
-		p.appendToReadOrder(earlier, []expr{equalsExpr(columnExpr(ref{item: earlier, column: s.passed}), columnExpr(ref{item: s.table, column: s.joined}))}, v)
+	p.planSelect(anchor, self, guards, v)
+	p.planSelect(recursive, self, guards, v.withHiddenItems(q.recursion))
+	for _, of := range []*fromItem{r.item, s.table} {
+		earlier := &fromItem{id: -1 - of.id, relation: of.relation, only: of.only}
+		earlier.walk = &recursiveWalk{of: of, from: s.passed, to: s.joined}
+		p.appendToReadOrder(earlier, []expr{equalsExpr(columnExpr(columnRef{item: earlier, column: s.passed}), columnExpr(columnRef{item: s.table, column: s.joined}))}, v)
 	}
 }
 
-func sameTable(a, b *item) bool {
+func sameTable(a, b *fromItem) bool {
 	return a.relation != nil && a.relation.SQL == b.relation.SQL && a.only == b.only
 }
 
 // isSimpleBlock reports whether a SELECT has the given number of FROM items, and only joins and
 // filters them.
-func isSimpleBlock(b *block, items int) bool {
+func isSimpleBlock(b *selectBlock, items int) bool {
 	return len(b.items) == items && len(b.partitions) == 0 && !b.tail.hasSubquery() &&
-		!slices.ContainsFunc(b.items, func(it *item) bool { return it.outer }) &&
+		!slices.ContainsFunc(b.items, func(it *fromItem) bool { return it.outer }) &&
 		!slices.ContainsFunc(slices.Concat(b.where, b.outputs), expr.hasSubquery)
 }
 
-func findRecursiveStep(q *query) (s step, found bool) {
+func findRecursiveStep(q *query) (s recursiveStep, found bool) {
 	if len(q.operands) != 2 || q.operands[0].block == nil || q.operands[1].block == nil || len(q.tail) > 0 {
 		return s, false
 	}
@@ -93,7 +93,7 @@ func findRecursiveStep(q *query) (s step, found bool) {
 			}
 			passed, _ := b.outputs[previous.column].asColumnRef()
 			if c := q.outputColumnInfo(previous.column); passed.item == table && c != nil && c.Family == joined.columnInfo().Family {
-				s, found = step{table, previous.column, joined.column, passed.column}, true
+				s, found = recursiveStep{table, previous.column, joined.column, passed.column}, true
 			}
 		})
 	}

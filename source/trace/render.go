@@ -25,26 +25,26 @@ func WithClause(l *source.Lookup, rows string) string {
 
 // printRecursiveStep prints the recursive SELECT of a WITH RECURSIVE that follows a table's edges,
 // starting at the changed rows.
-func (p *printer) printRecursiveStep(it *item) string {
+func (p *sqlPrinter) printRecursiveStep(it *fromItem) string {
 	from, to := it.relation.Columns[it.walk.from].Name, it.relation.Columns[it.walk.to].Name
-	return fmt.Sprintf("SELECT e.%s FROM %s w JOIN %s e ON e.%s = w.c1", p.Quote(from), changedRows, tableSQL(it), p.Quote(to))
+	return fmt.Sprintf("SELECT e.%s FROM %s w JOIN %s e ON e.%s = w.c1", p.Quote(from), changedRows, tableReferenceSQL(it), p.Quote(to))
 }
 
-// printer writes the SQL of a lookup, the query that finds the documents affected by changed rows.
-// Each FROM item gets a unique alias, so that no column name can resolve to the wrong table.
-type printer struct {
+// sqlPrinter writes the SQL of a lookup, the query that finds the documents affected by changed
+// rows. Each FROM item gets a unique alias, so that no column name can resolve to the wrong table.
+type sqlPrinter struct {
 	Dialect
 
-	path      *path
-	generated func(it *item, column int) expr
+	path      *joinPath
+	generated func(it *fromItem, column int) expr
 	inputs    []int // the columns of the changed rows, in the order of their first use
 }
 
-func itemAlias(it *item) string { return "t" + strings.Replace(strconv.Itoa(it.id), "-", "_", 1) }
+func itemAlias(it *fromItem) string { return "t" + strings.Replace(strconv.Itoa(it.id), "-", "_", 1) }
 
 func numberedName(prefix string, index int) string { return prefix + strconv.Itoa(index+1) }
 
-func (p *printer) printExpr(e expr) string {
+func (p *sqlPrinter) printExpr(e expr) string {
 	var b strings.Builder
 	for i := range e {
 		n := &e[i]
@@ -69,14 +69,14 @@ func (p *printer) printExpr(e expr) string {
 	return b.String()
 }
 
-func (p *printer) printColumnRef(r ref) string {
+func (p *sqlPrinter) printColumnRef(r columnRef) string {
 	it := r.item
 	if outputs, inlined := p.path.inlined[it]; inlined {
 		return p.printExpr(expr{asOperand(outputs[r.column])})
 	}
 	switch {
 	case it == p.path.changed:
-		return p.printInputColumn(r.column)
+		return p.printChangedRowColumn(r.column)
 	case it.relation != nil:
 		return itemAlias(it) + "." + p.Quote(it.relation.Columns[r.column].Name)
 	case it.call == nil:
@@ -87,7 +87,7 @@ func (p *printer) printColumnRef(r ref) string {
 	return itemAlias(it) + "." + p.Quote(r.name)
 }
 
-func (p *printer) printInputColumn(column int) string {
+func (p *sqlPrinter) printChangedRowColumn(column int) string {
 	it := p.path.changed
 	if e := p.generated(it, column); e != nil {
 		return "((" + p.printExpr(e) + ")::" + it.relation.Columns[column].Type + ")"
@@ -100,7 +100,7 @@ func (p *printer) printInputColumn(column int) string {
 
 // printSubquery prints a subquery with its derived tables intact, even those that the enclosing
 // join has flattened.
-func (p *printer) printSubquery(q *query) string {
+func (p *sqlPrinter) printSubquery(q *query) string {
 	for _, b := range q.blocks() {
 		for _, it := range b.items {
 			if outputs, inlined := p.path.inlined[it]; inlined {
@@ -115,7 +115,7 @@ func (p *printer) printSubquery(q *query) string {
 	return p.printQuery(q)
 }
 
-func (p *printer) printQuery(q *query) string {
+func (p *sqlPrinter) printQuery(q *query) string {
 	if q.block != nil {
 		return p.printSelect(q.block)
 	}
@@ -134,14 +134,14 @@ func (p *printer) printQuery(q *query) string {
 }
 
 // printWithPrefix prints a prefix and an expression, or nothing if the expression is empty.
-func (p *printer) printWithPrefix(prefix string, e expr) string {
+func (p *sqlPrinter) printWithPrefix(prefix string, e expr) string {
 	if len(e) == 0 {
 		return ""
 	}
 	return prefix + p.printExpr(e)
 }
 
-func (p *printer) printSelect(b *block) string {
+func (p *sqlPrinter) printSelect(b *selectBlock) string {
 	outputs := make([]string, len(b.outputs))
 	for i, e := range b.outputs {
 		outputs[i] = p.printExpr(e) + " AS " + numberedName("c", i)
@@ -160,21 +160,21 @@ func (p *printer) printSelect(b *block) string {
 	return "SELECT" + p.printWithPrefix(" ", b.head) + " " + strings.Join(outputs, ", ") + strings.Join(from, "") + p.printWhere(b.where) + p.printWithPrefix(" ", b.tail)
 }
 
-func (p *printer) printWhere(terms []expr) string {
+func (p *sqlPrinter) printWhere(terms []expr) string {
 	if len(terms) == 0 {
 		return ""
 	}
 	return " WHERE " + p.printConjunction(terms)
 }
 
-func (p *printer) printJoin(it *item, outer bool) string {
+func (p *sqlPrinter) printJoin(it *fromItem, outer bool) string {
 	if outer {
 		return " LEFT JOIN " + p.printItem(it) + " ON " + p.printConjunction(it.on)
 	}
 	return " CROSS JOIN " + p.printItem(it)
 }
 
-func (p *printer) printConjunction(terms []expr) string {
+func (p *sqlPrinter) printConjunction(terms []expr) string {
 	if len(terms) == 0 {
 		return "TRUE"
 	}
@@ -185,22 +185,22 @@ func (p *printer) printConjunction(terms []expr) string {
 	return strings.Join(parts, " AND ")
 }
 
-func tableSQL(it *item) string {
+func tableReferenceSQL(it *fromItem) string {
 	if it.only {
 		return "ONLY " + it.relation.SQL
 	}
 	return it.relation.SQL
 }
 
-func (p *printer) printItem(it *item) string {
+func (p *sqlPrinter) printItem(it *fromItem) string {
 	switch {
 	case it.relation != nil:
-		return tableSQL(it) + " " + itemAlias(it)
+		return tableReferenceSQL(it) + " " + itemAlias(it)
 	case it.call != nil:
 		return p.printExpr(it.call) + " " + itemAlias(it) + p.printExpr(it.columns)
 	case it.query == nil:
 		return "r" + itemAlias(it) + " " + itemAlias(it)
-	case len(it.query.freeRefs()) > 0:
+	case len(it.query.outerColumnRefs()) > 0:
 		return "LATERAL (" + p.printSubquery(it.query) + ") " + itemAlias(it)
 	}
 	return "(" + p.printSubquery(it.query) + ") " + itemAlias(it)
@@ -208,14 +208,14 @@ func (p *printer) printItem(it *item) string {
 
 // printFrom prints the FROM clause of the join from the changed rows to the document key. Each item
 // comes after the items that its subquery, function arguments or ON clause reference.
-func (p *printer) printFrom() string {
+func (p *sqlPrinter) printFrom() string {
 	changed := p.path.changed
 	sql := changedRows + " " + itemAlias(changed)
-	printed := map[*item]bool{changed: true}
-	var emit func(r ref)
-	emit = func(r ref) {
+	printed := map[*fromItem]bool{changed: true}
+	var emit func(r columnRef)
+	emit = func(r columnRef) {
 		it := r.item
-		needs := it.body()
+		needs := it.subqueryOrCall()
 		outputs, inlined := p.path.inlined[it]
 		switch {
 		case inlined:
@@ -235,7 +235,7 @@ func (p *printer) printFrom() string {
 	}
 	for _, it := range p.path.items {
 		if _, inlined := p.path.inlined[it]; !inlined {
-			emit(ref{item: it})
+			emit(columnRef{item: it})
 		}
 	}
 	return sql
@@ -243,7 +243,7 @@ func (p *printer) printFrom() string {
 
 // printSelects prints the join from the changed rows to the document key. A join condition with OR
 // becomes one SELECT per branch, because each branch needs a different index.
-func (p *printer) printSelects(key []expr, maxVariants int) (all []string) {
+func (p *sqlPrinter) printSelects(key []expr, maxVariants int) (all []string) {
 	outputs := make([]string, len(key))
 	for i, e := range key {
 		outputs[i] = p.printExpr(e) + " AS " + numberedName("k", i)
@@ -252,7 +252,7 @@ func (p *printer) printSelects(key []expr, maxVariants int) (all []string) {
 	for _, term := range p.path.where {
 		alternatives := term.stripParens().split("or")
 		first := term.columnRefs()
-		if len(variants)*len(alternatives) > maxVariants || term.hasSubquery() || !term.referencesAny(func(it *item) bool { return it != first[0].item }) {
+		if len(variants)*len(alternatives) > maxVariants || term.hasSubquery() || !term.referencesAny(func(it *fromItem) bool { return it != first[0].item }) {
 			alternatives = []expr{term}
 		}
 		var next [][]expr
@@ -272,7 +272,7 @@ func (p *printer) printSelects(key []expr, maxVariants int) (all []string) {
 
 // impliedArrayContainment returns `array @> ARRAY[element]` for a term that implies it. Only that
 // form can use a GIN index.
-func (p *printer) impliedArrayContainment(term expr) (implied []expr) {
+func (p *sqlPrinter) impliedArrayContainment(term expr) (implied []expr) {
 	if array, element, ok := p.path.asArrayMembership(term); ok {
 		list := node{Token: sqltree.Token{Kind: sqltree.Group, Text: "["}, inner: element}
 		implied = append(implied, expr{asOperand(columnExpr(array)), keywordNode("@>"), keywordNode("ARRAY"), list})
@@ -282,9 +282,9 @@ func (p *printer) impliedArrayContainment(term expr) (implied []expr) {
 
 // asArrayMembership recognizes `element = ANY (array)` and `element = unnest(array)` for two
 // columns of matching types.
-func (p *path) asArrayMembership(term expr) (array ref, element expr, ok bool) {
+func (p *joinPath) asArrayMembership(term expr) (array columnRef, element expr, ok bool) {
 	term.forEqualitySides(func(side, other expr) {
-		list, quantified := side.anyArgument()
+		list, quantified := side.argumentOfSQLAny()
 		if r, _ := p.resolveColumn(side); r.item != nil && len(r.item.call) > 1 && r.item.call[0].Is("unnest") && !p.outer[r.item] {
 			first := len(r.item.columns) == 0 && r.name != "ordinality" || len(r.item.columns) > 0 && r.item.columns[0].inner[0].Path[0] == r.name
 			list, quantified = &r.item.call[1], first

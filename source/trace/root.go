@@ -7,7 +7,7 @@ import (
 )
 
 // readsChildTable reports whether an item reads a table that inherits from the root table.
-func (a *analysis) readsChildTable(it *item) bool {
+func (a *analysis) readsChildTable(it *fromItem) bool {
 	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), func(table *Relation) bool {
 		return slices.ContainsFunc(a.key.relation.Children, func(child *Relation) bool { return child.Name == table.Name })
 	})
@@ -32,25 +32,25 @@ func (a *analysis) addChildTableLookups(key []string) bool {
 		}
 		l := source.Lookup{Reads: source.Reads{Columns: key}, Inputs: key, Direct: true, KeyColumns: len(key)}
 		l.LacksOld = !child.WholeRow && slices.ContainsFunc(key, func(name string) bool { return !slices.Contains(child.Identity, name) })
-		d.Reads, d.Lookups = unionReads(d.Reads, l.Reads), append(d.Lookups, l)
+		d.Reads, d.Lookups = unionColumnsRead(d.Reads, l.Reads), append(d.Lookups, l)
 	}
 	return true
 }
 
-// origin describes which tables the values of a query's key column come from.
-type origin struct {
+// keyOrigin describes which tables the values of a query's key column come from.
+type keyOrigin struct {
 	foreign bool // some values may not exist in the root table's key column
 	merged  bool // a UNION or a FULL JOIN combines them from several tables
 }
 
-// foreignRowWarnings warns of a query that combines the rows of the root table with other rows. A
-// query that takes all keys from one other table gets no warning: that column is usually a foreign
-// key.
-func (a *analysis) foreignRowWarnings(key []string) []source.Advice {
+// warnOfKeysFromOtherTables warns of a query that combines the rows of the root table with other
+// rows. A query that takes all keys from one other table gets no warning: that column is usually a
+// foreign key.
+func (a *analysis) warnOfKeysFromOtherTables(key []string) []source.Advice {
 	root := a.key.relation.Name
 	for _, name := range key {
 		at := slices.IndexFunc(a.top.names, func(other string) bool { return a.sameColumn(other, name) })
-		if o := a.outputOrigin(a.top, at, name); o.foreign && o.merged {
+		if o := a.keyOriginOfOutput(a.top, at, name); o.foreign && o.merged {
 			return []source.Advice{{
 				Kind: source.AdviceRows,
 				What: "a UNION or FULL JOIN in the query can return rows whose " + name + " does not come from " + root,
@@ -62,34 +62,34 @@ func (a *analysis) foreignRowWarnings(key []string) []source.Advice {
 	return nil
 }
 
-func (a *analysis) outputOrigin(q *query, output int, key string) origin {
+func (a *analysis) keyOriginOfOutput(q *query, output int, key string) keyOrigin {
 	if b := q.block; b != nil {
-		return a.blockOrigin(b, b.outputs[output], key)
+		return a.keyOriginOfExpr(b, b.outputs[output], key)
 	}
-	var o origin
+	var o keyOrigin
 	for i, operand := range q.operands {
 		if i == 0 || q.operators[i-1] == "union" || q.operators[i-1] == "union all" {
-			next := a.outputOrigin(operand, output, key)
+			next := a.keyOriginOfOutput(operand, output, key)
 			o.foreign, o.merged = o.foreign || next.foreign, o.merged || next.merged || i > 0
 		}
 	}
 	return o
 }
 
-// blockOrigin finds out which tables the values of a key expression come from. It also follows the
-// columns that WHERE makes equal to the expression.
-func (a *analysis) blockOrigin(b *block, e expr, key string) origin {
+// keyOriginOfExpr finds out which tables the values of a key expression come from. It also follows
+// the columns that WHERE makes equal to the expression.
+func (a *analysis) keyOriginOfExpr(b *selectBlock, e expr, key string) keyOrigin {
 	start, bare := e.asColumnRef()
 	if !bare { // as COALESCE(a.id, b.id) over a FULL JOIN
-		return origin{foreign: true, merged: slices.ContainsFunc(e.columnRefs(), func(r ref) bool {
-			return b.full || a.refOrigin(r, key).merged
+		return keyOrigin{foreign: true, merged: slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool {
+			return b.full || a.keyOriginOfColumn(r, key).merged
 		})}
 	}
-	o, class := origin{foreign: true, merged: b.full}, []ref{start}
+	o, class := keyOrigin{foreign: true, merged: b.full}, []columnRef{start}
 	for i := 0; i < len(class); i++ {
-		next := a.refOrigin(class[i], key)
+		next := a.keyOriginOfColumn(class[i], key)
 		if o.merged = o.merged || next.merged; !next.foreign {
-			return origin{merged: o.merged}
+			return keyOrigin{merged: o.merged}
 		}
 		for _, term := range b.where {
 			term.forEqualitySides(func(side, other expr) {
@@ -103,14 +103,14 @@ func (a *analysis) blockOrigin(b *block, e expr, key string) origin {
 	return o
 }
 
-func (a *analysis) refOrigin(r ref, key string) origin {
+func (a *analysis) keyOriginOfColumn(r columnRef, key string) keyOrigin {
 	switch it := r.item; {
 	case it.relation != nil:
 		own := it.relation.Name == a.key.relation.Name || a.readsChildTable(it)
-		return origin{foreign: !own || !a.sameColumn(it.relation.Columns[r.column].Name, key)}
+		return keyOrigin{foreign: !own || !a.sameColumn(it.relation.Columns[r.column].Name, key)}
 	case it.query != nil:
-		return a.outputOrigin(it.query, r.column, key)
+		return a.keyOriginOfOutput(it.query, r.column, key)
 	}
 	// The previous iteration of a recursive CTE has no other values than the CTE's operands.
-	return origin{foreign: r.item.call != nil}
+	return keyOrigin{foreign: r.item.call != nil}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAnalyze_WarnsOfRowsFromOtherTables(t *testing.T) {
+func TestAnalyze_WarnsIfUnionOrFullJoinAddsKeysFromOtherTables(t *testing.T) {
 	t.Parallel()
 	const both = "(SELECT id FROM r UNION ALL SELECT id FROM a)"
 	for sql, want := range map[string]bool{
@@ -58,7 +58,7 @@ func TestTrace_FindsTheDocumentsOfInheritingTables(t *testing.T) {
 	}
 }
 
-func TestTrace_ReportsPartitionUsedAsRootTable(t *testing.T) {
+func TestTrace_RejectsPartitionAsMainTableAndSuggestsItsParent(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, "CREATE TABLE r (id int PRIMARY KEY) PARTITION BY LIST (id);CREATE TABLE part PARTITION OF r DEFAULT")

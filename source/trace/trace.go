@@ -52,9 +52,9 @@ type analysis struct {
 	*binder
 	planner
 
-	key    *item  // the root table, which is the first read
-	keys   []expr // the key columns of the root table
-	top    *query // the whole query
+	key    *fromItem // the root table, which is the first read
+	keys   []expr    // the key columns of the root table
+	top    *query    // the whole query
 	tables map[string]*source.Dependency
 }
 
@@ -71,16 +71,16 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 		return nil, a.err
 	}
 	t := &source.Trace{Key: in.Key}
-	a.dependencyFor(in.Table)
+	a.getOrCreateDependency(in.Table)
 	if a.unknown != nil {
-		a.markAllUntraced()
+		a.markQueryUnanalyzable()
 	} else {
-		for _, it := range a.tableOccurrences() {
-			if err := a.addOccurrence(ctx, catalog, it); err != nil {
+		for _, it := range a.tableReferences() {
+			if err := a.addTableDependencies(ctx, catalog, it); err != nil {
 				return nil, err
 			}
 		}
-		t.Warnings = append(a.misplacedIDFilterWarnings(), a.foreignRowWarnings(in.Key)...)
+		t.Warnings = append(a.misplacedIDFilterWarnings(), a.warnOfKeysFromOtherTables(in.Key)...)
 		a.addMentionedColumns()
 	}
 	a.addQueryPlanScans(in.Plan)
@@ -89,12 +89,12 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	for _, name := range slices.Sorted(maps.Keys(a.tables)) {
 		t.Tables = append(t.Tables, *a.tables[name])
 	}
-	t.Volatile, t.Fingerprint = a.volatile, a.fingerprint()
+	t.Volatile, t.Fingerprint = a.volatile, a.queryFingerprint()
 	return t, a.err
 }
 
-// ViewFault returns the Fault for a store whose table is a view.
-func ViewFault(view *Relation) error {
+// TableIsViewError returns the Fault for a store whose table is a view.
+func TableIsViewError(view *Relation) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: view.Name + " is a view, and the WAL or binlog records changes only for tables",
 		Fix: "set the store's table to the underlying table that has one row per document, " +
@@ -117,7 +117,7 @@ func (a *analysis) bindAndPlan(in Input) {
 	}
 	a.top, a.key.linked = top.query, true
 	a.key.only = len(a.key.relation.Children) > 0 && !slices.ContainsFunc(a.items, a.readsChildTable)
-	top.query.markAllRead()
+	top.query.markAllOutputsRead()
 	var guards []expr
 	for _, name := range in.Key {
 		own, output := a.findField(keyFields, name), a.findField(outputFields(top, top.query.names), name)
@@ -131,29 +131,29 @@ func (a *analysis) bindAndPlan(in Input) {
 	a.addItemToReadOrder(top, guards, visibility{})
 }
 
-// tableOccurrences returns the FROM items that are tables, including those that the planner has
+// tableReferences returns the FROM items that are tables, including those that the planner has
 // left out of the read order.
-func (a *analysis) tableOccurrences() []*item {
-	left := slices.DeleteFunc(slices.Clone(a.items), func(it *item) bool { return it.seq > 0 || it.inCopy })
-	return slices.DeleteFunc(slices.Concat(a.placed, left), func(it *item) bool { return it.relation == nil || it == a.key })
+func (a *analysis) tableReferences() []*fromItem {
+	left := slices.DeleteFunc(slices.Clone(a.items), func(it *fromItem) bool { return it.seq > 0 || it.inCopy })
+	return slices.DeleteFunc(slices.Concat(a.placed, left), func(it *fromItem) bool { return it.relation == nil || it == a.key })
 }
 
-func (a *analysis) dependencyFor(table string) *source.Dependency {
+func (a *analysis) getOrCreateDependency(table string) *source.Dependency {
 	if a.tables[table] == nil {
 		a.tables[table] = &source.Dependency{Table: table}
 	}
 	return a.tables[table]
 }
 
-// markAllUntraced records for every table that its changes cannot be mapped to documents. It also
-// marks the query as volatile, because the SQL that was not understood may read other tables or
-// call any function.
-func (a *analysis) markAllUntraced() {
+// markQueryUnanalyzable records for every table that its changes cannot be mapped to documents. It
+// also marks the query as volatile, because the SQL that was not understood may read other tables
+// or call any function.
+func (a *analysis) markQueryUnanalyzable() {
 	reason := "kafkasync cannot analyze the query's SQL (" + a.unknown.Error() + ")"
 	a.noteVolatile(reason)
 	for _, it := range a.items {
 		if it.relation != nil {
-			a.dependencyFor(it.relation.Name).Unlogged = it.relation.Unlogged != ""
+			a.getOrCreateDependency(it.relation.Name).Unlogged = it.relation.Unlogged != ""
 		}
 	}
 	for _, d := range a.tables {
@@ -161,10 +161,10 @@ func (a *analysis) markAllUntraced() {
 	}
 }
 
-func (a *analysis) addOccurrence(ctx context.Context, catalog Catalog, it *item) error {
+func (a *analysis) addTableDependencies(ctx context.Context, catalog Catalog, it *fromItem) error {
 	for _, table := range it.tables() {
-		d := a.dependencyFor(table.Name)
-		d.Reads = unionReads(d.Reads, a.columnsRead(it))
+		d := a.getOrCreateDependency(table.Name)
+		d.Reads = unionColumnsRead(d.Reads, a.columnsRead(it))
 		if table.Unlogged != "" {
 			d.Unlogged, d.Untraced = true, "the table is "+table.Unlogged
 			a.noteVolatile("the query reads " + table.Name + ", " + table.Unlogged)
@@ -173,9 +173,9 @@ func (a *analysis) addOccurrence(ctx context.Context, catalog Catalog, it *item)
 		if a.affectsOnlyOwnDocument(it, table) {
 			continue
 		}
-		l := a.lookupForOccurrence(it, table)
+		l := a.buildLookupForTable(it, table)
 		if l == nil {
-			d.Untraced = cmp.Or(d.Untraced, whyUntraced(it))
+			d.Untraced = cmp.Or(d.Untraced, explainMissingLookup(it))
 			continue
 		}
 		if err := a.addLookup(ctx, catalog, table, l); errors.Is(err, source.ErrLookupFailed) {
@@ -187,7 +187,7 @@ func (a *analysis) addOccurrence(ctx context.Context, catalog Catalog, it *item)
 	return nil
 }
 
-func whyUntraced(it *item) string {
+func explainMissingLookup(it *fromItem) string {
 	switch {
 	case it.seq == 0:
 		return "the table is read by a recursive query, " +
@@ -199,7 +199,7 @@ func whyUntraced(it *item) string {
 }
 
 func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relation, l *lookup) error {
-	d := a.dependencyFor(table.Name)
+	d := a.getOrCreateDependency(table.Name)
 	if !l.Direct {
 		plan, err := catalog.Explain(ctx, &l.Lookup)
 		if err != nil {
@@ -216,7 +216,7 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 	}
 	for i := range d.Lookups {
 		if known := &d.Lookups[i]; known.Direct && l.Direct && slices.Equal(known.Inputs, l.Inputs) || reflect.DeepEqual(known, &l.Lookup) {
-			known.Reads = unionReads(known.Reads, l.Reads)
+			known.Reads = unionColumnsRead(known.Reads, l.Reads)
 			return nil
 		}
 	}
@@ -227,14 +227,14 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 // addQueryPlanScans records the full table scans in the server's plan for loading documents, and
 // adds the tables that appear only in that plan.
 func (a *analysis) addQueryPlanScans(plan []Access) {
-	occurrences := a.tableOccurrences()
+	occurrences := a.tableReferences()
 	for _, step := range plan {
-		scanned := slices.DeleteFunc(slices.Clone(occurrences), func(it *item) bool {
+		scanned := slices.DeleteFunc(slices.Clone(occurrences), func(it *fromItem) bool {
 			return it.relation.Name != step.Table && (step.Alias == "" || !a.sameAlias(it.alias, step.Alias))
 		})
 		// If two tables share the alias, attribute the scan to the one without a usable index.
-		if at := slices.IndexFunc(scanned, func(it *item) bool {
-			_, indexed := a.missingIndexes(it, it.guards, expr.asColumnRef, isLinked)
+		if at := slices.IndexFunc(scanned, func(it *fromItem) bool {
+			_, indexed := a.missingIndexes(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey)
 			return !indexed
 		}); len(scanned) > 0 {
 			step.Table = scanned[max(at, 0)].relation.Name
@@ -243,20 +243,20 @@ func (a *analysis) addQueryPlanScans(plan []Access) {
 			continue
 		}
 		if a.tables[step.Table] == nil {
-			a.addPlanOnlyTable(step.Table)
+			a.addTableSeenOnlyInExplain(step.Table)
 		}
 		d := a.tables[step.Table]
 		d.Scanned = max(d.Scanned, step.Scanned)
 		for _, it := range scanned {
 			if step.Scanned > largeTable && it.relation.Name == d.Table {
-				a.adviseLoadIndexes(d, it)
+				a.adviseIndexesForDocumentQuery(d, it)
 			}
 		}
 	}
 }
 
-func (a *analysis) addPlanOnlyTable(table string) {
-	d := a.dependencyFor(table)
+func (a *analysis) addTableSeenOnlyInExplain(table string) {
+	d := a.getOrCreateDependency(table)
 	d.Untraced, d.Reads = "the table appears in the query plan, but not in the query's SQL", source.Reads{All: true}
 	schema, name := source.SplitName(table)
 	if r, err := a.catalogRelation([]string{schema, name}); err != nil {
@@ -271,7 +271,7 @@ func (a *analysis) addPlanOnlyTable(table string) {
 // without a binlog event. An action is harmless if it changes only rows that belong to the document
 // of the changed parent row.
 func (a *analysis) checkUnloggedCascades(key []string) {
-	for _, it := range a.tableOccurrences() {
+	for _, it := range a.tableReferences() {
 		d := a.tables[it.relation.Name]
 		for _, c := range it.relation.Cascades {
 			read := d.Reads.All || slices.ContainsFunc(c.Columns, func(name string) bool { return slices.Contains(d.Reads.Columns, name) })
@@ -284,9 +284,9 @@ func (a *analysis) checkUnloggedCascades(key []string) {
 	}
 }
 
-func (a *analysis) fingerprint() string {
+func (a *analysis) queryFingerprint() string {
 	parts := slices.Clone(a.definitions)
-	for _, it := range a.tableOccurrences() {
+	for _, it := range a.tableReferences() {
 		for i, c := range it.relation.Columns {
 			if it.reads[i] || it.readsAll || a.unknown != nil {
 				parts = append(parts, fmt.Sprintf("%s %q %q %q %q %t", it.relation.SQL, c.Name, c.Type, c.Generated, c.Definition, c.NotNull))

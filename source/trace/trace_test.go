@@ -176,7 +176,7 @@ func TestTrace_RejectsAViewAsTheRootTable(t *testing.T) {
 	})
 }
 
-func TestTrace_RemovesIDsFilterAndWarnsIfMisplaced(t *testing.T) {
+func TestTrace_OmitsIDFilterFromLookupAndWarnsIfItChangesResults(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, shopTables)
 		tr := db.trace(t, "SELECT r.id, g.n FROM r JOIN (SELECT unread, count(*) AS n FROM p WHERE unread IN (42 /*ids*/) GROUP BY unread) g ON g.unread = r.id")

@@ -75,7 +75,7 @@ func TestCancelBackfill_ClearsError(t *testing.T) {
 	}
 }
 
-func TestCancelBackfill_ReleasesGapsOfFailedBackfill(t *testing.T) {
+func TestCancelBackfill_OfFailedBackfillAllowsNewAutomaticRepair(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	store := n.Pipelines[0].Backfills

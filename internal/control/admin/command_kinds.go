@@ -35,7 +35,7 @@ func commandKinds() []commandKind {
 		newCommandKind("gap/close", (*Operator).closeGap, nil),
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
 		newCommandKind("store/steer", (*Operator).executeStoreCommand, nil),
-		newCommandKind("store/wait", (*Operator).waitStore, nil),
+		newCommandKind("store/wait", (*Operator).awaitStoreCaughtUp, nil),
 		newCommandKind("store/report", (*Operator).handleStoreReport, nil),
 		newCommandKind("store/listen", (*Operator).longPollStore, nil),
 		newCommandKind("stores/listen", (*Operator).longPollStores, nil),
@@ -101,7 +101,7 @@ func (op *Operator) reload(ctx context.Context, cmd api.Reload) (api.Result, err
 }
 
 func (op *Operator) executeStoreCommand(ctx context.Context, cmd api.SteerStore) (api.Result, error) {
-	return op.Stores.Steer(ctx, cmd)
+	return op.Stores.ExecuteStoreCommand(ctx, cmd)
 }
 
 func (op *Operator) handleStoreReport(ctx context.Context, cmd api.ReportStore) (api.Result, error) {
@@ -116,6 +116,6 @@ func (op *Operator) longPollStores(ctx context.Context, cmd api.ListenStores) (a
 	return op.Stores.ListenAll(ctx, cmd)
 }
 
-func (op *Operator) waitStore(ctx context.Context, cmd api.WaitStore) (api.Result, error) {
+func (op *Operator) awaitStoreCaughtUp(ctx context.Context, cmd api.WaitStore) (api.Result, error) {
 	return op.Stores.Wait(ctx, cmd)
 }

@@ -19,11 +19,11 @@ import (
 // not hold the address of its server, so the slot is searched for on all configured servers.
 func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raftstate.Pipeline) (api.Result, error) {
 	for _, c := range p.Covered {
-		if err := op.requireUncapturedByPeers(ctx, api.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
+		if err := op.requireNoPeerCapturesTable(ctx, api.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
 			return api.Result{}, err
 		}
 	}
-	successor := op.slotSuccessor(p)
+	successor := op.pipelineReusingSlot(p)
 	if cmd.DryRun {
 		removed := "The pipeline's slot and publication will be removed if their database server is still in the " +
 			"config file. The publication is kept if another program may be using it."
@@ -44,7 +44,7 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 		if successor != "" {
 			result.Text = fmt.Sprintf("Pipeline %s was dropped. The slot and the publication are kept, because pipeline %s now uses the slot.",
 				p.Name, successor)
-			return op.dropState(ctx, p.Name, l, &result)
+			return op.deletePipelineFromRaft(ctx, p.Name, l, &result)
 		}
 		found, left, err := op.dropSlotAndPublication(ctx, p.Name, l)
 		if err != nil {
@@ -56,7 +56,7 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 			result.Text += " The pipeline's slot was not found on the servers in the config file. " +
 				"If the pipeline's server still exists, drop the slot on that server. The slot retains WAL until it is dropped."
 		}
-		return op.dropState(ctx, p.Name, l, &result)
+		return op.deletePipelineFromRaft(ctx, p.Name, l, &result)
 	})
 	if errors.Is(err, raftstate.ErrHeld) {
 		return api.Result{}, api.Refuse(api.Conflict, supervisor.ErrBusy.Error(), "", "retry in a moment")
@@ -64,9 +64,9 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 	return result, err
 }
 
-// slotSuccessor returns the configured pipeline that now uses the slot of a removed pipeline, or ""
-// if there is none.
-func (op *Operator) slotSuccessor(p raftstate.Pipeline) string {
+// pipelineReusingSlot returns the configured pipeline that now uses the slot of a removed pipeline,
+// or "" if there is none.
+func (op *Operator) pipelineReusingSlot(p raftstate.Pipeline) string {
 	for _, m := range op.Pipelines {
 		if m.Source.UsesSlotOfPipeline(p.Name, p.Position, cluster.PipelineState(op.Peers, m.Name).Position) {
 			return m.Name
@@ -98,10 +98,10 @@ func (op *Operator) MarkDropped(pipeline string) bool {
 	return m != nil
 }
 
-// dropState deletes a pipeline from the Raft state. It first notifies all nodes, so that none
-// restarts the pipeline from scratch even if this node crashes in between. Nodes that could not be
-// notified are listed in the result.
-func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
+// deletePipelineFromRaft deletes a pipeline from the Raft state. It first notifies all nodes, so
+// that none restarts the pipeline from scratch even if this node crashes in between. Nodes that
+// could not be notified are listed in the result.
+func (op *Operator) deletePipelineFromRaft(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
 	op.MarkDropped(pipeline)
 	var unreachable []string
 	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskDropped, pipeline) {
@@ -161,7 +161,7 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 			result.Text = fmt.Sprintf("Pipeline %s was dropped. The pipeline had not created anything on the database server, "+
 				"so there was nothing to remove. Remove the pipeline from the config file.", m.Name)
 		}
-		return op.dropState(ctx, m.Name, l, &result)
+		return op.deletePipelineFromRaft(ctx, m.Name, l, &result)
 	})
 	return result, err
 }

@@ -22,10 +22,10 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.Forget) (api.Result
 		return api.Result{}, err
 	}
 	cmd.Table = requoteTableName(cmd.Table)
-	if err := op.checkForgettable(m, cmd.Table); err != nil {
+	if err := op.checkTableCanBeForgotten(m, cmd.Table); err != nil {
 		return api.Result{}, err
 	}
-	if err := op.requireUncapturedByPeers(ctx, cmd); err != nil {
+	if err := op.requireNoPeerCapturesTable(ctx, cmd); err != nil {
 		return api.Result{}, err
 	}
 	result := api.Result{Done: !cmd.DryRun, Left: unpublishTableSQL(m, cmd.Table)}
@@ -41,9 +41,9 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.Forget) (api.Result
 	})
 }
 
-// checkForgettable rejects a table that is not captured, or that this node's rules would
+// checkTableCanBeForgotten rejects a table that is not captured, or that this node's rules would
 // immediately capture again.
-func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error {
+func (op *Operator) checkTableCanBeForgotten(m *supervisor.Pipeline, table string) error {
 	covered := cluster.PipelineState(op.Peers, m.Name).Covered
 	names := make([]string, len(covered))
 	for i, c := range covered {
@@ -64,9 +64,9 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 	return nil
 }
 
-// requireUncapturedByPeers rejects a table that another node's rules capture, because that node
+// requireNoPeerCapturesTable rejects a table that another node's rules capture, because that node
 // would capture the table again on becoming the leader.
-func (op *Operator) requireUncapturedByPeers(ctx context.Context, cmd api.Forget) error {
+func (op *Operator) requireNoPeerCapturesTable(ctx context.Context, cmd api.Forget) error {
 	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskForget, cmd) {
 		if r.Err == nil && r.Answer {
 			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+

@@ -95,7 +95,7 @@ func (op *Operator) forward(ctx context.Context, cmd api.Command) (api.Result, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	v, err := cluster.SendRequest[Outcome](ctx, op.Peers.Ask, cluster.AskCommand, d)
+	v, err := cluster.SendRequest[Outcome](ctx, op.Peers.AskLeader, cluster.AskCommand, d)
 	switch {
 	case errors.Is(err, raftstate.ErrNoLeader), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		return api.Result{}, api.Refuse(api.Unavailable, fmt.Sprintf("node %s reports that the cluster "+

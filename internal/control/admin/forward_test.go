@@ -38,14 +38,14 @@ func TestForwardedCommand_FormatIsStable(t *testing.T) {
 			t.Errorf("got %#v, %v; want %#v", got, err, tt.command)
 		}
 	}
-	for _, cmd := range []api.Command{api.Members{Add: "d"}, api.Transfer{To: "b"}} {
+	for _, cmd := range []api.Command{api.ChangeMembers{Add: "d"}, api.Transfer{To: "b"}} {
 		if f, err := encodeForwarded(cmd); err == nil {
 			t.Errorf("got %+v, want an error: raftstate asks the leader", f)
 		}
 	}
 }
 
-func TestOutcome_RoundTripsErrors(t *testing.T) {
+func TestForwardedCommand_ErrorsSurviveRoundTrip(t *testing.T) {
 	fault := kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Risk: "changes", Fix: "make one", Err: errors.New("42704")}
 	for _, want := range []error{
 		errors.New("reset"), &fault, fmt.Errorf("seeking: %w", &fault), fmt.Errorf("seeking: %w", &api.Refusal{Code: 409, Fault: fault}),

@@ -20,10 +20,10 @@ import (
 type Membership interface {
 	AddMember(ctx context.Context, p raftstate.Peer) error
 	RemoveMember(ctx context.Context, id string) error
-	Transfer(ctx context.Context, to string) error
+	TransferLeadership(ctx context.Context, to string) error
 }
 
-func (op *Operator) changeMembers(ctx context.Context, cmd api.Members) (api.Result, error) {
+func (op *Operator) changeMembers(ctx context.Context, cmd api.ChangeMembers) (api.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 	switch {
@@ -37,7 +37,7 @@ func (op *Operator) changeMembers(ctx context.Context, cmd api.Members) (api.Res
 	}
 }
 
-func (op *Operator) addMember(ctx context.Context, cmd api.Members) (api.Result, error) {
+func (op *Operator) addMember(ctx context.Context, cmd api.ChangeMembers) (api.Result, error) {
 	if _, _, err := net.SplitHostPort(cmd.Raft); err != nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the Raft address of node %s must be HOST:PORT, not %q", cmd.Add, cmd.Raft), "",
 			"give the host and port at which the other nodes reach the new node, such as 10.0.0.4:7400")
@@ -61,7 +61,7 @@ func (op *Operator) addMember(ctx context.Context, cmd api.Members) (api.Result,
 	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was added to the cluster with the Raft address %s. %s", cmd.Add, cmd.Raft, start)}, nil
 }
 
-func (op *Operator) removeMember(ctx context.Context, cmd api.Members) (api.Result, error) {
+func (op *Operator) removeMember(ctx context.Context, cmd api.ChangeMembers) (api.Result, error) {
 	state := op.Peers.Status()
 	if err := op.checkRemovable(ctx, state, cmd.Remove); err != nil {
 		return api.Result{}, err
@@ -150,7 +150,7 @@ func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (a
 		return api.Result{Text: fmt.Sprintf("Leadership will be transferred from node %s to %s. "+
 			"The pipelines shut down gracefully and resume on the new leader. Nothing is published twice.", state.Leader, to)}, nil
 	}
-	if err := op.Membership.Transfer(ctx, cmd.To); err != nil {
+	if err := op.Membership.TransferLeadership(ctx, cmd.To); err != nil {
 		return api.Result{}, cluster.RefusalIfNoLeader(err)
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Leadership was transferred from "+

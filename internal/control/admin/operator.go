@@ -33,7 +33,7 @@ type Operator struct {
 
 // Stores executes the commands about stores. It is implemented by *leader.Leader.
 type Stores interface {
-	Steer(ctx context.Context, cmd api.SteerStore) (api.Result, error)
+	ExecuteStoreCommand(ctx context.Context, cmd api.SteerStore) (api.Result, error)
 	Wait(ctx context.Context, cmd api.WaitStore) (api.Result, error)
 	Report(ctx context.Context, cmd api.ReportStore) (api.Result, error)
 	Listen(ctx context.Context, cmd api.ListenStore) (api.Result, error)
@@ -55,7 +55,7 @@ func (op *Operator) Operate(ctx context.Context, cmd api.Command) (api.Result, e
 		cmd = op.awaitLeader(ctx, request)
 	}
 	switch cmd.(type) {
-	case api.Members, api.Transfer: // raftstate forwards these to the leader
+	case api.ChangeMembers, api.Transfer: // raftstate forwards these to the leader
 	case api.Reload: // each node has its own config file
 	default:
 		switch s := op.Peers.Status(); {
@@ -131,9 +131,9 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 	return err
 }
 
-// newGaps returns the pipeline's gaps (missed changes) that are not in before, or whose end
-// position is not known yet.
-func (op *Operator) newGaps(name string, before []source.Gap) []api.Gap {
+// gapsRecordedSince returns the pipeline's gaps (missed changes) that are not in before, or whose
+// end position is not known yet.
+func (op *Operator) gapsRecordedSince(name string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
 	for _, g := range cluster.PipelineState(op.Peers, name).Gaps {
 		if g.To == "" || !slices.Contains(before, g) {

@@ -193,7 +193,7 @@ func (a alwaysLeader) Status() raftstate.Status {
 	return s
 }
 
-func TestSetPosition_RecordsGapsOnlyWhenSkipping(t *testing.T) {
+func TestSetPosition_RecordsMissedChangesOnlyWhenMovingForward(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	n.Write(t, 1, true)
@@ -255,19 +255,19 @@ func TestForgetTable_RequiresThatNoRuleCapturesIt(t *testing.T) {
 	}
 }
 
-func TestDrop_StopsPipelineUntilNextStart(t *testing.T) {
+func TestDrop_StopsPipelineUntilNodeRestarts(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	n.Source.Left, n.Source.OldSlots = []string{"DROP PUBLICATION p;"}, []string{"DROP the earlier slot;"}
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
 	n.Write(t, 1, true)
-	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.Source.Confirmed() == "" || !strings.Contains(got.Text, "memory:1") {
+	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.Source.ConfirmedPosition() == "" || !strings.Contains(got.Text, "memory:1") {
 		t.Errorf("got %+v, want a plan", got)
 	}
 	got := n.Command(t, api.Drop{Pipeline: "shop"})
-	if !got.Done || !reflect.DeepEqual(got.Left, append(n.Source.Left, n.Source.OldSlots...)) || n.Source.Confirmed() != "" {
-		t.Errorf("got %+v, confirmed %q, want no slot and what is left to do", got, n.Source.Confirmed())
+	if !got.Done || !reflect.DeepEqual(got.Left, append(n.Source.Left, n.Source.OldSlots...)) || n.Source.ConfirmedPosition() != "" {
+		t.Errorf("got %+v, confirmed %q, want no slot and what is left to do", got, n.Source.ConfirmedPosition())
 	}
 	if p := n.State("shop"); p.Position != "" || p.Declared || len(p.Covered)+len(p.Gaps) != 0 {
 		t.Errorf("got %+v, want it forgotten", p)
@@ -308,7 +308,7 @@ func TestAdminCommand_SuggestsNameForUnknownPipeline(t *testing.T) {
 	}
 }
 
-func TestCloseGap_ListsGapsOnlyInDryRun(t *testing.T) {
+func TestCloseGap_ListsMissedChangeRangesOnlyInDryRun(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	if got := n.Command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {

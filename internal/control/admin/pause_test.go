@@ -91,7 +91,7 @@ func TestResume_RestartsStoppedPipeline(t *testing.T) {
 	}
 }
 
-func TestPrimaryKeyCheck_RunsWhilePausedOrStopped(t *testing.T) {
+func TestPrimaryKeyCheck_KeepsRunningWhilePipelineIsPausedOrStopped(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	inspections := func(when string) {

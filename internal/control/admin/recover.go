@@ -27,7 +27,7 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := checkRecover(cmd); err != nil {
+	if err := validateRecoverFlags(cmd); err != nil {
 		return api.Result{}, err
 	}
 	if cmd.AdoptSlot && m.Slotless {
@@ -54,15 +54,15 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 				result.Text, err = adoptSlot(ctx, m, l, cause)
 			}
 		default:
-			result.Text, err = skipTo(ctx, m, l, source.Position(cmd.SkipTo), cause)
+			result.Text, err = skipToPosition(ctx, m, l, source.Position(cmd.SkipTo), cause)
 		}
-		result.Gaps = op.newGaps(m.Name, before)
+		result.Gaps = op.gapsRecordedSince(m.Name, before)
 		return err
 	})
 	return result, err
 }
 
-func checkRecover(cmd api.Recover) error {
+func validateRecoverFlags(cmd api.Recover) error {
 	modes := 0
 	for _, chosen := range []bool{cmd.NewSlot, cmd.AdoptSlot, cmd.SkipTo != ""} {
 		if chosen {
@@ -160,7 +160,7 @@ func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, 
 		m.Name, rangeStartText(from), refreshLater), nil
 }
 
-func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
+func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
 	from := l.Position()
 	skips, err := m.Source.ValidateSeek(ctx, from, to)
 	if err != nil {
@@ -211,7 +211,7 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 		if err := l.Skip(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
 			return err
 		}
-		result.Gaps = op.newGaps(m.Name, before)
+		result.Gaps = op.gapsRecordedSince(m.Name, before)
 		return nil
 	})
 	return result, err

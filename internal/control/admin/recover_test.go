@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 )
 
-func TestRecoveryCause_IsShortened(t *testing.T) {
+func TestRecoveryCause_TruncatesLongErrorText(t *testing.T) {
 	const maxCause = 300
 	status := pipeline.NewStatus("shop")
 	fault := &kafkasync.Fault{What: strings.Repeat("ö", 2*maxCause), Risk: "all", Fix: "none"}

@@ -53,8 +53,8 @@ type Resume struct {
 	Pipeline string `json:"-"`
 }
 
-// Members changes which nodes belong to the cluster. One of Add and Remove is set.
-type Members struct {
+// ChangeMembers changes which nodes belong to the cluster. One of Add and Remove is set.
+type ChangeMembers struct {
 	Add    string `json:"add"`    // the id of a node
 	Raft   string `json:"raft"`   // host:port at which the others reach the node that is added
 	Remove string `json:"remove"` // the id of a node

@@ -66,7 +66,7 @@ func (o Pause) CommandLine() string { return CommandLine{"pipeline", "pause", o.
 func (o Resume) CommandLine() string { return CommandLine{"pipeline", "resume", o.Pipeline}.String() }
 
 // CommandLine implements Command.
-func (o Members) CommandLine() string {
+func (o ChangeMembers) CommandLine() string {
 	line := CommandLine{"member", "add", o.Add, o.Raft}
 	if o.Add == "" {
 		line = CommandLine{"member", "remove", o.Remove}

@@ -43,9 +43,9 @@ type BackfillCounts struct {
 	Paused  int
 }
 
-// Delayed holds this node's metrics for the messages of one topic that are re-sent after one delay.
-// It is declared here so that this package does not import the delayer.
-type Delayed struct {
+// DelayMetrics holds this node's metrics for the messages of one topic that are re-sent after one
+// delay. It is declared here so that this package does not import the delayer.
+type DelayMetrics struct {
 	Topic                   string
 	Delay                   time.Duration
 	Resent, Collapsed, Lost uint64 // delay messages, since the process started

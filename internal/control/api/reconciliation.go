@@ -30,10 +30,10 @@ type Reconciliation struct {
 // ReconciliationOf returns nil for an index generation (fill) that needs no reconciliation pass and
 // has completed none.
 func ReconciliationOf(p *record.Passes, now time.Time) *Reconciliation {
-	if p.Regular == "" && p.PendingReason() == "" && p.Last == nil {
+	if p.Regular == "" && p.ReasonForPendingPass() == "" && p.Last == nil {
 		return nil
 	}
-	r := &Reconciliation{Regular: p.Regular, Pending: p.PendingReason(), AgeSeconds: -1, HeldDeletes: p.WithheldDeletes()}
+	r := &Reconciliation{Regular: p.Regular, Pending: p.ReasonForPendingPass(), AgeSeconds: -1, HeldDeletes: p.WithheldDeletes()}
 	if last := p.Last; last != nil {
 		r.AgeSeconds, r.DurationSeconds = max(0, now.Sub(last.Began).Seconds()), last.Ended.Sub(last.Began).Seconds()
 		r.Checked, r.Written, r.Deleted, r.WorkSeconds = last.Checked, last.Written, last.Deleted, last.Work.Seconds()

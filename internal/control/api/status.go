@@ -169,9 +169,9 @@ func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.Existing }
 // and a backfill with an error is reported as a separate problem.
 func (g *Gap) IsProblem() bool { return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil }
 
-// NeedsCommand reports whether Fix is a command that an operator can run now to close the gap: the
-// gap has ended, and no backfill is closing it or has reported an error.
-func (g *Gap) NeedsCommand() bool { return g.To != "" && !g.Closing && g.Fault == nil }
+// NeedsOperatorCommand reports whether Fix is a command that an operator can run now to close the
+// gap: the gap has ended, and no backfill is closing it or has reported an error.
+func (g *Gap) NeedsOperatorCommand() bool { return g.To != "" && !g.Closing && g.Fault == nil }
 
 // FixText returns the suggested remedy for the gap, for display.
 func (g *Gap) FixText() string {
@@ -224,7 +224,7 @@ type statusJSON struct {
 
 // MarshalJSON writes nil lists as [], so that clients need not handle null as well.
 func (s Status) MarshalJSON() ([]byte, error) {
-	s.Cluster.Nodes, s.Stores = EmptyIfNil(s.Cluster.Nodes), StoresJSON(s.Stores)
+	s.Cluster.Nodes, s.Stores = EmptyIfNil(s.Cluster.Nodes), StoresWithEmptyLists(s.Stores)
 	s.Delays, s.Gaps, s.Backfills, s.Consumers, s.Repairs = EmptyIfNil(s.Delays), EmptyIfNil(s.Gaps), EmptyIfNil(s.Backfills), EmptyIfNil(s.Consumers), EmptyIfNil(s.Repairs)
 	all, removed := s.Pipelines, []Pipeline{}
 	s.Pipelines = []Pipeline{}

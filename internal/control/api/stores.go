@@ -196,9 +196,9 @@ func StoreCountWarning(stores int) *kafkasync.Fault {
 	}
 }
 
-// StoresJSON returns a copy of stores in which nil lists are empty, so that JSON does not encode
-// them as null.
-func StoresJSON(stores []Store) []Store {
+// StoresWithEmptyLists returns a copy of stores in which nil lists are empty, so that JSON does not
+// encode them as null.
+func StoresWithEmptyLists(stores []Store) []Store {
 	all := make([]Store, len(stores))
 	for i, s := range stores {
 		s.Refused, s.Warnings = EmptyIfNil(s.Refused), EmptyIfNil(s.Warnings)

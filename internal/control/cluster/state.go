@@ -17,7 +17,7 @@ func IsLeader(s raftstate.Status) bool { return s.Leader != "" && s.Leader == s.
 // *raftstate.Node.
 type Peers interface {
 	Status() raftstate.Status
-	Ask(ctx context.Context, payload []byte) ([]byte, error)
+	AskLeader(ctx context.Context, payload []byte) ([]byte, error)
 	AskNode(ctx context.Context, id string, payload []byte) ([]byte, error)
 }
 

@@ -69,8 +69,8 @@ func TableNames(covered []source.Coverage) []string {
 	return names
 }
 
-// UnknownTableFix returns the suggested fix for a table that a pipeline does not publish.
-func UnknownTableFix(table string, covered []source.Coverage) string {
+// UnknownTableAdvice returns the suggested fix for a table that a pipeline does not publish.
+func UnknownTableAdvice(table string, covered []source.Coverage) string {
 	names := TableNames(covered)
 	if len(names) == 0 {
 		return "wait until the pipeline has started: 'kafkasync status' shows its tables"

@@ -41,27 +41,27 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 // related rows when a row changes. *route.Router implements it.
 type touchSelector interface {
 	source.Selector
-	HasTouchesSetting() bool
-	TablesInTouchesSettings(tables []string) []string
-	CheckTouchesSettings(described map[string]source.Description) []kafkasync.Finding
+	HasRelatedRowRules() bool
+	TablesInRelatedRowRules(tables []string) []string
+	CheckRelatedRowRules(described map[string]source.Description) []kafkasync.Finding
 }
 
 // checkTouchesSettings checks the rules' touches settings (which republish related rows) against
 // the table definitions.
 func checkTouchesSettings(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	rules, ok := sel.(touchSelector)
-	if !ok || !rules.HasTouchesSetting() {
+	if !ok || !rules.HasRelatedRowRules() {
 		return nil
 	}
 	db, err := kind.open(openOptions{Pipeline: o.pipeline, Application: o.application, Selector: sel, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil // reported by the database's own checks
 	}
-	described, err := db.Describe(ctx, rules.TablesInTouchesSettings(nil))
+	described, err := db.Describe(ctx, rules.TablesInRelatedRowRules(nil))
 	if err != nil {
 		return nil // as above
 	}
-	return rules.CheckTouchesSettings(described)
+	return rules.CheckRelatedRowRules(described)
 }
 
 // NeedsSchemaRegistry reports whether a rule of the pipeline needs the schema registry.

@@ -24,7 +24,7 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 	if p.Postgres.ReadURL == "" && p.MySQL.ReadURL == "" {
 		return nil
 	}
-	if err := tryReplica(ctx, cfg, p); err != nil {
+	if err := probeReadReplica(ctx, cfg, p); err != nil {
 		found := kafkasync.FindingOf(replicaFinding, err)
 		found.Severity, found.Why = kafkasync.SeverityWarning, "background passes wait for the replica, and other passes read the primary"
 		return []kafkasync.Finding{found}
@@ -32,7 +32,7 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 	return []kafkasync.Finding{{ID: replicaFinding, Severity: kafkasync.SeverityOK, What: "the replica at read_url follows the primary, and runs the stores' queries"}}
 }
 
-func tryReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) error {
+func probeReadReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) error {
 	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
 	if err != nil {
 		return err

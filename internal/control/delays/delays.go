@@ -180,10 +180,10 @@ func (d *Runner) Status() (all []api.Delay) {
 }
 
 // Metrics returns the metrics of each delayed topic.
-func (d *Runner) Metrics() (all []api.Delayed) {
+func (d *Runner) Metrics() (all []api.DelayMetrics) {
 	for _, s := range d.snapshots() {
 		for _, c := range s.counts {
-			all = append(all, api.Delayed{
+			all = append(all, api.DelayMetrics{
 				Topic: c.Topic, Delay: s.delay, Resent: c.Resent, Collapsed: c.Collapsed, Lost: c.Lost, Late: c.Late, Waiting: c.Waiting,
 			})
 		}

@@ -187,7 +187,7 @@ func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 
 func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
 
-func TestRelease_RemovesDrainedTopicThatNoRuleMatches(t *testing.T) {
+func TestRunner_UnregistersUnconfiguredDelayOnceAllMessagesAreResent(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
 	w.publish("done", time.Second)
@@ -235,7 +235,7 @@ func TestRelease_RemovesDrainedTopicThatNoRuleMatches(t *testing.T) {
 	w.awaitOnlyDelayer(time.Hour)
 }
 
-func TestRelease_RemovesDelayOfDeletedTopic(t *testing.T) {
+func TestRunner_UnregistersDelayOfDeletedTopic(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(kafkasync.Pair{Topic: "gone", Delay: time.Second, ID: "x", Ends: []int64{5}})
 	w.book.unnamed = true
@@ -269,7 +269,7 @@ func TestRunner_RunsOneDelayerPerRegisteredDelay(t *testing.T) {
 	w.awaitOnlyDelayer(2 * time.Second)
 }
 
-func TestAcknowledge_KeepsLossCount(t *testing.T) {
+func TestAcknowledge_DoesNotResetCountOfLostMessages(t *testing.T) {
 	w := newRunnerFixture(t)
 	pair := w.pair("t", time.Hour)
 	w.publish("t", time.Hour)

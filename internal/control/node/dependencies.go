@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// newTracker returns the tracker of the dependencies of a pipeline's stores.
-func (n *Node) newTracker(name string, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
+// newDependencyTracker returns the tracker of the dependencies of a pipeline's stores.
+func (n *Node) newDependencyTracker(name string, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
 	return dependency.New(dependency.Config{
 		Cluster: n.cfg.Name, Router: router, Records: storeRecords{n, name}, Database: db, Logger: log,
 		Targets: func() []string { return n.stores.Targets(name) },

@@ -70,7 +70,7 @@ func newFakeCluster(mentioned map[string][]string) *fakeCluster {
 		f.nodes[id] = &Node{
 			log: log, pipelines: pipelines, report: report,
 			operator: &admin.Operator{Peers: peers, Membership: peers, Pipelines: pipelines, Delays: delays, Logger: log},
-			handover: &handover{report: report, transfer: peers.Transfer, log: log},
+			handover: &handover{report: report, transfer: peers.TransferLeadership, log: log},
 		}
 	}
 	return f
@@ -147,7 +147,7 @@ func (v fakePeers) Status() raftstate.Status {
 	return s
 }
 
-func (v fakePeers) Ask(ctx context.Context, payload []byte) ([]byte, error) {
+func (v fakePeers) AskLeader(ctx context.Context, payload []byte) ([]byte, error) {
 	if v.leader == "" {
 		return nil, raftstate.ErrNoLeader
 	}
@@ -179,7 +179,7 @@ func (fakePeers) StoreBackfill(_ context.Context, _ string, f raftstate.Backfill
 	return f, errors.New("this fleet stores no backfills")
 }
 
-func (v fakePeers) Transfer(_ context.Context, to string) error {
+func (v fakePeers) TransferLeadership(_ context.Context, to string) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.transferred = append(v.transferred, to)
@@ -224,7 +224,7 @@ func TestStatus_NamesConfiguredNodesThatWereNeverAdded(t *testing.T) {
 	}
 }
 
-func TestStatus_KeepsFixOfNodeThatCannotElectLeader(t *testing.T) {
+func TestStatus_WithoutLeaderShowsNodesOwnErrorAndRemedy(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}})
 	f.leader = ""
 	r := f.nodes["a"].report
@@ -304,7 +304,7 @@ func TestSnapshots_OnlyLeaderReportsLag(t *testing.T) {
 	}
 }
 
-func TestForward_MatchesLocalExecution(t *testing.T) {
+func TestForwardedCommand_HasSameResultAsOnLeader(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}})
 	for _, command := range []api.Command{
 		api.Recover{Pipeline: "shop"},

@@ -77,9 +77,9 @@ func (f *frozen) Status() raftstate.Status {
 	return s
 }
 
-func (f *frozen) Ask(ctx context.Context, payload []byte) ([]byte, error) {
+func (f *frozen) AskLeader(ctx context.Context, payload []byte) ([]byte, error) {
 	if f.Status().Leader == "c" {
-		return f.fakePeers.Ask(ctx, payload)
+		return f.fakePeers.AskLeader(ctx, payload)
 	}
 	f.asked.Store(true)
 	<-ctx.Done()

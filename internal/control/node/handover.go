@@ -62,7 +62,7 @@ type handover struct {
 
 // run checks periodically whether to hand over, until ctx ends.
 func (h *handover) run(ctx context.Context) {
-	for pause := handoverEvery; wait.For(ctx, wait.Aligned(pause)); {
+	for pause := handoverEvery; wait.For(ctx, wait.ClockAlignedPause(pause)); {
 		pause = handoverEvery
 		if h.transferIfNeeded(ctx) {
 			pause = handoverRetryAfter
@@ -75,7 +75,7 @@ func (h *handover) run(ctx context.Context) {
 func (h *handover) transferIfNeeded(ctx context.Context) bool {
 	state := h.report.Peers.Status()
 	if !cluster.IsLeader(state) {
-		h.reset()
+		h.resetLeaderState()
 		return false
 	}
 	return h.transferIfConfigIncomplete(ctx, state) || h.transferIfUnreachable(ctx, state)

@@ -58,7 +58,7 @@ func (h *handover) transferIfUnreachable(ctx context.Context, state raftstate.St
 		return true
 	}
 	voters := followerIDs(state)
-	replies := cluster.PollWithTimeout[status.Reach](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
+	replies := cluster.PollWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
 	if len(h.stalledPipelines()) == 0 { // the pipelines may have recovered during the poll
 		return true
 	}
@@ -96,8 +96,8 @@ func (h *handover) stalledPipelines() (names []string) {
 	return names
 }
 
-// reset clears the state that applies only while this node is the leader.
-func (h *handover) reset() {
+// resetLeaderState clears the state that applies only while this node is the leader.
+func (h *handover) resetLeaderState() {
 	h.askAgain, h.loggedObstacle = time.Time{}, ""
 	h.reachState.since, h.reachState.next, h.reachState.loggedObstacle = nil, time.Time{}, ""
 	h.report.SetFailedProbe(nil)

@@ -130,7 +130,7 @@ func TestHandover_WaitsForSlowTransfer(t *testing.T) {
 	})
 }
 
-func TestHandover_DoesNotFlap(t *testing.T) {
+func TestHandover_LeadershipDoesNotFlapBetweenNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newPartitionedCluster("a Kafka", "c Kafka")
 		f.inspect(t, "a", reachCheckAfter+time.Second)

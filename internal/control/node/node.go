@@ -77,7 +77,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 		Peers: n.raft, Membership: n.raft, Hold: n.raft.HoldLease, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
 		Reload: parts.Reload,
 	}
-	n.handover = &handover{report: n.report, transfer: n.raft.Transfer, log: log}
+	n.handover = &handover{report: n.report, transfer: n.raft.TransferLeadership, log: log}
 	metrics = web.NewMetrics(n.report.IsLeader, n.report.Snapshots, n.report.PipelineMetrics, n.delays.Metrics)
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, web.NewStoreMetrics(n.report.StoreMetrics), collectors.NewGoCollector(),

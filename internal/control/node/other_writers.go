@@ -12,9 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// otherWriters warns, in a pipeline's first run in this process, if a pipeline from another config
-// file writes to its topics. Only the goroutine that executes the runs uses it.
-type otherWriters struct {
+// foreignWriterCheck warns, in a pipeline's first run in this process, if a pipeline from another
+// config file writes to its topics. Only the goroutine that executes the runs uses it.
+type foreignWriterCheck struct {
 	cfg   *config.Config
 	check func(context.Context, []kafka.Topic) []kafkasync.Finding
 	log   *slog.Logger
@@ -24,7 +24,7 @@ type otherWriters struct {
 }
 
 // withFirstRunDetected wraps run to record whether the pipeline has run before.
-func (o *otherWriters) withFirstRunDetected(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+func (o *foreignWriterCheck) withFirstRunDetected(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		o.fresh = lease.Position() == ""
 		return run(ctx, lease)
@@ -34,7 +34,7 @@ func (o *otherWriters) withFirstRunDetected(run func(context.Context, pipeline.L
 // warnOnce reads the last messages of the topics. A pipeline's very first run waits for that,
 // because its initial snapshot would bury those messages. Later runs do not wait, so that a
 // failover is not delayed.
-func (o *otherWriters) warnOnce(ctx context.Context, router *route.Router, tables []string) {
+func (o *foreignWriterCheck) warnOnce(ctx context.Context, router *route.Router, tables []string) {
 	if o.inspected {
 		return
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-func TestOtherWriters_WarnsOnce(t *testing.T) {
+func TestPipeline_WarnsOnceIfForeignPipelineWritesToItsTopic(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "orders"))
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +35,7 @@ func TestOtherWriters_WarnsOnce(t *testing.T) {
 	}
 	var logged strings.Builder
 	cfg := &config.Config{Kafka: kafka.Config{Brokers: cluster.ListenAddrs()}, Pipelines: []config.Pipeline{{Name: "shop"}}}
-	o := &otherWriters{cfg: cfg, check: ProductionParts(cfg).CheckWriters, log: slog.New(slog.NewTextHandler(&logged, nil)), fresh: true}
+	o := &foreignWriterCheck{cfg: cfg, check: ProductionParts(cfg).CheckWriters, log: slog.New(slog.NewTextHandler(&logged, nil)), fresh: true}
 	for range 2 {
 		o.warnOnce(t.Context(), router, []string{"public.products", "public.orders"})
 	}

@@ -58,7 +58,7 @@ func ProductionParts(cfg *config.Config) Parts {
 		},
 		Groups:      kafka.NewGroups(cfg.Kafka),
 		StoreGroups: leader.NewKafkaGroups(cfg.Kafka),
-		Raft:        clusterOf(cfg),
+		Raft:        raftConfigOf(cfg),
 		Timing:      timingOf(cfg),
 	}
 }

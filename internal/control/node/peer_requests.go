@@ -37,7 +37,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 			return p != nil && p.Captures(o.Table), nil
 		})
 	case cluster.AskReach:
-		return cluster.HandleRequest(q, func(c cluster.Tables) (status.Reach, error) { return n.report.ProbeServers(ctx, c), nil })
+		return cluster.HandleRequest(q, func(c cluster.Tables) (status.Reachability, error) { return n.report.ProbeServers(ctx, c), nil })
 	case cluster.AskLead:
 		return cluster.HandleRequest(q, func(s handoverReason) (bool, error) {
 			n.handover.recordIncomingTransfer(ctx, s)

@@ -20,10 +20,10 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withPublisherExposed wraps beside, the function that runs backfills alongside the stream. While
-// it runs, kept points to the publisher (Outlet) of the current pipeline run.
-func withPublisherExposed(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Context, *pipeline.Outlet) error) func(context.Context, *pipeline.Outlet) error {
-	return func(ctx context.Context, out *pipeline.Outlet) error {
+// withCurrentPublisherStored wraps beside, the function that runs backfills alongside the stream.
+// While it runs, kept points to the publisher of the current pipeline run.
+func withCurrentPublisherStored(kept *atomic.Pointer[pipeline.BackfillPublisher], beside func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
+	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		kept.Store(out)
 		defer kept.Store(nil)
 		return beside(ctx, out)
@@ -49,14 +49,14 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		return supervisor.Pipeline{}, err
 	}
 	var pipe *pipeline.Pipeline
-	writers := &otherWriters{cfg: n.cfg, check: n.parts.CheckWriters, log: log}
-	outlet := &atomic.Pointer[pipeline.Outlet]{}
-	tracker := n.newTracker(p.Name, router, source, log)
+	writers := &foreignWriterCheck{cfg: n.cfg, check: n.parts.CheckWriters, log: log}
+	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
+	tracker := n.newDependencyTracker(p.Name, router, source, log)
 	for _, one := range append(router.DelayRules(), route.StoreDelayRule(n.cfg.Name)) {
 		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
 	}
 	pipe, err = pipeline.New(pipeline.Config{
-		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withPublisherExposed(outlet, withTableDefsReloaded(beside, router, source, log)),
+		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withCurrentPublisherStored(outlet, withTableDefsReloaded(beside, router, source, log)),
 		QueueTouchQuery: newRelatedRowsBackfiller(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := loadRelatedTableDefs(ctx, router, source); err != nil {
@@ -75,8 +75,8 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		return supervisor.Pipeline{}, err
 	}
 	formats := &schemas{}
-	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withTopicClaimsReset(router, writers.withFirstRunDetected(pipe.Run)))
-	run = n.withLocalState(run, p, source, log)
+	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withTableTopicsReset(router, writers.withFirstRunDetected(pipe.Run)))
+	run = n.withPreviousProcessCleanup(run, p, source, log)
 	supervised := supervisor.Config{
 		Name: p.Name, Raft: n.raft, Run: n.withDelayRulesRegistered(run), Source: source, Status: pipe.Status(), Logger: n.log,
 		Siblings: func() supervisor.Pipelines { return n.pipelines },
@@ -91,9 +91,9 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}, nil
 }
 
-// withLocalState wraps run to clear what the previous process left behind: the saved offsets if the
-// broker is embedded, and the replication slot under 'run --ephemeral'.
-func (n *Node) withLocalState(
+// withPreviousProcessCleanup wraps run to clear what the previous process left behind: the saved
+// offsets if the broker is embedded, and the replication slot under 'run --ephemeral'.
+func (n *Node) withPreviousProcessCleanup(
 	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
 ) func(context.Context, pipeline.Lease) error {
 	if n.cfg.Embedded {
@@ -118,9 +118,9 @@ func (n *Node) withDelayRulesRegistered(run func(context.Context, pipeline.Lease
 	}
 }
 
-// withTopicClaimsReset wraps run so that the router first forgets which table used which topic in
+// withTableTopicsReset wraps run so that the router first forgets which table used which topic in
 // earlier runs, because tables may have been renamed or dropped since.
-func withTopicClaimsReset(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+func withTableTopicsReset(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		router.BeginRun(func() []string { return cluster.TableNames(lease.CapturedTables()) })
 		return run(ctx, lease)

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestRenamedPipeline_HasGapAndListsOldNameUntilDrop(t *testing.T) {
+func TestRenamedPipeline_RecordsMissedChangesAndListsOldNameUntilDropped(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	n.Write(t, 1, true)

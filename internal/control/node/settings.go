@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// clusterOf returns the settings of package raftstate for this node.
-func clusterOf(cfg *config.Config) raftstate.Config {
+// raftConfigOf returns the settings of package raftstate for this node.
+func raftConfigOf(cfg *config.Config) raftstate.Config {
 	settings := raftstate.Config{
 		ID: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, cfg.NodeID), Address: cfg.RaftAddress, Listen: cfg.RaftListen,
 		ElectionTimeout: cfg.Cluster.ElectionTimeout,

@@ -97,7 +97,7 @@ func (w *watchedStream) Next(ctx context.Context, b *source.Batch) error {
 func (w *watchedStream) Behind() (bytes int64, since time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.read != w.db.End() {
+	if w.read != w.db.EndPosition() {
 		return 1, w.caughtUp
 	}
 	w.caughtUp = time.Now()
@@ -194,7 +194,7 @@ func (d *simDatabase) Trace(_ context.Context, q source.Query) (*source.Trace, e
 }
 
 func (d *simDatabase) MarkLogEnd(context.Context, source.Position) (func(source.Position) bool, error) {
-	committed, err := d.Changes(d.End())
+	committed, err := d.Changes(d.EndPosition())
 	return func(p source.Position) bool {
 		read, err := d.Changes(p)
 		return err == nil && read >= committed

@@ -61,7 +61,7 @@ func TestRecover_AcceptedWhileAutoRecoveryWaits(t *testing.T) {
 	}
 }
 
-func TestAutoRecovery_FollowsConfig(t *testing.T) {
+func TestAutoRecovery_IsDisabledByRecoverManualOrBackfillOff(t *testing.T) {
 	for options, want := range map[string]string{
 		"recover: auto": "streaming", "backfill: gaps": "streaming", "recover: manual": "stopped", "backfill: off": "stopped",
 	} {

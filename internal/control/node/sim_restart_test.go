@@ -176,13 +176,13 @@ func TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince(t *testing.T) {
 	})
 }
 
-func TestSuite_DetectsPlantedBugThatTrustsStaleStopMarker(t *testing.T) {
+func TestRestartTests_DetectPlantedBugThatTrustsStaleCleanShutdownMarker(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	patch.AssertTestsFail(t, "../../store/record/testdata/trust_stale_mark.patch", []string{"."},
 		"TestRestart_AfterCrashWritesOnlyChangedDocuments", "TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince")
 }
 
-func TestRestart_RepairsAfterBrokerFailureOrExpiry(t *testing.T) {
+func TestRestart_ReconcilesStoreIfEmbeddedBrokerFailedOrMessagesExpired(t *testing.T) {
 	for _, restart := range []func(*simEmbedded){
 		func(s *simEmbedded) {
 			s.failure = errors.New("no space left on device")
@@ -209,7 +209,7 @@ func TestRestart_RepairsAfterBrokerFailureOrExpiry(t *testing.T) {
 }
 
 // The second stop is clean, and interrupts the pass.
-func TestRestart_RepairIsRateLimitedAndContinuesAfterCleanStop(t *testing.T) {
+func TestRestart_StoreReconciliationIsRateLimitedAndSurvivesCleanStop(t *testing.T) {
 	simulateEmbedded(t, index, "10", func(s *simEmbedded) {
 		s.stopWithUnappliedChanges(func() { s.change(6) })
 		for range 2 {
@@ -223,7 +223,7 @@ func TestRestart_RepairIsRateLimitedAndContinuesAfterCleanStop(t *testing.T) {
 	})
 }
 
-func TestRestart_MassDeleteGuardIgnoresCapturedDeletes(t *testing.T) {
+func TestRestart_DeletesReadFromLogDoNotTriggerMassDeleteGuard(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
 		before := s.documents(allItems)
 		s.stopWithUnappliedChanges(func() { s.db.Commit(steps(sourcetest.Delete, 11, storeRows, "")) })

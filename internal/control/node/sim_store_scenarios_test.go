@@ -208,7 +208,7 @@ func TestStore_QueryWithFarFewerRowsNeedsConfirmation(t *testing.T) {
 	})
 }
 
-func TestStore_NewQueryFeedsOldIndexAfterColumnRename(t *testing.T) {
+func TestStore_NewQueryKeepsLiveIndexCurrentAfterColumnRename(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		s.db.renameColumn()
 		s.db.Commit(steps(sourcetest.Update, 1, 1, "teapot"))
@@ -250,7 +250,7 @@ func TestReconciliation_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
 	})
 }
 
-func TestReconciliation_StartsOnChangeOfUntracedTable(t *testing.T) {
+func TestReconciliation_StartsIfChangeCannotBeMappedToDocuments(t *testing.T) {
 	for _, kind := range []targetKind{index, receiver} {
 		t.Run(kind.name, func(t *testing.T) {
 			simulateStore(t, storeSetup{kind: kind, query: itemsAndLine}, func(s *simStoreCluster) {

@@ -47,7 +47,7 @@ func (s *simStoreCluster) waits(request api.WaitStore) []string {
 	return result.Except
 }
 
-func TestStoreWait_WaitsForReconciliationOfUntracedTable(t *testing.T) {
+func TestStoreWait_WaitsForReconciliationIfChangeCannotBeMappedToDocuments(t *testing.T) {
 	for _, query := range []string{itemsAndLine, viewedItems} {
 		simulateStore(t, storeSetup{query: query}, func(s *simStoreCluster) {
 			for round := range int64(3) {
@@ -94,7 +94,7 @@ func TestStoreWait_RetryResumesSlowReconciliation(t *testing.T) {
 	})
 }
 
-func TestStoreWait_IncludesARebuild(t *testing.T) {
+func TestStoreWait_WaitsForRunningReindex(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
 		former := s.servedFill()
 		s.order("stores/search/rebuild", api.SteerStore{})
@@ -104,7 +104,7 @@ func TestStoreWait_IncludesARebuild(t *testing.T) {
 	})
 }
 
-func TestStoreWait_FailsWhileDeletesAreWithheld(t *testing.T) {
+func TestStoreWait_FailsWhileMassDeleteAwaitsConfirmation(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.db.refreshView(1)
 		if got := s.command("stores/search/wait", api.WaitStore{}); !strings.Contains(got, "no longer returns 199 documents") {

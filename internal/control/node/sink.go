@@ -13,11 +13,11 @@ import (
 type pipelineSink struct {
 	*kafka.Sink
 
-	stall *stall
+	stall *kafkaStall
 }
 
 func openSink(ctx context.Context, cfg kafka.Config, o kafka.Options, status *pipeline.Status) (sink.Sink, error) {
-	s := &stall{status: status, log: o.Logger}
+	s := &kafkaStall{status: status, log: o.Logger}
 	o.Notify = s.notify
 	opened, err := kafka.Open(ctx, cfg, o)
 	if err != nil {
@@ -33,8 +33,9 @@ func (p pipelineSink) Close() error {
 	return p.Sink.Close()
 }
 
-// stall tracks whether a sink is waiting for Kafka. Only the goroutine that owns the sink uses it.
-type stall struct {
+// kafkaStall tracks whether a sink is waiting for Kafka. Only the goroutine that owns the sink uses
+// it.
+type kafkaStall struct {
 	status  *pipeline.Status
 	log     *slog.Logger
 	waiting bool
@@ -44,8 +45,8 @@ type stall struct {
 // notify is called with the error while the sink waits for Kafka, and with nil afterwards, also if
 // it is closed meanwhile. Each call updates the status, but only the beginning and the end of a
 // wait are logged: the error's text changes from second to second.
-func (s *stall) notify(err error) {
-	s.status.Stalled(err)
+func (s *kafkaStall) notify(err error) {
+	s.status.SetStallError(err)
 	if s.waiting == (err != nil) {
 		return
 	}

@@ -15,7 +15,7 @@ func TestKafkaStall_LogsOnceAndUpdatesStatusEachTime(t *testing.T) {
 	var said strings.Builder
 	status := pipeline.NewStatus("shop")
 	status.SetState(pipeline.Streaming, nil)
-	told := &stall{status: status, log: slog.New(slog.NewTextHandler(&said, nil))}
+	told := &kafkaStall{status: status, log: slog.New(slog.NewTextHandler(&said, nil))}
 	notify := told.notify
 	lines := func() int { return strings.Count(said.String(), "msg=") }
 	for outage := 1; outage <= 2; outage++ {

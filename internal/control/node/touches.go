@@ -23,8 +23,8 @@ const describeEvery = 10 * time.Second
 
 // newRelatedRowsBackfiller returns the function that stores a backfill of the rows related to a
 // changed row (see the touches setting), and wakes the backfill runner.
-func newRelatedRowsBackfiller(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.TouchQuery) error {
-	return func(ctx context.Context, l route.TouchQuery) error {
+func newRelatedRowsBackfiller(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.RelatedRowQuery) error {
+	return func(ctx context.Context, l route.RelatedRowQuery) error {
 		if err := backfill.QueueRelatedRowsBackfill(ctx, store, router, l); err != nil {
 			return err
 		}
@@ -39,10 +39,10 @@ func newRelatedRowsBackfiller(store backfill.Repository, router *route.Router, w
 // loadRelatedTableDefs gives the router the definitions of the tables named in touches settings.
 // With them it can build the messages of most related rows without querying the database.
 func loadRelatedTableDefs(ctx context.Context, router *route.Router, db database.Source) error {
-	if !router.HasTouchesSetting() {
+	if !router.HasRelatedRowRules() {
 		return nil
 	}
-	described, err := db.Describe(ctx, router.TablesInTouchesSettings(db.Tables()))
+	described, err := db.Describe(ctx, router.TablesInRelatedRowRules(db.Tables()))
 	if err != nil {
 		return fmt.Errorf("reading the table definitions for the touches setting: %w", err)
 	}
@@ -52,12 +52,12 @@ func loadRelatedTableDefs(ctx context.Context, router *route.Router, db database
 
 // withTableDefsReloaded wraps beside, the function that runs backfills alongside the stream, so
 // that the definitions of altered tables are reloaded while it runs.
-func withTableDefsReloaded(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db database.Source, log *slog.Logger,
-) func(context.Context, *pipeline.Outlet) error {
-	if !router.HasTouchesSetting() {
+func withTableDefsReloaded(beside func(context.Context, *pipeline.BackfillPublisher) error, router *route.Router, db database.Source, log *slog.Logger,
+) func(context.Context, *pipeline.BackfillPublisher) error {
+	if !router.HasRelatedRowRules() {
 		return beside
 	}
-	return func(ctx context.Context, out *pipeline.Outlet) error {
+	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		ctx, cancel := context.WithCancel(ctx)
 		var describing sync.WaitGroup
 		defer describing.Wait()
@@ -65,7 +65,7 @@ func withTableDefsReloaded(beside func(context.Context, *pipeline.Outlet) error,
 		describing.Go(func() {
 			outdated := false
 			for range wait.Ticks(ctx, describeEvery) {
-				if outdated = router.TakeSchemaChanged() || outdated; !outdated {
+				if outdated = router.ReadAndClearSchemaChanged() || outdated; !outdated {
 					continue
 				}
 				err := loadRelatedTableDefs(ctx, router, db)
@@ -83,7 +83,7 @@ func withTableDefsReloaded(beside func(context.Context, *pipeline.Outlet) error,
 
 // newBackfillRunner returns the function that runs a pipeline's backfills concurrently with its
 // stream.
-func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
+func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.BackfillPublisher) error, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
 		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill, Children: storeRecords{n, p.Name}.readsChildTables,
@@ -92,5 +92,5 @@ func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db sou
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context, out *pipeline.Outlet) error { return runner.Run(ctx, out) }, nil
+	return func(ctx context.Context, out *pipeline.BackfillPublisher) error { return runner.Run(ctx, out) }, nil
 }

@@ -24,7 +24,7 @@ func TestWithTableDefsReloaded_ReturnsWrappedError(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
 		defer end()
 		broken, got := errors.New("broken"), make(chan error, 1)
-		run := withTableDefsReloaded(func(context.Context, *pipeline.Outlet) error { return broken }, router, nil, slog.New(slog.DiscardHandler))
+		run := withTableDefsReloaded(func(context.Context, *pipeline.BackfillPublisher) error { return broken }, router, nil, slog.New(slog.DiscardHandler))
 		go func() { got <- run(ctx, nil) }()
 		synctest.Wait()
 		select {

@@ -57,8 +57,8 @@ func New(loaded config.Config, cfg Config) *Watcher {
 	return w
 }
 
-// Pending returns the changes that wait for a reload or a restart.
-func (w *Watcher) Pending() []kafkasync.Fault { return slices.Clone(*w.pending.Load()) }
+// PendingChanges returns the changes that wait for a reload or a restart.
+func (w *Watcher) PendingChanges() []kafkasync.Fault { return slices.Clone(*w.pending.Load()) }
 
 // Run reloads at each signal and each call of Reload, until ctx ends.
 func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
@@ -66,7 +66,7 @@ func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(wait.Aligned(pollInterval)):
+		case <-time.After(wait.ClockAlignedPause(pollInterval)):
 			if w.filesChanged() {
 				w.refused = nil
 				w.updatePendingChanges()

@@ -58,7 +58,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {
 			findings = append(findings, Finding{f, p.Name})
 		}
-		findings = append(findings, gapFindings(running, p.Name)...)
+		findings = append(findings, missedChangesFindings(running, p.Name)...)
 		found, err := router.Topics(seen.tables)
 		for _, problem := range splitErrors(err) {
 			findings = append(findings, Finding{kafkasync.FindingOf("K02", problem), p.Name})
@@ -68,7 +68,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	for _, f := range append(wanted.sharedTopicWarnings(), checkKafka(ctx, cfg, wanted.all)...) {
 		findings = append(findings, Finding{Finding: f})
 	}
-	return slices.Concat(findings, checkStores(ctx, cfg, running), measuredDelayFindings(running)), nil
+	return slices.Concat(findings, checkStores(ctx, cfg, running), measuredLatencyFindings(running)), nil
 }
 
 // checkKafka checks the brokers and topics. The embedded broker has nothing to configure, and runs

@@ -16,10 +16,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkEmbed checks a store's embedding settings, with one request to each provider. It adds the
-// vectors to the sample document trial, so that the test write to the target checks their
+// checkEmbeddings checks a store's embedding settings, with one request to each provider. It adds
+// the vectors to the sample document trial, so that the test write to the target checks their
 // dimensions too.
-func checkEmbed(ctx context.Context, cfg *config.Config, one *worker.Store, trial *store.Document) (found []kafkasync.Finding) {
+func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store, trial *store.Document) (found []kafkasync.Finding) {
 	step, ok := one.Target.Embedder.(*embedding.Step)
 	if !ok {
 		return nil
@@ -47,17 +47,17 @@ func checkEmbed(ctx context.Context, cfg *config.Config, one *worker.Store, tria
 		rows = estimateRows(ctx, cfg, one)
 	}
 	for _, e := range one.Embed {
-		found = append(append(found, checkTextIsStable(e, keys, loads)...), estimateTokens(e, loads[0], rows))
+		found = append(append(found, checkEmbeddedTextIsStable(e, keys, loads)...), estimateTokens(e, loads[0], rows))
 	}
 	return found
 }
 
-// checkTextIsStable returns an error if the text of a document differs on every load.
-func checkTextIsStable(e embedding.Config, keys []string, loads [3][][]byte) []kafkasync.Finding {
+// checkEmbeddedTextIsStable returns an error if the text of a document differs on every load.
+func checkEmbeddedTextIsStable(e embedding.Config, keys []string, loads [3][][]byte) []kafkasync.Finding {
 	for i, key := range keys {
 		var texts [len(loads)]string
 		for n := range loads {
-			texts[n], _ = embedding.TextOf(loads[n][i], e.Embed())
+			texts[n], _ = embedding.TextToEmbed(loads[n][i], e.Embed())
 		}
 		if texts[0] != texts[1] && texts[1] != texts[2] {
 			return []kafkasync.Finding{{
@@ -76,7 +76,7 @@ func estimateTokens(e embedding.Config, sample [][]byte, rows int64) kafkasync.F
 	var tokens int64
 	cut := 0
 	for _, body := range sample {
-		text, wasCut := embedding.TextOf(body, e.Embed())
+		text, wasCut := embedding.TextToEmbed(body, e.Embed())
 		if tokens += embedding.EstimateTokens(text); wasCut {
 			cut++
 		}

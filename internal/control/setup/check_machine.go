@@ -119,14 +119,14 @@ func checkHTTP(ctx context.Context, cfg config.HTTP, held bool) (_ kafkasync.Fin
 	switch {
 	case err == nil:
 		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the HTTP address %s is free", cfg.Listen)}, false
-	case errors.Is(err, syscall.EADDRINUSE) && held && isAlive(ctx, cfg):
+	case errors.Is(err, syscall.EADDRINUSE) && held && nodeAnswersHealthCheck(ctx, cfg):
 		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the node is running at %s", cfg.Listen)}, true
 	default:
 		return httpAddressFinding(err), false
 	}
 }
 
-func isAlive(ctx context.Context, cfg config.HTTP) bool {
+func nodeAnswersHealthCheck(ctx context.Context, cfg config.HTTP) bool {
 	c, err := client.New(cfg)
 	if err != nil {
 		return false
@@ -150,7 +150,7 @@ func checkCluster(ctx context.Context, cfg *config.Config, runs bool) []kafkasyn
 	if cfg.RaftAddress == "" {
 		return nil
 	}
-	findings := []kafkasync.Finding{checkRaft(ctx, cfg, runs)}
+	findings := []kafkasync.Finding{checkRaftAddress(ctx, cfg, runs)}
 	if cfg.Cluster.TLS.Cert != "" {
 		findings = append(findings, checkClusterTLS(cfg.Cluster.TLS))
 	}
@@ -166,7 +166,7 @@ func checkCluster(ctx context.Context, cfg *config.Config, runs bool) []kafkasyn
 	return append(findings, checkPeers(ctx, cfg)...)
 }
 
-func checkRaft(ctx context.Context, cfg *config.Config, runs bool) kafkasync.Finding {
+func checkRaftAddress(ctx context.Context, cfg *config.Config, runs bool) kafkasync.Finding {
 	var lc net.ListenConfig
 	listener, err := lc.Listen(ctx, "tcp", cfg.RaftListen)
 	if err == nil {

@@ -31,7 +31,7 @@ func checkTargetOwner(ctx context.Context, cfg *config.Config, one *worker.Store
 	if !isNew && !waits {
 		return nil
 	}
-	f := kafkasync.FindingOf("S03", claims[at].Fault(one.Definition.Place, store.Owner{Store: one.Name}))
+	f := kafkasync.FindingOf("S03", claims[at].OwnershipConflictFault(one.Definition.Place, store.Owner{Store: one.Name}))
 	f.Severity = kafkasync.SeverityWarning
 	return []kafkasync.Finding{f}
 }

@@ -177,13 +177,14 @@ func (r pipelineTopics) sharedWith(other pipelineTopics) []string {
 	return both
 }
 
-// gapFindings returns the findings for a pipeline's gaps that no backfill will close automatically.
-// An initial snapshot that the operator has turned off is reported separately from lost changes.
-func gapFindings(status *api.Status, pipeline string) []Finding {
+// missedChangesFindings returns the findings for a pipeline's gaps that no backfill will close
+// automatically. An initial snapshot that the operator has turned off is reported separately from
+// lost changes.
+func missedChangesFindings(status *api.Status, pipeline string) []Finding {
 	var unsent, lost []api.Gap
 	for _, g := range status.Gaps {
 		switch {
-		case g.Pipeline != pipeline || !g.NeedsCommand():
+		case g.Pipeline != pipeline || !g.NeedsOperatorCommand():
 		case g.Cause == source.Existing:
 			unsent = append(unsent, g)
 		default:

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkSession reports the session settings that make a store's query return different documents
-// than in the database's own client.
-func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+// checkSessionSettings reports the session settings that make a store's query return different
+// documents than in the database's own client.
+func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	if one.Query == "" { // the row itself has a documented format
 		return nil
 	}

@@ -20,7 +20,7 @@ import (
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
 	fills := plannedStoreLoads(ctx, cfg, p)
 	needs := dependency.TablesNeededByStores(cfg.Name, seen.Router, fills)
-	needs.Targets = dependency.UnreadTargetTables(seen.Router, cfg.TargetTablesIn(p.Name), fills)
+	needs.Targets = dependency.TablesOnlyWrittenByStores(seen.Router, cfg.TargetTablesIn(p.Name), fills)
 	seen.SetTablesNeededByStores(needs)
 	found := database.Check(ctx, cfg, p, seen, opts)
 	failed := func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }

@@ -59,9 +59,9 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	return all
 }
 
-// measuredDelayFindings reports, for each table that a running store reads, how long a change takes
-// to reach the store.
-func measuredDelayFindings(running *api.Status) (found []Finding) {
+// measuredLatencyFindings reports, for each table that a running store reads, how long a change
+// takes to reach the store.
+func measuredLatencyFindings(running *api.Status) (found []Finding) {
 	for i := range running.Stores {
 		s := &running.Stores[i]
 		var tables []string
@@ -85,7 +85,7 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 	if !one.Definition.Queue {
 		found, trial = checkQuery(ctx, one)
 	}
-	found = append(found, checkEmbed(ctx, cfg, one, &trial)...)
+	found = append(found, checkEmbeddings(ctx, cfg, one, &trial)...)
 	switch err := one.Target.Writer.TryWrite(ctx, trial); {
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))
@@ -108,7 +108,7 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 		var f kafkasync.Finding
 		f, trial = checkDocuments(ctx, one)
 		if found = append(found, f); f.Severity != kafkasync.SeverityError {
-			found = slices.Concat(found, checkSession(ctx, one), checkMapping(ctx, one), checkValues(ctx, one))
+			found = slices.Concat(found, checkSessionSettings(ctx, one), checkMapping(ctx, one), checkValuesAreSearchable(ctx, one))
 		}
 	}
 	return found, trial
@@ -149,7 +149,7 @@ func queryFinding(err error, at config.Place) kafkasync.Finding {
 // examineQuery returns the findings from analyzing a valid query. A failed analysis is only a
 // warning, because the store can run without one.
 func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
-	found, err := one.Findings(ctx)
+	found, err := one.DiagnoseDependencies(ctx)
 	if err != nil {
 		f := kafkasync.FindingOf("S05", err)
 		f.Severity, f.Why = kafkasync.SeverityWarning, "the store picks up changes to the query's joined tables only by periodic "+

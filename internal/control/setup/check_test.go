@@ -89,7 +89,7 @@ func TestCheckHTTP_RequiresFreeAddressOrOwnNode(t *testing.T) {
 }
 
 // Only data_dir and the other nodes show who owns the slot, and whether the node has run before.
-func TestCheckSlotOwner_UsesDataDirAndOtherNodes(t *testing.T) {
+func TestCheckSlotOwner_InfersOwnerOfSlotFromDataDirAndPeerStatus(t *testing.T) {
 	there := []kafkasync.Finding{
 		{ID: "P15", Severity: kafkasync.SeverityOK, What: "slot kafkasync_shop is ours"},
 		{ID: "P16", Severity: kafkasync.SeverityOK, What: "slot kafkasync_shop is healthy"},
@@ -184,7 +184,7 @@ func TestCheckpointFetcher_RequiresLeaderStatus(t *testing.T) {
 	}
 }
 
-func TestGapFindings_ReportGapsThatNeedOperator(t *testing.T) {
+func TestCheck_ReportsMissedChangesThatNeedOperator(t *testing.T) {
 	gap := func(pipeline, table, cause, fix string) api.Gap {
 		return api.Gap{Pipeline: pipeline, Table: table, To: "2", Cause: cause, Fix: fix}
 	}

@@ -20,11 +20,11 @@ import (
 // fractionChecker is a target that can tell which numbers in sample documents would lose their
 // fractional part when stored.
 type fractionChecker interface {
-	CheckFractions(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error)
+	CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error)
 }
 
-// checkValues reports values in the first documents that searches would not find.
-func checkValues(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+// checkValuesAreSearchable reports values in the first documents that searches would not find.
+func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	votes := map[string]int{} // by field: binary values that are text, minus those that are not
 	if err == nil {
@@ -47,7 +47,7 @@ func checkValues(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	}
 	if target, ok := one.Target.Mapper.(fractionChecker); ok {
 		documents, _ := loadSample(ctx, one, keys)
-		truncated, _ := target.CheckFractions(ctx, documents) // S03 reports a target that fails
+		truncated, _ := target.CheckTruncatedDecimals(ctx, documents) // S03 reports a target that fails
 		found = append(found, truncated...)
 	}
 	return found

@@ -15,7 +15,7 @@ var (
 	CheckSlotOwner = checkSlotOwner
 	StatusOfOthers = fetchStatusFromPeers
 	CheckpointOf   = checkpointFetcher
-	GapFindings    = gapFindings
+	GapFindings    = missedChangesFindings
 	Scalar         = yamlScalar
 	PipelineName   = pipelineName
 	NextCommands   = nextCommands
@@ -26,7 +26,7 @@ const StateFile = stateFile
 
 // WriteInitialFile writes the file that init would write for a server without tables.
 func WriteInitialFile(file string) error {
-	d := draft{
+	d := configDraft{
 		DataDir: "./data", Listen: "127.0.0.1:7480", Brokers: []string{"127.0.0.1:9092"}, Pipeline: "shop",
 		Kind: "postgres", URL: "postgres://cdc@db/shop", Rules: []draftRule{{Match: "public.*"}},
 	}
@@ -41,7 +41,7 @@ func WriteInitialFile(file string) error {
 // InitialURL returns the URL that init writes for an application's URL, and the password or
 // password reference that it contained.
 func InitialURL(address string) (written, password string, err error) {
-	var d draft
+	var d configDraft
 	err = d.setDatabase(address)
 	return d.URL, cmp.Or(d.typed, d.Password), err
 }

@@ -119,7 +119,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 }
 
 // chooseTables lists the database's tables, and creates the rules. store may be nil.
-func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) error {
+func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftStore) error {
 	found, err := d.listTables(ctx)
 	if err != nil {
 		return err
@@ -146,9 +146,9 @@ func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) er
 }
 
 // chooseTablePatterns returns the patterns of the tables to capture.
-func (i *Init) chooseTablePatterns(ctx context.Context, d *draft, found catalog) ([]string, error) {
+func (i *Init) chooseTablePatterns(ctx context.Context, d *configDraft, found catalog) ([]string, error) {
 	patterns := i.Tables
-	switch all := d.allPatterns(found.tables); {
+	switch all := d.patternsForAllTables(found.tables); {
 	case len(patterns) > 0:
 	case len(found.tables) > 0 && i.Ask != nil:
 		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Count(len(found.tables), "table"), shortList(found.tables))
@@ -162,7 +162,7 @@ func (i *Init) chooseTablePatterns(ctx context.Context, d *draft, found catalog)
 		return all, nil
 	}
 	for _, pattern := range patterns {
-		if err := route.ValidMatch(pattern); err != nil {
+		if err := route.ValidateTablePattern(pattern); err != nil {
 			return nil, usageErrorf("invalid table pattern %q: %w; use the form SCHEMA.TABLE, such as public.*", pattern, err)
 		}
 	}
@@ -205,7 +205,7 @@ func configNotWrittenError(f kafkasync.Finding) error {
 }
 
 // buildResult returns what has been written, what is left to fix, and the next commands.
-func (d *draft) buildResult(file string, findings []Finding) *Result {
+func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 	var text strings.Builder
 	publishes := "publishes " + human.Count(d.captured, "table")
 	switch {
@@ -234,7 +234,7 @@ func (d *draft) buildResult(file string, findings []Finding) *Result {
 	if d.store == nil {
 		text.WriteString(nextCommands(file))
 	} else {
-		result.Problems = withoutListedSQL(problems)
+		result.Problems = replaceSQLWithReference(problems)
 		text.WriteString(d.store.nextSteps(file, problems, d.unmapped))
 	}
 	result.Next = text.String()
@@ -268,7 +268,7 @@ func nextCommands(file string) string {
 }
 
 // newDraft returns a draft with the settings that need no inspection of the servers.
-func (i *Init) newDraft(ctx context.Context, store *draftStore) (*draft, error) {
+func (i *Init) newDraft(ctx context.Context, store *draftStore) (*configDraft, error) {
 	var err error
 	if i.URL == "" {
 		if i.Ask == nil {
@@ -278,7 +278,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (*draft, error) 
 			return nil, err
 		}
 	}
-	d := &draft{DataDir: i.DataDir, Listen: i.Listen, Pipeline: i.Pipeline}
+	d := &configDraft{DataDir: i.DataDir, Listen: i.Listen, Pipeline: i.Pipeline}
 	if err := d.setDatabase(i.URL); err != nil {
 		return nil, err
 	}
@@ -305,7 +305,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (*draft, error) 
 }
 
 // setPassword chooses the variable or file from which the config file will read the password.
-func (i *Init) setPassword(ctx context.Context, d *draft) error {
+func (i *Init) setPassword(ctx context.Context, d *configDraft) error {
 	d.variable = i.passwordVariable(d)
 	_, set := os.LookupEnv(d.variable)
 	switch {
@@ -332,6 +332,6 @@ func (i *Init) setPassword(ctx context.Context, d *draft) error {
 	return nil
 }
 
-func (i *Init) passwordVariable(d *draft) string {
+func (i *Init) passwordVariable(d *configDraft) string {
 	return cmp.Or(i.PasswordVariable, map[string]string{"postgres": "PGPASSWORD"}[d.Kind], "MYSQL_PASSWORD")
 }

@@ -44,9 +44,9 @@ func (i *Init) parseEmbedFlags(kind targets.Kind) (*draftEmbed, error) {
 	return e, nil
 }
 
-// configs returns the embedding settings as they will be loaded from the config file; none if e is
-// nil.
-func (e *draftEmbed) configs() []embedding.Config {
+// embeddingConfigs returns the embedding settings as they will be loaded from the config file; none
+// if e is nil.
+func (e *draftEmbed) embeddingConfigs() []embedding.Config {
 	if e == nil {
 		return nil
 	}

@@ -22,8 +22,8 @@ import (
 // set. Otherwise the file gets a random token.
 const tokenVariable = "KAFKASYNC_TOKEN"
 
-// draft holds what init writes.
-type draft struct {
+// configDraft holds what init writes.
+type configDraft struct {
 	DataDir, Listen string
 	Token           string   // a reference, or a random token
 	Brokers         []string // none: the embedded broker
@@ -108,7 +108,7 @@ stores:
 
 // setToken creates the token, so that recover works in the first incident, or refers to the one in
 // the environment.
-func (d *draft) setToken() {
+func (d *configDraft) setToken() {
 	d.Token = rand.Text()
 	if os.Getenv(tokenVariable) != "" {
 		d.Token = "${" + tokenVariable + "}"
@@ -116,14 +116,14 @@ func (d *draft) setToken() {
 }
 
 // fileMode returns who may read the file: only its owner, if it holds a token.
-func (d *draft) fileMode() fs.FileMode {
+func (d *configDraft) fileMode() fs.FileMode {
 	if strings.HasPrefix(d.Token, "${") {
 		return 0o644
 	}
 	return 0o600
 }
 
-func (d *draft) renderYAML() (string, error) { return renderTemplate(draftText, d) }
+func (d *configDraft) renderYAML() (string, error) { return renderTemplate(draftText, d) }
 
 // renderTemplate executes a template for the config file.
 func renderTemplate(form string, values any) (string, error) {
@@ -153,7 +153,7 @@ func yamlScalar(text string) (string, error) {
 }
 
 // parse parses the draft as run would, using the typed password if it is not in a variable yet.
-func (d *draft) parse(file string) (*config.Config, error) {
+func (d *configDraft) parse(file string) (*config.Config, error) {
 	text, err := d.renderYAML()
 	if err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (d *draft) parse(file string) (*config.Config, error) {
 	return cfg, err
 }
 
-func (d *draft) lookupEnv(name string) (string, bool) {
+func (d *configDraft) lookupEnv(name string) (string, bool) {
 	if name == d.variable && d.typed != "" {
 		return d.typed, true
 	}
@@ -176,7 +176,7 @@ func (d *draft) lookupEnv(name string) (string, bool) {
 
 // setDatabase converts an application's database URL for the config file: it removes the password,
 // and the database name of a MySQL URL.
-func (d *draft) setDatabase(address string) error {
+func (d *configDraft) setDatabase(address string) error {
 	known := address
 	if name, ok := strings.CutPrefix(address, "${"); ok {
 		known = os.Getenv(strings.TrimSuffix(name, "}"))
@@ -212,7 +212,7 @@ func (d *draft) setDatabase(address string) error {
 }
 
 // setPassword stores the password from a URL, which may be a reference.
-func (d *draft) setPassword(text string, unescape func(string) (string, error)) {
+func (d *configDraft) setPassword(text string, unescape func(string) (string, error)) {
 	if strings.HasPrefix(text, "${") {
 		d.Password = text
 		return
@@ -224,7 +224,7 @@ func (d *draft) setPassword(text string, unescape func(string) (string, error)) 
 }
 
 // extractPasswordParam stores a password parameter, and returns the URL's other parameters.
-func (d *draft) extractPasswordParam(query string) (string, error) {
+func (d *configDraft) extractPasswordParam(query string) (string, error) {
 	var left []string
 	for one := range strings.SplitSeq(query, "&") {
 		name, value, _ := strings.Cut(one, "=")

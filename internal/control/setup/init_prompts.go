@@ -121,7 +121,7 @@ func (e *AnswersError) Unwrap() error { return e.Err }
 
 // commandLine returns the command line of init with these flags.
 func (i *Init) commandLine() string {
-	var database draft
+	var database configDraft
 	if database.setDatabase(i.URL) != nil {
 		database.URL = "" // it may hold a password at an unknown position
 	} else if database.Kind != "postgres" && !strings.HasPrefix(database.URL, "${") {

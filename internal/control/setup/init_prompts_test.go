@@ -76,7 +76,7 @@ func TestInit_TemplatesOfAllTargetsAreValid(t *testing.T) {
 	for _, kind := range targets.All() {
 		url := cmp.Or(kind.LocalURL, map[string]string{"postgres": "postgres://writer@db/shop"}[kind.Name], "http://shop/documents")
 		s := &draftStore{Name: "products", Table: "public.products", Target: kind.Name, URL: url}
-		d := draft{DataDir: "d", Listen: DefaultListen, Token: "t", Brokers: []string{localKafka}, Pipeline: "p", Kind: "postgres", URL: "postgres://cdc@db/shop"}
+		d := configDraft{DataDir: "d", Listen: DefaultListen, Token: "t", Brokers: []string{localKafka}, Pipeline: "p", Kind: "postgres", URL: "postgres://cdc@db/shop"}
 		var err error
 		if d.Store, err = s.renderYAML(); err != nil {
 			t.Fatal(err)
@@ -94,7 +94,7 @@ func TestSQLSteps_SeparatesRequiredFromOptional(t *testing.T) {
 	finding := func(severity kafkasync.Severity, sql string) Finding {
 		return Finding{Finding: kafkasync.Finding{Severity: severity, SQL: sql}}
 	}
-	got := sqlSteps([]Finding{
+	got := collectSQLToRun([]Finding{
 		finding(kafkasync.SeverityWarning, "ALTER TABLE v REPLICA IDENTITY FULL;\nCREATE INDEX ON a (b);"),
 		finding(kafkasync.SeverityWarning, "GRANT SELECT ON v TO cdc;"),
 		finding(kafkasync.SeverityError, "CREATE INDEX ON a (b);"),
@@ -117,14 +117,14 @@ func TestSQLSteps_GrantsEachObjectOnce(t *testing.T) {
 		`BEGIN; A "COMMIT;"; COMMIT; BEGIN; B; COMMIT;`:                               `BEGIN; A "COMMIT;"; COMMIT;|BEGIN; B; COMMIT;`,
 		`GRANT SELECT ON "a; GRANT x TO y; -- " TO "u";`:                              `GRANT SELECT ON "a; GRANT x TO y; -- " TO "u";`,
 	} {
-		steps := strings.Split(strings.TrimSpace(sqlSteps([]Finding{{Finding: kafkasync.Finding{SQL: fix}}})), "\n    ")
+		steps := strings.Split(strings.TrimSpace(collectSQLToRun([]Finding{{Finding: kafkasync.Finding{SQL: fix}}})), "\n    ")
 		if got := strings.Join(steps[1:], "|"); got != want {
 			t.Errorf("%s: got %s, want %s", fix, got, want)
 		}
 	}
 }
 
-func TestWithoutListedSQL_ReplacesStatementsWithReference(t *testing.T) {
+func TestInit_FindingsReferToSQLListInsteadOfRepeatingStatements(t *testing.T) {
 	for fix, want := range map[string]string{
 		"ALTER TABLE v REPLICA IDENTITY FULL; -- writes more WAL":        "run the SQL below -- writes more WAL",
 		"GRANT a TO cdc; GRANT b TO cdc;\nCREATE INDEX ON a (b);":        "run the SQL below",
@@ -135,7 +135,7 @@ func TestWithoutListedSQL_ReplacesStatementsWithReference(t *testing.T) {
 		const sql = "ALTER TABLE v REPLICA IDENTITY FULL; GRANT a TO cdc; GRANT b TO cdc; CREATE INDEX ON a (b); " +
 			"ALTER SYSTEM SET wal_level = logical; GRANT SELECT ON v TO cdc;"
 		problems := []Finding{{Finding: kafkasync.Finding{Fix: fix, SQL: sql}}}
-		if got := withoutListedSQL(problems)[0].Fix; got != want || problems[0].Fix != fix {
+		if got := replaceSQLWithReference(problems)[0].Fix; got != want || problems[0].Fix != fix {
 			t.Errorf("%q: got %q, want %q", fix, got, want)
 		}
 	}

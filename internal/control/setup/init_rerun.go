@@ -19,7 +19,7 @@ import (
 // loadExisting loads the config file. As in the first run, the password may be in --database.
 func (i *Init) loadExisting() (*config.Config, error) {
 	cfg, err := config.Load(i.File)
-	var d draft
+	var d configDraft
 	if !errors.As(err, new(config.Problems)) || d.setDatabase(i.URL) != nil || d.typed == "" {
 		return cfg, err
 	}
@@ -56,7 +56,7 @@ func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 // could not write the mapping.
 func (i *Init) storesWithoutMapping(cfg *config.Config, text []byte) (stores []*config.Store) {
 	for n := range cfg.Stores {
-		if s := &cfg.Stores[n]; settingsPath(s, i.File) != "" && placeholderPattern(s).Match(text) {
+		if s := &cfg.Stores[n]; settingsPath(s, i.File) != "" && settingsPlaceholderRegexp(s).Match(text) {
 			stores = append(stores, s)
 		}
 	}
@@ -66,7 +66,7 @@ func (i *Init) storesWithoutMapping(cfg *config.Config, text []byte) (stores []*
 // placeholder begins the comment that init writes in place of the "settings" key.
 const placeholder = "# settings: "
 
-func placeholderPattern(s *config.Store) *regexp.Regexp {
+func settingsPlaceholderRegexp(s *config.Store) *regexp.Regexp {
 	return regexp.MustCompile(`(?m)^( +)` + placeholder + regexp.QuoteMeta(s.Name) + `\.json\b`)
 }
 
@@ -122,8 +122,8 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 	}
 	problems := errorsAndWarnings(findings)
 	return &Result{
-		Summary: summary, Heading: serverProblems, Problems: withoutListedSQL(problems),
-		Next: "Next:\n" + sqlSteps(problems) + again + nextCommands(i.File),
+		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithReference(problems),
+		Next: "Next:\n" + collectSQLToRun(problems) + again + nextCommands(i.File),
 	}, nil
 }
 
@@ -143,7 +143,7 @@ func setSettingsPath(file string, s *config.Store, path string) error {
 	if err != nil {
 		return err
 	}
-	matches := placeholderPattern(s).FindAllSubmatchIndex(text, 2)
+	matches := settingsPlaceholderRegexp(s).FindAllSubmatchIndex(text, 2)
 	if len(matches) != 1 {
 		return errors.New("the file has been edited")
 	}

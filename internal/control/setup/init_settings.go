@@ -13,7 +13,7 @@ import (
 )
 
 // writeSettings writes a settings file for the draft's store, and names it in the draft.
-func (d *draft) writeSettings(ctx context.Context, cfg *config.Config, configFile string) (err error) {
+func (d *configDraft) writeSettings(ctx context.Context, cfg *config.Config, configFile string) (err error) {
 	if d.store == nil {
 		return nil
 	}

@@ -23,9 +23,9 @@ var (
 
 const sqlReference = "run the SQL below"
 
-// sqlSteps returns the SQL of all findings, each statement once: first what is required, then what
-// is recommended.
-func sqlSteps(problems []Finding) string {
+// collectSQLToRun returns the SQL of all findings, each statement once: first what is required,
+// then what is recommended.
+func collectSQLToRun(problems []Finding) string {
 	var required, optional []string
 	for _, f := range problems {
 		for _, sql := range sqlStatement.FindAllString(f.SQL, -1) {
@@ -86,9 +86,9 @@ func withoutRepeatedGrants(statements []string) (kept []string) {
 	return kept
 }
 
-// withoutListedSQL returns the findings with a reference in place of the statements that sqlSteps
-// lists, so that init prints each once.
-func withoutListedSQL(problems []Finding) []Finding {
+// replaceSQLWithReference returns the findings with a reference in place of the statements that
+// collectSQLToRun lists, so that init prints each once.
+func replaceSQLWithReference(problems []Finding) []Finding {
 	problems = slices.Clone(problems)
 	for i := range problems {
 		f := &problems[i]

@@ -134,7 +134,7 @@ func (s *draftStore) traceDependencies(ctx context.Context, cfg *config.Config, 
 }
 
 // addStore adds a store to the draft, if the database accepts its query.
-func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found catalog) (err error) {
+func (d *configDraft) addStore(ctx context.Context, s *draftStore, file string, found catalog) (err error) {
 	tables := found.tables
 	if d.Store, err = s.renderYAML(); err != nil {
 		return err
@@ -175,7 +175,7 @@ func missingTableError(table string, tables []string, cause error) error {
 func (s *draftStore) nextSteps(file string, problems []Finding, unmapped bool) string {
 	kind, _ := targets.Find(s.Target)
 	where, _ := renderTemplate(kind.Destination, s) // a test executes the templates of all targets
-	steps := sqlSteps(problems)
+	steps := collectSQLToRun(problems)
 	if unmapped {
 		steps += rerunInitCommand(file)
 	}
@@ -212,14 +212,14 @@ func (i *Init) describeStoreAddition(ctx context.Context, s *draftStore) (*Resul
 	if err != nil {
 		return nil, err
 	}
-	problems = append(s.checkTargetTable(ctx, *cfg, p), problems...)
+	problems = append(s.checkDestinationTable(ctx, *cfg, p), problems...)
 	if len(cfg.Stores) > 0 || cfg.StoresProblem != nil {
 		text.WriteString("\n# Add to the stores section:\n" + entry)
 	} else {
 		text.WriteString("\n# Add at the end of the file:\nstores:\n" + entry)
 	}
 	return &Result{
-		Summary: text.String(), Heading: "Problems found with the query:", Problems: withoutListedSQL(problems),
+		Summary: text.String(), Heading: "Problems found with the query:", Problems: replaceSQLWithReference(problems),
 		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
 			"or restart it if you also edit other sections. Next:\n" + s.nextSteps(i.File, problems, false),
 	}, nil

@@ -22,13 +22,13 @@ type catalog struct {
 }
 
 // listTables asks the database for its tables.
-func (d *draft) listTables(ctx context.Context) (catalog, error) {
-	found, err := d.listTablesWithCurrentKind(ctx)
+func (d *configDraft) listTables(ctx context.Context) (catalog, error) {
+	found, err := d.listTablesWithoutFlavorRetry(ctx)
 	if _, ok := errors.AsType[*flavourError](err); ok { // a URL that starts with mysql:// is usual for MariaDB too
 		other := map[string]string{"mysql": "mariadb", "mariadb": "mysql"}[d.Kind]
 		d.URL = strings.Replace(d.URL, d.Kind+"://", other+"://", 1)
 		d.Kind = other
-		found, err = d.listTablesWithCurrentKind(ctx)
+		found, err = d.listTablesWithoutFlavorRetry(ctx)
 	}
 	return found, err
 }
@@ -36,7 +36,7 @@ func (d *draft) listTables(ctx context.Context) (catalog, error) {
 // flavourError is the error for a MariaDB server that is configured as MySQL, or the reverse.
 type flavourError struct{ error }
 
-func (d *draft) listTablesWithCurrentKind(ctx context.Context) (catalog, error) {
+func (d *configDraft) listTablesWithoutFlavorRetry(ctx context.Context) (catalog, error) {
 	all := *d
 	all.Pipeline, all.Rules = "init", []draftRule{{Match: "*.*"}}
 	cfg, err := all.parse("")
@@ -107,8 +107,8 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 	}
 }
 
-// allPatterns returns the patterns for all tables: one for each schema.
-func (d *draft) allPatterns(tables []string) []string {
+// patternsForAllTables returns the patterns for all tables: one for each schema.
+func (d *configDraft) patternsForAllTables(tables []string) []string {
 	var patterns []string
 	for _, table := range tables {
 		schema, _ := source.SplitName(table)
@@ -125,7 +125,7 @@ func (d *draft) allPatterns(tables []string) []string {
 
 // createRules creates the rules for the tables that the patterns match. A table that cannot be
 // published gets a skip rule with the reason, because check would otherwise reject the file.
-func (d *draft) createRules(c catalog, patterns []string) {
+func (d *configDraft) createRules(c catalog, patterns []string) {
 	matched := map[string][]string{}
 	names := map[string]bool{}
 	topic := "" // the default: the table's name

@@ -11,17 +11,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-// checkTargetTable tries a write to the table that a new store will write to, and returns findings
-// with the CREATE TABLE and GRANT statements that are missing. It is for a store that init adds to
-// an existing config file; for a new file, Check reports them.
-func (s *draftStore) checkTargetTable(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
+// checkDestinationTable tries a write to the table that a new store will write to, and returns
+// findings with the CREATE TABLE and GRANT statements that are missing. It is for a store that init
+// adds to an existing config file; for a new file, Check reports them.
+func (s *draftStore) checkDestinationTable(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
 	if kind, _ := targets.Find(s.Target); !kind.Exact {
 		return nil
 	}
 	target := targets.Config{Kind: s.Target}
 	target.Set("url", os.ExpandEnv(s.URL))
 	target.Set("table", targets.StarterSchema+"."+s.Name)
-	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target, Embed: s.Embed.configs()}}
+	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target, Embed: s.Embed.embeddingConfigs()}}
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
 	if err == nil {
 		err = opened.All[0].Target.Writer.TryWrite(ctx, sampleVectors(ctx, &opened.All[0]))

@@ -99,7 +99,7 @@ func TestInit_RemovesPasswordFromURL(t *testing.T) {
 	}
 }
 
-func TestNextCommands_DependOnConfigPath(t *testing.T) {
+func TestInit_SuggestedNextCommandsDependOnConfigPath(t *testing.T) {
 	for file, want := range map[string]string{
 		"kafkasync.yaml":                "  kafkasync check\n  kafkasync run\n",
 		"b.yaml":                        "  kafkasync check -c b.yaml\n  kafkasync run -c b.yaml\n",

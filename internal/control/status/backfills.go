@@ -27,12 +27,12 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 				if one.Repairs() {
 					notBefore[one.Table] = one.CooldownEnd()
 				}
-				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
+				status.Repairs = append(status.Repairs, r.recentRepairsOf(p.Name, &one)...)
 				continue
 			}
 			status.Backfills = append(status.Backfills, BackfillOf(p.Name, &one))
 			if one.State == backfill.Done { // the same gap may have been recorded again
-				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
+				status.Repairs = append(status.Repairs, r.recentRepairsOf(p.Name, &one)...)
 				continue
 			}
 			for _, g := range one.Gaps {
@@ -42,7 +42,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 		for _, g := range p.Gaps {
 			shown := GapOf(p.Name, g, mode)
 			if one, known := closedBy[g]; known {
-				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
+				shown.Fix, shown.Closing = cmp.Or(remedyForGap(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
 			} else if left := time.Until(notBefore[g.Table]); shown.Closing && left > 0 {
 				shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
@@ -55,9 +55,9 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// repairsOf returns the gaps (missed changes) that a backfill has repaired, if it ended within the
-// last day.
-func (r *Collector) repairsOf(pipeline string, one *backfill.Backfill) (all []api.Repair) {
+// recentRepairsOf returns the gaps (missed changes) that a backfill has repaired, if it ended
+// within the last day.
+func (r *Collector) recentRepairsOf(pipeline string, one *backfill.Backfill) (all []api.Repair) {
 	const shownFor = 24 * time.Hour
 	if !one.Repairs() || time.Since(one.Ended) > shownFor {
 		return nil
@@ -132,9 +132,9 @@ func backfillStartCommand(pipeline, table string) string {
 	return fmt.Sprintf("kafkasync backfill start %s --table %s", pipeline, table)
 }
 
-// gapFix returns the remedy to suggest for the gaps (missed changes) that a backfill is meant to
-// repair; "" if the backfill's state suggests none.
-func gapFix(pipeline string, one *backfill.Backfill) string {
+// remedyForGap returns the remedy to suggest for the gaps (missed changes) that a backfill is meant
+// to repair; "" if the backfill's state suggests none.
+func remedyForGap(pipeline string, one *backfill.Backfill) string {
 	switch {
 	case one.State == backfill.Canceled: // no other backfill begins automatically
 		return backfillStartCommand(pipeline, one.Table)

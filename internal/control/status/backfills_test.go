@@ -27,7 +27,7 @@ func TestCountBackfills_GroupsByState(t *testing.T) {
 	}
 }
 
-func TestGaps_CanceledBackfillSuggestsStartCommand(t *testing.T) {
+func TestStatus_SuggestsNewBackfillIfRepairOfMissedChangesWasCanceled(t *testing.T) {
 	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
 	for state, want := range map[backfill.State]string{backfill.Canceled: "kafkasync backfill start shop --table public.items", backfill.Running: "wait: backfill 7 is resending the table (0 rows so far)"} {
 		data, err := json.Marshal(backfill.Backfill{Table: gap.Table, Why: backfill.Closing, State: state, Gaps: []source.Gap{gap}})
@@ -43,7 +43,7 @@ func TestGaps_CanceledBackfillSuggestsStartCommand(t *testing.T) {
 	}
 }
 
-func TestRepairs_AreShownForOneDay(t *testing.T) {
+func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 	began := time.Now().Add(-time.Hour)
 	gaps := []source.Gap{{Table: "public.items", To: "1", Cause: source.Existing}, {Table: "public.items", To: "2", Cause: "a lost slot"}}
 	for name, tt := range map[string]struct {
@@ -59,8 +59,8 @@ func TestRepairs_AreShownForOneDay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &Collector{consumers: &consumers{}}
-		r.consumers.read.Store(&consumedByAll{"items": {read: tt.read}})
+		r := &Collector{consumers: &consumerMonitor{}}
+		r.consumers.read.Store(&consumerProgress{"items": {read: tt.read}})
 		var status api.Status
 		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
 		got := ""

@@ -43,7 +43,7 @@ func (r *Collector) Status(ctx context.Context) api.Status {
 func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
 	state := r.Peers.Status()
 	status := r.localStatus(state)
-	r.Stores.AddTo(&status)
+	r.Stores.AddStoresToStatus(&status)
 	for i := range status.Stores {
 		status.Stores[i].WritesPerSecond, _ = r.history.rateAndTimeLeft(api.StoreHistoryKey(status.Stores[i].Name))
 	}
@@ -159,7 +159,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		}
 		status.Cluster.Nodes = append(status.Cluster.Nodes, node)
 	}
-	status.Delays = mergeDelays(state.ID, delays)
+	status.Delays = mergeDelayReports(state.ID, delays)
 	r.markUnusedTopics(status.Delays, state)
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestMergeDelays_CombinesNodeReports(t *testing.T) {
+func TestStatus_CombinesNodeReportsOnDelayedMessages(t *testing.T) {
 	due := time.Unix(1_700_000_000, 0).UTC()
-	got := mergeDelays("b", []nodeDelays{
+	got := mergeDelayReports("b", []nodeDelays{
 		{"a", []api.Delay{{Topic: "x", DelayMS: 5, Waiting: 1, Lost: 2}, {Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, LastError: lastError("no", "", "")}}},
 		{"b", []api.Delay{{Topic: "x", DelayMS: 5, Waiting: 7, Lost: 40, Acknowledged: 1}, {Topic: "y", DelayMS: 5, Waiting: -1}, {Topic: "x", DelayMS: 9}}},
 	})

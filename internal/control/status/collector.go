@@ -49,8 +49,8 @@ type Delays interface {
 
 // Stores reports on the stores, which only the leader knows.
 type Stores interface {
-	AddTo(status *api.Status)
-	Pulses(now time.Time) map[string]pipeline.Pulse
+	AddStoresToStatus(status *api.Status)
+	ChartSamples(now time.Time) map[string]pipeline.MetricsSample
 }
 
 // Groups lists the consumer groups of topics. It is implemented by *kafka.Groups.
@@ -64,14 +64,14 @@ type Collector struct {
 	Config
 
 	history   *history
-	consumers *consumers
-	unreached atomic.Pointer[Reach] // see SetFailedProbe
+	consumers *consumerMonitor
+	unreached atomic.Pointer[Reachability] // see SetFailedProbe
 }
 
 // New returns the collector of a node.
 func New(cfg Config) *Collector {
 	r := &Collector{Config: cfg}
-	r.history, r.consumers = newHistory(r), newConsumers(r)
+	r.history, r.consumers = newHistory(r), newConsumerMonitor(r)
 	return r
 }
 
@@ -86,7 +86,7 @@ func (r *Collector) Run(ctx context.Context) {
 
 // SetFailedProbe records which servers the leader reaches while a pipeline waits for an unreachable
 // server. nil clears the record.
-func (r *Collector) SetFailedProbe(found *Reach) { r.unreached.Store(found) }
+func (r *Collector) SetFailedProbe(found *Reachability) { r.unreached.Store(found) }
 
 // Ready returns nil when the quorum is reachable and this node has caught up with it.
 func (r *Collector) Ready() error { return r.CheckReady() }
@@ -176,7 +176,7 @@ func (r *Collector) StoreMetrics() []api.Store {
 		return nil
 	}
 	status := r.localStatus(state)
-	r.Stores.AddTo(&status)
+	r.Stores.AddStoresToStatus(&status)
 	return status.Stores
 }
 
@@ -230,7 +230,7 @@ func (r *Collector) StreamsAllPipelines(state raftstate.Status) bool {
 func tableDestinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
 	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {
-		if router.HasNoOwnMessages(table) {
+		if router.PublishesOnlyRelatedRows(table) {
 			touchesOnly[table] = api.EmptyIfNil(router.RelatedTables(table))
 		}
 	}

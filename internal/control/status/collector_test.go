@@ -73,7 +73,7 @@ func (a *singleNode) Status() raftstate.Status {
 }
 
 func (*singleNode) CaptureProblems() map[string]error { return nil }
-func (*singleNode) AddTo(*api.Status)                 {}
+func (*singleNode) AddStoresToStatus(*api.Status)     {}
 
 func newLeader(covered ...string) (*Collector, *singleNode) {
 	a := &singleNode{covered: covered}
@@ -90,4 +90,4 @@ func lastError(what, risk, fix string) api.LastError {
 	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
 
-func (*singleNode) Pulses(time.Time) map[string]pipeline.Pulse { return nil }
+func (*singleNode) ChartSamples(time.Time) map[string]pipeline.MetricsSample { return nil }

@@ -23,17 +23,18 @@ const (
 	consumersMaxPause = time.Minute // bounds the staleness of the lag
 )
 
-// consumers polls Kafka for the lag of the published topics' consumers. Only the leader polls.
-type consumers struct {
+// consumerMonitor polls Kafka for the lag of the published topics' consumers. Only the leader
+// polls.
+type consumerMonitor struct {
 	leads  func() bool
 	topics func() map[string]bool // the topics to which tables are published
 	ask    func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error)
 	pause  func() // releases the client that ask keeps between polls
 	log    *slog.Logger
 
-	found atomic.Pointer[[]api.Consumer] // nil while nothing is known
-	seen  map[string]groupSeen           // by group; only run uses it
-	read  atomic.Pointer[consumedByAll]  // nil while nothing is known
+	found atomic.Pointer[[]api.Consumer]   // nil while nothing is known
+	seen  map[string]groupSeen             // by group; only run uses it
+	read  atomic.Pointer[consumerProgress] // nil while nothing is known
 }
 
 // groupSeen is the state of a group at the last poll.
@@ -52,7 +53,7 @@ type position struct {
 }
 
 // run polls until ctx ends.
-func (c *consumers) run(ctx context.Context) {
+func (c *consumerMonitor) run(ctx context.Context) {
 	next, failed := time.Now(), wait.ErrorDeduper{}
 	defer c.pause()
 	for {
@@ -68,7 +69,7 @@ func (c *consumers) run(ctx context.Context) {
 			}
 			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, consumersFactor*time.Since(began))))
 		}
-		if !wait.For(ctx, wait.Aligned(time.Second)) {
+		if !wait.For(ctx, wait.ClockAlignedPause(time.Second)) {
 			return
 		}
 	}
@@ -76,7 +77,7 @@ func (c *consumers) run(ctx context.Context) {
 
 // pollOnce polls once. After an error it discards the old numbers, which would look like a stalled
 // consumer.
-func (c *consumers) pollOnce(ctx context.Context) error {
+func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	topics := c.topics()
 	if len(topics) == 0 {
 		return nil
@@ -89,7 +90,7 @@ func (c *consumers) pollOnce(ctx context.Context) error {
 		c.found.Store(nil)
 		return err
 	}
-	var before consumedByAll
+	var before consumerProgress
 	if known := c.read.Load(); known != nil {
 		before = *known
 	}
@@ -99,7 +100,7 @@ func (c *consumers) pollOnce(ctx context.Context) error {
 }
 
 // update compares the groups with what was seen before.
-func (c *consumers) update(groups []kafka.Group, now time.Time) {
+func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	all, seen := make([]api.Consumer, 0, len(groups)), make(map[string]groupSeen, len(groups))
 	for _, g := range groups {
 		one, state := api.Consumer{Group: g.Name, Running: g.Running}, groupSeen{at: now, waiting: map[position]time.Time{}}
@@ -128,7 +129,7 @@ func (c *consumers) update(groups []kafka.Group, now time.Time) {
 
 // consumedUpTo returns a time such that every consumer of a topic has read all messages published
 // before it; zero if unknown.
-func (c *consumers) consumedUpTo(topic string) time.Time {
+func (c *consumerMonitor) consumedUpTo(topic string) time.Time {
 	if known := c.read.Load(); known != nil {
 		return (*known)[topic].read
 	}
@@ -136,17 +137,17 @@ func (c *consumers) consumedUpTo(topic string) time.Time {
 }
 
 // status returns the consumers; nil while they are not known, and an empty list if there are none.
-func (c *consumers) status() []api.Consumer {
+func (c *consumerMonitor) status() []api.Consumer {
 	if found := c.found.Load(); found != nil {
 		return *found
 	}
 	return nil
 }
 
-// newConsumers returns a monitor for the consumer groups of the captured tables' topics. It leaves
-// out kafkasync's own groups for delayed redelivery, which always lag by their delay.
-func newConsumers(r *Collector) *consumers {
-	return &consumers{
+// newConsumerMonitor returns a monitor for the consumer groups of the captured tables' topics. It
+// leaves out kafkasync's own groups for delayed redelivery, which always lag by their delay.
+func newConsumerMonitor(r *Collector) *consumerMonitor {
+	return &consumerMonitor{
 		leads: r.IsLeader, pause: func() { r.Groups.Close() }, log: r.Logger,
 		topics: func() map[string]bool {
 			covered, topics := cluster.CapturedTables(r.Peers.Status().Pipelines), map[string]bool{}
@@ -165,9 +166,9 @@ func newConsumers(r *Collector) *consumers {
 	}
 }
 
-// consumedByAll tracks how far all consumers of each topic have read. It follows one set of end
+// consumerProgress tracks how far all consumers of each topic have read. It follows one set of end
 // offsets at a time, and records the next set once every consumer is past the current one.
-type consumedByAll map[string]topicProgress
+type consumerProgress map[string]topicProgress
 
 type topicProgress struct {
 	ends  map[int32]int64 // by partition
@@ -177,8 +178,8 @@ type topicProgress struct {
 }
 
 // update returns the state after a poll that began at asked. It does not modify r.
-func (r consumedByAll) update(groups []kafka.Group, asked time.Time) consumedByAll {
-	next := consumedByAll{}
+func (r consumerProgress) update(groups []kafka.Group, asked time.Time) consumerProgress {
+	next := consumerProgress{}
 	for _, g := range groups {
 		for _, t := range g.Topics {
 			if _, seen := next[t.Topic]; !seen {

@@ -9,7 +9,7 @@ import (
 
 // Partition 1 keeps advancing throughout.
 func TestConsumers_DetectStallInOnePartition(t *testing.T) {
-	c, start := &consumers{}, time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
+	c, start := &consumerMonitor{}, time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	for _, tt := range []struct {
 		name         string
 		at           int // seconds
@@ -40,10 +40,10 @@ func TestConsumers_DetectStallInOnePartition(t *testing.T) {
 }
 
 // A partition that is ahead must not make up for another one that is behind.
-func TestConsumedByAll_RequiresEveryConsumerPastEveryEndOffset(t *testing.T) {
+func TestConsumerProgress_AdvancesOnceAllConsumersPassAllEndOffsets(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	at := func(minute int) time.Time { return start.Add(time.Duration(minute) * time.Minute) }
-	var known consumedByAll
+	var known consumerProgress
 	for minute, tt := range []struct {
 		end, fast, slow int64 // offsets in partition 0; in partition 1, all are at the end
 		read            time.Time

@@ -13,11 +13,11 @@ type nodeDelays struct {
 	delays []api.Delay
 }
 
-// mergeDelays merges the reports of the nodes into one entry per topic and delay. Waiting and
+// mergeDelayReports merges the reports of the nodes into one entry per topic and delay. Waiting and
 // NextDue come from the consumer group, so they are the same on every node; they are taken from the
 // node named by first, unless it lacks them. Each node counts its own lost messages, so those are
 // summed. An error may concern a single node, so it is prefixed with the node's ID.
-func mergeDelays(first string, all []nodeDelays) []api.Delay {
+func mergeDelayReports(first string, all []nodeDelays) []api.Delay {
 	type key struct {
 		topic string
 		delay int64

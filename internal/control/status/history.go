@@ -26,7 +26,7 @@ const (
 type history struct {
 	leads func() bool
 	// pulses samples the message count and the lag of this node's pipelines, by name.
-	pulses func(now time.Time) map[string]pipeline.Pulse
+	pulses func(now time.Time) map[string]pipeline.MetricsSample
 	// fetch asks the leader for its per-minute measurements.
 	fetch func(ctx context.Context) (map[string][]api.Minute, error)
 
@@ -37,19 +37,19 @@ type history struct {
 }
 
 type pulseAt struct {
-	pipeline.Pulse
+	pipeline.MetricsSample
 	at time.Time
 }
 
 func newHistory(r *Collector) *history {
 	return &history{
 		leads: r.IsLeader,
-		pulses: func(now time.Time) map[string]pipeline.Pulse {
-			all := make(map[string]pipeline.Pulse, len(r.Pipelines))
+		pulses: func(now time.Time) map[string]pipeline.MetricsSample {
+			all := make(map[string]pipeline.MetricsSample, len(r.Pipelines))
 			for _, m := range r.Pipelines {
-				all[m.Name] = m.Status.Pulse(now)
+				all[m.Name] = m.Status.SampleMetrics(now)
 			}
-			for name, pulse := range r.Stores.Pulses(now) {
+			for name, pulse := range r.Stores.ChartSamples(now) {
 				all[api.StoreHistoryKey(name)] = pulse
 			}
 			return all
@@ -57,7 +57,7 @@ func newHistory(r *Collector) *history {
 		fetch: func(ctx context.Context) (map[string][]api.Minute, error) {
 			ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 			defer cancel()
-			return cluster.SendRequest[map[string][]api.Minute](ctx, r.Peers.Ask, cluster.AskHistory, nil)
+			return cluster.SendRequest[map[string][]api.Minute](ctx, r.Peers.AskLeader, cluster.AskHistory, nil)
 		},
 		minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{},
 	}
@@ -80,7 +80,7 @@ func (h *history) run(ctx context.Context) {
 			}
 			h.mergeLeaderHistory(minutes, now)
 		}
-		if !wait.For(ctx, wait.Aligned(pulseEvery)) {
+		if !wait.For(ctx, wait.ClockAlignedPause(pulseEvery)) {
 			return
 		}
 	}

@@ -10,10 +10,12 @@ import (
 
 func TestHistory_ContinuesOnNewLeader(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
-	pulse := pipeline.Pulse{LagSeconds: -1}
+	pulse := pipeline.MetricsSample{LagSeconds: -1}
 	node := func() *history {
 		return &history{
-			pulses:  func(time.Time) map[string]pipeline.Pulse { return map[string]pipeline.Pulse{"shop": pulse} },
+			pulses: func(time.Time) map[string]pipeline.MetricsSample {
+				return map[string]pipeline.MetricsSample{"shop": pulse}
+			},
 			minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{},
 		}
 	}
@@ -25,7 +27,7 @@ func TestHistory_ContinuesOnNewLeader(t *testing.T) {
 	}
 	// 100 messages a second for two minutes, while a backlog shrinks by 10 bytes a second
 	for s := range 120 {
-		pulse = pipeline.Pulse{Messages: uint64(100 * s), LagBytes: int64(10_000 - 10*s), LagSeconds: float64(s % 60)}
+		pulse = pipeline.MetricsSample{Messages: uint64(100 * s), LagBytes: int64(10_000 - 10*s), LagSeconds: float64(s % 60)}
 		old.recordSample(start.Add(time.Duration(s) * time.Second))
 	}
 	rate, left := old.rateAndTimeLeft("shop")
@@ -35,7 +37,7 @@ func TestHistory_ContinuesOnNewLeader(t *testing.T) {
 	end := start.Add(2 * time.Minute)
 	next.mergeLeaderHistory(old.lastHour(), end)
 
-	pulse = pipeline.Pulse{Messages: 7, LagBytes: -1, LagSeconds: 2} // its own counter
+	pulse = pipeline.MetricsSample{Messages: 7, LagBytes: -1, LagSeconds: 2} // its own counter
 	next.recordSample(end)
 	pulse.Messages += 50
 	next.recordSample(end.Add(time.Second))
@@ -68,7 +70,9 @@ func TestHistory_ContinuesOnNewLeader(t *testing.T) {
 
 func TestHistory_IsBounded(t *testing.T) {
 	h := &history{minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{}}
-	h.pulses = func(time.Time) map[string]pipeline.Pulse { return map[string]pipeline.Pulse{"shop": {}} }
+	h.pulses = func(time.Time) map[string]pipeline.MetricsSample {
+		return map[string]pipeline.MetricsSample{"shop": {}}
+	}
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	for i := range 24 * 60 * 6 {
 		h.recordSample(start.Add(time.Duration(i) * 10 * time.Second))

@@ -24,7 +24,7 @@ func (r *Collector) askLeader(ctx context.Context, leader string) (api.Status, e
 			}
 		}
 	}()
-	status, err := cluster.SendRequest[api.Status](ctx, r.Peers.Ask, cluster.AskStatus, nil)
+	status, err := cluster.SendRequest[api.Status](ctx, r.Peers.AskLeader, cluster.AskStatus, nil)
 	if err != nil && errors.Is(context.Cause(ctx), errDeposed) {
 		err = errDeposed
 	}

@@ -24,19 +24,19 @@ type ServerAnswer struct {
 	Unreachable   bool `json:"unreachable,omitempty"` // it does not answer at all
 }
 
-// Reach says which servers a node can reach now, and which captured tables its config file omits: a
-// node must not replace a leader whose file has those tables.
-type Reach struct {
+// Reachability says which servers a node can reach now, and which captured tables its config file
+// omits: a node must not replace a leader whose file has those tables.
+type Reachability struct {
 	Kafka     ServerAnswer            `json:"kafka"`
 	Databases map[string]ServerAnswer `json:"databases"` // by pipeline
 	Lacks     cluster.Tables          `json:"lacks,omitempty"`
 }
 
 // ProbeServers probes all servers in this node's config.
-func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Reach {
+func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Reachability {
 	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
-	found := Reach{Databases: map[string]ServerAnswer{}, Lacks: r.Pipelines.UnconfiguredTables(covered)}
+	found := Reachability{Databases: map[string]ServerAnswer{}, Lacks: r.Pipelines.UnconfiguredTables(covered)}
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	group.Go(func() { found.Kafka = serverAnswerOf(r.ReachKafka(ctx)) })
@@ -58,7 +58,7 @@ func serverAnswerOf(err error) ServerAnswer {
 
 // databaseAnswer returns the answer of a pipeline's database. It counts as unreachable if the
 // node's file does not have the pipeline.
-func (r *Reach) databaseAnswer(pipeline string) ServerAnswer {
+func (r *Reachability) databaseAnswer(pipeline string) ServerAnswer {
 	if found, ok := r.Databases[pipeline]; ok {
 		return found
 	}
@@ -66,7 +66,7 @@ func (r *Reach) databaseAnswer(pipeline string) ServerAnswer {
 }
 
 // UnreachableServers returns the names of these pipelines' servers that do not respond.
-func (r *Reach) UnreachableServers(pipelines []string) (names []string) {
+func (r *Reachability) UnreachableServers(pipelines []string) (names []string) {
 	return r.serversWhere(pipelines, func(a ServerAnswer) bool { return a.Unreachable })
 }
 
@@ -74,7 +74,7 @@ func (r *Reach) UnreachableServers(pipelines []string) (names []string) {
 // That node must reach every server that this node reaches, so that no pipeline gets worse off. It
 // must also reach both Kafka and the database of a waiting pipeline for which this node cannot
 // reach one of them. Otherwise the result lists the servers that the other node cannot reach.
-func (r *Reach) ServersBlockingTransfer(other *Reach, waiting []string) (lacks []string) {
+func (r *Reachability) ServersBlockingTransfer(other *Reachability, waiting []string) (lacks []string) {
 	worse := func(name string, mine, others ServerAnswer) {
 		if mine.Error == "" && others.Error != "" || !mine.Unreachable && others.Unreachable {
 			lacks = append(lacks, name)
@@ -96,7 +96,7 @@ func (r *Reach) ServersBlockingTransfer(other *Reach, waiting []string) (lacks [
 }
 
 // serversWhere returns the names of these pipelines' servers whose answer matches.
-func (r *Reach) serversWhere(pipelines []string, matches func(ServerAnswer) bool) (names []string) {
+func (r *Reachability) serversWhere(pipelines []string, matches func(ServerAnswer) bool) (names []string) {
 	if matches(r.Kafka) {
 		names = append(names, "Kafka")
 	}

@@ -28,7 +28,7 @@ type unusedTopics struct {
 }
 
 func (d *unusedTopics) run(ctx context.Context) {
-	for wait.For(ctx, wait.Aligned(unusedTopicsEvery)) {
+	for wait.For(ctx, wait.ClockAlignedPause(unusedTopicsEvery)) {
 		d.check(ctx)
 	}
 }

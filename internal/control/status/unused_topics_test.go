@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-func TestUnusedTopics_AreLoggedOnceAndMarked(t *testing.T) {
+func TestUnusedTopics_AreLoggedOnceAndFlaggedInStatus(t *testing.T) {
 	r, f := newLeader("public.lines", "public.products")
 	shop := &r.Pipelines[0]
 	d := unusedTopics{report: r, log: r.Logger, pairs: func() ([]kafkasync.Pair, <-chan struct{}) {

@@ -20,10 +20,10 @@ type pausedRun struct {
 	log    *slog.Logger
 }
 
-// withPauses wraps run so that r runs instead while the pipeline is paused. No node misses a pause,
-// because a lease is granted only after all earlier Raft entries are applied. The resume command
-// interrupts r.
-func withPauses(r pausedRun, pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
+// withPauseSupport wraps run so that r runs instead while the pipeline is paused. No node misses a
+// pause, because a lease is granted only after all earlier Raft entries are applied. The resume
+// command interrupts r.
+func withPauseSupport(r pausedRun, pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		since := pausedSince(r.name)

@@ -29,7 +29,7 @@ type Pipeline struct {
 	Supervisor *Supervisor
 	Backfills  *raftstore.Repository
 	// Outlet points to the publisher of the current run, or to nil between runs.
-	Outlet *atomic.Pointer[pipeline.Outlet]
+	Outlet *atomic.Pointer[pipeline.BackfillPublisher]
 	// Dependencies follows the tables that the queries of its stores read.
 	Dependencies *dependency.Tracker
 

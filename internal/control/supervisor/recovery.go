@@ -66,7 +66,7 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 		r.loss, r.since = what, time.Now()
 	}
 	due := r.since.Add(r.grace)
-	if backoffEnd := overflowBackoffEnd(lease.SlotOverflowTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
+	if backoffEnd := walLimitBackoffEnd(lease.SlotOverflowTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
 		due = backoffEnd
 	}
 	if lost.After == "" && time.Now().Before(due) {
@@ -75,20 +75,20 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 	return r.skipLostChanges(ctx, lease, lost)
 }
 
-// overflowBackoffEnd returns the earliest time at which the pipeline may resume after its slot
+// walLimitBackoffEnd returns the earliest time at which the pipeline may resume after its slot
 // exceeded the WAL retention limit, given the times of earlier resumptions. The first resumption
 // within a day is immediate, the second waits an hour, and each further one twice as long.
-func overflowBackoffEnd(overflows []time.Time, now time.Time) time.Time {
-	recent := recentOverflows(overflows, now)
+func walLimitBackoffEnd(overflows []time.Time, now time.Time) time.Time {
+	recent := recentWALLimitOverflows(overflows, now)
 	if len(recent) == 0 {
 		return now
 	}
 	return recent[len(recent)-1].Add(time.Hour << (len(recent) - 1))
 }
 
-// recentOverflows returns the latest times, at most maxRecent and within the past day, at which the
-// slot exceeded the WAL retention limit.
-func recentOverflows(overflows []time.Time, now time.Time) []time.Time {
+// recentWALLimitOverflows returns the latest times, at most maxRecent and within the past day, at
+// which the slot exceeded the WAL retention limit.
+func recentWALLimitOverflows(overflows []time.Time, now time.Time) []time.Time {
 	const day, maxRecent = 24 * time.Hour, 5
 	recent := slices.DeleteFunc(slices.Clone(overflows), func(at time.Time) bool { return now.Sub(at) > day })
 	return recent[max(0, len(recent)-maxRecent):]
@@ -140,7 +140,7 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 		}
 	}
 	if lost.Overflow {
-		if err := lease.SaveSlotOverflowTimes(ctx, append(recentOverflows(lease.SlotOverflowTimes(), time.Now()), time.Now())); err != nil {
+		if err := lease.SaveSlotOverflowTimes(ctx, append(recentWALLimitOverflows(lease.SlotOverflowTimes(), time.Now()), time.Now())); err != nil {
 			return err
 		}
 	}

@@ -50,7 +50,7 @@ func (l *skippingLease) Skip(_ context.Context, p source.Position, cause string)
 
 const lossLasts = time.Minute
 
-var errSlotLost = source.WrapLost(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"})
+var errSlotLost = source.WrapAsLostLog(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"})
 
 func newAutoRecovery(server *truncatedServer, kafka error) *autoRecovery {
 	return &autoRecovery{
@@ -77,7 +77,7 @@ func TestAutoRecovery_SkipsWALThatStaysMissing(t *testing.T) {
 	})
 }
 
-func TestAutoRecovery_SkipsUnsendableChangesImmediately(t *testing.T) {
+func TestAutoRecovery_SkipsAtOnceChangesThatNoServerCanSend(t *testing.T) {
 	lease := &skippingLease{}
 	unsendable := &source.LostError{Err: &kafkasync.Fault{Class: kafkasync.Stop, What: "a row is too large"}, After: "p6"}
 	if err := newAutoRecovery(&truncatedServer{}, errors.New("not asked")).recoverIfLogLost(t.Context(), lease, unsendable); !errors.Is(err, errRecovered) {
@@ -109,7 +109,7 @@ func TestAutoRecovery_IgnoresTemporarilyMissingWAL(t *testing.T) {
 	})
 }
 
-func TestAutoRecovery_RequiresKafkaAndSameServer(t *testing.T) {
+func TestAutoRecovery_RequiresReachableKafkaAndSameDatabaseServer(t *testing.T) {
 	other := &kafkasync.Fault{Class: kafkasync.Stop, What: "the server has never had the log"}
 	away := errors.New("no broker answers")
 	for name, r := range map[string]struct {
@@ -150,7 +150,7 @@ func TestAutoRecovery_BacksOffAfterSlotExceedsWALLimit(t *testing.T) {
 			}
 		}
 		time.Sleep(25 * time.Hour) //nolint:forbidigo // the bubble's time
-		if backoffEnd := overflowBackoffEnd(lease.overflows, time.Now()); backoffEnd.After(time.Now()) {
+		if backoffEnd := walLimitBackoffEnd(lease.overflows, time.Now()); backoffEnd.After(time.Now()) {
 			t.Errorf("got a pause until %v a day later, want none", backoffEnd)
 		}
 	})

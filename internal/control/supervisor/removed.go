@@ -23,11 +23,11 @@ func RemovedFault(name string) *kafkasync.Fault {
 	}
 }
 
-// withReplacementGaps wraps run to record gaps if the pipeline replaces a removed one. Changes
+// withGapsSinceOldPipeline wraps run to record gaps if the pipeline replaces a removed one. Changes
 // between the removed pipeline's last position and the new pipeline's first were published by
 // neither. The gap is stored before that first position is committed, so that a crash cannot hide
 // it.
-func withReplacementGaps(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
+func withGapsSinceOldPipeline(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		state := status().Pipelines
@@ -88,10 +88,10 @@ type storedState interface {
 	SetupStarted() bool
 }
 
-// check returns an error if the pipeline was dropped and must not run. If the pipeline has
-// replicated state, either the drop failed or a restarted node has started the pipeline from
+// requireNotDropped returns an error if the pipeline was dropped and must not run. If the pipeline
+// has replicated state, either the drop failed or a restarted node has started the pipeline from
 // scratch. The marker is then cleared, and the pipeline may run here too.
-func (d *dropMarker) check(pipeline string, r storedState) error {
+func (d *dropMarker) requireNotDropped(pipeline string, r storedState) error {
 	if !d.marked.Load() {
 		return nil
 	}

@@ -17,13 +17,13 @@ func (s fakeState) Position() source.Position { return s.position }
 
 func (s fakeState) SetupStarted() bool { return s.declared }
 
-func TestDropMarker_BlocksRunUntilRestartedElsewhere(t *testing.T) {
+func TestDroppedPipeline_DoesNotRunUntilAnotherNodeRestartsIt(t *testing.T) {
 	var s Supervisor
 	s.MarkDropped()
-	if err := s.dropped.check("shop", fakeState{}); err == nil || !strings.Contains(err.Error(), "pipeline shop was dropped") {
+	if err := s.dropped.requireNotDropped("shop", fakeState{}); err == nil || !strings.Contains(err.Error(), "pipeline shop was dropped") {
 		t.Errorf("got %v, want the node not to run it", err)
 	}
-	if err := s.dropped.check("shop", fakeState{declared: true}); err != nil {
+	if err := s.dropped.requireNotDropped("shop", fakeState{declared: true}); err != nil {
 		t.Errorf("got %v, want the node to run it as well", err)
 	}
 }

@@ -93,6 +93,6 @@ func keepTablesWritable(ctx context.Context, db source.Server, l pipeline.Lease,
 			log.WarnContext(ctx, "cannot check whether published tables have lost their primary key; retrying", "err", err)
 		}
 		// Scale the interval with the check's duration, to spare a server with many tables.
-		wait.For(ctx, wait.Aligned(max(keepWritableInterval, 10*time.Since(began))))
+		wait.For(ctx, wait.ClockAlignedPause(max(keepWritableInterval, 10*time.Since(began))))
 	}
 }

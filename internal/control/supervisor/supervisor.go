@@ -55,8 +55,8 @@ type Config struct {
 // New returns the supervisor of a pipeline.
 func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
-	run := withReplacementGaps(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
-	run = withPauses(pausedRun{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
+	run := withGapsSinceOldPipeline(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
+	run = withPauseSupport(pausedRun{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
 	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
 	if cfg.Recovery != nil {
 		s.recovery = &autoRecovery{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
@@ -111,7 +111,7 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 		}
 	}()
 	err := s.hold(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
-		if why := s.dropped.check(s.name, l); why != nil {
+		if why := s.dropped.requireNotDropped(s.name, l); why != nil {
 			s.status.SetState(pipeline.Stopped, why)
 			<-ctx.Done()
 			return context.Cause(ctx)
@@ -212,7 +212,7 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 // holdLeaseUnlessDropped acquires the lease for a command. A dropped pipeline accepts no commands.
 func (s *Supervisor) holdLeaseUnlessDropped(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
 	return s.hold(ctx, name, func(ctx context.Context, l *raftstate.Lease) error {
-		if why := s.dropped.check(name, l); why != nil {
+		if why := s.dropped.requireNotDropped(name, l); why != nil {
 			return why
 		}
 		return fn(ctx, l)

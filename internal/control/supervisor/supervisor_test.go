@@ -147,7 +147,7 @@ func TestSupervisor_RestartsStoppedPipelineOnReelection(t *testing.T) {
 	})
 }
 
-func TestSupervisor_CountsLostLeaseAsLeaseRestart(t *testing.T) {
+func TestSupervisor_LabelsRestartMetricWithLeaseAfterLostLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(int) error { return raftstate.ErrFenced })
 		tr.superviseFor(t, time.Second)
@@ -173,7 +173,7 @@ func TestSupervisor_ClearsStatusAfterLosingLeadership(t *testing.T) {
 	})
 }
 
-func TestSupervisor_ReportsByErrorClass(t *testing.T) {
+func TestSupervisor_LogLevelAndMessageDependOnErrorClass(t *testing.T) {
 	for class, want := range map[kafkasync.Class]string{
 		kafkasync.Retry: `level=WARN msg="the pipeline is restarting"`,
 		kafkasync.Wait:  `level=WARN msg="the pipeline is waiting"`,

@@ -33,7 +33,7 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "tables/forget", func(*api.Forget, *http.Request) {})
 	addCommandRoute(h, mux, "gaps/close", func(*api.CloseGap, *http.Request) {})
 	addCommandRoute(h, mux, "backfills", func(*api.StartBackfill, *http.Request) {})
-	addCommandRoute(h, mux, "members", func(*api.Members, *http.Request) {})
+	addCommandRoute(h, mux, "members", func(*api.ChangeMembers, *http.Request) {})
 	addCommandRoute(h, mux, "acknowledge", func(*api.Acknowledge, *http.Request) {})
 	addCommandRoute(h, mux, "reload", func(*api.Reload, *http.Request) {})
 	h.addStoreRoutes(mux)

@@ -43,8 +43,8 @@ func TestCommands_AreDecodedFromPathAndBody(t *testing.T) {
 		{"/api/pipelines/shop/pause", `{}`, api.Pause{Pipeline: "shop"}},
 		{"/api/pipelines/shop/resume", `{}`, api.Resume{Pipeline: "shop"}},
 		{"/api/tables/forget", `{"pipeline": "shop", "table": "public.t"}`, api.Forget{Pipeline: "shop", Table: "public.t"}},
-		{"/api/members", `{"add": "d", "raft": "10.0.0.4:7400", "dry_run": true}`, api.Members{Add: "d", Raft: "10.0.0.4:7400", DryRun: true}},
-		{"/api/members", `{"remove": "d"}`, api.Members{Remove: "d"}},
+		{"/api/members", `{"add": "d", "raft": "10.0.0.4:7400", "dry_run": true}`, api.ChangeMembers{Add: "d", Raft: "10.0.0.4:7400", DryRun: true}},
+		{"/api/members", `{"remove": "d"}`, api.ChangeMembers{Remove: "d"}},
 		{"/api/stores/search/verify", `{"repair": true}`, api.SteerStore{Store: "search", Do: "verify", Repair: true}},
 		{"/api/stores/search/rebuild", `{"store": "other", "do": "drop"}`, api.SteerStore{Store: "search", Do: "rebuild"}},
 		{"/api/stores/listen", `{"process":"p","news":{"search":7}}`, api.ListenStores{Process: "p", News: map[string]int64{"search": 7}}},
@@ -104,7 +104,7 @@ func TestCommands_ResultMatchesGoldenFile(t *testing.T) {
 	golden(t, "result_dry.json", post(t, url+"/api/pipelines/shop/drop", `{"dry_run": true}`).body)
 }
 
-func TestCommands_ErrorResponseHasRiskAndFix(t *testing.T) {
+func TestCommands_ErrorResponseStatesDataAtRiskAndRemedy(t *testing.T) {
 	fault := kafkasync.Fault{What: "pipeline shop is streaming", Risk: "all of it", Fix: "leave it", Err: errors.New("so it is")}
 	said := api.Failure{Error: "pipeline shop is streaming: so it is", Risk: "all of it", Fix: "leave it"}
 	wrapped := said

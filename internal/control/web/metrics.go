@@ -18,7 +18,7 @@ type Metrics struct {
 	leads     func() bool
 	pipelines func() []pipeline.Snapshot
 	figures   func() map[string]api.PipelineMetrics
-	delays    func() []api.Delayed
+	delays    func() []api.DelayMetrics
 
 	raftCommit prometheus.Histogram
 
@@ -33,7 +33,7 @@ type Metrics struct {
 // leader; pipelines returns those that run, or last ran, on this node; figures returns their other
 // metrics, by name; delays returns the metrics of this node's delayers, each topic and delay once.
 func NewMetrics(
-	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.PipelineMetrics, delays func() []api.Delayed,
+	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.PipelineMetrics, delays func() []api.DelayMetrics,
 ) *Metrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("kafkasync_"+name, help, labels, nil)
@@ -189,7 +189,7 @@ func (m *delayMetrics) describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-func (m *delayMetrics) collect(ch chan<- prometheus.Metric, d *api.Delayed) {
+func (m *delayMetrics) collect(ch chan<- prometheus.Metric, d *api.DelayMetrics) {
 	// The label is in milliseconds, like the message header "delay" and the consumer group's name.
 	delay := strconv.FormatInt(d.Delay.Milliseconds(), 10)
 	sendMetric(ch, m.resent, prometheus.CounterValue, float64(d.Resent), d.Topic, delay)

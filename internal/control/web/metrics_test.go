@@ -27,7 +27,7 @@ func scrape(t *testing.T, m *web.Metrics) answer {
 
 func nothingElse() map[string]api.PipelineMetrics { return nil }
 
-func noDelays() []api.Delayed { return nil }
+func noDelays() []api.DelayMetrics { return nil }
 
 func TestMetrics_MatchGoldenFile(t *testing.T) {
 	snapshots := []pipeline.Snapshot{
@@ -49,7 +49,7 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 			CommitToPublishSeconds: histogram.Histogram{Bounds: []float64{1}, Counts: []uint64{0, 0}},
 		},
 	}
-	delays := []api.Delayed{
+	delays := []api.DelayMetrics{
 		{
 			Topic: "products", Delay: 5 * time.Minute, Resent: 40, Collapsed: 3, Lost: 2, Waiting: 12,
 			Late: histogram.Histogram{Bounds: []float64{1, 60}, Counts: []uint64{38, 1, 1}, Sum: 99.5, Count: 40},
@@ -61,7 +61,7 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 	m := web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return snapshots },
 		func() map[string]api.PipelineMetrics {
 			return map[string]api.PipelineMetrics{"billing": {Paused: true}, "store": {Removed: true}, "shop": {GapsOpen: 2, RetainedBytes: 1 << 30, Backfills: api.BackfillCounts{Running: 3, Waiting: 1, Paused: 2}}}
-		}, func() []api.Delayed { return delays })
+		}, func() []api.DelayMetrics { return delays })
 	m.ObserveRaftCommit(250 * time.Millisecond)
 	m.ObserveRaftCommit(500 * time.Millisecond)
 	got := scrape(t, m)
@@ -80,7 +80,7 @@ func TestMetrics_IncludePipelineBeforeFirstRun(t *testing.T) {
 	}
 }
 
-func TestMetrics_FollowerReportsLeaderZero(t *testing.T) {
+func TestMetrics_LeaderGaugeIsZeroOnFollower(t *testing.T) {
 	got := scrape(t, web.NewMetrics(func() bool { return false }, func() []pipeline.Snapshot { return nil }, nothingElse, noDelays))
 	if got.code != http.StatusOK || !strings.Contains(got.body, "\nkafkasync_leader 0\n") {
 		t.Errorf("got %d %s, want kafkasync_leader 0", got.code, got.body)
@@ -113,10 +113,10 @@ func TestMetrics_InvalidMetricFailsScrape(t *testing.T) {
 	}
 }
 
-func TestMetrics_DuplicateDelayFailsScrape(t *testing.T) {
-	twice := func() []api.Delayed {
-		one := api.Delayed{Topic: "products", Delay: time.Minute, Late: histogram.New()}
-		return []api.Delayed{one, one}
+func TestMetrics_ScrapeFailsIfSameTopicAndDelayIsReportedTwice(t *testing.T) {
+	twice := func() []api.DelayMetrics {
+		one := api.DelayMetrics{Topic: "products", Delay: time.Minute, Late: histogram.New()}
+		return []api.DelayMetrics{one, one}
 	}
 	got := scrape(t, web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return nil }, nothingElse, twice))
 	if got.code != http.StatusInternalServerError {

@@ -36,7 +36,7 @@ type page struct {
 func newPage() (*page, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"size": human.Size, "seconds": human.Seconds, "span": human.Duration, "grouped": human.WithCommas[int64], "count": human.Count, "joined": human.ListUpTo,
-		"steps": newFixReader().splitIntoSteps,
+		"steps": newRemedyParser().splitIntoSteps,
 	}).Parse(pageHTML)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the status page: %w", err)
@@ -64,7 +64,7 @@ type frame struct {
 	JS      template.JS
 }
 
-func newFrame(s *api.Status, now time.Time) frame {
+func newPageLayout(s *api.Status, now time.Time) frame {
 	f := frame{Cluster: s.Cluster, Verdict: health.Evaluate(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
 	f.Title = f.Verdict.Text + " · kafkasync"
 	return f

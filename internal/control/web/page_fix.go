@@ -18,14 +18,14 @@ type span struct {
 	Quoted bool // shown as inline code
 }
 
-// fixReader finds the commands and SQL statements in an error's suggested remedy (fix), which is
+// remedyParser finds the commands and SQL statements in an error's suggested remedy (fix), which is
 // plain text for a terminal, without markup.
-type fixReader struct {
+type remedyParser struct {
 	statement, command, quoted, nextCase *regexp.Regexp
 }
 
-func newFixReader() fixReader {
-	return fixReader{
+func newRemedyParser() remedyParser {
+	return remedyParser{
 		// SQL extends to the end of the line, which ends with a semicolon or a comment.
 		statement: regexp.MustCompile(`(^|[:,;] (?:or )?)((?:ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`),
 		// A command fills a whole clause, except for an optional remark in parentheses.
@@ -36,7 +36,7 @@ func newFixReader() fixReader {
 }
 
 // splitIntoSteps splits a fix into one line per alternative, and separates the code from the prose.
-func (r fixReader) splitIntoSteps(fix string) (all []step) {
+func (r remedyParser) splitIntoSteps(fix string) (all []step) {
 	paste := func(text string) {
 		if last := len(all) - 1; last >= 0 && all[last].Paste != "" {
 			all[last].Paste += "\n" + text
@@ -77,7 +77,7 @@ func (r fixReader) splitIntoSteps(fix string) (all []step) {
 }
 
 // splitAtCommands splits a sentence at the commands that it quotes.
-func (r fixReader) splitAtCommands(sentence string) (all []span) {
+func (r remedyParser) splitAtCommands(sentence string) (all []span) {
 	from := 0
 	for _, at := range r.quoted.FindAllStringSubmatchIndex(sentence, -1) {
 		all = append(all, span{Text: sentence[from:at[0]]}, span{Text: sentence[at[2]:at[3]], Quoted: true})

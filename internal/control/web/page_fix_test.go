@@ -17,7 +17,7 @@ import (
 
 const touchLines = "- match: public.brands\n  publish: false\n  touches:\n    - {table: public.products, where: \"brand_id = $id\", changed: [name]}"
 
-func TestPage_SeparatesCodeFromProseInFixes(t *testing.T) {
+func TestPage_SeparatesCodeFromProseInSuggestedRemedies(t *testing.T) {
 	// In the expected text, | ends a line of prose, «» enclose a block to paste, and ‹› an inline
 	// command.
 	marks := strings.NewReplacer("<pre><code>", "«", "</code></pre>", "»", "<code>", "‹", "</code>", "›", "<p>", "", "</p>", "|")

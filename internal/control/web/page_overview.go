@@ -76,7 +76,7 @@ type gapView struct {
 }
 
 func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) *overview {
-	o := &overview{frame: newFrame(s, now), ConsumersKnown: s.ConsumersKnown}
+	o := &overview{frame: newPageLayout(s, now), ConsumersKnown: s.ConsumersKnown}
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {
 		o.Top = &problems[0]

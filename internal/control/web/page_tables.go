@@ -42,7 +42,7 @@ type tableRow struct {
 
 // newTablesPage returns the tables that match the words of the search, those with a problem first.
 func newTablesPage(s *api.Status, query url.Values, now time.Time) *tablesPage {
-	t := &tablesPage{frame: newFrame(s, now), Search: strings.TrimSpace(query.Get("q")), Pipeline: query.Get("pipeline")}
+	t := &tablesPage{frame: newPageLayout(s, now), Search: strings.TrimSpace(query.Get("q")), Pipeline: query.Get("pipeline")}
 	t.Title = "Tables · kafkasync"
 	for _, p := range s.Pipelines {
 		t.Pipelines = append(t.Pipelines, p.Name)
@@ -101,7 +101,7 @@ func tableRows(s *api.Status) []tableRow {
 			r.State, r.rank = describeDestination(&p, table), 3
 		}
 		for _, u := range p.Uncovered {
-			at(p.Name, u.Table).addProblem(health.UncoveredProblem(u))
+			at(p.Name, u.Table).addProblem(health.UncapturedTableProblem(u))
 		}
 	}
 	for _, b := range s.Backfills {

@@ -21,7 +21,7 @@ func (h *handlers) addStoreRoutes(mux *http.ServeMux) {
 }
 
 func (h *handlers) serveStores(w http.ResponseWriter, r *http.Request) {
-	h.writeJSON(w, api.StoresJSON(h.report.Status(r.Context()).Stores))
+	h.writeJSON(w, api.StoresWithEmptyLists(h.report.Status(r.Context()).Stores))
 }
 
 // StoreMetrics is a prometheus.Collector for the stores. Only the leader reports these metrics.

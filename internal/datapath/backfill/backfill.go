@@ -47,14 +47,15 @@ func (m Mode) BackfillsGap(g source.Gap) bool {
 	return m == All || m == Gaps && g.Cause != source.Existing
 }
 
-// Outlet publishes backfilled rows to Kafka. It is implemented by *pipeline.Outlet.
-type Outlet interface {
+// Publisher publishes backfilled rows to Kafka. *pipeline.BackfillPublisher implements it.
+type Publisher interface {
 	Number(ctx context.Context, n int64) (int64, error)
 	Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error
 	Behind() time.Duration
 	HasPendingDelayMessage(m *kafkasync.Message) bool
-	// InsertCount returns the number of inserts into a table that this process has published.
-	InsertCount(table string) uint64
+	// PublishedInsertCount returns the number of inserts into a table that this process has
+	// published.
+	PublishedInsertCount(table string) uint64
 }
 
 // Router turns a row into its messages. It is implemented by *route.Router.
@@ -65,9 +66,9 @@ type Router interface {
 	AppendRelatedRows(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
 	// CombineRelatedRowQueries returns the queries for the related rows that only the database can
 	// identify.
-	CombineRelatedRowQueries(l *route.TouchQueries) []route.TouchQuery
-	// HasNoOwnMessages reports whether the rows of a table have no messages.
-	HasNoOwnMessages(table string) bool
+	CombineRelatedRowQueries(l *route.RelatedRowQuerySet) []route.RelatedRowQuery
+	// PublishesOnlyRelatedRows reports whether the rows of a table have no messages.
+	PublishesOnlyRelatedRows(table string) bool
 }
 
 // Config holds the dependencies and settings of a Runner. Rate, Again, Children, Wake and Timing
@@ -129,7 +130,7 @@ const (
 )
 
 // Run runs backfills until ctx ends, and returns its cause.
-func (r *Runner) Run(ctx context.Context, out Outlet) error {
+func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()
 	s := &schedule{Config: r.cfg, count: c.estimateRowCount, backfills: map[string]*active{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), closable: map[source.Gap]bool{}, backoffs: map[string]backoff{}}

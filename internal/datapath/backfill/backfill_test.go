@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestInitialLoad_IsNotLoggedAsAGap(t *testing.T) {
+func TestInitialLoad_IsNotLoggedAsMissedChanges(t *testing.T) {
 	for cause, want := range map[string]string{source.Existing: `"the initial load is complete" table=` + items + " rows=3\n", "a lost slot": "why=gap gaps=1\n"} {
 		synctest.Test(t, func(t *testing.T) {
 			w, one := newSimulation(3), gap(items)
@@ -191,7 +191,7 @@ func TestStaleRowPurge_WaitingDoesNotBlockOtherTables(t *testing.T) {
 	})
 }
 
-func TestRefresh_ReportsMissingPrivilege(t *testing.T) {
+func TestPeriodicBackfill_ReportsMissingPrivilege(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read", Fix: "GRANT SELECT ON public.items TO cdc"}
@@ -251,7 +251,7 @@ func TestRunner_PlantedBugsAreCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, found := range map[string]struct{ by, with string }{
 		"progress_before_page": {"TestRunner_ResumesAfterFailover", "the sweep came, and row"},
-		"number_after_read":    {"TestGap_ClosesAfterAllRowsAndStaleRowPurge", "was read before its number"},
+		"number_after_read":    {"TestMissedChanges_CountAsRepairedAfterAllRowsAndPurgeAreSent", "was read before its number"},
 		"sweep_after_a_loss":   {"TestStaleRowPurge_IsPostponedAfterLossOfMostRows", "want none, and why"},
 	} {
 		if out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {

@@ -15,7 +15,7 @@ import (
 type copier struct {
 	Config
 
-	out    Outlet
+	out    Publisher
 	reader source.Reader // nil: not connected
 	pages  [2]pageBuffer // one is read while the other is published
 }
@@ -43,7 +43,7 @@ func (c *copier) readPage(ctx context.Context, b *active, after string, p *pageB
 	c.waitWhileStreamLags(ctx)
 	limit := c.nextPageSize(b)
 	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.usesIndexSearch(), Local: b.Why != Touched, After: after, Limit: limit}
-	err := c.fetch(ctx, &b.Backfill, page, p)
+	err := c.fetchPage(ctx, &b.Backfill, page, p)
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
 	}
@@ -57,9 +57,9 @@ func (c *copier) readPage(ctx context.Context, b *active, after string, p *pageB
 	return nil
 }
 
-// fetch reads a page and builds its messages. It reserves their sequence numbers first, so that any
-// change that the page does not reflect has a higher number.
-func (c *copier) fetch(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
+// fetchPage reads a page and builds its messages. It reserves their sequence numbers first, so that
+// any change that the page does not reflect has a higher number.
+func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit)
 	if bf.selectsRelatedRows() {

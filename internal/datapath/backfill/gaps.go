@@ -23,7 +23,7 @@ type gapsByTable map[string][]source.Gap
 // none yet. Those in now can be backfilled immediately, and those in later must wait for open
 // transactions to end.
 func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, taken map[source.Gap]bool) (now, later gapsByTable) {
-	s.receiveClosableGaps()
+	s.receiveGapsReadyForBackfill()
 	var open []source.Gap
 	now, later = gapsByTable{}, gapsByTable{}
 	still := map[source.Gap]bool{}
@@ -53,10 +53,10 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, taken map[source.Gap]b
 	return now, later
 }
 
-// receiveClosableGaps collects txWaiter's answer, if there is one: the gaps (missed changes) that
-// can now be backfilled because the transactions that were open at their end have finished, or the
-// error that blocks txWaiter.
-func (s *schedule) receiveClosableGaps() {
+// receiveGapsReadyForBackfill collects txWaiter's answer, if there is one: the gaps (missed
+// changes) that can now be backfilled because the transactions that were open at their end have
+// finished, or the error that blocks txWaiter.
+func (s *schedule) receiveGapsReadyForBackfill() {
 	select {
 	case answer := <-s.txWaiter.answers:
 		s.asked, s.unsettled = time.Time{}, nil
@@ -117,7 +117,7 @@ func (s *schedule) reportBlockedGaps(ctx context.Context, tables gapsByTable) {
 // requested waits for at most maxWait.
 func (s *schedule) awaitsOpenTransactions(b *active, now time.Time) bool {
 	const maxWait = 10 * time.Second
-	if b.Since != 0 || !b.closesGaps() || !s.early[b.Table] {
+	if b.Since != 0 || !b.canRepairMissedChanges() || !s.early[b.Table] {
 		return false
 	}
 	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < maxWait

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestGap_ClosesAfterAllRowsAndStaleRowPurge(t *testing.T) {
+func TestMissedChanges_CountAsRepairedAfterAllRowsAndPurgeAreSent(t *testing.T) {
 	for name, rows := range map[string]int{
 		"one page":                        3,
 		"a last page that is just full":   500 + 1000 + 2000,
@@ -44,7 +44,7 @@ func TestGap_ClosesAfterAllRowsAndStaleRowPurge(t *testing.T) {
 	}
 }
 
-func TestGap_WaitsForOpenTransactions(t *testing.T) {
+func TestMissedChanges_BackfillWaitsForOpenTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
@@ -63,7 +63,7 @@ func TestGap_WaitsForOpenTransactions(t *testing.T) {
 }
 
 // The replication connection stays open after a password change, so nothing else fails.
-func TestGap_ReportsRejectedCredentials(t *testing.T) {
+func TestMissedChanges_BackfillReportsRejectedCredentials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
@@ -85,7 +85,7 @@ func TestGap_ReportsRejectedCredentials(t *testing.T) {
 }
 
 // Lost WAL or binlog is a gap in every table, including a join table without a key.
-func TestGap_OfUnpublishedTableClosesWithoutReading(t *testing.T) {
+func TestMissedChanges_OfUnpublishedTableAreClearedWithoutReadingIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps, w.unread = []source.Gap{gap(items)}, &kafkasync.Fault{Class: kafkasync.Wait, What: "it has no key"}
@@ -147,7 +147,7 @@ func TestMode_RemovesBackfillsThatItExcludes(t *testing.T) {
 }
 
 // A backfill of some rows, or for one consumer, does not close the gap for all consumers.
-func TestGap_StaysOpenAfterPartialBackfill(t *testing.T) {
+func TestMissedChanges_AreNotRepairedByPartialBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
@@ -176,7 +176,7 @@ func TestGap_StaysOpenAfterPartialBackfill(t *testing.T) {
 	})
 }
 
-func TestGap_StaysOpenAndReportsMissingPrivilege(t *testing.T) {
+func TestMissedChanges_StayUnrepairedAndMissingPrivilegeIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
@@ -196,7 +196,7 @@ func TestGap_StaysOpenAndReportsMissingPrivilege(t *testing.T) {
 
 // A page that is read too early may miss the rows of transactions that were open when the gap
 // ended.
-func TestGap_IsClosedByBackfillStoredBeforeTheRun(t *testing.T) {
+func TestMissedChanges_ManualBackfillRepairsThemUnlessTransactionStaysOpen(t *testing.T) {
 	for open, left := range map[time.Duration]int{time.Second: 0, time.Hour: 1} {
 		t.Run(open.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

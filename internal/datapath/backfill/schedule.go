@@ -85,7 +85,7 @@ func (s *schedule) poll(ctx context.Context) {
 	for i := range view.Backfills {
 		bf := &view.Backfills[i]
 		if bf.State == Done {
-			if bf.closesGaps() && !bf.Ended.Before(s.complete[bf.Table].Ended) {
+			if bf.canRepairMissedChanges() && !bf.Ended.Before(s.complete[bf.Table].Ended) {
 				s.complete[bf.Table] = *bf
 			}
 			continue
@@ -105,7 +105,7 @@ func (s *schedule) poll(ctx context.Context) {
 	}
 	maps.DeleteFunc(s.backfills, func(k string, b *active) bool { return b.ID != 0 && !stored[k] })
 	s.pruneBackfills(ctx, &view)
-	s.pruneRecords(ctx, &view)
+	s.pruneCompletionRecords(ctx, &view)
 	now, later := s.gapsNeedingBackfill(view.Gaps, taken)
 	maps.DeleteFunc(now, func(table string, _ []source.Gap) bool { return busy[table] })
 	maps.DeleteFunc(later, func(table string, _ []source.Gap) bool { return busy[table] || now[table] != nil })
@@ -116,7 +116,7 @@ func (s *schedule) poll(ctx context.Context) {
 
 // awaitWork waits until it is time for the next poll, or until a backfill can begin.
 func (s *schedule) awaitWork(ctx context.Context) {
-	timer := time.NewTimer(wait.Aligned(pollInterval))
+	timer := time.NewTimer(wait.ClockAlignedPause(pollInterval))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -147,7 +147,7 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 func (s *schedule) pickNextBackfill(now time.Time) *active {
 	var best *active
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextRefreshPageAt(&b.Backfill)) || !s.covered[b.Table] || s.waitsToMerge(&b.Backfill) || s.awaitsOpenTransactions(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextRefreshPageAt(&b.Backfill)) || !s.covered[b.Table] || s.waitsBehindSimilarBackfill(&b.Backfill) || s.awaitsOpenTransactions(b, now) {
 			continue
 		}
 		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {
@@ -162,10 +162,10 @@ func (s *schedule) pickNextBackfill(now time.Time) *active {
 	return best
 }
 
-// waitsToMerge reports whether a backfill of related rows (the touches setting) must wait for a
-// running one of the same table. While it waits, QueueRelatedRowsBackfill can merge further queries
-// into it, instead of storing a backfill for each query.
-func (s *schedule) waitsToMerge(bf *Backfill) bool {
+// waitsBehindSimilarBackfill reports whether a backfill of related rows (the touches setting) must
+// wait for a running one of the same table. While it waits, QueueRelatedRowsBackfill can merge
+// further queries into it, instead of storing a backfill for each query.
+func (s *schedule) waitsBehindSimilarBackfill(bf *Backfill) bool {
 	if bf.Why != Touched || bf.Since != 0 {
 		return false
 	}

@@ -184,7 +184,7 @@ func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (sour
 		}
 		b.Changes = append(b.Changes, r.row(page.Table, id))
 		if r.large > 0 {
-			b.Copy(make([]byte, source.MaxBatchBytes/r.large+1))
+			b.CopyToArena(make([]byte, source.MaxBatchBytes/r.large+1))
 		}
 		r.read[p.Last] = r.seq
 	}
@@ -270,7 +270,7 @@ func (o outlet) Publish(ctx context.Context, messages []kafkasync.Message, over 
 
 func (o outlet) HasPendingDelayMessage(m *kafkasync.Message) bool { return string(m.Key) == recentKey }
 
-func (o outlet) InsertCount(string) uint64 {
+func (o outlet) PublishedInsertCount(string) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.created
@@ -331,7 +331,7 @@ func (w *simulation) reads() int {
 // touch stores a backfill of the touched items that match a condition.
 func (w *simulation) touch(t *testing.T, where string) {
 	t.Helper()
-	if err := backfill.QueueRelatedRowsBackfill(t.Context(), w, new(route.Router), route.TouchQuery{Table: items, Where: where}); err != nil {
+	if err := backfill.QueueRelatedRowsBackfill(t.Context(), w, new(route.Router), route.RelatedRowQuery{Table: items, Where: where}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -76,9 +76,9 @@ type Backfill struct {
 // needs no sweep, because it is not about deleted rows.
 func (b *Backfill) purgesStaleRows() bool { return b.Where == "" && b.Why != Touched }
 
-// closesGaps reports whether the backfill publishes all rows to all consumers. Only then does it
-// repair the table's gaps (missed changes).
-func (b *Backfill) closesGaps() bool { return b.purgesStaleRows() && b.For == "" }
+// canRepairMissedChanges reports whether the backfill publishes all rows to all consumers. Only
+// then does it repair the table's gaps (missed changes).
+func (b *Backfill) canRepairMissedChanges() bool { return b.purgesStaleRows() && b.For == "" }
 
 // selectsRelatedRows reports whether the backfill publishes related rows (the touches setting) that
 // match a condition.
@@ -219,10 +219,10 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	}
 }
 
-// pruneRecords removes all but the last record of each table. It keeps the records of tables that
-// are not covered, because a table may be created again, but only the newest, because scratch
-// tables keep getting new names.
-func (s *schedule) pruneRecords(ctx context.Context, view *View) {
+// pruneCompletionRecords removes all but the last record of each table. It keeps the records of
+// tables that are not covered, because a table may be created again, but only the newest, because
+// scratch tables keep getting new names.
+func (s *schedule) pruneCompletionRecords(ctx context.Context, view *View) {
 	const maxUncovered = 1000
 	uncovered := 0
 	for _, bf := range slices.Backward(view.Backfills) {

@@ -52,7 +52,7 @@ func (w *worker) markComplete(ctx context.Context, b *active) error {
 		}
 		b.resetProgress()
 		b.Began = w.schedule.nextRefreshRoundAt(&b.Backfill, time.Now())
-	case b.closesGaps():
+	case b.canRepairMissedChanges():
 		b.Backfill = b.completionRecord(time.Now())
 	default:
 		b.State = ""
@@ -65,11 +65,11 @@ func (w *worker) markComplete(ctx context.Context, b *active) error {
 // table is empty.
 func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	p, first := &c.pages[0], source.Page{Table: bf.Table, Limit: 1}
-	if err := c.fetch(ctx, bf, first, p); err != nil {
+	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}
 	if len(p.messages) == 0 {
-		if err := c.buildPlaceholderMessage(ctx, bf, p); err != nil {
+		if err := c.buildMessageForEmptyTable(ctx, bf, p); err != nil {
 			return err
 		}
 	}
@@ -89,15 +89,15 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	}
 	// Publish the row again with its delay. Consumers that compare versions now reject the delayed
 	// copies of the row's earlier messages, because the purge message has a higher sequence number.
-	if err := c.fetch(ctx, bf, first, p); err != nil {
+	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}
 	return c.out.Publish(ctx, p.messages, 0)
 }
 
-// buildPlaceholderMessage builds a message for a row that does not exist. It is routed as a delete,
-// so that a compacted topic also gets the tombstone that removes the message again.
-func (c *copier) buildPlaceholderMessage(ctx context.Context, bf *Backfill, p *pageBuffer) error {
+// buildMessageForEmptyTable builds a message for a row that does not exist. It is routed as a
+// delete, so that a compacted topic also gets the tombstone that removes the message again.
+func (c *copier) buildMessageForEmptyTable(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	first, err := c.out.Number(ctx, 1)
 	if err != nil {
 		return err
@@ -185,7 +185,7 @@ func (w *worker) reasonToPostponePurge(b *active) *kafkasync.Fault {
 // hasRecentInserts reports whether rows were recently inserted into the table. It assumes so if the
 // run has only just started, or if the pipeline lags.
 func (w *worker) hasRecentInserts(b *active) bool {
-	created := w.copier.out.InsertCount(b.Table)
+	created := w.copier.out.PublishedInsertCount(b.Table)
 	if b.quietSince.IsZero() || created != b.created || w.copier.out.Behind() > maxBehind {
 		b.created, b.quietSince = created, time.Now()
 	}

@@ -100,7 +100,7 @@ func TestStaleRowPurge_IsPostponedAfterLossOfMostRows(t *testing.T) {
 	}
 }
 
-func TestStaleRowPurge_AfterRefreshDeletesAtMostHalf(t *testing.T) {
+func TestStaleRowPurge_AfterPeriodicBackfillDeletesAtMostHalfOfRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		defer w.run(t, refreshes(time.Hour))()
@@ -149,7 +149,7 @@ func TestStaleRowPurge_OfEmptyTableWaitsAnHourIfSizeIsUnknown(t *testing.T) {
 }
 
 // A job empties a queue again and again, with a statement that is logged without its rows.
-func TestStaleRowPurge_OfEmptyTableIsNotPostponedByNewGaps(t *testing.T) {
+func TestStaleRowPurge_OfEmptyTableIsNotPostponedAgainByNewMissedChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		defer w.run(t, nil)()
@@ -211,7 +211,7 @@ func TestStaleRowPurge_WaitsWhileTableIsLoaded(t *testing.T) {
 }
 
 // A job whose changes are not logged causes a gap every minute.
-func TestCooldown_DelaysBackfillsOfRecurringGaps(t *testing.T) {
+func TestCooldown_DelaysBackfillIfChangesAreMissedRepeatedly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(6000)
 		slow := func(c *backfill.Config) { c.Rate = 100 } // so that it takes a minute
@@ -238,7 +238,7 @@ func TestCooldown_DelaysBackfillsOfRecurringGaps(t *testing.T) {
 	})
 }
 
-func TestCooldown_IgnoresKafkaOutage(t *testing.T) {
+func TestCooldown_BetweenBackfillsIsNotLengthenedByKafkaOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.perRow = time.Hour / 10 // Publish blocks for an hour
@@ -254,7 +254,7 @@ func TestCooldown_IgnoresKafkaOutage(t *testing.T) {
 }
 
 // The second gap may affect rows that the backfill has already passed.
-func TestGap_AfterBackfillStartStaysOpen(t *testing.T) {
+func TestMissedChanges_AfterBackfillStartAreNotRepairedByIt(t *testing.T) {
 	for name, addGap := range map[string]func(w *simulation){
 		"another gap beside it": func(w *simulation) {
 			w.mu.Lock()
@@ -285,7 +285,7 @@ func TestGap_AfterBackfillStartStaysOpen(t *testing.T) {
 	}
 }
 
-func TestPrune_KeepsLastRecordOfEachTable(t *testing.T) {
+func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const tables, uncovered, kept = 50, 1100, 1000
 		w := newSimulation(0)

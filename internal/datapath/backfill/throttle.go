@@ -159,7 +159,7 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *active, err error) {
 	switch {
 	case rows > minRows:
 		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
-	case w.isCausedByCondition(ctx, &b.Backfill, err):
+	case w.isCausedByWhereClause(ctx, &b.Backfill, err):
 		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
 		w.fallBackToAllRows(ctx, b, errSlow, createIndexAdvice(b.Table))
 	default:
@@ -185,9 +185,9 @@ func (r backoff) doubled() backoff {
 	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
 
-// lacksIndex reports whether a backfill selects related rows (the touches setting) from a table for
-// which such a query recently timed out.
-func (w *worker) lacksIndex(bf *Backfill) bool {
+// relatedRowsQueryLacksIndex reports whether a backfill selects related rows (the touches setting)
+// from a table for which such a query recently timed out.
+func (w *worker) relatedRowsQueryLacksIndex(bf *Backfill) bool {
 	return bf.selectsRelatedRows() && time.Now().Before(w.unindexed[bf.Table])
 }
 

@@ -166,7 +166,7 @@ func refreshes(every time.Duration) func(*backfill.Config) {
 	}
 }
 
-func TestRefresh_SpreadsPagesOverTheInterval(t *testing.T) {
+func TestPeriodicBackfill_SpreadsPagesOverTheInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10_000)
 		const every = 7 * time.Hour
@@ -202,7 +202,7 @@ func TestRefresh_SpreadsPagesOverTheInterval(t *testing.T) {
 }
 
 // The next round of a small table is planned when the one before ends.
-func TestRefresh_ShorterIntervalAppliesImmediately(t *testing.T) {
+func TestPeriodicBackfill_ShorterIntervalAppliesImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Refresh, State: backfill.Running, Total: 3, Began: time.Now().Add(20 * 24 * time.Hour)}}, 1
@@ -218,7 +218,7 @@ func TestRefresh_ShorterIntervalAppliesImmediately(t *testing.T) {
 	})
 }
 
-func TestRefresh_ContinuesWithNextRoundAfterCancel(t *testing.T) {
+func TestPeriodicBackfill_ContinuesWithNextRoundAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(5000)
 		end := w.run(t, refreshes(time.Hour))

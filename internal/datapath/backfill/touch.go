@@ -29,7 +29,7 @@ const (
 // setting). If one for the same table has not started yet, the two are merged, so that any number
 // of changes needs only a few backfills. If there are still too many, QueueRelatedRowsBackfill
 // stores a backfill of all rows instead.
-func QueueRelatedRowsBackfill(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
+func QueueRelatedRowsBackfill(ctx context.Context, s Repository, r Router, l route.RelatedRowQuery) error {
 	if err := s.Ready(ctx, true); err != nil {
 		return err
 	}
@@ -50,9 +50,9 @@ func QueueRelatedRowsBackfill(ctx context.Context, s Repository, r Router, l rou
 
 // queueAllRows stores backfills of all rows of l's table, and of all tables whose rows are
 // republished when that table changes (its touches setting).
-func queueAllRows(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
-	var all route.TouchQueries
-	all.Add(route.TouchQuery{Table: l.Table, Through: l.Through})
+func queueAllRows(ctx context.Context, s Repository, r Router, l route.RelatedRowQuery) error {
+	var all route.RelatedRowQuerySet
+	all.Add(route.RelatedRowQuery{Table: l.Table, Through: l.Through})
 	for _, bf := range r.CombineRelatedRowQueries(&all) {
 		if err := QueueRelatedRowsBackfill(ctx, s, r, bf); err != nil {
 			return fmt.Errorf("queuing a backfill of all rows of %s: %w", bf.Table, err)
@@ -65,7 +65,7 @@ func queueAllRows(ctx context.Context, s Repository, r Router, l route.TouchQuer
 // It reports false if there are too many. The caller must save the result even if its condition is
 // unchanged, because a worker may be starting that backfill and read rows from before the change.
 // One of the two saves then gets ErrChanged.
-func mergeRelatedRowsQuery(all []Backfill, l route.TouchQuery) (Backfill, bool) {
+func mergeRelatedRowsQuery(all []Backfill, l route.RelatedRowQuery) (Backfill, bool) {
 	count, added := 0, Backfill{Table: l.Table, Where: l.Where, Through: l.Through, Why: Touched, State: Running}
 	for _, bf := range all {
 		if !bf.canMergeWith(&added) || bf.hasEnded() {
@@ -96,9 +96,9 @@ func (b *active) usesIndexSearch() bool {
 	return b.selectsRelatedRows() && b.searched <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
-// isCausedByCondition reports whether a read failed because of the WHERE condition that selects the
-// related rows. It tests whether the table can be read without the condition.
-func (w *worker) isCausedByCondition(ctx context.Context, bf *Backfill, err error) bool {
+// isCausedByWhereClause reports whether a read failed because of the WHERE condition that selects
+// the related rows. It tests whether the table can be read without the condition.
+func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err error) bool {
 	var readErr readError
 	if !bf.selectsRelatedRows() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
@@ -116,7 +116,7 @@ func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fi
 		What: fmt.Sprintf("all rows of the table are resent, "+
 			"because the query for the related rows (touches setting, WHERE %s) failed", human.Abbreviate(b.Where, 100)), Err: why, Fix: fix,
 	}
-	err := queueAllRows(ctx, w.Repository, w.Router, route.TouchQuery{Table: b.Table, Through: b.Through})
+	err := queueAllRows(ctx, w.Repository, w.Router, route.RelatedRowQuery{Table: b.Table, Through: b.Through})
 	if err == nil {
 		level := slog.LevelWarn
 		if w.schedule.hasFallenBackToAllRows(b.Table) { // there may be several a second

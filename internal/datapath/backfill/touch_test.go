@@ -117,7 +117,7 @@ func TestRelatedRows_FallBackToAllRowsOnInvalidCondition(t *testing.T) {
 	}
 }
 
-func TestRelatedRows_ErrorBlamesPrivilegeNotCondition(t *testing.T) {
+func TestRelatedRows_MissingPrivilegeIsNotReportedAsBadWhereClause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		w.refused = "(id IN (SELECT item FROM tags))"
@@ -131,7 +131,7 @@ func TestRelatedRows_ErrorBlamesPrivilegeNotCondition(t *testing.T) {
 	})
 }
 
-func TestRelatedRows_BacklogCollapsesToAllRows(t *testing.T) {
+func TestRelatedRows_TooManyQueuedBackfillsBecomeOneOfAllRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		for range 20 {
@@ -156,7 +156,7 @@ func TestRelatedRows_BacklogCollapsesToAllRows(t *testing.T) {
 	})
 }
 
-func TestRelatedRows_UnreadableTableIsSentOnceForAllChanges(t *testing.T) {
+func TestRelatedRows_ChangesWhileTableIsUnreadableMergeIntoOneBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(3)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read"}

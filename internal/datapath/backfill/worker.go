@@ -36,7 +36,7 @@ type worker struct {
 
 // runTimeSlice gives a backfill its turn, and handles the error.
 func (w *worker) runTimeSlice(ctx context.Context, b *active) {
-	if w.lacksIndex(&b.Backfill) {
+	if w.relatedRowsQueryLacksIndex(&b.Backfill) {
 		w.fallBackToAllRows(ctx, b, errSlow, createIndexAdvice(b.Table))
 		return
 	}
@@ -52,7 +52,7 @@ func (w *worker) runTimeSlice(ctx context.Context, b *active) {
 	case isPageTimeout(err):
 		w.handlePageTimeout(ctx, b, err)
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
-		if w.isCausedByCondition(ctx, &b.Backfill, err) {
+		if w.isCausedByWhereClause(ctx, &b.Backfill, err) {
 			why, fix := fault.Err, "correct the where condition under touches in the config file; "+
 				"the condition must be valid SQL for every value that replaces a $column placeholder"
 			if fault.Class == kafkasync.Wait {
@@ -88,7 +88,7 @@ func (w *worker) handleTransientError(ctx context.Context, b *active, err error)
 		return
 	}
 	const fix = "check the database server's log for the cause"
-	if w.isCausedByCondition(ctx, &b.Backfill, err) {
+	if w.isCausedByWhereClause(ctx, &b.Backfill, err) {
 		w.fallBackToAllRows(ctx, b, readErr.error, fix)
 		return
 	}
@@ -116,7 +116,7 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selectsRelatedRows() {
 		// The fault is already stored, or is only a table lock. If a lock were stored as an error,
 		// later backfills of related rows would no longer queue behind this one and merge (see
-		// waitsToMerge).
+		// waitsBehindSimilarBackfill).
 		return
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
@@ -137,7 +137,7 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *active) error {
 			return err
 		}
 	}
-	if w.Router.HasNoOwnMessages(b.Table) {
+	if w.Router.PublishesOnlyRelatedRows(b.Table) {
 		// There is nothing to send, and the table may have no key to read it by.
 		return w.markComplete(ctx, b)
 	}
@@ -187,7 +187,7 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *active) error {
 // the backfill will close.
 func (w *worker) startBackfill(ctx context.Context, b *active) error {
 	var gaps []source.Gap
-	if b.closesGaps() && b.Why != Refresh {
+	if b.canRepairMissedChanges() && b.Why != Refresh {
 		for _, g := range w.Repository.View().Gaps {
 			if g.Table == b.Table && w.schedule.closable[g] {
 				gaps = append(gaps, g)

@@ -12,12 +12,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// followers is the set of fills (index generations of stores) whose dependencies a pipeline run
-// tracks. It is immutable once published.
-type followers struct {
+// storeFollowers is the set of fills (index generations of stores) whose dependencies a pipeline
+// run tracks. It is immutable once published.
+type storeFollowers struct {
 	fills     []Fill
-	byGroup   map[string]*follower
-	byTable   map[string][]*edge
+	byGroup   map[string]*storeFollower
+	byTable   map[string][]*dependencyEdge
 	made      time.Time
 	described map[string]source.Description // the root tables
 	// describeFailed is set if a root table could not be described. Until that succeeds, every
@@ -26,8 +26,9 @@ type followers struct {
 	partial        bool // the run has ended, or lacks a table or column that the fills need
 }
 
-// follower is one tracked fill (index generation), with the state that its dependency edges share.
-type follower struct {
+// storeFollower is one tracked fill (index generation), with the state that its dependency edges
+// share.
+type storeFollower struct {
 	Fill
 
 	passes lane
@@ -36,12 +37,13 @@ type follower struct {
 	direct, found *route.KeyWriter
 }
 
-// edge maps the changes of one table to the affected documents of one fill (index generation).
-type edge struct {
+// dependencyEdge maps the changes of one table to the affected documents of one fill (index
+// generation).
+type dependencyEdge struct {
 	table  string
 	reads  source.Reads
 	lookup *source.Lookup // nil: a change requests a pass
-	to     *follower
+	to     *storeFollower
 	lane   lane
 
 	// layout, now and old are used only by the goroutine that publishes the change stream.
@@ -49,7 +51,7 @@ type edge struct {
 	now, old []source.Value
 }
 
-func (e *edge) lookupInputs() []string {
+func (e *dependencyEdge) lookupInputColumns() []string {
 	if e.lookup == nil {
 		return nil
 	}
@@ -59,7 +61,7 @@ func (e *edge) lookupInputs() []string {
 // dependencyEdges returns the edges that map table changes to the documents of an index generation
 // (fill), with their field "to" unset. A table that cannot be captured has no edge; it gets regular
 // reconciliation passes instead.
-func dependencyEdges(rules *route.Router, f *Fill) (all []*edge) {
+func dependencyEdges(rules *route.Router, f *Fill) (all []*dependencyEdge) {
 	if f.Trace == nil {
 		return nil
 	}
@@ -70,16 +72,16 @@ func dependencyEdges(rules *route.Router, f *Fill) (all []*edge) {
 			continue
 		}
 		if d.Untraced != "" {
-			all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(d.Reads)})
+			all = append(all, &dependencyEdge{table: d.Table, reads: d.WatchedColumns(d.Reads)})
 		}
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
 			case root.Tombstones:
 				// Use reconciliation instead of a lookup: a lookup's message could follow the
 				// tombstone of a deleted row, and so bring the row back in a compacted topic.
-				all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(l.Reads)})
-			case !rules.RelatedRowsCoverLookup(d.Table, f.Table, f.Trace.Key, l):
-				all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
+				all = append(all, &dependencyEdge{table: d.Table, reads: d.WatchedColumns(l.Reads)})
+			case !rules.AlreadyRepublishesRootRows(d.Table, f.Table, f.Trace.Key, l):
+				all = append(all, &dependencyEdge{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
 			}
 		}
 	}
@@ -88,11 +90,11 @@ func dependencyEdges(rules *route.Router, f *Fill) (all []*edge) {
 
 // newStoreFollowers builds a follower for each fill (index generation of a store). before holds the
 // run's previous followers, or is nil.
-func (t *Tracker) newStoreFollowers(ctx context.Context, fills []Fill, before *followers) *followers {
-	made := &followers{fills: fills, byGroup: map[string]*follower{}, byTable: map[string][]*edge{}}
+func (t *Tracker) newStoreFollowers(ctx context.Context, fills []Fill, before *storeFollowers) *storeFollowers {
+	made := &storeFollowers{fills: fills, byGroup: map[string]*storeFollower{}, byTable: map[string][]*dependencyEdge{}}
 	made.described = t.describeRootTables(ctx, fills, before)
 	for i := range fills {
-		f, edges := &follower{Fill: fills[i]}, dependencyEdges(t.cfg.Router, &fills[i])
+		f, edges := &storeFollower{Fill: fills[i]}, dependencyEdges(t.cfg.Router, &fills[i])
 		f.passes, made.byGroup[f.Group] = lane{to: f}, f
 		if hasLookup(edges) {
 			if err := t.createKeyWriters(ctx, f, made.described); err != nil && ctx.Err() == nil {
@@ -103,7 +105,7 @@ func (t *Tracker) newStoreFollowers(ctx context.Context, fills []Fill, before *f
 		}
 		for _, e := range edges {
 			e.to, e.lane = f, lane{to: f, table: e.table, lookup: e.lookup}
-			e.now, e.old = make([]source.Value, len(e.lookupInputs())), make([]source.Value, len(e.lookupInputs()))
+			e.now, e.old = make([]source.Value, len(e.lookupInputColumns())), make([]source.Value, len(e.lookupInputColumns()))
 			made.byTable[e.table] = append(made.byTable[e.table], e)
 		}
 	}
@@ -111,14 +113,14 @@ func (t *Tracker) newStoreFollowers(ctx context.Context, fills []Fill, before *f
 	return made
 }
 
-func hasLookup(edges []*edge) bool {
-	return slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil })
+func hasLookup(edges []*dependencyEdge) bool {
+	return slices.ContainsFunc(edges, func(e *dependencyEdge) bool { return e.lookup != nil })
 }
 
 // describeRootTables reads the definitions of the root tables (those with one document per row) of
 // new and changed index generations. It uses one call, because each call costs a connection. The
 // other tables keep their definitions from before.
-func (t *Tracker) describeRootTables(ctx context.Context, fills []Fill, before *followers) map[string]source.Description {
+func (t *Tracker) describeRootTables(ctx context.Context, fills []Fill, before *storeFollowers) map[string]source.Description {
 	described := map[string]source.Description{}
 	var changed []string
 	for i := range fills {
@@ -148,7 +150,7 @@ func (t *Tracker) describeRootTables(ctx context.Context, fills []Fill, before *
 	return described
 }
 
-func (t *Tracker) createKeyWriters(ctx context.Context, f *follower, described map[string]source.Description) error {
+func (t *Tracker) createKeyWriters(ctx context.Context, f *storeFollower, described map[string]source.Description) error {
 	if _, known := described[f.Table]; !known {
 		found, err := t.cfg.Database.Describe(ctx, []string{f.Table})
 		if err != nil {
@@ -211,7 +213,7 @@ func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.C
 }
 
 // findAffectedDocuments finds the documents affected by the new and by the old version of a row.
-func (t *Tracker) findAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change) []kafkasync.Message {
+func (t *Tracker) findAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *dependencyEdge, c *source.Change) []kafkasync.Message {
 	for i, column := range e.layout.inputs {
 		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
 	}
@@ -224,7 +226,7 @@ func (t *Tracker) findAffectedDocuments(dst []kafkasync.Message, buf *route.Buff
 	return dst
 }
 
-func (t *Tracker) resolveOrQueueLookup(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change, inputs []source.Value) []kafkasync.Message {
+func (t *Tracker) resolveOrQueueLookup(dst []kafkasync.Message, buf *route.Buffer, e *dependencyEdge, c *source.Change, inputs []source.Value) []kafkasync.Message {
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
 		t.queue.requestReconciliation(e.to, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
@@ -255,17 +257,17 @@ type columnLayout struct {
 	lossy         bool   // the decoded value of an input may be wrong
 }
 
-func newColumnLayout(table *source.Table, e *edge) columnLayout {
+func newColumnLayout(table *source.Table, e *dependencyEdge) columnLayout {
 	l := columnLayout{table: table}
 	reads := e.reads.Columns
 	if e.reads.All {
 		reads = table.Columns
 	}
-	for _, name := range slices.Concat(reads, e.lookupInputs()) {
+	for _, name := range slices.Concat(reads, e.lookupInputColumns()) {
 		l.reads = append(l.reads, slices.Index(table.Columns, name))
 	}
 	l.inputs = l.reads[len(reads):]
-	l.lossy = slices.ContainsFunc(e.lookupInputs(), func(name string) bool { return slices.Contains(table.Lossy, name) })
+	l.lossy = slices.ContainsFunc(e.lookupInputColumns(), func(name string) bool { return slices.Contains(table.Lossy, name) })
 	for _, name := range table.Columns {
 		l.oldUnknown = append(l.oldUnknown, slices.Contains(table.OldUnknown, name))
 	}

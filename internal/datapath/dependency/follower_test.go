@@ -33,7 +33,7 @@ func TestHandleDDL_RequestsReconciliationOnceLoadHasStarted(t *testing.T) {
 	})
 }
 
-func TestAppend_TreatsUpdateAsChangeIfEqualValuesMayHideOne(t *testing.T) {
+func TestTracker_PropagatesUpdateIfEqualLoggedValuesMayHideAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		touch := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
@@ -60,7 +60,7 @@ func TestAppend_TreatsUpdateAsChangeIfEqualValuesMayHideOne(t *testing.T) {
 	})
 }
 
-func TestAppend_PropagatesUpdateOfColumnInQuery(t *testing.T) {
+func TestTracker_PropagatesUpdateOnlyIfQueryMentionsColumn(t *testing.T) {
 	for want, mentioned := range [][]string{nil, {"counter"}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newTrackerFixture(t)

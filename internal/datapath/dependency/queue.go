@@ -27,7 +27,7 @@ const (
 // lane is the state shared by jobs of one kind for one fill (index generation): the jobs of one
 // lookup, or the requests for reconciliation passes. queue.mu guards open and the fields below it.
 type lane struct {
-	to     *follower
+	to     *storeFollower
 	table  string
 	lookup *source.Lookup // nil: the jobs request passes
 
@@ -90,7 +90,7 @@ func (q *queue) addLookupRow(l *lane, commit source.Commit, inputs []source.Valu
 		return
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
-		q.openJob(l).rows = map[string]struct{}{}
+		q.startNewJob(l).rows = map[string]struct{}{}
 	}
 	j, size := l.open, 0
 	if n := len(j.commits); n == 0 || j.commits[n-1] != commit {
@@ -106,21 +106,21 @@ func (q *queue) addLookupRow(l *lane, commit source.Commit, inputs []source.Valu
 
 // requestReconciliation queues a request for a reconciliation pass. Its reason is the table's name,
 // followed by event.
-func (q *queue) requestReconciliation(f *follower, commit source.Commit, table, event string) {
+func (q *queue) requestReconciliation(f *storeFollower, commit source.Commit, table, event string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.requestReconciliationLocked(f, commit, table, event)
 }
 
-func (q *queue) requestReconciliationLocked(f *follower, commit source.Commit, table, event string) {
+func (q *queue) requestReconciliationLocked(f *storeFollower, commit source.Commit, table, event string) {
 	if f.passes.open == nil {
-		q.openJob(&f.passes).why = table + " " + event
+		q.startNewJob(&f.passes).why = table + " " + event
 	}
 	f.passes.open.commits = append(f.passes.open.commits[:0], commit)
 }
 
-// openJob starts a new job in a lane (the jobs of one kind for one index generation).
-func (q *queue) openJob(l *lane) *job {
+// startNewJob starts a new job in a lane (the jobs of one kind for one index generation).
+func (q *queue) startNewJob(l *lane) *job {
 	q.last++
 	l.open = &job{id: q.last, lane: l, created: time.Now()}
 	q.jobs = append(q.jobs, l.open)
@@ -237,9 +237,9 @@ func (q *queue) removeLaneJobsUpTo(last *job) {
 	q.remove(func(j *job) bool { return j.lane == last.lane && j.id <= last.id })
 }
 
-// closeOpenJob stops adding rows to the job that a lane is filling, and returns the lane's newest
-// job.
-func (q *queue) closeOpenJob(l *lane) (newest *job) {
+// stopAddingRowsToJob stops adding rows to the job that a lane is filling, and returns the lane's
+// newest job.
+func (q *queue) stopAddingRowsToJob(l *lane) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.open = nil
@@ -257,7 +257,7 @@ func (q *queue) lastJobID() uint64 {
 	return q.last
 }
 
-func (q *queue) isDoneUpTo(mark uint64) bool {
+func (q *queue) jobsAreDoneUpTo(mark uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.jobs) == 0 || q.jobs[0].id > mark

@@ -72,7 +72,7 @@ type Config struct {
 type Tracker struct {
 	cfg      Config
 	queue    *queue
-	followed atomic.Pointer[followers] // nil before the first run
+	followed atomic.Pointer[storeFollowers] // nil before the first run
 
 	// Prepare sets these for a run.
 	checkpoint func() source.Position
@@ -93,7 +93,7 @@ const (
 func New(cfg Config) *Tracker { return &Tracker{cfg: cfg, queue: newQueue()} }
 
 // Prepare implements pipeline.Dependents.
-func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
+func (t *Tracker) Prepare(ctx context.Context, run pipeline.StoreCaptureState) error {
 	fills := t.cfg.Records.Fills()
 	// Without rules there is nothing to capture yet, and an unread replication slot would retain
 	// WAL.
@@ -154,7 +154,7 @@ func TablesNeededByStores(cluster string, rules *route.Router, fills []Fill) rou
 		for _, e := range dependencyEdges(rules, f) {
 			reads := needs.Reads[e.table]
 			reads.All = reads.All || e.reads.All
-			reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, e.reads.Columns, e.lookupInputs()))))
+			reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, e.reads.Columns, e.lookupInputColumns()))))
 			needs.Reads[e.table] = reads
 		}
 	}
@@ -164,20 +164,20 @@ func TablesNeededByStores(cluster string, rules *route.Router, fills []Fill) rou
 func (t *Tracker) tablesNeededByStores(fills []Fill) route.Needs {
 	needs := TablesNeededByStores(t.cfg.Cluster, t.cfg.Router, fills)
 	if t.cfg.Targets != nil {
-		needs.Targets = UnreadTargetTables(t.cfg.Router, t.cfg.Targets(), fills)
+		needs.Targets = TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), fills)
 	}
 	return needs
 }
 
-// targetsChanged reports whether the run must restart because a store of any pipeline has started
-// or stopped writing to this database.
-func (t *Tracker) targetsChanged(fills []Fill) bool {
-	return t.cfg.Targets != nil && !slices.Equal(UnreadTargetTables(t.cfg.Router, t.cfg.Targets(), fills), t.captured.Targets) && t.needsRestart(fills)
+// tablesWrittenByStoresChanged reports whether the run must restart because a store of any pipeline
+// has started or stopped writing to this database.
+func (t *Tracker) tablesWrittenByStoresChanged(fills []Fill) bool {
+	return t.cfg.Targets != nil && !slices.Equal(TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), fills), t.captured.Targets) && t.needsRestart(fills)
 }
 
-// UnreadTargetTables returns the tables that stores write to (targets) and that a rule matches, but
-// that no store's query reads. See route.Needs.Targets.
-func UnreadTargetTables(rules *route.Router, targets []string, fills []Fill) []string {
+// TablesOnlyWrittenByStores returns the tables that stores write to (targets) and that a rule
+// matches, but that no store's query reads. See route.Needs.Targets.
+func TablesOnlyWrittenByStores(rules *route.Router, targets []string, fills []Fill) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)
 		return !hasRule || slices.ContainsFunc(fills, func(f Fill) bool {
@@ -229,7 +229,7 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 				continue
 			}
 			keep = keep || f.Table == g.Table
-			if requested[f.Group] || !slices.ContainsFunc(dependencyEdges(t.cfg.Router, f), func(e *edge) bool { return e.table == g.Table }) {
+			if requested[f.Group] || !slices.ContainsFunc(dependencyEdges(t.cfg.Router, f), func(e *dependencyEdge) bool { return e.table == g.Table }) {
 				continue
 			}
 			requested[f.Group] = true
@@ -279,7 +279,7 @@ func (t *Tracker) watchIndexGenerations(ctx context.Context) error {
 		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
 		fills, current := t.cfg.Records.Fills(), t.followed.Load()
 		switch {
-		case !current.partial && slices.EqualFunc(fills, current.fills, sameIndexGeneration) && !t.targetsChanged(fills) &&
+		case !current.partial && slices.EqualFunc(fills, current.fills, sameIndexGeneration) && !t.tablesWrittenByStoresChanged(fills) &&
 			(!current.describeFailed || time.Since(current.made) < describeInterval):
 			select {
 			case <-changed:
@@ -339,7 +339,7 @@ func (t *Tracker) LastQueuedID() uint64 { return t.queue.lastJobID() }
 
 // Done implements pipeline.Dependents. It reports whether all queued jobs up to the ID mark have
 // finished.
-func (t *Tracker) Done(mark uint64) bool { return t.queue.isDoneUpTo(mark) }
+func (t *Tracker) Done(mark uint64) bool { return t.queue.jobsAreDoneUpTo(mark) }
 
 // Behind returns how long the oldest lookup or request has been waiting; 0 if none is.
 func (t *Tracker) Behind() time.Duration { return t.queue.oldestJobAge() }

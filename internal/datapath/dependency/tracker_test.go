@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAppend_EmitsMessagesOrRequestsReconciliation(t *testing.T) {
+func TestTracker_MapsRowChangeToDocumentMessagesOrReconciliation(t *testing.T) {
 	const c, u, d = kafkasync.Created, kafkasync.Updated, kafkasync.Deleted
 	touch := func(changed ...string) []route.Rule {
 		to := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
@@ -254,7 +254,7 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 	})
 }
 
-func TestFilterGaps_RequestsReconciliationForJoinedTables(t *testing.T) {
+func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) {
 	before := []source.Coverage{{Table: products}, {Table: variants}}
 	for _, tt := range []struct {
 		name       string
@@ -284,7 +284,7 @@ func TestFilterGaps_RequestsReconciliationForJoinedTables(t *testing.T) {
 	r.has("passes", &r.passes, "changes in the WAL or binlog were lost @")
 }
 
-func TestNewStoreFollowers_DescribesSharedTableOnce(t *testing.T) {
+func TestTracker_ReadsDefinitionOfTableSharedByStoresOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.fills = append(r.fills, dependency.Fill{Store: "cache", Name: "b", Group: "b", Table: products, Trace: shopTrace()})

@@ -99,7 +99,7 @@ func (w *worker) requestReconciliation(ctx context.Context, j *job, why string) 
 func (w *worker) runLookupJob(ctx context.Context, j *job) error {
 	l := j.lane
 	if !time.Now().Before(j.deadline()) {
-		return w.requestReconciliation(ctx, w.queue.closeOpenJob(l),
+		return w.requestReconciliation(ctx, w.queue.stopAddingRowsToJob(l),
 			"finding the documents affected by a change to "+l.table+" took longer than "+maxWait.String())
 	}
 	w.buf.Reset()
@@ -129,7 +129,7 @@ func (w *worker) runLookupJob(ctx context.Context, j *job) error {
 		return nil
 	}
 	w.queue.suspendLookups(l)
-	return w.requestReconciliation(ctx, w.queue.closeOpenJob(l), "the query that finds the documents affected by a change to "+l.table+" failed")
+	return w.requestReconciliation(ctx, w.queue.stopAddingRowsToJob(l), "the query that finds the documents affected by a change to "+l.table+" failed")
 }
 
 // runLookupQuery runs a job's lookup, and publishes a message for each affected document. took is

@@ -29,15 +29,16 @@ const (
 	maxTotalPause = 2 * time.Second
 )
 
-// Outlet publishes existing rows alongside the change stream, under the same lease. It has its own
-// sink, because Kafka handles the requests of a connection in order and changes would queue behind
-// the rows. Its methods may be called until the run ends. Publish must not be called concurrently.
-type Outlet struct {
+// BackfillPublisher publishes existing rows alongside the change stream, under the same lease. It
+// has its own sink, because Kafka handles the requests of a connection in order and changes would
+// queue behind the rows. Its methods may be called until the run ends. Publish must not be called
+// concurrently.
+type BackfillPublisher struct {
 	open       func(context.Context) (sink.Sink, error)
 	lease      Lease
-	seq        *sequence
+	seq        *sequenceAllocator
 	tombstones *recentTombstones
-	changed    *changedRows
+	changed    *rowsAwaitingDelayMessage
 	status     *Status
 	fail       func(error) // ends the run
 
@@ -46,23 +47,23 @@ type Outlet struct {
 	parts [maxParts][]kafkasync.Message // reused
 }
 
-func (p *Pipeline) newOutlet(lease Lease, of *publisher, fail func(error)) *Outlet {
-	return &Outlet{open: p.cfg.OpenSink, lease: lease, seq: of.seq, tombstones: of.tombstones, changed: of.changed, status: p.status, fail: fail}
+func (p *Pipeline) newBackfillPublisher(lease Lease, of *publisher, fail func(error)) *BackfillPublisher {
+	return &BackfillPublisher{open: p.cfg.OpenSink, lease: lease, seq: of.seq, tombstones: of.tombstones, changed: of.changed, status: p.status, fail: fail}
 }
 
 // Send assigns sequence numbers to messages, publishes them and returns once they are durable.
 // Unlike Publish, it does not pause for the change stream, and it must not be used for a topic with
 // tombstones. Its errors end the run like those of Publish.
-func (o *Outlet) Send(ctx context.Context, messages []kafkasync.Message) error {
+func (o *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.seq.assignNumbers(ctx, o.lease, messages, time.Now()); err != nil {
 		return err
 	}
-	return o.publishAndHandleError(ctx, messages)
+	return o.publishOrEndRun(ctx, messages)
 }
 
 // Number reserves n sequence numbers and returns the first. If they are reserved before a row is
 // read, each later change of the row is published with a higher number.
-func (o *Outlet) Number(ctx context.Context, n int64) (int64, error) {
+func (o *BackfillPublisher) Number(ctx context.Context, n int64) (int64, error) {
 	return o.seq.reserve(ctx, o.lease, n, time.Now())
 }
 
@@ -77,18 +78,18 @@ func (o *Outlet) Number(ctx context.Context, n int64) (int64, error) {
 // Each partition costs Kafka a request, and changes wait while Kafka handles those requests. A
 // large page is therefore sent in parts of a few partitions each. On a busy machine this takes no
 // longer, and it interferes less with reading the next page, which would otherwise shrink.
-func (o *Outlet) Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error {
+func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error {
 	if over == 0 && len(messages) < minSplitSize && o.Behind() == 0 {
-		return o.publishPart(ctx, messages)
+		return o.publishUndeletedRows(ctx, messages)
 	}
 	began := time.Now()
 	parts := o.splitByPartition(messages)
 	for i, part := range parts {
 		partBegan := time.Now()
 		if partBegan.Sub(began) > over+maxTotalPause {
-			return o.publishPart(ctx, slices.Concat(parts[i:]...))
+			return o.publishUndeletedRows(ctx, slices.Concat(parts[i:]...))
 		}
-		if err := o.publishPart(ctx, part); err != nil {
+		if err := o.publishUndeletedRows(ctx, part); err != nil {
 			return err
 		}
 		took, passed := time.Since(partBegan), time.Since(began)
@@ -105,7 +106,7 @@ func (o *Outlet) Publish(ctx context.Context, messages []kafkasync.Message, over
 
 // splitByPartition returns the messages in parts. All messages of a partition are in the same part,
 // in their order.
-func (o *Outlet) splitByPartition(messages []kafkasync.Message) [][]kafkasync.Message {
+func (o *BackfillPublisher) splitByPartition(messages []kafkasync.Message) [][]kafkasync.Message {
 	if o.sink == nil { // the first page opens it
 		return [][]kafkasync.Message{messages}
 	}
@@ -119,7 +120,7 @@ func (o *Outlet) splitByPartition(messages []kafkasync.Message) [][]kafkasync.Me
 	return slices.DeleteFunc(slices.Clone(o.parts[:]), func(part []kafkasync.Message) bool { return len(part) == 0 })
 }
 
-func (o *Outlet) publishPart(ctx context.Context, messages []kafkasync.Message) error {
+func (o *BackfillPublisher) publishUndeletedRows(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.tombstones.lock(ctx); err != nil {
 		return err
 	}
@@ -128,10 +129,10 @@ func (o *Outlet) publishPart(ctx context.Context, messages []kafkasync.Message) 
 	if err != nil || len(messages) == 0 {
 		return err
 	}
-	return o.publishAndHandleError(ctx, messages)
+	return o.publishOrEndRun(ctx, messages)
 }
 
-func (o *Outlet) publishAndHandleError(ctx context.Context, messages []kafkasync.Message) error {
+func (o *BackfillPublisher) publishOrEndRun(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.publish(ctx, messages); err != nil {
 		err = fmt.Errorf("publishing existing rows: %w", err)
 		// A sink that fails to open does not end the run. During a certificate rotation, new
@@ -148,7 +149,7 @@ func (o *Outlet) publishAndHandleError(ctx context.Context, messages []kafkasync
 	return nil
 }
 
-func (o *Outlet) publish(ctx context.Context, messages []kafkasync.Message) error {
+func (o *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Message) error {
 	if o.sink == nil {
 		opened, err := o.open(ctx)
 		if err != nil {
@@ -163,7 +164,7 @@ func (o *Outlet) publish(ctx context.Context, messages []kafkasync.Message) erro
 }
 
 // Close closes the sink. The run calls it after publishing has stopped.
-func (o *Outlet) Close() error {
+func (o *BackfillPublisher) Close() error {
 	if o.sink == nil {
 		return nil
 	}
@@ -172,10 +173,14 @@ func (o *Outlet) Close() error {
 
 // HasPendingDelayMessage reports whether the message's row may have changed so recently that the
 // delayed second copy of that change's message is still to be sent.
-func (o *Outlet) HasPendingDelayMessage(m *kafkasync.Message) bool { return o.changed.has(m) }
+func (o *BackfillPublisher) HasPendingDelayMessage(m *kafkasync.Message) bool {
+	return o.changed.has(m)
+}
 
-// InsertCount returns the number of inserts into a table that this process has published.
-func (o *Outlet) InsertCount(table string) uint64 { return o.status.insertCount(table) }
+// PublishedInsertCount returns the number of inserts into a table that this process has published.
+func (o *BackfillPublisher) PublishedInsertCount(table string) uint64 {
+	return o.status.insertCount(table)
+}
 
 // Behind returns the age of the oldest change that is not published; 0 if there is none.
-func (o *Outlet) Behind() time.Duration { return o.status.lagDuration(time.Now()) }
+func (o *BackfillPublisher) Behind() time.Duration { return o.status.lagDuration(time.Now()) }

@@ -28,7 +28,7 @@ func (keyLengthSink) Partition(m *kafkasync.Message) int32 { return int32(len(m.
 
 // withOutlet runs do while a pipeline streams. It returns the published messages in the order in
 // which they became durable.
-func withOutlet(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.Outlet)) (published []kafkasync.Message) {
+func withOutlet(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.BackfillPublisher)) (published []kafkasync.Message) {
 	t.Helper()
 	var mu sync.Mutex
 	publish := sinkFunc(func(ctx context.Context, msgs []kafkasync.Message) error {
@@ -55,7 +55,7 @@ func withOutlet(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.Outle
 var errOpenSink = errors.New("the certificate does not fit its key")
 
 // withOutletOn is like withOutlet with a custom sink. open is called for each connection.
-func withOutletOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Memory, out *pipeline.Outlet)) {
+func withOutletOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Memory, out *pipeline.BackfillPublisher)) {
 	t.Helper()
 	db, done := sourcetest.NewMemory(1, nil), make(chan struct{})
 	p, err := pipeline.New(pipeline.Config{
@@ -66,7 +66,7 @@ func withOutletOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Me
 			}
 			return nil, errOpenSink
 		},
-		RunBackfills: func(ctx context.Context, out *pipeline.Outlet) error {
+		RunBackfills: func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 			do(db, out)
 			close(done)
 			<-ctx.Done()
@@ -97,9 +97,9 @@ func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
 	return page
 }
 
-func TestBackfillOutlet_ChangeGetsHigherSeqThanEarlierRead(t *testing.T) {
+func TestBackfillPublisher_ChangeGetsHigherSequenceNumberThanRowReadBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			first, err := out.Number(t.Context(), 3)
 			if err != nil {
 				t.Error(err)
@@ -117,9 +117,9 @@ func TestBackfillOutlet_ChangeGetsHigherSeqThanEarlierRead(t *testing.T) {
 	})
 }
 
-func TestBackfillOutlet_DoesNotBlockChanges(t *testing.T) {
+func TestBackfillPublisher_DoesNotBlockChangeStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			db.Commit(insert(2))
 			sleep(pageTime)
 			time.AfterFunc(pageTime/2, func() { db.Commit(insert(3)) })
@@ -133,7 +133,7 @@ func TestBackfillOutlet_DoesNotBlockChanges(t *testing.T) {
 	})
 }
 
-func TestBackfillOutlet_SplitsPageWhileChangesArrive(t *testing.T) {
+func TestBackfillPublisher_SplitsPageOfRowsWhileChangesArrive(t *testing.T) {
 	page := []string{"a", "bb", "c", "dd"}
 	for name, tt := range map[string]struct {
 		page, want []string
@@ -150,7 +150,7 @@ func TestBackfillOutlet_SplitsPageWhileChangesArrive(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+				published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 					db.Commit(insert(1)) // from then on it is known whether changes wait
 					sleep(time.Millisecond)
 					// Opens the sink, which then knows the partitions.
@@ -177,9 +177,9 @@ func TestBackfillOutlet_SplitsPageWhileChangesArrive(t *testing.T) {
 	}
 }
 
-func TestBackfillOutlet_AcceptsLargeFirstPage(t *testing.T) {
+func TestBackfillPublisher_PublishesAllRowsOfLargeFirstPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(_ *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			if err := out.Publish(t.Context(), rowsOf(1, slices.Repeat([]string{"7"}, 300)...), 0); err != nil {
 				t.Error(err)
 			}
@@ -191,9 +191,9 @@ func TestBackfillOutlet_AcceptsLargeFirstPage(t *testing.T) {
 }
 
 // In a compacted topic, a row published after its tombstone would stay forever.
-func TestBackfillOutlet_TombstoneWaitsForRowsInFlight(t *testing.T) {
+func TestBackfillPublisher_TombstoneWaitsForRowsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			db.Commit(insert(2))
 			sleep(pageTime)
 			time.AfterFunc(pageTime/2, func() { db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(2, "item 2")}}) })
@@ -209,13 +209,13 @@ func TestBackfillOutlet_TombstoneWaitsForRowsInFlight(t *testing.T) {
 }
 
 // If rows cannot be published, changes will soon fail too.
-func TestBackfillOutlet_FailedPageEndsRun(t *testing.T) {
+func TestBackfillPublisher_PublishFailureEndsPipelineRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused := errors.New("refused")
 		p, err := pipeline.New(pipeline.Config{
 			Name: "shop", Source: sourcetest.NewMemory(1, nil), Router: router{}, Logger: discardLogger(),
 			OpenSink: sinkFunc(func(context.Context, []kafkasync.Message) error { return refused }).open,
-			RunBackfills: func(ctx context.Context, out *pipeline.Outlet) error {
+			RunBackfills: func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 				if err := out.Publish(ctx, rowsOf(1, "1"), 0); !errors.Is(err, refused) {
 					t.Errorf("got %v, want %v", err, refused)
 				}
@@ -240,7 +240,7 @@ func keysOf(messages []kafkasync.Message) (keys []string) {
 }
 
 // Streaming continues if Kafka rejects a single row, for example because it is too large.
-func TestBackfillOutlet_RejectedRowFailsOnlyBackfill(t *testing.T) {
+func TestBackfillPublisher_RowRejectedByKafkaFailsOnlyBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tooLarge := &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"}
 		opened := 0
@@ -255,7 +255,7 @@ func TestBackfillOutlet_RejectedRowFailsOnlyBackfill(t *testing.T) {
 				return nil
 			})
 		}
-		withOutletOn(t, open, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
+		withOutletOn(t, open, func(_ *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			if err := out.Publish(t.Context(), rowsOf(1, "large"), 0); !errors.Is(err, tooLarge) {
 				t.Errorf("got %v, want %v", err, tooLarge)
 			}
@@ -269,7 +269,7 @@ func TestBackfillOutlet_RejectedRowFailsOnlyBackfill(t *testing.T) {
 	})
 }
 
-func TestBackfillOutlet_OpenFailureDoesNotStopStreaming(t *testing.T) {
+func TestBackfillPublisher_FailureToOpenSinkDoesNotStopStreaming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opened := 0
 		open := func() sink.Sink {
@@ -278,7 +278,7 @@ func TestBackfillOutlet_OpenFailureDoesNotStopStreaming(t *testing.T) {
 			}
 			return sinkFunc(func(context.Context, []kafkasync.Message) error { return nil })
 		}
-		withOutletOn(t, open, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
+		withOutletOn(t, open, func(_ *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			if err := out.Publish(t.Context(), rowsOf(1, "1"), 0); !errors.Is(err, errOpenSink) {
 				t.Errorf("got %v, want %v", err, errOpenSink)
 			}
@@ -290,9 +290,9 @@ func TestBackfillOutlet_OpenFailureDoesNotStopStreaming(t *testing.T) {
 }
 
 // A row may appear in a table without a change event, as with ATTACH PARTITION.
-func TestBackfillOutlet_KeepsReinsertedRow(t *testing.T) {
+func TestBackfillPublisher_PublishesRowThatWasDeletedAndReinserted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			for _, id := range []int64{2, 3} {
 				db.Commit(insert(id))
 				db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(id, fmt.Sprint("item ", id))}})
@@ -328,9 +328,9 @@ func TestBackfillOutlet_KeepsReinsertedRow(t *testing.T) {
 	})
 }
 
-func TestBackfillOutlet_ReportsRecentlyChangedRow(t *testing.T) {
+func TestHasPendingDelayMessage_IsTrueOnlyForRecentlyChangedRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			changed := func(id string) bool {
 				m := rowsOf(1, id)[0]
 				return out.HasPendingDelayMessage(&m)
@@ -352,10 +352,10 @@ func TestBackfillOutlet_ReportsRecentlyChangedRow(t *testing.T) {
 }
 
 // In a compacted topic a row that follows its tombstone would stay for ever.
-func TestBackfillOutlet_OmitsRowDeletedSinceRead(t *testing.T) {
+func TestBackfillPublisher_OmitsRowDeletedSinceRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		deleted := sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(2, "item 2")}}
-		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			publish := func(page []kafkasync.Message, want error) {
 				t.Helper()
 				if err := out.Publish(t.Context(), page, 0); !errors.Is(err, want) {

@@ -88,7 +88,7 @@ func (g *recentTombstones) add(messages []kafkasync.Message, now time.Time) {
 			continue
 		}
 		g.topics[m.Topic], g.newest = now, now
-		g.rotate(now)
+		g.dropExpiredKeys(now)
 		if len(g.recent) >= maxTombstones {
 			g.overflowedAt = now
 			continue
@@ -116,9 +116,9 @@ func (g *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
 	return d != nil && !d.reinserted
 }
 
-// rotate drops the older set of keys and starts a new set, once the recent set has been collecting
-// keys for the duration rememberFor.
-func (g *recentTombstones) rotate(now time.Time) {
+// dropExpiredKeys drops the older set of keys and starts a new set, once the recent set has been
+// collecting keys for the duration rememberFor.
+func (g *recentTombstones) dropExpiredKeys(now time.Time) {
 	if g.recent == nil || now.Sub(g.rotatedAt) >= rememberFor {
 		g.recent, g.older, g.rotatedAt = map[tombstoneKey]*deletion{}, g.recent, now
 	}
@@ -154,15 +154,15 @@ func (g *recentTombstones) withoutDeleted(messages []kafkasync.Message, now time
 	return kept, nil
 }
 
-// changedRows tracks the rows for which this run has published a change whose delay message (a
-// second copy, sent minutes later) is still to be sent. A consumer that reads from a replica may
-// have loaded such a row too early, and relies on the delay message to correct that. But a backfill
-// message for the row has a higher sequence number, so a consumer that uses the numbers as versions
-// would reject the pending delay message. The backfill message therefore needs a delay message of
-// its own.
+// rowsAwaitingDelayMessage tracks the rows for which this run has published a change whose delay
+// message (a second copy, sent minutes later) is still to be sent. A consumer that reads from a
+// replica may have loaded such a row too early, and relies on the delay message to correct that.
+// But a backfill message for the row has a higher sequence number, so a consumer that uses the
+// numbers as versions would reject the pending delay message. The backfill message therefore needs
+// a delay message of its own.
 //
 // A false positive only costs an extra delay message. One goroutine calls add; any may call has.
-type changedRows struct {
+type rowsAwaitingDelayMessage struct {
 	seed          maphash.Seed
 	recent, older atomic.Pointer[rowSet]
 	rotatedAt     time.Time
@@ -172,15 +172,15 @@ type changedRows struct {
 // rowSet is a bit set indexed by the hash of a row.
 type rowSet [1 << 16]atomic.Uint64
 
-func newChangedRows() *changedRows {
-	c := &changedRows{seed: maphash.MakeSeed()}
+func newRowsAwaitingDelayMessage() *rowsAwaitingDelayMessage {
+	c := &rowsAwaitingDelayMessage{seed: maphash.MakeSeed()}
 	c.recent.Store(new(rowSet))
 	c.older.Store(new(rowSet))
 	return c
 }
 
 // add records the rows of messages that are about to get their sequence numbers.
-func (c *changedRows) add(messages []kafkasync.Message, now time.Time) {
+func (c *rowsAwaitingDelayMessage) add(messages []kafkasync.Message, now time.Time) {
 	for i := range messages {
 		delay := messages[i].Delay
 		if delay == 0 {
@@ -191,18 +191,18 @@ func (c *changedRows) add(messages []kafkasync.Message, now time.Time) {
 			c.recent.Store(new(rowSet))
 			c.rotatedAt = now
 		}
-		word, bit := c.bitOf(&messages[i])
+		word, bit := c.bitSetPositionOf(&messages[i])
 		c.recent.Load()[word].Or(bit)
 	}
 }
 
 // has reports whether the message's row may have been recorded.
-func (c *changedRows) has(m *kafkasync.Message) bool {
-	word, bit := c.bitOf(m)
+func (c *rowsAwaitingDelayMessage) has(m *kafkasync.Message) bool {
+	word, bit := c.bitSetPositionOf(m)
 	return (c.recent.Load()[word].Load()|c.older.Load()[word].Load())&bit != 0
 }
 
-func (c *changedRows) bitOf(m *kafkasync.Message) (word int, bit uint64) {
+func (c *rowsAwaitingDelayMessage) bitSetPositionOf(m *kafkasync.Message) (word int, bit uint64) {
 	hash := maphash.Bytes(c.seed, m.Key) ^ 3*maphash.String(c.seed, m.Table)
 	return int(hash>>6) & (len(rowSet{}) - 1), 1 << (hash & 63)
 }

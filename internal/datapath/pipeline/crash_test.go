@@ -116,7 +116,7 @@ func newCrashFixture(t *testing.T, c *crash) *crashFixture {
 			first.Do(func() { go w.write(t.Context(), txs) })
 			synctest.Wait()
 		case sourcetest.AfterConfirm:
-			w.ledger.covers("confirming", w.db, w.db.Confirmed())
+			w.ledger.covers("confirming", w.db, w.db.ConfirmedPosition())
 			w.checkConfirmed()
 		default:
 		}
@@ -142,7 +142,7 @@ func (w *crashFixture) checkConfirmed() {
 	w.cluster.mu.Lock()
 	committed := w.cluster.position
 	w.cluster.mu.Unlock()
-	confirmed := w.db.Confirmed()
+	confirmed := w.db.ConfirmedPosition()
 	have, err := w.db.Changes(committed)
 	want, err2 := w.db.Changes(confirmed)
 	if err != nil || err2 != nil || want > have {
@@ -172,7 +172,7 @@ func (w *crashFixture) openSink(context.Context) (sink.Sink, error) {
 func (w *crashFixture) finished() bool {
 	select {
 	case <-w.written:
-		return w.ledger.complete() && w.db.Confirmed() == w.db.End()
+		return w.ledger.complete() && w.db.ConfirmedPosition() == w.db.EndPosition()
 	default:
 		return false
 	}
@@ -219,7 +219,7 @@ func crashAt(t *testing.T, m crashMode, point string, nth int) (hit bool) {
 			t.Errorf("%s at %q, time %d: %s", m, point, nth, verdict)
 		} else if !w.finished() {
 			t.Errorf("%s at %q, time %d: got %q confirmed and the last error %v, want all up to %q",
-				m, point, nth, w.db.Confirmed(), err, w.db.End())
+				m, point, nth, w.db.ConfirmedPosition(), err, w.db.EndPosition())
 		}
 		hit = c.hit
 	})
@@ -252,10 +252,10 @@ func TestRun_SurvivesEveryCrashPoint(t *testing.T) {
 	}
 }
 
-// TestCrashPoints_CatchPlantedBugs builds the loop with a committer that runs ahead of Kafka, then
-// with a run that skips its first batch, and expects the crash points to fail: a test that cannot
-// fail proves nothing.
-func TestCrashPoints_CatchPlantedBugs(t *testing.T) {
+// TestCrashPointTest_FailsForEachInjectedBug builds the loop with a committer that runs ahead of
+// Kafka, then with a run that skips its first batch, and expects the crash points to fail: a test
+// that cannot fail proves nothing.
+func TestCrashPointTest_FailsForEachInjectedBug(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, want := range map[string]string{
 		"confirm_before_ack": "ledger: committing",

@@ -9,11 +9,11 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// Pairs stores in Raft which topics have messages to be resent, and after which delays. The
-// delayers, which resend the messages, subscribe only to these topics.
-type Pairs interface {
-	// WithConn returns once a quorum has stored the topic with its delay.
-	WithConn(ctx context.Context, pair kafkasync.Pair) error
+// DelayedTopicStore stores in Raft which topics have messages to be resent, and after which delays.
+// The delayers, which resend the messages, subscribe only to these topics.
+type DelayedTopicStore interface {
+	// RegisterDelayedTopic returns once a quorum has stored the topic with its delay.
+	RegisterDelayedTopic(ctx context.Context, pair kafkasync.Pair) error
 }
 
 // delayedTopicRegistry registers each combination of topic and delay in the cluster before the
@@ -22,7 +22,7 @@ type Pairs interface {
 // because a topic may have been recreated.
 type delayedTopicRegistry struct {
 	sink  sink.Sink
-	pairs Pairs
+	pairs DelayedTopicStore
 
 	last   topicDelay // consecutive messages usually share a topic
 	stored map[topicDelay]bool
@@ -33,7 +33,7 @@ type topicDelay struct {
 	delay time.Duration
 }
 
-func newDelayedTopicRegistry(out sink.Sink, pairs Pairs) *delayedTopicRegistry {
+func newDelayedTopicRegistry(out sink.Sink, pairs DelayedTopicStore) *delayedTopicRegistry {
 	return &delayedTopicRegistry{sink: out, pairs: pairs, stored: map[topicDelay]bool{}}
 }
 
@@ -62,5 +62,5 @@ func (p *delayedTopicRegistry) registerTopic(ctx context.Context, one topicDelay
 	if err != nil {
 		return err
 	}
-	return p.pairs.WithConn(ctx, pair)
+	return p.pairs.RegisterDelayedTopic(ctx, pair)
 }

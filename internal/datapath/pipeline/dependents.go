@@ -20,7 +20,7 @@ var ErrRestart = errors.New("the tables or columns that the stores read have cha
 // mirror a SQL query). *dependency.Tracker implements it.
 type Dependents interface {
 	// Prepare tells the router what to capture, before the source is opened.
-	Prepare(ctx context.Context, run Capture) error
+	Prepare(ctx context.Context, run StoreCaptureState) error
 	// Gaps is called before gaps (missed changes) are stored. It requests reconciliation passes for
 	// the gaps in tables that stores depend on, and returns the gaps that still need to be stored.
 	Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
@@ -45,9 +45,9 @@ type Sender interface {
 	Send(ctx context.Context, messages []kafkasync.Message) error
 }
 
-// Capture is the state in Raft that tells a pipeline run which tables were captured for stores
-// (search indexes or caches).
-type Capture interface {
+// StoreCaptureState is the state in Raft that tells a pipeline run which tables were captured for
+// stores (search indexes or caches).
+type StoreCaptureState interface {
 	Checkpoint
 	CapturedTables() []source.Coverage
 	// CapturedForStores returns the tables that were captured only for stores, and
@@ -98,20 +98,20 @@ func (l *runLease) SaveCapturedForStores(ctx context.Context, tables []string) e
 	return nil
 }
 
-// noDependents is the dependency tracker of a pipeline without stores. It does nothing.
-type noDependents struct{}
+// noopDependencyTracker is the dependency tracker of a pipeline without stores. It does nothing.
+type noopDependencyTracker struct{}
 
-func (noDependents) Prepare(context.Context, Capture) error { return nil }
-func (noDependents) HandleDDL([]source.Alteration)          {}
-func (noDependents) BeginTracking(context.Context)          {}
-func (noDependents) Run(context.Context, Sender) error      { return nil }
-func (noDependents) LastQueuedID() uint64                   { return 0 }
-func (noDependents) Done(uint64) bool                       { return true }
+func (noopDependencyTracker) Prepare(context.Context, StoreCaptureState) error { return nil }
+func (noopDependencyTracker) HandleDDL([]source.Alteration)                    {}
+func (noopDependencyTracker) BeginTracking(context.Context)                    {}
+func (noopDependencyTracker) Run(context.Context, Sender) error                { return nil }
+func (noopDependencyTracker) LastQueuedID() uint64                             { return 0 }
+func (noopDependencyTracker) Done(uint64) bool                                 { return true }
 
-func (noDependents) Gaps(_ context.Context, _ []source.Coverage, gaps []source.Gap) ([]source.Gap, error) {
+func (noopDependencyTracker) Gaps(_ context.Context, _ []source.Coverage, gaps []source.Gap) ([]source.Gap, error) {
 	return gaps, nil
 }
 
-func (noDependents) Append(dst []kafkasync.Message, _ *route.Buffer, _ *source.Change) []kafkasync.Message {
+func (noopDependencyTracker) Append(dst []kafkasync.Message, _ *route.Buffer, _ *source.Change) []kafkasync.Message {
 	return dst
 }

@@ -21,7 +21,7 @@ type slowLookups struct {
 	remembered   []string // as loaded by the last run
 }
 
-func (s *slowLookups) Prepare(ctx context.Context, run pipeline.Capture) error {
+func (s *slowLookups) Prepare(ctx context.Context, run pipeline.StoreCaptureState) error {
 	s.remembered = run.CapturedForStores()
 	return run.SaveCapturedForStores(ctx, []string{"public.order lines"})
 }
@@ -73,9 +73,9 @@ func TestCheckpoint_WaitsForReconciliationRequestAfterDDL(t *testing.T) {
 		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, p)
 		synctest.Wait()
-		before := db.End()
+		before := db.EndPosition()
 		db.Commit(insert(1))
-		for stored, want := range []source.Position{before, db.End()} {
+		for stored, want := range []source.Position{before, db.EndPosition()} {
 			requests.done.Store(uint64(stored))
 			if sleep(pipelineTick); r.position() != want {
 				t.Errorf("got the position %s after %d stored requests, want %s", r.position(), stored, want)
@@ -85,7 +85,7 @@ func TestCheckpoint_WaitsForReconciliationRequestAfterDDL(t *testing.T) {
 	})
 }
 
-func TestCheckpoint_WaitsForLookups(t *testing.T) {
+func TestCheckpoint_WaitsUntilAffectedDocumentsAreLookedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, lookups := sourcetest.NewMemory(1, nil), &slowLookups{}
 		p, err := pipeline.New(pipeline.Config{
@@ -97,10 +97,10 @@ func TestCheckpoint_WaitsForLookups(t *testing.T) {
 		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, p)
 		synctest.Wait()
-		positions := []source.Position{db.End()}
+		positions := []source.Position{db.EndPosition()}
 		for id := range int64(2) {
 			db.Commit(insert(id))
-			positions = append(positions, db.End())
+			positions = append(positions, db.EndPosition())
 			sleep(pipelineTick)
 		}
 		for done, want := range positions[:2] {

@@ -146,7 +146,7 @@ func (l *fakeLease) RaiseSequenceLimit(ctx context.Context, ceiling int64) error
 	return l.apply(ctx, "Raise", func() { l.c.ceiling = max(l.c.ceiling, ceiling) })
 }
 
-func (l *fakeLease) WithConn(ctx context.Context, pair kafkasync.Pair) error {
+func (l *fakeLease) RegisterDelayedTopic(ctx context.Context, pair kafkasync.Pair) error {
 	return l.apply(ctx, "Use", func() { l.c.pairs = append(l.c.pairs, pair) })
 }
 
@@ -174,7 +174,7 @@ type router struct {
 	refuse string // the Place of the change at which it fails
 }
 
-func (router) HasTouchesSetting() bool { return false }
+func (router) HasRelatedRowRules() bool { return false }
 
 func (r router) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if r.refuse != "" && c.Place == r.refuse {

@@ -6,9 +6,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// lag measures how far publishing is behind the database. Batches are published in the order in
-// which they are read, so the unpublished ones form a short queue.
-type lag struct {
+// lagTracker measures how far publishing is behind the database. Batches are published in the order
+// in which they are read, so the unpublished ones form a short queue.
+type lagTracker struct {
 	leased  bool          // this node holds the lease, as far as it knows
 	pending []unpublished // in read order
 	// leftover is the commit time of the oldest change that an earlier run read but did not
@@ -31,9 +31,9 @@ type unpublished struct {
 
 // beginRun starts a run. If consecutive is true, the previous run was also on this node, and the
 // age of its oldest unpublished change is kept. Otherwise everything is reset.
-func (l *lag) beginRun(consecutive bool, now time.Time) {
+func (l *lagTracker) beginRun(consecutive bool, now time.Time) {
 	if !l.leased || !consecutive {
-		*l = lag{leased: true, caughtUpAt: now, behind: -1}
+		*l = lagTracker{leased: true, caughtUpAt: now, behind: -1}
 		return
 	}
 	if oldest := l.oldestPendingCommit(); !oldest.IsZero() {
@@ -44,7 +44,7 @@ func (l *lag) beginRun(consecutive bool, now time.Time) {
 
 // setStream sets the stream that reports the remaining WAL or binlog. w is nil if no stream is
 // open.
-func (l *lag) setStream(w source.LagReporter, now time.Time) {
+func (l *lagTracker) setStream(w source.LagReporter, now time.Time) {
 	if l.watched != nil {
 		if behind, since := l.unreadLogBytes(); behind == 0 && len(l.pending) == 0 {
 			l.caughtUpAt, l.caughtUp = now, true
@@ -58,7 +58,7 @@ func (l *lag) setStream(w source.LagReporter, now time.Time) {
 	}
 }
 
-func (l *lag) recordRead(b *source.Batch) {
+func (l *lagTracker) recordReadBatch(b *source.Batch) {
 	l.leftover = time.Time{}
 	entry := unpublished{size: int64(b.Size())}
 	if len(b.Changes) > 0 {
@@ -68,7 +68,7 @@ func (l *lag) recordRead(b *source.Batch) {
 	l.behind = b.Behind
 }
 
-func (l *lag) recordPublished(now time.Time) {
+func (l *lagTracker) recordPublishedBatch(now time.Time) {
 	if len(l.pending) > 0 {
 		l.pending = append(l.pending[:0], l.pending[1:]...)
 	}
@@ -79,7 +79,7 @@ func (l *lag) recordPublished(now time.Time) {
 
 // unreadLogBytes returns the number of WAL or binlog bytes known to follow the newest batch, or -1
 // if unknown, and the earliest time at which they may have been written.
-func (l *lag) unreadLogBytes() (bytes int64, since time.Time) {
+func (l *lagTracker) unreadLogBytes() (bytes int64, since time.Time) {
 	if l.watched != nil {
 		if bytes, since = l.watched.Behind(); bytes >= 0 {
 			return bytes, since
@@ -88,8 +88,8 @@ func (l *lag) unreadLogBytes() (bytes int64, since time.Time) {
 	return l.behind, time.Time{}
 }
 
-// bytes returns the size of the unpublished WAL or binlog, or -1 if it is unknown.
-func (l *lag) bytes() int64 {
+// unpublishedLogBytes returns the size of the unpublished WAL or binlog, or -1 if it is unknown.
+func (l *lagTracker) unpublishedLogBytes() int64 {
 	total, _ := l.unreadLogBytes()
 	if !l.leased || total < 0 {
 		return -1
@@ -100,8 +100,8 @@ func (l *lag) bytes() int64 {
 	return total
 }
 
-// seconds returns the age of the oldest unpublished change; -1 if it is not known.
-func (l *lag) seconds(now time.Time) float64 {
+// lagSeconds returns the age of the oldest unpublished change; -1 if it is not known.
+func (l *lagTracker) lagSeconds(now time.Time) float64 {
 	if !l.leased {
 		return -1
 	}
@@ -123,15 +123,15 @@ func (l *lag) seconds(now time.Time) float64 {
 	return max(0, now.Sub(since).Seconds())
 }
 
-// isMeasured reports whether the lag in seconds is the true age of a change. Otherwise the lag is
-// only the time since this node acquired the lease, and changes may have waited much longer.
-func (l *lag) isMeasured() bool {
+// isLagMeasured reports whether the lag in seconds is the true age of a change. Otherwise the lag
+// is only the time since this node acquired the lease, and changes may have waited much longer.
+func (l *lagTracker) isLagMeasured() bool {
 	return l.caughtUp || !l.leftover.IsZero() || !l.oldestPendingCommit().IsZero()
 }
 
 // oldestPendingCommit returns the commit time of the oldest change that this run has read and not
 // published.
-func (l *lag) oldestPendingCommit() time.Time {
+func (l *lagTracker) oldestPendingCommit() time.Time {
 	for _, p := range l.pending {
 		if !p.oldest.IsZero() {
 			return p.oldest

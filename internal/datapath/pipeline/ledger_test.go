@@ -130,7 +130,7 @@ func (l *ledger) verdict() string {
 	return l.wrong
 }
 
-func TestLedger_DetectsLossAndEarlyCommit(t *testing.T) {
+func TestMessageChecker_DetectsLostMessageAndPrematureCheckpoint(t *testing.T) {
 	txs := []sourcetest.Tx{insert(1), insert(2)}
 	db := sourcetest.NewMemory(10, nil)
 	for _, tx := range txs {
@@ -146,7 +146,7 @@ func TestLedger_DetectsLossAndEarlyCommit(t *testing.T) {
 		"ceiling": func(l *ledger) { l.accept([]kafkasync.Message{message("1", 5), message("2", 9)}, 9) },
 		"early commit": func(l *ledger) {
 			l.accept([]kafkasync.Message{message("1", 1)}, 9)
-			l.covers("committing", db, db.End())
+			l.covers("committing", db, db.EndPosition())
 		},
 		"incomplete": func(l *ledger) { l.accept([]kafkasync.Message{message("1", 1)}, 9) },
 	} {
@@ -158,7 +158,7 @@ func TestLedger_DetectsLossAndEarlyCommit(t *testing.T) {
 	}
 	l := newLedger(t, txs)
 	l.accept([]kafkasync.Message{message("1", 1), message("1", 2), message("2", 3)}, 9)
-	l.covers("committing", db, db.End())
+	l.covers("committing", db, db.EndPosition())
 	if got := l.verdict(); got != "" || !l.complete() {
 		t.Errorf("a repeat: got %q, want no violation", got)
 	}

@@ -38,7 +38,7 @@ type Router interface {
 	// Append appends the change's messages to dst, without setting Seq. The messages share memory
 	// with the change's batch and with buf, and are valid until buf is reset.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	touches
+	relatedRowRules
 }
 
 // Config holds the parts of a pipeline. Name, Source, OpenSink, Router and Logger must be set.
@@ -57,12 +57,12 @@ type Config struct {
 	Carried func(tables []string) map[string][]string
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
-	RunBackfills func(ctx context.Context, out *Outlet) error
+	RunBackfills func(ctx context.Context, out *BackfillPublisher) error
 	// QueueTouchQuery queues a backfill of the rows related to a changed row (the touches setting);
 	// RunBackfills executes it. If QueueTouchQuery fails, the table is recorded as having missed
 	// changes (a gap) instead. An error of type Fault means that no such backfill can be queued at
 	// the moment.
-	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
+	QueueTouchQuery func(ctx context.Context, l route.RelatedRowQuery) error
 	Dependents      Dependents
 	CommitEvery     time.Duration // checkpoint interval; default 200 ms
 	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1
@@ -101,7 +101,7 @@ func New(cfg Config) (*Pipeline, error) {
 		cfg.Carried = func([]string) map[string][]string { return nil }
 	}
 	if cfg.Dependents == nil {
-		cfg.Dependents = noDependents{}
+		cfg.Dependents = noopDependencyTracker{}
 	}
 	return &Pipeline{cfg: cfg, log: cfg.Logger.With("pipeline", cfg.Name), status: NewStatus(cfg.Name), hurry: make(chan struct{}, 1)}, nil
 }
@@ -202,7 +202,7 @@ func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Posit
 	// same run. Otherwise a crash in between would lose the fact that the existing rows were never
 	// published.
 	if !lease.HasSkippedChanges() {
-		if err := recordInitialLoadGaps(ctx, lease, head); err != nil {
+		if err := markTablesForInitialBackfill(ctx, lease, head); err != nil {
 			return "", err
 		}
 	}
@@ -213,9 +213,9 @@ func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Posit
 	return head, nil
 }
 
-// recordInitialLoadGaps records missed changes (a gap) for each captured table, so that a backfill
-// publishes the rows that exist at the initial position.
-func recordInitialLoadGaps(ctx context.Context, lease Lease, head source.Position) error {
+// markTablesForInitialBackfill records missed changes (a gap) for each captured table, so that a
+// backfill publishes the rows that exist at the initial position.
+func markTablesForInitialBackfill(ctx context.Context, lease Lease, head source.Position) error {
 	covered := lease.CapturedTables()
 	gaps := make([]source.Gap, len(covered))
 	for i, c := range covered {
@@ -255,8 +255,8 @@ type Checkpoint interface {
 	Commit(ctx context.Context, p source.Position) error
 }
 
-// Ceiling holds the range of sequence numbers that is reserved for this lease.
-type Ceiling interface {
+// SequenceReservation holds the range of sequence numbers that is reserved for this lease.
+type SequenceReservation interface {
 	// FirstSequence returns the first number that this lease may use.
 	FirstSequence() int64
 	// SequenceLimit returns the first number that may not be used yet.
@@ -269,7 +269,7 @@ type Ceiling interface {
 type Lease interface {
 	Checkpoint
 	source.Memory
-	Ceiling
-	Pairs
-	Topics
+	SequenceReservation
+	DelayedTopicStore
+	TopicStateStore
 }

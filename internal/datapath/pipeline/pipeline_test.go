@@ -53,8 +53,8 @@ func TestRun_ReadsOneBatchAhead(t *testing.T) {
 		if keys := h.keys(); len(keys) != 2 {
 			t.Errorf("got %q published, want nothing begun after the lease ended", keys)
 		}
-		if got := r.position(); got != "memory:2" || db.Confirmed() != got {
-			t.Errorf("got %q committed and %q confirmed, want what was in flight, memory:2", got, db.Confirmed())
+		if got := r.position(); got != "memory:2" || db.ConfirmedPosition() != got {
+			t.Errorf("got %q committed and %q confirmed, want what was in flight, memory:2", got, db.ConfirmedPosition())
 		}
 	})
 }
@@ -123,7 +123,7 @@ func TestRun_AbandonsInFlightBatchAfterGracePeriod(t *testing.T) {
 	})
 }
 
-func TestRun_IdleStopsAtOnceAndCommitsOnlyNewPositions(t *testing.T) {
+func TestRun_IdlePipelineStopsAtOnceAndCommitsOnlyNewPositions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, accept)
 		r.db.Commit(insert(1))
@@ -166,8 +166,8 @@ func TestRun_EmptyBatchWaitsForEarlierBatches(t *testing.T) {
 		if err := after(t.Context(), time.Second); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.position(); got != r.db.End() || len(h.keys()) != 1 {
-			t.Errorf("got %q committed and %q published, want %q and one message", got, h.keys(), r.db.End())
+		if got := r.position(); got != r.db.EndPosition() || len(h.keys()) != 1 {
+			t.Errorf("got %q committed and %q published, want %q and one message", got, h.keys(), r.db.EndPosition())
 		}
 		r.end(errDone)
 		<-r.ended
@@ -197,7 +197,7 @@ func TestRun_PublishesNothingAfterLeaseLoss(t *testing.T) {
 	})
 }
 
-func TestRun_ReturnsFirstCause(t *testing.T) {
+func TestRun_ReturnsFirstErrorOfSourceRouterSinkOrLease(t *testing.T) {
 	refused := errors.New("the broker refuses it")
 	for name, tt := range map[string]struct {
 		publish sinkFunc
@@ -269,12 +269,12 @@ func TestRun_OpensSinkBeforePreparingSource(t *testing.T) {
 	if err := p.Run(t.Context(), c.grant()); !errors.Is(err, away) {
 		t.Fatalf("got the error %v, want %v", err, away)
 	}
-	if db.Confirmed() != "" || c.declared {
+	if db.ConfirmedPosition() != "" || c.declared {
 		t.Error("a Kafka that is away has left a slot behind, which holds the database's log")
 	}
 }
 
-func TestRun_ReturnsContextCauseWhileOpening(t *testing.T) {
+func TestRun_ReturnsCancellationCauseIfCanceledWhileOpeningSink(t *testing.T) {
 	lost := errors.New("the lease is lost")
 	ctx, end := context.WithCancelCause(t.Context())
 	end(lost)
@@ -308,7 +308,7 @@ func TestNew_RejectsIncompleteConfig(t *testing.T) {
 }
 
 // A source that stores no position itself (a binlog) would start at a later "now" after a crash.
-func TestRun_CommitsInitialPositionBeforeOpen(t *testing.T) {
+func TestRun_CommitsInitialPositionBeforeOpeningStream(t *testing.T) {
 	c := newFakeCluster(noCrash)
 	var opened source.Position
 	db := sourcetest.NewMemory(1, func(p sourcetest.HookPoint) error {
@@ -328,7 +328,7 @@ func TestRun_CommitsInitialPositionBeforeOpen(t *testing.T) {
 }
 
 // The clock of the new node is behind that of the old one.
-func TestSequence_StartsAtFirstNumberOfLease(t *testing.T) {
+func TestSequenceNumbers_StartAbovePreviousLeaderDespiteSlowerClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got []int64
 		r := &backgroundRun{db: sourcetest.NewMemory(10, nil), cluster: newFakeCluster(noCrash)}

@@ -20,20 +20,20 @@ const (
 	sequenceEnd = int64(1) << 53
 )
 
-// sequence assigns sequence numbers to the messages published under one lease. Each message gets
-// max(last+1, microseconds since 1970), always below an upper limit (the ceiling) that was
-// committed to Raft beforehand. The next lease starts at that limit, so its numbers are always
+// sequenceAllocator assigns sequence numbers to the messages published under one lease. Each
+// message gets max(last+1, microseconds since 1970), always below an upper limit (the ceiling) that
+// was committed to Raft beforehand. The next lease starts at that limit, so its numbers are always
 // higher.
-type sequence struct {
+type sequenceAllocator struct {
 	mu   sync.Mutex
 	last int64
 }
 
-func newSequence(floor int64) *sequence { return &sequence{last: floor - 1} }
+func newSequenceAllocator(floor int64) *sequenceAllocator { return &sequenceAllocator{last: floor - 1} }
 
 // assignNumbers gives the messages sequence numbers, and first reserves more numbers if few are
 // left. A tombstone gets the number of the message before it.
-func (s *sequence) assignNumbers(ctx context.Context, c Ceiling, msgs []kafkasync.Message, now time.Time) error {
+func (s *sequenceAllocator) assignNumbers(ctx context.Context, c SequenceReservation, msgs []kafkasync.Message, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	first, err := s.allocate(ctx, c, int64(len(msgs)), now)
@@ -50,7 +50,7 @@ func (s *sequence) assignNumbers(ctx context.Context, c Ceiling, msgs []kafkasyn
 }
 
 // reserve reserves n consecutive numbers and returns the first.
-func (s *sequence) reserve(ctx context.Context, c Ceiling, n int64, now time.Time) (int64, error) {
+func (s *sequenceAllocator) reserve(ctx context.Context, c SequenceReservation, n int64, now time.Time) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	first, err := s.allocate(ctx, c, n, now)
@@ -63,7 +63,7 @@ func (s *sequence) reserve(ctx context.Context, c Ceiling, n int64, now time.Tim
 
 // allocate returns the first of the next n sequence numbers, after making sure that all of them are
 // reserved in Raft.
-func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Time) (int64, error) {
+func (s *sequenceAllocator) allocate(ctx context.Context, c SequenceReservation, n int64, now time.Time) (int64, error) {
 	first, raise := s.nextRangeAndLimit(n, c.SequenceLimit(), now)
 	if first+n > sequenceEnd {
 		return 0, &kafkasync.Fault{
@@ -86,7 +86,7 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 // nextRangeAndLimit returns the first of the next n sequence numbers, and the value to which the
 // upper limit of the reserved numbers must be raised before they are used; 0 if the limit is high
 // enough.
-func (s *sequence) nextRangeAndLimit(n, ceiling int64, now time.Time) (first, raise int64) {
+func (s *sequenceAllocator) nextRangeAndLimit(n, ceiling int64, now time.Time) (first, raise int64) {
 	first = max(s.last+1, now.UnixMicro())
 	if first+n+ceilingLow > ceiling {
 		raise = first + n + ceilingAhead

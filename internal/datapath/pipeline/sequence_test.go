@@ -53,7 +53,7 @@ func TestSequence_ReservesNumbersAheadOfUse(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			first, raise := newSequence(tt.floor).nextRangeAndLimit(tt.n, tt.ceiling, time.UnixMicro(now))
+			first, raise := newSequenceAllocator(tt.floor).nextRangeAndLimit(tt.n, tt.ceiling, time.UnixMicro(now))
 			if first != tt.first || raise != tt.raise {
 				t.Errorf("got first %d and raise %d, want %d and %d", first, raise, tt.first, tt.raise)
 			}
@@ -62,7 +62,7 @@ func TestSequence_ReservesNumbersAheadOfUse(t *testing.T) {
 }
 
 func TestSequence_GrowsWhenClockGoesBack(t *testing.T) {
-	s, c := newSequence(1000), &fakeCeiling{}
+	s, c := newSequenceAllocator(1000), &fakeCeiling{}
 	var last int64
 	for _, micro := range []int64{5000, 4000, 5001, 90} {
 		msgs := messages(3)
@@ -82,7 +82,7 @@ func TestSequence_GrowsWhenClockGoesBack(t *testing.T) {
 }
 
 func TestSequence_TombstoneSharesNumberOfDelete(t *testing.T) {
-	s, c := newSequence(0), &fakeCeiling{}
+	s, c := newSequenceAllocator(0), &fakeCeiling{}
 	msgs := messages(4)
 	msgs[1].Value = nil
 	if err := s.assignNumbers(t.Context(), c, msgs, time.UnixMicro(100)); err != nil {
@@ -98,11 +98,11 @@ func TestSequence_TombstoneSharesNumberOfDelete(t *testing.T) {
 func TestSequence_AssignsNoUnreservedNumbers(t *testing.T) {
 	lost := errors.New("no quorum")
 	msgs := messages(1)
-	if err := newSequence(0).assignNumbers(t.Context(), &fakeCeiling{err: lost}, msgs, time.UnixMicro(100)); !errors.Is(err, lost) {
+	if err := newSequenceAllocator(0).assignNumbers(t.Context(), &fakeCeiling{err: lost}, msgs, time.UnixMicro(100)); !errors.Is(err, lost) {
 		t.Errorf("a ceiling that is not raised: got the error %v, want %v", err, lost)
 	}
 	far := time.UnixMicro(sequenceEnd)
-	err := newSequence(0).assignNumbers(t.Context(), &fakeCeiling{}, msgs, far)
+	err := newSequenceAllocator(0).assignNumbers(t.Context(), &fakeCeiling{}, msgs, far)
 	if kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("a clock in the year %d: got the error %v, want a Fault of class stop", far.Year(), err)
 	}

@@ -68,9 +68,9 @@ type Transaction struct {
 	place string // where the transaction is in the WAL or binlog
 }
 
-// Pulse holds the fields of a Snapshot that the charts sample every few seconds. It avoids copying
-// the per-table counters.
-type Pulse struct {
+// MetricsSample holds the fields of a Snapshot that the charts sample every few seconds. It avoids
+// copying the per-table counters.
+type MetricsSample struct {
 	Messages   uint64 // published, since the process started
 	LagBytes   int64
 	LagSeconds float64
@@ -94,7 +94,7 @@ type Status struct {
 	restarts  map[string]uint64
 	publish   histogram.Histogram
 	age       histogram.Histogram // from commit to publish
-	lag       lag
+	lag       lagTracker
 	open      Transaction // the last transaction published; zero once its end was read
 }
 
@@ -128,11 +128,11 @@ func (s *Status) SetState(state State, err error) {
 	}
 }
 
-// Stalled reports the state as Waiting, with the given error, while a run is blocked on its sink. A
-// nil error restores the state that the run has set. That state may still be Starting: a recovered
-// sink does not justify Streaming, which promises that the stream is open and that no change
-// committed from then on is missed.
-func (s *Status) Stalled(err error) {
+// SetStallError reports the state as Waiting, with the given error, while a run is blocked on its
+// sink. A nil error restores the state that the run has set. That state may still be Starting: a
+// recovered sink does not justify Streaming, which promises that the stream is open and that no
+// change committed from then on is missed.
+func (s *Status) SetStallError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stall = err
@@ -167,8 +167,8 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 		State:                  state,
 		Epoch:                  s.epoch,
 		Position:               s.position,
-		LagBytes:               s.lag.bytes(),
-		LagSeconds:             s.lag.seconds(now),
+		LagBytes:               s.lag.unpublishedLogBytes(),
+		LagSeconds:             s.lag.lagSeconds(now),
 		Err:                    err,
 		Loss:                   s.loss,
 		Changes:                maps.Clone(s.changes),
@@ -180,11 +180,11 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 	}
 }
 
-// Pulse returns the message count and the lag at the time now.
-func (s *Status) Pulse(now time.Time) Pulse {
+// MetricsSample returns the message count and the lag at the time now.
+func (s *Status) SampleMetrics(now time.Time) MetricsSample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Pulse{Messages: s.messages, LagBytes: s.lag.bytes(), LagSeconds: s.lag.seconds(now)}
+	return MetricsSample{Messages: s.messages, LagBytes: s.lag.unpublishedLogBytes(), LagSeconds: s.lag.lagSeconds(now)}
 }
 
 // Left records that another node will run the pipeline. The lag is no longer known, and the last
@@ -193,7 +193,7 @@ func (s *Status) Left() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state, s.err, s.stall = Starting, nil, nil
-	s.lag, s.open = lag{}, Transaction{}
+	s.lag, s.open = lagTracker{}, Transaction{}
 }
 
 // beginRun records the start of a run.
@@ -216,10 +216,10 @@ func (s *Status) RecordPaused(l Lease, now time.Time, why error) {
 func (s *Status) PublishedUntil(now time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.lag.leased || !s.lag.isMeasured() {
+	if !s.lag.leased || !s.lag.isLagMeasured() {
 		return time.Time{}
 	}
-	return now.Add(-time.Duration(s.lag.seconds(now) * float64(time.Second)))
+	return now.Add(-time.Duration(s.lag.lagSeconds(now) * float64(time.Second)))
 }
 
 // setStream sets the stream that reports the remaining WAL or binlog, if the stream supports that.
@@ -242,7 +242,7 @@ func (s *Status) recordCheckpoint(p source.Position) {
 func (s *Status) recordReadBatch(b *source.Batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lag.recordRead(b)
+	s.lag.recordReadBatch(b)
 }
 
 // recordPublishedBatch records that the oldest pending batch was published: its changes, their
@@ -250,7 +250,7 @@ func (s *Status) recordReadBatch(b *source.Batch) {
 func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message, took time.Duration, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lag.recordPublished(now)
+	s.lag.recordPublishedBatch(now)
 	if len(msgs) > 0 {
 		s.publish.Observe(took.Seconds(), 1)
 	}
@@ -259,13 +259,13 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	// Consecutive changes usually share table, operation and transaction. Counting them in groups
 	// saves a map access and a histogram update per row.
 	for rest := b.Changes; len(rest) > 0; {
-		first, n := &rest[0], runLength(rest, sameTableOpAndCommit)
+		first, n := &rest[0], countLeadingAlike(rest, sameTableOpAndCommit)
 		s.changes[TableOp{first.Table.Name, first.Op}] += uint64(n)
 		s.age.Observe(max(0, now.Sub(first.Committed).Seconds()), uint64(n))
 		rest = rest[n:]
 	}
 	for rest := msgs; len(rest) > 0; {
-		topic, n := rest[0].Topic, runLength(rest, sameTopic)
+		topic, n := rest[0].Topic, countLeadingAlike(rest, sameTopic)
 		s.published[topic] += uint64(n)
 		rest = rest[n:]
 	}
@@ -277,7 +277,7 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for rest := msgs; len(rest) > 0; { // touched rows may span several tables
-		first, n := &rest[0], runLength(rest, sameTable)
+		first, n := &rest[0], countLeadingAlike(rest, sameTable)
 		s.changes[TableOp{first.Table, first.Op}] += uint64(n)
 		s.published[first.Topic] += uint64(n)
 		rest = rest[n:]
@@ -319,11 +319,12 @@ func (s *Status) insertCount(table string) uint64 {
 func (s *Status) lagDuration(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Duration(s.lag.seconds(now) * float64(time.Second))
+	return time.Duration(s.lag.lagSeconds(now) * float64(time.Second))
 }
 
-// runLength counts the elements at the start of s that are like the first one; s is not empty.
-func runLength[T any](s []T, alike func(a, b *T) bool) int {
+// countLeadingAlike counts the elements at the start of s that are like the first one; s is not
+// empty.
+func countLeadingAlike[T any](s []T, alike func(a, b *T) bool) int {
 	n := 1
 	for n < len(s) && alike(&s[0], &s[n]) {
 		n++

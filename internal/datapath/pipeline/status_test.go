@@ -30,7 +30,7 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 	}
 	first, second, empty, more := batch(500, 10, 20), batch(0, 30), batch(0), batch(700, 40)
 	stream := &fakeWatched{bytes: -1}
-	var l lag
+	var l lagTracker
 	steps := []struct {
 		name    string
 		do      func()
@@ -39,19 +39,19 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 	}{
 		{"another node has it", func() {}, -1, -1},
 		{"a run begins", func() { l.beginRun(false, at(5)) }, 95, -1},
-		{"a batch is read", func() { l.recordRead(first) }, 90, 500 + 32},
-		{"and one without changes", func() { l.recordRead(empty) }, 90, 32 + 32},
-		{"the first is published", func() { l.recordPublished(at(50)) }, 0, 32},
-		{"both are", func() { l.recordPublished(at(50)) }, 0, 0},
-		{"the server has more", func() { l.recordRead(more); l.recordPublished(at(60)) }, 50, 700},
-		{"caught up but for one", func() { l.recordRead(second) }, 70, 32},
+		{"a batch is read", func() { l.recordReadBatch(first) }, 90, 500 + 32},
+		{"and one without changes", func() { l.recordReadBatch(empty) }, 90, 32 + 32},
+		{"the first is published", func() { l.recordPublishedBatch(at(50)) }, 0, 32},
+		{"both are", func() { l.recordPublishedBatch(at(50)) }, 0, 0},
+		{"the server has more", func() { l.recordReadBatch(more); l.recordPublishedBatch(at(60)) }, 50, 700},
+		{"caught up but for one", func() { l.recordReadBatch(second) }, 70, 32},
 		{"that run ends, another begins", func() { l.beginRun(true, at(70)) }, 70, -1},
 		{"and another", func() { l.beginRun(true, at(75)) }, 70, -1},
 		{"its log is open", func() { l.setStream(stream, at(76)) }, 70, -1},
 		{"it is seen how much there is", func() { *stream = fakeWatched{900, at(78)} }, 70, 900},
-		{"it reads", func() { l.recordRead(empty) }, 22, 900 + 32},
+		{"it reads", func() { l.recordReadBatch(empty) }, 22, 900 + 32},
 		{"more is written", func() { stream.bytes = 2000 }, 22, 2000 + 32},
-		{"it is published", func() { l.recordPublished(at(80)); *stream = fakeWatched{0, at(81)} }, 0, 0},
+		{"it is published", func() { l.recordPublishedBatch(at(80)); *stream = fakeWatched{0, at(81)} }, 0, 0},
 		{"the log is closed", func() { l.setStream(nil, at(82)) }, 18, -1},
 		{"another run cannot open it", func() { l.beginRun(true, at(90)) }, 18, -1},
 		{"another node had it meanwhile", func() { l.beginRun(false, at(95)) }, 5, -1},
@@ -59,27 +59,27 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 	}
 	for _, step := range steps {
 		step.do()
-		if got := l.seconds(at(100)); got != step.seconds {
+		if got := l.lagSeconds(at(100)); got != step.seconds {
 			t.Errorf("%s: got a lag of %v s, want %v", step.name, got, step.seconds)
 		}
-		if got := l.bytes(); got != step.bytes {
+		if got := l.unpublishedLogBytes(); got != step.bytes {
 			t.Errorf("%s: got a lag of %d bytes, want %d", step.name, got, step.bytes)
 		}
 	}
-	l.recordRead(second)
-	if got := l.seconds(at(0)); got != 0 {
+	l.recordReadBatch(second)
+	if got := l.lagSeconds(at(0)); got != 0 {
 		t.Errorf("a database with a clock ahead: got a lag of %v s, want 0", got)
 	}
 }
 
-func TestPublishedUntil_UnknownBeforeFirstRead(t *testing.T) {
+func TestStatus_PublishedUntilTimeIsUnknownBeforeFirstBatchIsRead(t *testing.T) {
 	s, began := NewStatus("shop"), time.Unix(1_700_000_000, 0)
 	s.beginRun(7, "p", began)
 	if got := s.PublishedUntil(began.Add(time.Hour)); !got.IsZero() {
 		t.Errorf("got %v, want no time", got)
 	}
-	s.lag.recordRead(&source.Batch{})
-	s.lag.recordPublished(began.Add(time.Minute))
+	s.lag.recordReadBatch(&source.Batch{})
+	s.lag.recordPublishedBatch(began.Add(time.Minute))
 	s.beginRun(8, "p", began.Add(2*time.Minute))
 	if got, want := s.PublishedUntil(began.Add(time.Hour)), began.Add(time.Minute); !got.Equal(want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -157,7 +157,7 @@ func TestSnapshot_CountsChangesAndMessages(t *testing.T) {
 	}
 }
 
-func TestStalled_OverridesState(t *testing.T) {
+func TestStatus_ShowsWaitingWhileSinkIsStalled(t *testing.T) {
 	s := NewStatus("shop")
 	show := func() string {
 		got := s.Snapshot(time.Now())
@@ -171,12 +171,12 @@ func TestStalled_OverridesState(t *testing.T) {
 		want string
 	}{
 		{func() { s.SetState(Waiting, errors.New("no route")); s.setStarting() }, "starting no route"},
-		{func() { s.Stalled(errors.New("away")) }, "waiting away"},
-		{func() { s.Stalled(nil) }, "starting no route"}, // nothing is read yet
+		{func() { s.SetStallError(errors.New("away")) }, "waiting away"},
+		{func() { s.SetStallError(nil) }, "starting no route"}, // nothing is read yet
 		{func() { s.SetState(Streaming, nil) }, "streaming "},
-		{func() { s.Stalled(errors.New("away")) }, "waiting away"},
+		{func() { s.SetStallError(errors.New("away")) }, "waiting away"},
 		{func() { s.SetState(Stopped, errors.New("gone")) }, "stopped gone"},
-		{func() { s.Stalled(errors.New("away")); s.setStarting() }, "starting gone"},
+		{func() { s.SetStallError(errors.New("away")); s.setStarting() }, "starting gone"},
 	}
 	for i, step := range steps {
 		step.do()
@@ -215,7 +215,7 @@ func TestSnapshot_CountsTransactionAcrossBatches(t *testing.T) {
 			t.Errorf("step %d: got %d rows of the open transaction, want %d", i, got, step.want)
 		}
 	}
-	if got := s.Pulse(now); got.Messages != 11 || got.LagSeconds != 0 {
+	if got := s.SampleMetrics(now); got.Messages != 11 || got.LagSeconds != 0 {
 		t.Errorf("got %+v, want 11 messages and no lag", got)
 	}
 }

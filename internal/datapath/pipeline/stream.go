@@ -23,11 +23,11 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	defer endPublish()
 
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
-	touched := &touchedRows{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
+	touched := &relatedRowQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
-		seq: newSequence(lease.FirstSequence()), pairs: newDelayedTopicRegistry(out, lease), tombstones: newRecentTombstones(), changed: newChangedRows(), touched: touched,
+		seq: newSequenceAllocator(lease.FirstSequence()), pairs: newDelayedTopicRegistry(out, lease), tombstones: newRecentTombstones(), changed: newRowsAwaitingDelayMessage(), touched: touched,
 	}
 	commit := &committer{
 		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
@@ -59,7 +59,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
 	// Messages for documents affected by changes to joined tables (lookups) have their own Kafka
 	// producer, so that they do not wait behind the pages of a backfill.
-	backfills, lookups := p.newOutlet(lease, publish, end), p.newOutlet(lease, publish, end)
+	backfills, lookups := p.newBackfillPublisher(lease, publish, end), p.newBackfillPublisher(lease, publish, end)
 	defer p.closeAndLog("Kafka producer for backfills", backfills)
 	defer p.closeAndLog("Kafka producer for changes to joined tables", lookups)
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
@@ -78,7 +78,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 
 // commitFinalCheckpoint commits and confirms the position acknowledged since the last tick, and
 // stores the acknowledged topic offsets.
-func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer, topics *topicMonitor, outlets ...*Outlet) error {
+func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer, topics *topicMonitor, outlets ...*BackfillPublisher) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
 	return errors.Join(c.checkpoint(ctx), topics.saveAckedOffsets(ctx, outlets))
@@ -147,14 +147,14 @@ type publisher struct {
 	router     Router
 	dependents Dependents
 	sink       sink.Sink
-	lease      Ceiling
+	lease      SequenceReservation
 	acked      *ackedPosition
 	status     *Status
-	seq        *sequence
+	seq        *sequenceAllocator
 	pairs      *delayedTopicRegistry
 	tombstones *recentTombstones
-	changed    *changedRows
-	touched    *touchedRows
+	changed    *rowsAwaitingDelayMessage
+	touched    *relatedRowQueue
 
 	msgs []kafkasync.Message
 	buf  route.Buffer
@@ -237,7 +237,7 @@ type committer struct {
 	stream  source.Stream
 	acked   *ackedPosition
 	status  *Status
-	touched *touchedRows
+	touched *relatedRowQueue
 
 	dependents Dependents
 	held       heldPosition
@@ -299,7 +299,7 @@ func (c *committer) run(ctx context.Context) error {
 // committed position to the source.
 func (c *committer) checkpoint(ctx context.Context) error {
 	if newest := c.newestCommittablePosition(); newest != "" && newest != c.committed {
-		if err := c.touched.flush(ctx, newest); err != nil {
+		if err := c.touched.queueBackfills(ctx, newest); err != nil {
 			return err
 		}
 		if err := c.lease.Commit(ctx, newest); err != nil {

@@ -31,8 +31,9 @@ const (
 // creates and registers them.
 var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had acknowledged")
 
-// Topics stores in Raft the ID and the acknowledged end offsets of each of the pipeline's topics.
-type Topics interface {
+// TopicStateStore stores in Raft the ID and the acknowledged end offsets of each of the pipeline's
+// topics.
+type TopicStateStore interface {
 	// Topics returns the entries that were last stored, under any lease.
 	Topics() []string
 	// SaveTopicOffsets replaces the entries, one for each topic and each table. It returns once a
@@ -105,10 +106,10 @@ func (m *topicMonitor) detectChangedTopics(ctx context.Context) error {
 	if len(gaps) == 0 {
 		return nil
 	}
-	if err := m.lease.addGaps(ctx, gaps); err != nil {
+	if err := m.lease.recordMissedChanges(ctx, gaps); err != nil {
 		return fmt.Errorf("recording the tables whose topic has changed: %w", err)
 	}
-	return m.save(ctx)
+	return m.saveExpectedState(ctx)
 }
 
 // topicsByTable returns the topic of each captured table, or "" if it has none. A table whose
@@ -155,7 +156,7 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 	tables := m.carried(covered)
 	// Raise the expected offsets before querying Kafka, so that an intact topic ends at or after
 	// the expected offsets.
-	m.addAcknowledged(m.sink)
+	m.raiseExpectedOffsets(m.sink)
 	pollCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	found, err := m.fetchTopicStates(pollCtx, slices.Sorted(maps.Keys(tables)))
@@ -184,12 +185,12 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 		}
 	}
 	if len(gaps) > 0 {
-		if err := m.lease.addGaps(ctx, gaps); err != nil {
+		if err := m.lease.recordMissedChanges(ctx, gaps); err != nil {
 			return fmt.Errorf("recording a gap (missed changes) for the messages that Kafka has lost: %w", err)
 		}
 	}
 	m.known = known
-	return cmp.Or(m.save(ctx), lost)
+	return cmp.Or(m.saveExpectedState(ctx), lost)
 }
 
 // fetchTopicStates fetches the topics' state from Kafka. While a topic appears truncated, it
@@ -210,21 +211,22 @@ func (m *topicMonitor) fetchTopicStates(ctx context.Context, names []string) ([]
 
 // saveAckedOffsets stores the offsets that Kafka has acknowledged to the run's sinks, for the next
 // run.
-func (m *topicMonitor) saveAckedOffsets(ctx context.Context, outlets []*Outlet) error {
+func (m *topicMonitor) saveAckedOffsets(ctx context.Context, outlets []*BackfillPublisher) error {
 	if m.sink == nil {
 		return nil
 	}
-	m.addAcknowledged(m.sink)
+	m.raiseExpectedOffsets(m.sink)
 	for _, one := range outlets {
 		if one.sink != nil {
-			m.addAcknowledged(one.sink)
+			m.raiseExpectedOffsets(one.sink)
 		}
 	}
-	return m.save(ctx)
+	return m.saveExpectedState(ctx)
 }
 
-// addAcknowledged raises the expected end offsets to those that Kafka has acknowledged to a sink.
-func (m *topicMonitor) addAcknowledged(by sink.Sink) {
+// raiseExpectedOffsets raises the expected end offsets to those that Kafka has acknowledged to a
+// sink.
+func (m *topicMonitor) raiseExpectedOffsets(by sink.Sink) {
 	for _, t := range by.AckedEndOffsets() {
 		was := m.known[t.Name]
 		ends := slices.Clone(was.Ends)
@@ -242,8 +244,8 @@ func (m *topicMonitor) addAcknowledged(by sink.Sink) {
 	}
 }
 
-// save stores the expected state of the topics, and the topic of each table.
-func (m *topicMonitor) save(ctx context.Context) error {
+// saveExpectedState stores the expected state of the topics, and the topic of each table.
+func (m *topicMonitor) saveExpectedState(ctx context.Context) error {
 	entries := make([]string, 0, len(m.known))
 	for _, name := range slices.Sorted(maps.Keys(m.known)) {
 		entries = append(entries, formatTopic(m.known[name]))

@@ -86,7 +86,7 @@ func (w *topicLossFixture) lost() (gaps []source.Gap) {
 	return gaps
 }
 
-func TestTopicMonitor_RecordsGapForLostMessages(t *testing.T) {
+func TestTopicMonitor_RecordsMissedChangesIfKafkaLostMessages(t *testing.T) {
 	const items = sourcetest.Items
 	for name, tt := range map[string]struct {
 		lose  func(w *topicLossFixture, t *testing.T) // is called between two runs, or
@@ -94,13 +94,13 @@ func TestTopicMonitor_RecordsGapForLostMessages(t *testing.T) {
 		to    string
 	}{
 		"a topic is made anew between two runs": {
-			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.Drop(items) }, to: "items-2",
+			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.DropTopic(items) }, to: "items-2",
 		},
 		"while nobody writes": {
-			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Drop(items); w.wait(t, 2*time.Minute) }, to: "items-2",
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.DropTopic(items); w.wait(t, 2*time.Minute) }, to: "items-2",
 		},
 		"while rows are published": {
-			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Drop(items); w.write(t, 1) }, to: "items-2",
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.DropTopic(items); w.write(t, 1) }, to: "items-2",
 		},
 		"a log is cut back between two runs": {
 			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.TruncateLog(items, 3) }, to: "0@3/",
@@ -142,13 +142,13 @@ func (w *topicLossFixture) wait(t *testing.T, d time.Duration) {
 	}
 }
 
-func TestTopicMonitor_NoGapWithoutLoss(t *testing.T) {
+func TestTopicMonitor_RecordsNoMissedChangesIfTopicIsIntact(t *testing.T) {
 	for name, between := range map[string]func(w *topicLossFixture, run int){
 		"restarts": func(*topicLossFixture, int) {},
 		"a node that has stored nothing": func(w *topicLossFixture, run int) {
 			if run == 50 {
 				w.cluster.topics = nil
-				w.kafka.Drop(sourcetest.Items)
+				w.kafka.DropTopic(sourcetest.Items)
 			}
 		},
 		"a text of another release": func(w *topicLossFixture, run int) {
@@ -175,7 +175,7 @@ func TestTopicMonitor_NoGapWithoutLoss(t *testing.T) {
 	}
 }
 
-func TestTopicMonitor_RecordsGapForChangedTopic(t *testing.T) {
+func TestTopicMonitor_RecordsMissedChangesIfTableGetsAnotherTopic(t *testing.T) {
 	const items, lines = sourcetest.Items, sourcetest.Lines
 	for name, tt := range map[string]struct {
 		before, after map[string][]string
@@ -216,7 +216,7 @@ func TestTopicMonitor_RecordsGapForChangedTopic(t *testing.T) {
 
 // A store for a table that other stores only join gives that table a topic. The other stores have
 // missed nothing, and need no pass.
-func TestTopicMonitor_GapDoesNotReachDependents(t *testing.T) {
+func TestTopicMonitor_NewTopicOfJoinedTableDoesNotReconcileStores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTopicLossFixture(&crash{mode: killing, at: "nowhere"})
 		w.stores = &slowLookups{} // it takes every gap that it is told of
@@ -238,7 +238,7 @@ func TestTopicMonitor_CrashDoesNotHideLoss(t *testing.T) {
 				c := &crash{mode: m, at: "later"}
 				w := newTopicLossFixture(c)
 				_ = w.run(t, func() { w.write(t, 10) })
-				w.kafka.Drop(sourcetest.Items)
+				w.kafka.DropTopic(sourcetest.Items)
 				c.mu.Lock()
 				c.at, c.n, c.nth = point, 0, 1
 				c.mu.Unlock()
@@ -254,7 +254,7 @@ func TestTopicMonitor_CrashDoesNotHideLoss(t *testing.T) {
 	}
 }
 
-func TestTopicMonitor_CatchesPlantedBug(t *testing.T) {
+func TestTopicMonitor_CrashTestFailsWithInjectedOrderingBug(t *testing.T) {
 	out := patch.AssertTestsFail(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_CrashDoesNotHideLoss")
 	if !strings.Contains(out, "want one of the topic that was made anew") {
 		t.Errorf("got\n%s\nwant the test to miss the gap", out)

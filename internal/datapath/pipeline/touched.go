@@ -13,30 +13,30 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// touches are the rules under which a change to one row also counts as a change to related rows in
-// other tables.
-type touches interface {
-	HasTouchesSetting() bool
+// relatedRowRules are the rules under which a change to one row also counts as a change to related
+// rows in other tables.
+type relatedRowRules interface {
+	HasRelatedRowRules() bool
 	RelatedTables(table string) []string
-	HasNoOwnMessages(table string) bool
-	CombineRelatedRowQueries(l *route.TouchQueries) []route.TouchQuery
+	PublishesOnlyRelatedRows(table string) bool
+	CombineRelatedRowQueries(l *route.RelatedRowQuerySet) []route.RelatedRowQuery
 }
 
-// touchedRows collects the conditions that select the rows related to changed rows (the touches
+// relatedRowQueue collects the conditions that select the rows related to changed rows (the touches
 // setting), and queues backfills for them at each checkpoint. That happens before the position is
 // committed, so a crash cannot lose them. It does not happen for every batch, because many changes
 // have the same related rows.
-type touchedRows struct {
-	queueBackfill func(context.Context, route.TouchQuery) error
+type relatedRowQueue struct {
+	queueBackfill func(context.Context, route.RelatedRowQuery) error
 	lease         *runLease
 	log           *slog.Logger
 	failed        wait.ErrorDeduper // deduplicates errors of queueBackfill; used only by flush
 
 	mu         sync.Mutex
-	conditions route.TouchQueries
+	conditions route.RelatedRowQuerySet
 }
 
-func (t *touchedRows) add(more *route.TouchQueries) {
+func (t *relatedRowQueue) add(more *route.RelatedRowQuerySet) {
 	if more.Empty() {
 		return
 	}
@@ -45,14 +45,14 @@ func (t *touchedRows) add(more *route.TouchQueries) {
 	t.conditions.Merge(more)
 }
 
-// flush queues backfills for the rows related to the rows that changed before position at. If a
-// backfill cannot be queued, for example while a node of an older release is in the cluster, the
-// table is recorded as having missed changes (a gap) instead. Every release can read a gap, and a
-// later backfill closes it.
-func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
+// queueBackfills queues backfills for the rows related to the rows that changed before position at.
+// If a backfill cannot be queued, for example while a node of an older release is in the cluster,
+// the table is recorded as having missed changes (a gap) instead. Every release can read a gap, and
+// a later backfill closes it.
+func (t *relatedRowQueue) queueBackfills(ctx context.Context, at source.Position) error {
 	t.mu.Lock()
 	taken := t.conditions
-	t.conditions = route.TouchQueries{}
+	t.conditions = route.RelatedRowQuerySet{}
 	t.mu.Unlock()
 	if taken.Empty() {
 		return nil
@@ -87,7 +87,7 @@ func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 	if len(missed) == 0 {
 		return nil
 	}
-	err := t.lease.addGaps(ctx, missed)
+	err := t.lease.recordMissedChanges(ctx, missed)
 	// Keep the conditions, because the run's final checkpoint may still follow.
 	if err != nil {
 		t.add(&taken)
@@ -100,10 +100,10 @@ func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 type runLease struct {
 	Lease
 
-	router     touches
+	router     relatedRowRules
 	dependents Dependents
-	// mu is held while the list of captured tables is stored, so that addGaps cannot restore an
-	// older list.
+	// mu is held while the list of captured tables is stored, so that recordMissedChanges cannot
+	// restore an older list.
 	mu sync.Mutex
 }
 
@@ -117,31 +117,31 @@ func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Cove
 			return err
 		}
 	}
-	return l.saveCoverageAndGaps(ctx, covered, gaps)
+	return l.saveTablesAndMissedChanges(ctx, covered, gaps)
 }
 
-// addGaps records that the topics of captured tables lack messages, and leaves the list of captured
-// tables unchanged. The stores' dependency tracker is not notified: it has seen every change to
-// these tables, and its own messages go to the topics of the stores' tables.
-func (l *runLease) addGaps(ctx context.Context, gaps []source.Gap) error {
+// recordMissedChanges records that the topics of captured tables lack messages, and leaves the list
+// of captured tables unchanged. The stores' dependency tracker is not notified: it has seen every
+// change to these tables, and its own messages go to the topics of the stores' tables.
+func (l *runLease) recordMissedChanges(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	covered := l.CapturedTables()
-	return l.saveCoverageAndGaps(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !isTableCaptured(covered, g.Table) }))
+	return l.saveTablesAndMissedChanges(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !isTableCaptured(covered, g.Table) }))
 }
 
 func isTableCaptured(covered []source.Coverage, table string) bool {
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
 }
 
-func (l *runLease) saveCoverageAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	if !l.router.HasTouchesSetting() {
+func (l *runLease) saveTablesAndMissedChanges(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	if !l.router.HasRelatedRowRules() {
 		return l.Lease.SaveCapturedTables(ctx, covered, gaps)
 	}
 	var all []source.Gap
 	add := func(g source.Gap) {
 		known := slices.ContainsFunc(all, func(other source.Gap) bool { return other.Table == g.Table && other.From == g.From && other.To == g.To })
-		if !known && !l.router.HasNoOwnMessages(g.Table) {
+		if !known && !l.router.PublishesOnlyRelatedRows(g.Table) {
 			all = append(all, g)
 		}
 	}

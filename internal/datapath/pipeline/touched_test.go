@@ -24,13 +24,13 @@ type touchingRouter struct{ router }
 
 func (r touchingRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if c.New != nil {
-		buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
+		buf.TouchQueries.Add(route.RelatedRowQuery{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
 	}
 	return r.router.Append(dst, buf, c)
 }
 
-func (touchingRouter) HasTouchesSetting() bool      { return true }
-func (touchingRouter) HasNoOwnMessages(string) bool { return false }
+func (touchingRouter) HasRelatedRowRules() bool             { return true }
+func (touchingRouter) PublishesOnlyRelatedRows(string) bool { return false }
 
 func (touchingRouter) RelatedTables(table string) []string {
 	if table == sourcetest.Items {
@@ -39,11 +39,11 @@ func (touchingRouter) RelatedTables(table string) []string {
 	return nil
 }
 
-func (touchingRouter) CombineRelatedRowQueries(l *route.TouchQueries) []route.TouchQuery {
+func (touchingRouter) CombineRelatedRowQueries(l *route.RelatedRowQuerySet) []route.RelatedRowQuery {
 	return new(route.Router).CombineRelatedRowQueries(l)
 }
 
-func TestRelatedRows_AreQueuedBeforeCheckpoint(t *testing.T) {
+func TestRelatedRows_BackfillIsQueuedBeforePositionIsCommitted(t *testing.T) {
 	for name, refused := range map[string]error{"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -52,7 +52,7 @@ func TestRelatedRows_AreQueuedBeforeCheckpoint(t *testing.T) {
 				var stored []string
 				p, err := pipeline.New(pipeline.Config{
 					Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger(),
-					QueueTouchQuery: func(_ context.Context, l route.TouchQuery) error {
+					QueueTouchQuery: func(_ context.Context, l route.RelatedRowQuery) error {
 						if refused == nil {
 							stored = append(stored, l.Table+" "+l.Where)
 						}
@@ -65,7 +65,7 @@ func TestRelatedRows_AreQueuedBeforeCheckpoint(t *testing.T) {
 				r := &backgroundRun{db: db, cluster: c}
 				r.run(t, p)
 				synctest.Wait()
-				last := db.End()
+				last := db.EndPosition()
 				c.gaps = nil // those of the rows that exist at the first start
 				c.onCommits = func(at source.Position) {
 					if at != last && len(stored)+len(c.gaps) == 0 {
@@ -76,14 +76,14 @@ func TestRelatedRows_AreQueuedBeforeCheckpoint(t *testing.T) {
 				sleep(pipelineTick)
 				db.Commit(insert(8))
 				sleep(pipelineTick)
-				if r.position() != db.End() {
-					t.Errorf("got the position %s, want %s", r.position(), db.End())
+				if r.position() != db.EndPosition() {
+					t.Errorf("got the position %s, want %s", r.position(), db.EndPosition())
 				}
 				want := []string{sourcetest.Lines + " (order_id = 7)", sourcetest.Lines + " (order_id = 8)"}
 				if refused == nil && !slices.Equal(stored, want) {
 					t.Errorf("got the lookups %q, want %q", stored, want)
 				}
-				if refused != nil && (len(c.gaps) != 2 || c.gaps[1].Table != sourcetest.Lines || c.gaps[1].To != db.End()) {
+				if refused != nil && (len(c.gaps) != 2 || c.gaps[1].Table != sourcetest.Lines || c.gaps[1].To != db.EndPosition()) {
 					t.Errorf("got the gaps %+v, want one of the lines for each of the two changes", c.gaps)
 				}
 				if _, err := r.stop(); !errors.Is(err, errDone) {
@@ -104,11 +104,11 @@ func (l gapSource) Open(ctx context.Context, from source.Position, memory source
 	return l.Memory.Open(ctx, from, memory)
 }
 
-func TestRelatedRows_GapExtendsToRelatedTables(t *testing.T) {
+func TestRelatedRows_MissedChangesAreAlsoRecordedForRelatedTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
-		c.position = db.End()
+		c.position = db.EndPosition()
 		if _, err := db.PrepareFirstStart(t.Context(), c.grant()); err != nil {
 			t.Fatal(err)
 		}
@@ -132,19 +132,19 @@ func TestRelatedRows_GapExtendsToRelatedTables(t *testing.T) {
 type manyTouches struct{ touchingRouter }
 
 func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Items, Where: "(id = 1)"})
+	buf.TouchQueries.Add(route.RelatedRowQuery{Table: sourcetest.Items, Where: "(id = 1)"})
 	return r.touchingRouter.Append(dst, buf, c)
 }
 
 // Each request would wait for an unresponsive node again.
-func TestRelatedRows_QueueingStopsAfterFault(t *testing.T) {
+func TestRelatedRows_NoMoreBackfillsAreQueuedAfterNodeDoesNotAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
 		asked := 0
 		p, err := pipeline.New(pipeline.Config{
 			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: manyTouches{}, Logger: discardLogger(),
-			QueueTouchQuery: func(context.Context, route.TouchQuery) error {
+			QueueTouchQuery: func(context.Context, route.RelatedRowQuery) error {
 				asked++
 				return &kafkasync.Fault{Class: kafkasync.Wait, What: "node b does not answer"}
 			},

@@ -20,7 +20,7 @@ import (
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
 // returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table.
 func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	p, err := buf.planFor(r, c.Table)
+	p, err := buf.messagePlanFor(r, c.Table)
 	if err != nil {
 		return dst, err
 	}
@@ -42,13 +42,13 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 }
 
 // appendChangedRow appends the messages about the changed row itself.
-func (p *plan) appendChangedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change) (_ []kafkasync.Message, err error) {
+func (p *tableMessagePlan) appendChangedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change) (_ []kafkasync.Message, err error) {
 	before := len(dst)
 	switch c.Op {
 	case kafkasync.Created, kafkasync.Refreshed:
 		dst, err = p.appendRowMessage(dst, buf, c, c.Op, c.New, nil)
 	case kafkasync.Updated:
-		if !p.identityChanged(c) {
+		if !p.rowIdentityChanged(c) {
 			dst, err = p.appendRowMessage(dst, buf, c, c.Op, c.New, c.Old)
 			break
 		}
@@ -72,7 +72,7 @@ func (p *plan) appendChangedRow(dst []kafkasync.Message, buf *Buffer, c *source.
 
 // validateChange returns an error if a change lacks the rows that its operation requires, which
 // only a bug in the source can cause. Later code relies on the length of these rows.
-func (p *plan) validateChange(c *source.Change) error {
+func (p *tableMessagePlan) validateChange(c *source.Change) error {
 	columns := len(p.table.Columns)
 	hasNew, hasOld := len(c.New) == columns, len(c.Old) == columns
 	var ok bool
@@ -93,10 +93,10 @@ func (p *plan) validateChange(c *source.Change) error {
 	return nil
 }
 
-// identityChanged reports whether an update changed an identity column, which makes the result a
+// rowIdentityChanged reports whether an update changed an identity column, which makes the result a
 // different row. A column whose old or new value is missing from the WAL or binlog counts as
 // unchanged.
-func (p *plan) identityChanged(c *source.Change) bool {
+func (p *tableMessagePlan) rowIdentityChanged(c *source.Change) bool {
 	if c.Old == nil {
 		return false
 	}
@@ -112,7 +112,7 @@ func (p *plan) identityChanged(c *source.Change) bool {
 	return false
 }
 
-func (p *plan) appendDelete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+func (p *tableMessagePlan) appendDelete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	dst, err := p.appendRowMessage(dst, buf, c, kafkasync.Deleted, c.Old, nil)
 	if err != nil || !p.rule.Tombstones {
 		return dst, err
@@ -122,7 +122,7 @@ func (p *plan) appendDelete(dst []kafkasync.Message, buf *Buffer, c *source.Chan
 	return append(dst, tombstone), nil
 }
 
-func (p *plan) appendTruncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) []kafkasync.Message {
+func (p *tableMessagePlan) appendTruncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) []kafkasync.Message {
 	if p.rule.Truncate == SkipTruncate {
 		return dst
 	}
@@ -137,13 +137,13 @@ func (p *plan) appendTruncate(dst []kafkasync.Message, buf *Buffer, c *source.Ch
 
 // appendRowMessage appends the message of one row. Columns that are absent in row are taken from
 // rest.
-func (p *plan) appendRowMessage(dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, rest []source.Value) ([]kafkasync.Message, error) {
+func (p *tableMessagePlan) appendRowMessage(dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, rest []source.Value) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
 	if err := p.appendKey(buf, row, rest); err != nil {
 		return dst, err
 	}
 	middle := len(buf.bytes)
-	if err := p.appendValue(buf, row, rest); err != nil {
+	if err := p.appendPayload(buf, row, rest); err != nil {
 		return dst, err
 	}
 	dst = append(dst, p.blank)
@@ -153,16 +153,16 @@ func (p *plan) appendRowMessage(dst []kafkasync.Message, buf *Buffer, c *source.
 	return dst, nil
 }
 
-// appendValue appends the payload, omitting the columns that are missing from the WAL or binlog.
-func (p *plan) appendValue(buf *Buffer, row, rest []source.Value) error {
+// appendPayload appends the payload, omitting the columns that are missing from the WAL or binlog.
+func (p *tableMessagePlan) appendPayload(buf *Buffer, row, rest []source.Value) error {
 	if p.encoder != nil {
-		return p.appendFormatted(buf, row, rest)
+		return p.appendSchemaEncodedPayload(buf, row, rest)
 	}
 	out := append(buf.bytes, '{')
 	first := true
 	for i := range p.payload {
 		f := &p.payload[i]
-		v := columnValue(f.column, row, rest)
+		v := columnValueOrFallback(f.column, row, rest)
 		if v.Kind == source.Absent {
 			continue
 		}
@@ -172,16 +172,16 @@ func (p *plan) appendValue(buf *Buffer, row, rest []source.Value) error {
 		first = false
 		var problem string
 		if out, problem = appendJSON(append(out, f.name...), v, p.router.enc); problem != "" {
-			return p.valueFault(f.column, problem)
+			return p.unencodableValueError(f.column, problem)
 		}
 	}
 	buf.bytes = append(out, '}')
 	return nil
 }
 
-// columnValue returns the value of a column. If the column is absent in row, as it can be when an
-// update did not write it, the value comes from rest, unless that is nil.
-func columnValue(column int, row, rest []source.Value) *source.Value {
+// columnValueOrFallback returns the value of a column. If the column is absent in row, as it can be
+// when an update did not write it, the value comes from rest, unless that is nil.
+func columnValueOrFallback(column int, row, rest []source.Value) *source.Value {
 	if v := &row[column]; v.Kind != source.Absent || rest == nil {
 		return v
 	}
@@ -193,37 +193,37 @@ func columnValue(column int, row, rest []source.Value) *source.Value {
 // A Buffer is not safe for concurrent use.
 type Buffer struct {
 	bytes []byte
-	last  *plan            // cached, because consecutive rows are mostly from one table
-	plans map[string]*plan // by table name; a schema change replaces the plan
+	last  *tableMessagePlan            // cached, because consecutive rows are mostly from one table
+	plans map[string]*tableMessagePlan // by table name; a schema change replaces the plan
 
-	recent recentRows
+	recent rowsSentInTransaction
 	// TouchQueries holds the queries for related rows (see Touch) that were collected since the
 	// last Reset.
-	TouchQueries TouchQueries
+	TouchQueries RelatedRowQuerySet
 }
 
 // Reset lets the Buffer reuse the bytes of all messages.
-func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], TouchQueries{} }
+func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], RelatedRowQuerySet{} }
 
 // bytesFrom returns the bytes from offset at to the end. Their capacity is clipped, so that
 // appending to them cannot overwrite the next message. When b.bytes grows, earlier messages keep
 // the old array alive.
 func (b *Buffer) bytesFrom(at int) []byte { return b.bytes[at:len(b.bytes):len(b.bytes)] }
 
-// planFor returns the cached message layout of a table, and builds the layout if the table or its
-// schema is new.
-func (b *Buffer) planFor(r *Router, table *source.Table) (*plan, error) {
+// messagePlanFor returns the cached message layout of a table, and builds the layout if the table
+// or its schema is new.
+func (b *Buffer) messagePlanFor(r *Router, table *source.Table) (*tableMessagePlan, error) {
 	if p := b.last; p != nil && p.table == table && p.router == r {
 		return p, nil
 	}
 	p := b.plans[table.Name]
 	if p == nil || p.table != table || p.router != r {
 		var err error
-		if p, err = r.newPlan(table); err != nil {
+		if p, err = r.newMessagePlan(table); err != nil {
 			return nil, err
 		}
 		if b.plans == nil {
-			b.plans = map[string]*plan{}
+			b.plans = map[string]*tableMessagePlan{}
 		}
 		b.plans[table.Name] = p
 		if p.touched || len(p.rule.Touches) > 0 {
@@ -234,14 +234,14 @@ func (b *Buffer) planFor(r *Router, table *source.Table) (*plan, error) {
 	return p, nil
 }
 
-// maxRecent limits the size of recentRows in bytes. A forgotten row may be republished by the same
-// transaction, which only costs a duplicate message.
+// maxRecent limits the size of rowsSentInTransaction in bytes. A forgotten row may be republished
+// by the same transaction, which only costs a duplicate message.
 const maxRecent = 4 << 20
 
-// recentRows holds the related rows (see Touch) for which the current transaction already has a
-// message. One message per row is enough, because a consumer that receives any message of a
-// transaction sees all of its changes.
-type recentRows struct {
+// rowsSentInTransaction holds the related rows (see Touch) for which the current transaction
+// already has a message. One message per row is enough, because a consumer that receives any
+// message of a transaction sees all of its changes.
+type rowsSentInTransaction struct {
 	position string // of the transaction
 	seed     maphash.Seed
 	rows     map[uint64][2]int // by hash, the start and end of the row in bytes
@@ -249,7 +249,7 @@ type recentRows struct {
 }
 
 // addIfNew records the row of a message, and reports whether it is new in its transaction.
-func (r *recentRows) addIfNew(m *kafkasync.Message) bool {
+func (r *rowsSentInTransaction) addIfNew(m *kafkasync.Message) bool {
 	if m.Pos == "" {
 		return true // not from the WAL or binlog
 	}
@@ -270,7 +270,7 @@ func (r *recentRows) addIfNew(m *kafkasync.Message) bool {
 	return true
 }
 
-func (r *recentRows) beginTransaction(position string) {
+func (r *rowsSentInTransaction) beginTransaction(position string) {
 	const small = 1000 // clearing a large map is slow even if it is nearly empty
 	if r.rows == nil || len(r.rows) > small {
 		r.rows, r.seed = map[uint64][2]int{}, maphash.MakeSeed()

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAppend_StopsOnUnusableKeyOrValue(t *testing.T) {
+func TestAppend_UnusableKeyOrValueStopsPipeline(t *testing.T) {
 	ids := table("a", "id", "id")
 	keyed := table("a", "id", "id", "sku", "v")
 	rule := route.Rule{Match: "public.*", Key: []string{"sku"}, Payload: column("id", "v")}
@@ -113,7 +113,7 @@ func TestBuffer_KeepsMessagesValidWhileGrowing(t *testing.T) {
 	}
 }
 
-func TestBuffer_ClipsMessageCapacity(t *testing.T) {
+func TestBuffer_AppendingToOneMessageDoesNotOverwriteTheNext(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
 	var buf route.Buffer
 	msgs, err := r.Append(nil, &buf, created(table("a", "id", "id"), number("1")))
@@ -141,7 +141,7 @@ func TestAppend_EmptyKeyIsNotNil(t *testing.T) {
 	}
 }
 
-func TestAppend_ReplansAfterSchemaChange(t *testing.T) {
+func TestAppend_UsesNewColumnsAfterSchemaChange(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*", Payload: column("id", "title")})
 	before := table("a", "id", "id", "title")
 	after := &source.Table{Name: "public.a", Columns: []string{"title", "id"}, PrimaryKey: []string{"title"}}
@@ -165,7 +165,7 @@ func TestAppend_ReplansAfterSchemaChange(t *testing.T) {
 	}
 }
 
-func TestBuffer_WorksWithAnotherRouter(t *testing.T) {
+func TestBuffer_ReusedWithAnotherRouterAppliesThatRoutersRules(t *testing.T) {
 	ids := table("a", "id", "id")
 	var buf route.Buffer
 	for _, topic := range []string{"one", "two"} {

@@ -22,7 +22,7 @@ func AppendDocument(dst []byte, fields []source.Field, enc Encoding, booleans []
 		out = append(appendString(out, f.Name), ':')
 		at := len(out)
 		var problem string
-		if out, problem = appendField(out, f, enc); problem != "" {
+		if out, problem = appendDocumentField(out, f, enc); problem != "" {
 			return dst, fmt.Errorf("column %s contains %s", f.Name, problem)
 		}
 		if slices.Contains(booleans, f.Name) && (f.Value.Kind == source.BigInt || isNumber(out[at:])) {
@@ -32,7 +32,7 @@ func AppendDocument(dst []byte, fields []source.Field, enc Encoding, booleans []
 	return append(out, '}'), nil
 }
 
-func appendField(dst []byte, f *source.Field, enc Encoding) (out []byte, problem string) {
+func appendDocumentField(dst []byte, f *source.Field, enc Encoding) (out []byte, problem string) {
 	switch text := f.Value.Bytes; {
 	case f.Value.Kind == source.Null:
 		return append(dst, "null"...), ""

@@ -38,7 +38,7 @@ func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (values []source.Value, err error) {
 	values = b.Row(len(kinds))
 	if len(kinds) == 1 {
-		values[0], err = r.parseValue(b, key, kinds[0])
+		values[0], err = r.parseKeyValue(b, key, kinds[0])
 		return values, err
 	}
 	rest, open := key, "["
@@ -46,21 +46,21 @@ func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (val
 		var part string
 		var ok bool
 		if rest, ok = strings.CutPrefix(rest, open); ok {
-			part, rest, ok = cutElement(rest)
+			part, rest, ok = cutJSONArrayElement(rest)
 		}
 		if open = ","; !ok || i == len(kinds)-1 && rest != "]" {
 			return nil, fmt.Errorf("the key must be a JSON array of %d values", len(kinds))
 		}
-		if values[i], err = r.parseValue(b, part, kind); err != nil {
+		if values[i], err = r.parseKeyValue(b, part, kind); err != nil {
 			return nil, err
 		}
 	}
 	return values, nil
 }
 
-// cutElement cuts the next element from the remainder of a JSON array, and returns it unquoted and
-// unescaped.
-func cutElement(text string) (element, rest string, ok bool) {
+// cutJSONArrayElement cuts the next element from the remainder of a JSON array, and returns it
+// unquoted and unescaped.
+func cutJSONArrayElement(text string) (element, rest string, ok bool) {
 	if !strings.HasPrefix(text, `"`) {
 		end := strings.IndexAny(text, ",]")
 		if end <= 0 {
@@ -85,9 +85,9 @@ func cutElement(text string) (element, rest string, ok bool) {
 	return "", "", false
 }
 
-// parseValue is the inverse of appendUnquoted.
-func (r *Router) parseValue(b *source.Batch, text string, kind source.Kind) (source.Value, error) {
-	v := source.Value{Kind: kind, Bytes: b.Copy([]byte(text))}
+// parseKeyValue is the inverse of appendUnquoted.
+func (r *Router) parseKeyValue(b *source.Batch, text string, kind source.Kind) (source.Value, error) {
+	v := source.Value{Kind: kind, Bytes: b.CopyToArena([]byte(text))}
 	if kind != source.Binary {
 		var scratch [64]byte
 		if _, problem := appendUnquoted(scratch[:0], &v, r.enc); problem != "" {
@@ -99,7 +99,7 @@ func (r *Router) parseValue(b *source.Batch, text string, kind source.Kind) (sou
 	if r.enc.BinaryAsBase64 {
 		decode = base64.StdEncoding.Decode
 	}
-	raw := b.Copy(v.Bytes) // the decoded value is never longer than the encoded one
+	raw := b.CopyToArena(v.Bytes) // the decoded value is never longer than the encoded one
 	n, err := decode(raw, v.Bytes)
 	return source.Value{Kind: kind, Bytes: raw[:n]}, err
 }

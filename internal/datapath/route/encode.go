@@ -155,32 +155,32 @@ func isNumber(b []byte) bool {
 
 // appendKey appends the message key of a row: a single column as a bare value, and several as a
 // JSON array.
-func (p *plan) appendKey(buf *Buffer, row, rest []source.Value) error {
+func (p *tableMessagePlan) appendKey(buf *Buffer, row, rest []source.Value) error {
 	if p.keyTexts != nil {
-		return p.appendFormattedKey(buf, row, rest)
+		return p.appendKeyFromTemplate(buf, row, rest)
 	}
 	if len(p.key) == 1 {
 		i := p.key[0]
-		v, err := p.keyValue(i, row, rest)
+		v, err := p.keyColumnValue(i, row, rest)
 		if err != nil {
 			return err
 		}
 		out, problem := appendUnquoted(buf.bytes, v, p.router.enc)
 		if problem != "" {
-			return p.valueFault(i, problem)
+			return p.unencodableValueError(i, problem)
 		}
 		buf.bytes = out
 		return nil
 	}
 	open := byte('[')
 	for _, i := range p.key {
-		v, err := p.keyValue(i, row, rest)
+		v, err := p.keyColumnValue(i, row, rest)
 		if err != nil {
 			return err
 		}
 		out, problem := appendJSON(append(buf.bytes, open), v, p.router.enc)
 		if problem != "" {
-			return p.valueFault(i, problem)
+			return p.unencodableValueError(i, problem)
 		}
 		buf.bytes, open = out, ','
 	}
@@ -188,15 +188,15 @@ func (p *plan) appendKey(buf *Buffer, row, rest []source.Value) error {
 	return nil
 }
 
-// keyValue returns the value of a key column, or a fault if it is absent or NULL. A key is never
-// guessed, because the row might be published under another row's key.
-func (p *plan) keyValue(column int, row, rest []source.Value) (*source.Value, error) {
-	v := columnValue(column, row, rest)
+// keyColumnValue returns the value of a key column, or a fault if it is absent or NULL. A key is
+// never guessed, because the row might be published under another row's key.
+func (p *tableMessagePlan) keyColumnValue(column int, row, rest []source.Value) (*source.Value, error) {
+	v := columnValueOrFallback(column, row, rest)
 	switch v.Kind {
 	case source.Absent:
-		return nil, p.keyFault(column, "the WAL or binlog does not contain", "are in the replica identity (Postgres) or the row image (MySQL)")
+		return nil, p.unusableKeyError(column, "the WAL or binlog does not contain", "are in the replica identity (Postgres) or the row image (MySQL)")
 	case source.Null:
-		return nil, p.keyFault(column, "NULL was found in", "are NOT NULL")
+		return nil, p.unusableKeyError(column, "NULL was found in", "are NOT NULL")
 	default:
 		return v, nil
 	}
@@ -231,10 +231,10 @@ func appendUnquoted(dst []byte, v *source.Value, enc Encoding) (out []byte, prob
 	}
 }
 
-// keyFault returns the error for an unusable key column, which stops the pipeline. The suggested
-// remedy is to change the rule, because altering the table would not help the rows that are already
-// in the WAL or binlog.
-func (p *plan) keyFault(column int, what, want string) error {
+// unusableKeyError returns the error for an unusable key column, which stops the pipeline. The
+// suggested remedy is to change the rule, because altering the table would not help the rows that
+// are already in the WAL or binlog.
+func (p *tableMessagePlan) unusableKeyError(column int, what, want string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("%s key column %q of a changed row of %s", what, p.table.Columns[column], p.table.Name),
@@ -243,9 +243,9 @@ func (p *plan) keyFault(column int, what, want string) error {
 	}
 }
 
-// valueFault returns the error for a value that cannot be encoded, which stops the pipeline. The
-// error omits the value, which may contain anything.
-func (p *plan) valueFault(column int, problem string) error {
+// unencodableValueError returns the error for a value that cannot be encoded, which stops the
+// pipeline. The error omits the value, which may contain anything.
+func (p *tableMessagePlan) unencodableValueError(column int, problem string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("column %q of a changed row of %s contains %s", p.table.Columns[column], p.table.Name, problem),

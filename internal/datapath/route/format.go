@@ -48,10 +48,12 @@ type Encoder interface {
 	Append(dst []byte, row []source.Value) ([]byte, error)
 }
 
-// UseSchemas sets the function that returns the encoder for a payload. Append calls the function at
-// the first change of a table whose rule has a Format, and after each schema change. The function
-// may block on a schema registry.
-func (r *Router) UseSchemas(encoderOf func(Payload) (Encoder, error)) { r.encoderOf.Store(&encoderOf) }
+// SetSchemaEncoderFactory sets the function that returns the encoder for a payload. Append calls
+// the function at the first change of a table whose rule has a Format, and after each schema
+// change. The function may block on a schema registry.
+func (r *Router) SetSchemaEncoderFactory(encoderOf func(Payload) (Encoder, error)) {
+	r.encoderOf.Store(&encoderOf)
+}
 
 // HasSchemaFormat reports whether the messages of a table have a Format.
 func (r *Router) HasSchemaFormat(table string) bool {
@@ -83,7 +85,7 @@ func (r *Router) payloadOf(table string, rule *rule, topic string, columns []Col
 }
 
 // initEncoder creates the table's Avro, Protobuf or JSON Schema encoder, if its rule has a Format.
-func (p *plan) initEncoder(columns []Column, types map[string]source.Type) (err error) {
+func (p *tableMessagePlan) initEncoder(columns []Column, types map[string]source.Type) (err error) {
 	if p.rule.Format.Name == "" {
 		return nil
 	}
@@ -99,10 +101,10 @@ func (p *plan) initEncoder(columns []Column, types map[string]source.Type) (err 
 	return err
 }
 
-// appendFormatted appends the payload in the Format of the rule.
-func (p *plan) appendFormatted(buf *Buffer, row, rest []source.Value) error {
+// appendSchemaEncodedPayload appends the payload in the Format of the rule.
+func (p *tableMessagePlan) appendSchemaEncodedPayload(buf *Buffer, row, rest []source.Value) error {
 	for i := range p.payload {
-		p.values[i] = *columnValue(p.payload[i].column, row, rest)
+		p.values[i] = *columnValueOrFallback(p.payload[i].column, row, rest)
 	}
 	out, err := p.encoder.Append(buf.bytes, p.values)
 	if err == nil {
@@ -121,9 +123,9 @@ func AppendJSON(dst []byte, v *source.Value, enc Encoding) ([]byte, bool) {
 // placeholder matches a {column} in Rule.KeyFormat.
 var placeholder = regexp.MustCompile(`\{[^{}]+\}`)
 
-// KeyColumns returns the columns of a Rule.KeyFormat in order, or an error if the template is
-// invalid.
-func KeyColumns(format string) ([]string, error) {
+// ColumnsInKeyTemplate returns the columns of a Rule.KeyFormat in order, or an error if the
+// template is invalid.
+func ColumnsInKeyTemplate(format string) ([]string, error) {
 	format = expandTemplate(format, "-", "-", "-")
 	var columns []string
 	for _, name := range placeholder.FindAllString(format, -1) {
@@ -157,16 +159,16 @@ func (r *Router) keyFormatLiterals(table string, rule *rule) []string {
 	return append(texts, expandTemplate(rest, r.pipeline, schema, name))
 }
 
-// appendFormattedKey appends the key of a rule with a KeyFormat.
-func (p *plan) appendFormattedKey(buf *Buffer, row, rest []source.Value) error {
+// appendKeyFromTemplate appends the key of a rule with a KeyFormat.
+func (p *tableMessagePlan) appendKeyFromTemplate(buf *Buffer, row, rest []source.Value) error {
 	for n, i := range p.key {
-		v, err := p.keyValue(i, row, rest)
+		v, err := p.keyColumnValue(i, row, rest)
 		if err != nil {
 			return err
 		}
 		out, problem := appendUnquoted(append(buf.bytes, p.keyTexts[n]...), v, p.router.enc)
 		if problem != "" {
-			return p.valueFault(i, problem)
+			return p.unencodableValueError(i, problem)
 		}
 		buf.bytes = out
 	}

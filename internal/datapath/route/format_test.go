@@ -16,7 +16,7 @@ func TestKeyFormat_ExpandsPlaceholders(t *testing.T) {
 		"{id}":                               "42",
 		"{pipeline}.{table}#{shop}/{id}.end": `shop.a{id}#a"b/42.end`,
 	} {
-		key, err := route.KeyColumns(format)
+		key, err := route.ColumnsInKeyTemplate(format)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,7 +20,7 @@ func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 		needed = append(needed, c.Source)
 	}
 	for i := range rule.Touches {
-		needed = slices.Concat(needed, rule.Touches[i].sourceColumns(), rule.Touches[i].Changed)
+		needed = slices.Concat(needed, rule.Touches[i].columnsIdentifyingRelatedRows(), rule.Touches[i].Changed)
 	}
 	return slices.DeleteFunc(slices.Clone(rule.Ignore), func(column string) bool { return slices.Contains(needed, column) })
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ValidMatch returns an error if a pattern cannot match any table. A pattern has the form
+// ValidateTablePattern returns an error if a pattern cannot match any table. A pattern has the form
 // schema.table. In each part, * matches any text and ? matches one character. A part that contains
 // a dot needs double quotes or backticks: public."v1.orders". Matching is case-sensitive, with or
 // without quotes.
-func ValidMatch(pattern string) error {
+func ValidateTablePattern(pattern string) error {
 	if strings.TrimSpace(pattern) != pattern {
 		return errors.New("the pattern starts or ends with a space")
 	}
@@ -33,37 +33,37 @@ func ValidMatch(pattern string) error {
 	return nil
 }
 
-// pattern is a valid Rule.Match.
-type pattern struct {
+// tablePattern is a valid Rule.Match.
+type tablePattern struct {
 	written       string
 	schema, table string // without the quotes
 }
 
-func newPattern(match string) pattern {
+func newTablePattern(match string) tablePattern {
 	schema, table, ok := source.ParseName(match)
 	if !ok { // an unclosed quote is part of the name
 		schema, table, _ = strings.Cut(match, ".")
 	}
-	return pattern{match, schema, table}
+	return tablePattern{match, schema, table}
 }
 
 // matches reports whether the pattern matches a table's full name. A pattern that equals the full
 // name always does, so the names that the program prints can be copied into a rule.
-func (p pattern) matches(name string) bool {
+func (p tablePattern) matches(name string) bool {
 	schema, table := source.SplitName(name)
 	return table != "" && (name == p.written || glob.Match(p.schema, schema) && glob.Match(p.table, table))
 }
 
 // isLiteral reports whether the pattern is the name of one table.
-func (p pattern) isLiteral() bool { return !strings.ContainsAny(p.schema+p.table, "*?") }
+func (p tablePattern) isLiteral() bool { return !strings.ContainsAny(p.schema+p.table, "*?") }
 
 // name is the full name of the table that a literal pattern matches.
-func (p pattern) name() string { return source.FullName(p.schema, p.table) }
+func (p tablePattern) name() string { return source.FullName(p.schema, p.table) }
 
-// ParseMatch returns the two patterns of a valid Rule.Match, without quotes, and whether they are
-// the name of one table.
-func ParseMatch(match string) (schema, table string, literal bool) {
-	p := newPattern(match)
+// ParseTablePattern returns the two patterns of a valid Rule.Match, without quotes, and whether
+// they are the name of one table.
+func ParseTablePattern(match string) (schema, table string, literal bool) {
+	p := newTablePattern(match)
 	return p.schema, p.table, p.isLiteral()
 }
 
@@ -80,7 +80,7 @@ func TableName(written string) string {
 // PatternIncludes reports whether the pattern wide matches every table that narrow matches. If both
 // have wildcards, it may return a false negative. Both patterns must be valid.
 func PatternIncludes(wide, narrow string) bool {
-	w, n := newPattern(wide), newPattern(narrow)
+	w, n := newTablePattern(wide), newTablePattern(narrow)
 	if n.isLiteral() {
 		return w.matches(n.name())
 	}

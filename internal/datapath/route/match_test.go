@@ -79,7 +79,7 @@ func TestMatch_RequiresExactNameForSystemSchemas(t *testing.T) {
 	}
 }
 
-func TestValidMatch_ExplainsTheError(t *testing.T) {
+func TestValidateTablePattern_ExplainsWhyPatternIsInvalid(t *testing.T) {
 	tests := map[string]string{
 		"public.products":    "",
 		"*.*":                "",
@@ -98,7 +98,7 @@ func TestValidMatch_ExplainsTheError(t *testing.T) {
 	}
 	for pattern, want := range tests {
 		got := ""
-		if err := route.ValidMatch(pattern); err != nil {
+		if err := route.ValidateTablePattern(pattern); err != nil {
 			got = err.Error()
 		}
 		if got != want {
@@ -153,7 +153,7 @@ func FuzzMatch(f *testing.F) {
 	f.Add("é*.?", "éa.\xff")
 	f.Fuzz(func(t *testing.T, pattern, table string) {
 		quoted := strings.ContainsAny(pattern+table, "\"`")
-		if route.ValidMatch(pattern) != nil || len(pattern) > 100 || len(table) > 1000 || quoted || strings.Count(table, ".") > 1 {
+		if route.ValidateTablePattern(pattern) != nil || len(pattern) > 100 || len(table) > 1000 || quoted || strings.Count(table, ".") > 1 {
 			return // the expression below does not handle quotes
 		}
 		// An invalid UTF-8 byte counts as one character, which a regular expression cannot express.

@@ -8,8 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// plan is a rule applied to one table: the parts of its messages that are the same for every row.
-type plan struct {
+// tableMessagePlan is a rule applied to one table: the parts of its messages that are the same for
+// every row.
+type tableMessagePlan struct {
 	router *Router
 	rule   *rule
 	table  *source.Table
@@ -54,10 +55,10 @@ func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, 
 	return rule.requiredColumns(key, payload), nil
 }
 
-// newPlan returns the message layout of a table and claims the table's topic. The topic is not
-// claimed before the first change, because a source may call Columns for tables for which it never
-// sends a change.
-func (r *Router) newPlan(table *source.Table) (*plan, error) {
+// newMessagePlan returns the message layout of a table and claims the table's topic. The topic is
+// not claimed before the first change, because a source may call Columns for tables for which it
+// never sends a change.
+func (r *Router) newMessagePlan(table *source.Table) (*tableMessagePlan, error) {
 	rule := r.findRule(table.Name)
 	if rule == nil {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule matches the table", table.Name)
@@ -70,16 +71,16 @@ func (r *Router) newPlan(table *source.Table) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, types := r.buildPlan(table, rule, topic, key, payload), map[string]source.Type{}
+	p, types := r.buildMessagePlan(table, rule, topic, key, payload), map[string]source.Type{}
 	for i, t := range table.Types {
 		types[table.Columns[i]] = t
 	}
 	return p, p.initEncoder(payload, types)
 }
 
-// buildPlan returns the message layout of a table whose topic, key and payload are chosen.
-func (r *Router) buildPlan(table *source.Table, rule *rule, topic string, key []string, payload []Column) *plan {
-	p := &plan{router: r, rule: rule, table: table, touched: r.isRelatedTable(table.Name)}
+// buildMessagePlan returns the message layout of a table whose topic, key and payload are chosen.
+func (r *Router) buildMessagePlan(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessagePlan {
+	p := &tableMessagePlan{router: r, rule: rule, table: table, touched: r.isRelatedTable(table.Name)}
 	p.blank = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
 	for _, name := range key {
 		p.key = append(p.key, slices.Index(table.Columns, name))
@@ -95,13 +96,13 @@ func (r *Router) buildPlan(table *source.Table, rule *rule, topic string, key []
 			p.identity = append(p.identity, f.column)
 		}
 	}
-	p.nulls = p.appendNulls(nil)
+	p.nulls = p.appendTruncatePayload(nil)
 	return p
 }
 
-// appendNulls appends the value of a truncate: the identity columns of the payload, all null. If
-// the payload has none of them, all its columns identify the row.
-func (p *plan) appendNulls(dst []byte) []byte {
+// appendTruncatePayload appends the value of a truncate: the identity columns of the payload, all
+// null. If the payload has none of them, all its columns identify the row.
+func (p *tableMessagePlan) appendTruncatePayload(dst []byte) []byte {
 	isID := func(f field) bool { return slices.Contains(p.identity, f.column) }
 	all := !slices.ContainsFunc(p.payload, isID)
 	open := byte('{')

@@ -29,7 +29,7 @@ type Router struct {
 	// outdated is set if one of the described tables may have been altered.
 	outdated atomic.Bool
 
-	encoderOf atomic.Pointer[func(Payload) (Encoder, error)] // see UseSchemas
+	encoderOf atomic.Pointer[func(Payload) (Encoder, error)] // see SetSchemaEncoderFactory
 
 	named map[string]claim // by topic, the claims of tables that a rule names without wildcards
 
@@ -66,7 +66,7 @@ func (r *Router) Rule(table string) (Rule, bool) {
 // is or was captured only for a store's query.
 func (r *Router) AnyRuleMatches(table string) bool {
 	_, ok := r.Rule(table)
-	return ok || r.implicitRuleFor(table) != nil || r.IsNoLongerNeededByStores(table)
+	return ok || r.ruleForStoreOnlyTable(table) != nil || r.IsNoLongerNeededByStores(table)
 }
 
 // Refresh returns the interval at which all rows of a table are republished; 0: never.
@@ -112,5 +112,5 @@ func (r *Router) findRule(table string) *rule {
 		}
 		return rule
 	}
-	return r.implicitRuleFor(table)
+	return r.ruleForStoreOnlyTable(table)
 }

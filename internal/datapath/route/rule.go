@@ -14,7 +14,7 @@ import (
 // Rule says how the changes of matching tables are published. The first rule that matches a table
 // applies, and a table without a rule is not captured.
 type Rule struct {
-	Match string // case-sensitive glob on schema.table, see ValidMatch
+	Match string // case-sensitive glob on schema.table, see ValidateTablePattern
 	Skip  bool   // the tables are not captured
 	// Spares lists the server's system schemas. Match captures them only if it names the schema
 	// without wildcards.
@@ -29,7 +29,7 @@ type Rule struct {
 
 	Format Format
 	// KeyFormat is a template over {pipeline}, {schema}, {table} and the columns of Key, in their
-	// order. See KeyColumns.
+	// order. See ColumnsInKeyTemplate.
 	KeyFormat string
 
 	Ignore []string // an update that changes only these columns is not published
@@ -63,7 +63,7 @@ type Encoding struct {
 // rule is a compiled Rule.
 type rule struct {
 	Rule
-	match pattern
+	match tablePattern
 	fixed bool // see HasFixedTopic
 	// observedOnly is set for the tables that are captured only as dependencies of stores. They
 	// need no key and no column.
@@ -74,7 +74,7 @@ func compileRules(given []Rule) []*rule {
 	rules := make([]*rule, len(given))
 	for i, r := range given {
 		r.Topic = cmp.Or(r.Topic, "{table}")
-		rules[i] = &rule{Rule: r, match: newPattern(r.Match), fixed: r.HasFixedTopic()}
+		rules[i] = &rule{Rule: r, match: newTablePattern(r.Match), fixed: r.HasFixedTopic()}
 	}
 	return rules
 }
@@ -136,7 +136,7 @@ func (r *rule) requiredColumns(key []string, payload []Column) []string {
 	}
 	need(key...)
 	for i := range r.Touches {
-		need(r.Touches[i].sourceColumns()...)
+		need(r.Touches[i].columnsIdentifyingRelatedRows()...)
 		need(r.Touches[i].Changed...)
 	}
 	return all

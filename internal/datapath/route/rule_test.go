@@ -95,7 +95,7 @@ func TestColumns_ReturnsPayloadAndKey(t *testing.T) {
 	}
 }
 
-func TestColumns_FailsWithoutARule(t *testing.T) {
+func TestColumns_FailsForTableThatNoRuleMatches(t *testing.T) {
 	if _, err := router(t, route.Rule{Match: "public.a"}).Columns("public.b", []string{"id"}, []string{"id"}); err == nil {
 		t.Error("got no error")
 	}

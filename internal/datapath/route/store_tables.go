@@ -62,8 +62,9 @@ func (r *Router) SetTablesNeededByStores(n Needs) {
 	r.needs.Store(&needs{Needs: n, root: rules[0], other: rules[1]})
 }
 
-// implicitRuleFor returns the rule of a table that only stores need, or nil if no store needs it.
-func (r *Router) implicitRuleFor(table string) *rule {
+// ruleForStoreOnlyTable returns the rule of a table that only stores need, or nil if no store needs
+// it.
+func (r *Router) ruleForStoreOnlyTable(table string) *rule {
 	n := r.needs.Load()
 	if n == nil || isStoreStateTable(table) {
 		return nil
@@ -113,7 +114,7 @@ func (r *Router) IsCapturedOnlyForStores(table string) bool {
 // KeyWriter builds messages for a single consumer from the keys of a table. It is not safe for
 // concurrent use.
 type KeyWriter struct {
-	plan  *plan
+	plan  *tableMessagePlan
 	kinds []source.Kind // by key column, the kind for an integer; 0: keep the value's kind
 	row   []source.Value
 }
@@ -134,7 +135,7 @@ func (r *Router) NewKeyWriter(table string, now source.Description, consumer str
 		return nil, err
 	}
 	layout := &source.Table{Name: table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: now.PrimaryKey}
-	w := &KeyWriter{plan: r.buildPlan(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
+	w := &KeyWriter{plan: r.buildMessagePlan(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
 	w.plan.blank.For = consumer
 	for _, name := range key {
 		w.kinds = append(w.kinds, integerKind(now.Forms[name]))
@@ -189,10 +190,10 @@ func integerKind(f source.Form) source.Kind {
 	}
 }
 
-// RelatedRowsCoverLookup reports whether a change to table already republishes, through a
+// AlreadyRepublishesRootRows reports whether a change to table already republishes, through a
 // related-row rule (see Touch), all rows that the reverse join l would find in a store's root
 // table. key holds the key columns of root.
-func (r *Router) RelatedRowsCoverLookup(table, root string, key []string, l *source.Lookup) bool {
+func (r *Router) AlreadyRepublishesRootRows(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals
 	if l.Direct {
@@ -208,7 +209,7 @@ func (r *Router) RelatedRowsCoverLookup(table, root string, key []string, l *sou
 				return false
 			}
 		}
-		compared := slices.Concat(t.Changed, t.sourceColumns())
+		compared := slices.Concat(t.Changed, t.columnsIdentifyingRelatedRows())
 		uncompared := func(name string) bool { return !slices.Contains(compared, name) }
 		return len(t.Changed) == 0 || !l.Reads.All && !slices.ContainsFunc(l.Reads.Columns, uncompared)
 	})

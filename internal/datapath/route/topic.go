@@ -209,7 +209,7 @@ func (r *Rule) HasFixedTopic() bool {
 // ExampleTopic returns the topic of the rule's tables, and whether it follows from the rule alone.
 // If not, it returns the topic that a table x.x would get.
 func (r *Rule) ExampleTopic(pipeline string) (topic string, known bool) {
-	schema, table, literal := ParseMatch(r.Match)
+	schema, table, literal := ParseTablePattern(r.Match)
 	if !literal {
 		schema, table = "x", "x"
 	}

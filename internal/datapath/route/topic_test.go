@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTopics_CoversRulesAndTables(t *testing.T) {
+func TestTopics_ListsTopicsOfGivenTablesAndOfTablesNamedInRules(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.log", Skip: true},
 		route.Rule{Match: "public.products", Topic: "search", Delay: time.Minute},
@@ -130,7 +130,7 @@ func TestNew_DetectsTopicConflictOfNamedTables(t *testing.T) {
 	wantStop(t, err, "") // the first rule matches all of them
 }
 
-func TestTopic_OfNamedTableIsReserved(t *testing.T) {
+func TestTopic_IsReservedForTableThatRuleNamesWithoutWildcard(t *testing.T) {
 	r := router(t, route.Rule{Match: "shop.products"}, route.Rule{Match: "*.*"})
 	var buf route.Buffer
 	_, err := r.Append(nil, &buf, created(table("products", "id", "id"), number("1")))
@@ -139,7 +139,7 @@ func TestTopic_OfNamedTableIsReserved(t *testing.T) {
 
 // A source asks for the columns of partition leaves as well, whose rows arrive under the root's
 // name.
-func TestColumns_ReservesNoTopic(t *testing.T) {
+func TestRouter_ChoosingColumnsDoesNotReserveTablesTopic(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	if _, err := r.Columns("archive.events", []string{"id"}, []string{"id"}); err != nil {
 		t.Fatal(err)

@@ -32,8 +32,9 @@ const MaxTouches = 15
 // reference matches a $column in Touch.Where.
 var reference = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 
-// sourceColumns returns the columns of the changed row that identify its related rows.
-func (t *Touch) sourceColumns() []string {
+// columnsIdentifyingRelatedRows returns the columns of the changed row that identify its related
+// rows.
+func (t *Touch) columnsIdentifyingRelatedRows() []string {
 	var names []string
 	for _, c := range t.Columns {
 		names = append(names, c.Source)
@@ -45,9 +46,9 @@ func (t *Touch) sourceColumns() []string {
 	return slices.Compact(names)
 }
 
-// ValidateTouchesEntry returns what is wrong with a related-row rule (an entry of the touches
+// ValidateRelatedRowRule returns what is wrong with a related-row rule (an entry of the touches
 // setting), and the suggested remedy. Both are "" if t is valid.
-func ValidateTouchesEntry(rules []Rule, t Touch) (what, fix string) {
+func ValidateRelatedRowRule(rules []Rule, t Touch) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
 		return fmt.Sprintf("%q is not the name of a table", t.Table), "write the table name as schema.table, as in public.products: {id: product_id}"
@@ -128,18 +129,18 @@ func (r *Router) RelatedTables(table string) []string {
 
 // ReferenceColumns implements source.ReferenceSelector.
 func (r *Router) ReferenceColumns(table string) []string {
-	return r.columnsOfTouches(table, (*Touch).sourceColumns)
+	return r.columnsOfRelatedRowRules(table, (*Touch).columnsIdentifyingRelatedRows)
 }
 
-// ComparedColumns returns the columns of a table whose change republishes related rows
+// ColumnsNeedingOldValue returns the columns of a table whose change republishes related rows
 // (Touch.Changed). They can be compared only if the WAL or binlog has the old row.
-func (r *Router) ComparedColumns(table string) []string {
-	return r.columnsOfTouches(table, func(t *Touch) []string { return t.Changed })
+func (r *Router) ColumnsNeedingOldValue(table string) []string {
+	return r.columnsOfRelatedRowRules(table, func(t *Touch) []string { return t.Changed })
 }
 
-// columnsOfTouches returns the columns that columnsOf selects from each related-row rule of a
-// table, sorted and without duplicates.
-func (r *Router) columnsOfTouches(table string, columnsOf func(*Touch) []string) []string {
+// columnsOfRelatedRowRules returns the columns that columnsOf selects from each related-row rule of
+// a table, sorted and without duplicates.
+func (r *Router) columnsOfRelatedRowRules(table string, columnsOf func(*Touch) []string) []string {
 	rule := r.findRule(table)
 	if rule == nil {
 		return nil
@@ -166,15 +167,15 @@ func (r *Router) RelatedRowConditions(table string) []string {
 	return all
 }
 
-// HasNoOwnMessages reports whether the table has no messages of its own, and is captured only to
-// republish related rows of other tables.
-func (r *Router) HasNoOwnMessages(table string) bool {
+// PublishesOnlyRelatedRows reports whether the table has no messages of its own, and is captured
+// only to republish related rows of other tables.
+func (r *Router) PublishesOnlyRelatedRows(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Unpublished
 }
 
-// HasTouchesSetting reports whether any rule republishes related rows (the touches setting).
-func (r *Router) HasTouchesSetting() bool {
+// HasRelatedRowRules reports whether any rule republishes related rows (the touches setting).
+func (r *Router) HasRelatedRowRules() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
 }
 
@@ -192,10 +193,10 @@ func (r *Router) RepublishesRows(table string) bool {
 	return r.Refresh(table) > 0 || r.isRelatedTable(table)
 }
 
-// TablesInTouchesSettings returns the tables on both sides of related-row rules (see Touch): all
+// TablesInRelatedRowRules returns the tables on both sides of related-row rules (see Touch): all
 // tables whose rows are republished, and the tables whose changes cause that, if a rule names them
 // without wildcards or they are among those given.
-func (r *Router) TablesInTouchesSettings(tables []string) []string {
+func (r *Router) TablesInRelatedRowRules(tables []string) []string {
 	var related []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
@@ -214,10 +215,10 @@ func (r *Router) TablesInTouchesSettings(tables []string) []string {
 	return slices.Compact(related)
 }
 
-// CheckTouchesSettings checks all related-row rules (see Touch) against the current table
+// CheckRelatedRowRules checks all related-row rules (see Touch) against the current table
 // definitions. It returns nil if there are no such rules.
-func (r *Router) CheckTouchesSettings(described map[string]source.Description) []kafkasync.Finding {
-	if !r.HasTouchesSetting() {
+func (r *Router) CheckRelatedRowRules(described map[string]source.Description) []kafkasync.Finding {
+	if !r.HasRelatedRowRules() {
 		return nil
 	}
 	var found []kafkasync.Finding
@@ -272,7 +273,7 @@ func (r *Router) whyRelatedRowNeedsQuery(t *Touch, own, parent source.Descriptio
 			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",
 				name, t.Table), "if the changed table has a column with that value, map the two columns under touches, as in {id: product_id}"
 		}
-		if from := t.Columns[at].Source; !own.Forms[from].FormatsSameAs(parent.Forms[name]) {
+		if from := t.Columns[at].Source; !own.Forms[from].HasSameTextFormat(parent.Forms[name]) {
 			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),
 				"use the same type for both columns; for text columns, use a deterministic (binary) collation"
 		}

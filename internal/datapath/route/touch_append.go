@@ -11,22 +11,23 @@ import (
 // touchPlan says which related rows (see Touch) a change to one table republishes.
 type touchPlan struct {
 	described *map[string]source.Description // the definitions that the plan is based on
-	all       []touch
+	all       []relatedRowPlan
 }
 
-// touch is a related-row rule (Touch) with its column names resolved for one changed table.
-type touch struct {
+// relatedRowPlan is a related-row rule (Touch) with its column names resolved for one changed
+// table.
+type relatedRowPlan struct {
 	table     string
 	columns   []int // the changed row's columns that identify the touched rows
 	changed   []int // see Touch.Changed
-	where     condition
+	where     whereTemplate
 	condition bool // where is a Touch.Where
 	chained   bool // the touched table touches others
 
 	// These fields are set if the related row's message can be built from the changed row alone.
 	// direct is the message layout of the related table, and cells says where its column values
 	// come from.
-	direct *plan
+	direct *tableMessagePlan
 	cells  []cell
 	row    []source.Value
 }
@@ -41,14 +42,14 @@ type cell struct {
 // table's definition is missing, its related rows are queried from the database.
 func (r *Router) Describe(tables map[string]source.Description) { r.described.Store(&tables) }
 
-// TakeSchemaChanged reports whether the described tables may have been altered since the last call.
-// Call it before querying their definitions, because the result may miss a schema change that
-// happens during the query.
-func (r *Router) TakeSchemaChanged() bool { return r.outdated.Swap(false) }
+// ReadAndClearSchemaChanged reports whether the described tables may have been altered since the
+// last call. Call it before querying their definitions, because the result may miss a schema change
+// that happens during the query.
+func (r *Router) ReadAndClearSchemaChanged() bool { return r.outdated.Swap(false) }
 
 // AppendRelatedRows appends only the messages of the changed row's related rows (see Touch).
 func (r *Router) AppendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	p, err := buf.planFor(r, c.Table)
+	p, err := buf.messagePlanFor(r, c.Table)
 	if err != nil {
 		return dst, err
 	}
@@ -58,7 +59,7 @@ func (r *Router) AppendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *sour
 	return p.appendRelatedRows(dst, buf, c)
 }
 
-func (p *plan) appendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+func (p *tableMessagePlan) appendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if described := p.router.described.Load(); p.touches == nil || p.touches.described != described {
 		p.touches = p.planRelatedRows(described)
 	}
@@ -72,7 +73,7 @@ func (p *plan) appendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source
 		switch c.Op {
 		case kafkasync.Created, kafkasync.Updated:
 			if c.Op == kafkasync.Updated && c.Old == nil && p.table.LacksOld {
-				buf.TouchQueries.Add(TouchQuery{Table: t.table})
+				buf.TouchQueries.Add(RelatedRowQuery{Table: t.table})
 			}
 			dst, err = t.appendRelatedRow(dst, buf, c, c.New, c.Old)
 			if err == nil && c.Old != nil && anyColumnChanged(c, t.columns) {
@@ -81,7 +82,7 @@ func (p *plan) appendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source
 		case kafkasync.Deleted:
 			dst, err = t.appendRelatedRow(dst, buf, c, c.Old, nil)
 		case kafkasync.Truncated:
-			buf.TouchQueries.Add(TouchQuery{Table: t.table})
+			buf.TouchQueries.Add(RelatedRowQuery{Table: t.table})
 		default: // the row has not changed
 		}
 		if err != nil {
@@ -95,16 +96,16 @@ func (p *plan) appendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source
 // is missing from the WAL or binlog counts as changed.
 func anyColumnChanged(c *source.Change, columns []int) bool {
 	return slices.ContainsFunc(columns, func(i int) bool {
-		is := columnValue(i, c.New, c.Old)
+		is := columnValueOrFallback(i, c.New, c.Old)
 		return c.Old[i].Kind != is.Kind || !bytes.Equal(c.Old[i].Bytes, is.Bytes)
 	})
 }
 
 // appendRelatedRow appends the message of the related row, or adds a query for that row to buf.
 // Columns that are absent in row are taken from rest.
-func (t *touch) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, rest []source.Value) ([]kafkasync.Message, error) {
+func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, rest []source.Value) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
-		switch columnValue(i, row, rest).Kind {
+		switch columnValueOrFallback(i, row, rest).Kind {
 		case source.Null:
 			if !t.condition {
 				// No column equals NULL. But a where condition may still match, as in id IN
@@ -112,17 +113,17 @@ func (t *touch) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source
 				return dst, nil
 			}
 		case source.Absent: // the touched rows are unknown, so select all
-			buf.TouchQueries.Add(TouchQuery{Table: t.table})
+			buf.TouchQueries.Add(RelatedRowQuery{Table: t.table})
 			return dst, nil
 		default:
 		}
 	}
 	if t.direct == nil {
-		t.addQuery(buf, row, rest, false)
+		t.addRelatedRowsQuery(buf, row, rest, false)
 		return dst, nil
 	}
 	for i, from := range t.cells {
-		t.row[i] = *columnValue(from.column, row, rest)
+		t.row[i] = *columnValueOrFallback(from.column, row, rest)
 		if from.kind != 0 {
 			t.row[i].Kind = from.kind
 		}
@@ -133,7 +134,7 @@ func (t *touch) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source
 		return dst, err
 	}
 	if t.chained {
-		t.addQuery(buf, row, rest, true)
+		t.addRelatedRowsQuery(buf, row, rest, true)
 	}
 	if last := len(dst) - 1; !buf.recent.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
@@ -142,15 +143,15 @@ func (t *touch) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source
 	return dst, nil
 }
 
-// addQuery adds to buf a query for the rows related to row, unless no row can match.
-func (t *touch) addQuery(buf *Buffer, row, rest []source.Value, through bool) {
-	if where, possible := t.where.render(row, rest); possible {
-		buf.TouchQueries.Add(TouchQuery{Table: t.table, Where: where, Through: through})
+// addRelatedRowsQuery adds to buf a query for the rows related to row, unless no row can match.
+func (t *relatedRowPlan) addRelatedRowsQuery(buf *Buffer, row, rest []source.Value, through bool) {
+	if where, possible := t.where.sqlForChangedRow(row, rest); possible {
+		buf.TouchQueries.Add(RelatedRowQuery{Table: t.table, Where: where, Through: through})
 	}
 }
 
 // planRelatedRows resolves the table's related-row rules (see Touch) against its columns.
-func (p *plan) planRelatedRows(described *map[string]source.Description) *touchPlan {
+func (p *tableMessagePlan) planRelatedRows(described *map[string]source.Description) *touchPlan {
 	result := &touchPlan{described: described}
 	var tables map[string]source.Description
 	if described != nil {
@@ -158,9 +159,9 @@ func (p *plan) planRelatedRows(described *map[string]source.Description) *touchP
 	}
 	for i := range p.rule.Touches {
 		given := &p.rule.Touches[i]
-		t := touch{table: given.Table, condition: given.Where != ""}
-		t.where = newCondition(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.router.enc.MySQL)
-		for _, name := range given.sourceColumns() {
+		t := relatedRowPlan{table: given.Table, condition: given.Where != ""}
+		t.where = newWhereTemplate(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.router.enc.MySQL)
+		for _, name := range given.columnsIdentifyingRelatedRows() {
 			t.columns = append(t.columns, slices.Index(p.table.Columns, name))
 		}
 		for _, name := range given.Changed {
@@ -170,17 +171,17 @@ func (p *plan) planRelatedRows(described *map[string]source.Description) *touchP
 			t.chained = len(touched.Touches) > 0
 		}
 		if given.Where == "" && described != nil {
-			p.planMessageWithoutQuery(&t, given, tables)
+			p.planRelatedRowFromChange(&t, given, tables)
 		}
 		result.all = append(result.all, t)
 	}
 	return result
 }
 
-// planMessageWithoutQuery prepares t to build the related table's messages without querying the
+// planRelatedRowFromChange prepares t to build the related table's messages without querying the
 // database. That is possible if the changed row has all columns of these messages, each formatted
 // as in the related table. Otherwise t is left unchanged.
-func (p *plan) planMessageWithoutQuery(t *touch, given *Touch, described map[string]source.Description) {
+func (p *tableMessagePlan) planRelatedRowFromChange(t *relatedRowPlan, given *Touch, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
 	rule := p.router.findRule(t.table)
 	key, payload, err := rule.chooseKeyAndPayload(t.table, parent.Columns, parent.PrimaryKey)
@@ -200,7 +201,7 @@ func (p *plan) planMessageWithoutQuery(t *touch, given *Touch, described map[str
 		at := slices.IndexFunc(given.Columns, func(c Column) bool { return c.Name == name })
 		cells = append(cells, cell{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: integerKind(parent.Forms[name])})
 	}
-	direct := p.router.buildPlan(table, rule, topic, key, payload)
+	direct := p.router.buildMessagePlan(table, rule, topic, key, payload)
 	if direct.initEncoder(payload, parent.Types) != nil {
 		return // the backfill of the touched rows reports the error, and retries
 	}

@@ -18,9 +18,9 @@ const (
 	maxConditionBytes = 24 << 10
 )
 
-// TouchQuery is a query for related rows (see Touch) that only the database can identify. It is
-// unrelated to source.Lookup, the reverse join of a store.
-type TouchQuery struct {
+// RelatedRowQuery is a query for related rows (see Touch) that only the database can identify. It
+// is unrelated to source.Lookup, the reverse join of a store.
+type RelatedRowQuery struct {
 	Table string
 	Where string // a condition in the database's SQL; "": all rows
 	// Through is set if the selected rows already have their messages, and only the messages of
@@ -28,8 +28,8 @@ type TouchQuery struct {
 	Through bool
 }
 
-// TouchQueries is a bounded set of TouchQuery values. The zero value is an empty set.
-type TouchQueries struct{ conditions map[target]*conditions }
+// RelatedRowQuerySet is a bounded set of RelatedRowQuery values. The zero value is an empty set.
+type RelatedRowQuerySet struct{ conditions map[target]*conditions }
 
 type target struct {
 	table   string
@@ -43,8 +43,8 @@ type conditions struct {
 	bytes int
 }
 
-// Add adds a TouchQuery to the set.
-func (l *TouchQueries) Add(one TouchQuery) {
+// Add adds a RelatedRowQuery to the set.
+func (l *RelatedRowQuerySet) Add(one RelatedRowQuery) {
 	at := target{one.Table, one.Through}
 	c := l.conditions[at]
 	if c == nil {
@@ -65,24 +65,24 @@ func (l *TouchQueries) Add(one TouchQuery) {
 }
 
 // Merge adds all elements of another set.
-func (l *TouchQueries) Merge(other *TouchQueries) {
+func (l *RelatedRowQuerySet) Merge(other *RelatedRowQuerySet) {
 	for at, c := range other.conditions {
 		if c.texts == nil {
-			l.Add(TouchQuery{Table: at.table, Through: at.through})
+			l.Add(RelatedRowQuery{Table: at.table, Through: at.through})
 		}
 		for where := range c.texts {
-			l.Add(TouchQuery{at.table, where, at.through})
+			l.Add(RelatedRowQuery{at.table, where, at.through})
 		}
 	}
 }
 
 // Empty reports whether the set is empty.
-func (l *TouchQueries) Empty() bool { return len(l.conditions) == 0 }
+func (l *RelatedRowQuerySet) Empty() bool { return len(l.conditions) == 0 }
 
 // CombineRelatedRowQueries returns the queries for a set, sorted, with the conditions for each
 // table combined by OR. If all rows of a table are selected, so are all rows of its related tables,
 // so that the relations need not be followed row by row.
-func (r *Router) CombineRelatedRowQueries(l *TouchQueries) []TouchQuery {
+func (r *Router) CombineRelatedRowQueries(l *RelatedRowQuerySet) []RelatedRowQuery {
 	whole := map[string]bool{}
 	for at, c := range l.conditions {
 		if c.texts != nil {
@@ -93,24 +93,24 @@ func (r *Router) CombineRelatedRowQueries(l *TouchQueries) []TouchQuery {
 			whole[table] = true
 		}
 	}
-	var all []TouchQuery
+	var all []RelatedRowQuery
 	for table, is := range whole {
 		if is {
-			all = append(all, TouchQuery{Table: table})
+			all = append(all, RelatedRowQuery{Table: table})
 		}
 	}
 	for at, c := range l.conditions {
 		if c.texts != nil && (at.through || !whole[at.table]) {
-			all = append(all, TouchQuery{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
+			all = append(all, RelatedRowQuery{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
 		}
 	}
-	slices.SortFunc(all, func(a, b TouchQuery) int { return strings.Compare(a.Table+a.Where, b.Table+b.Where) })
+	slices.SortFunc(all, func(a, b RelatedRowQuery) int { return strings.Compare(a.Table+a.Where, b.Table+b.Where) })
 	return all
 }
 
-// condition is the template of the WHERE condition that selects a changed row's related rows:
+// whereTemplate is the template of the WHERE condition that selects a changed row's related rows:
 // texts[0], then the changed row's value in columns[0], then texts[1], and so on.
-type condition struct {
+type whereTemplate struct {
 	texts   []string
 	columns []int
 	padded  []bool // by index in columns: trailing spaces are insignificant
@@ -120,11 +120,11 @@ type condition struct {
 	mySQL bool
 }
 
-// newCondition builds the WHERE template that selects the related rows of t. columns are those of
-// the changed row, and padded are those among them whose trailing spaces are insignificant. forms
-// holds the type classes of the related table's columns.
-func newCondition(t *Touch, columns, padded []string, forms map[string]source.Form, mySQL bool) condition {
-	c := condition{mySQL: mySQL}
+// newWhereTemplate builds the WHERE template that selects the related rows of t. columns are those
+// of the changed row, and padded are those among them whose trailing spaces are insignificant.
+// forms holds the type classes of the related table's columns.
+func newWhereTemplate(t *Touch, columns, padded []string, forms map[string]source.Form, mySQL bool) whereTemplate {
+	c := whereTemplate{mySQL: mySQL}
 	text := "("
 	add := func(column string, equals source.Form) {
 		c.texts, c.columns = append(c.texts, text), append(c.columns, slices.Index(columns, column))
@@ -149,7 +149,7 @@ func newCondition(t *Touch, columns, padded []string, forms map[string]source.Fo
 }
 
 // quoteColumn quotes the name of a column.
-func (c *condition) quoteColumn(column string) string {
+func (c *whereTemplate) quoteColumn(column string) string {
 	quote := `"`
 	if c.mySQL {
 		quote = "`"
@@ -157,19 +157,19 @@ func (c *condition) quoteColumn(column string) string {
 	return quote + strings.ReplaceAll(column, quote, quote+quote) + quote
 }
 
-// render returns the SQL condition for a changed row. Columns that are absent in row are taken from
-// rest. It reports false if no row can match, because a column of the related table cannot hold the
-// value.
-func (c *condition) render(row, rest []source.Value) (sql string, possible bool) {
+// sqlForChangedRow returns the SQL condition for a changed row. Columns that are absent in row are
+// taken from rest. It reports false if no row can match, because a column of the related table
+// cannot hold the value.
+func (c *whereTemplate) sqlForChangedRow(row, rest []source.Value) (sql string, possible bool) {
 	var text strings.Builder
 	for i, column := range c.columns {
 		text.WriteString(c.texts[i])
-		v := *columnValue(column, row, rest)
+		v := *columnValueOrFallback(column, row, rest)
 		if c.padded[i] {
 			v.Bytes = bytes.TrimRight(v.Bytes, " ")
 		}
 		if v.Kind == source.Text && !c.mySQL {
-			if v, possible = convertText(v, c.forms[i]); !possible {
+			if v, possible = convertTextToColumnType(v, c.forms[i]); !possible {
 				return "", false
 			}
 		}
@@ -179,11 +179,11 @@ func (c *condition) render(row, rest []source.Value) (sql string, possible bool)
 	return text.String(), true
 }
 
-// convertText converts a text value to the type of the column that it is compared with. It reports
-// false if the column cannot hold the value, as an integer cannot hold 'about-us'. Postgres would
-// reject the whole condition, including the parts for other changes. MySQL and MariaDB convert such
-// a text themselves.
-func convertText(v source.Value, to source.Form) (source.Value, bool) {
+// convertTextToColumnType converts a text value to the type of the column that it is compared with.
+// It reports false if the column cannot hold the value, as an integer cannot hold 'about-us'.
+// Postgres would reject the whole condition, including the parts for other changes. MySQL and
+// MariaDB convert such a text themselves.
+func convertTextToColumnType(v source.Value, to source.Form) (source.Value, bool) {
 	text := strings.TrimSpace(string(v.Bytes))
 	switch to {
 	case source.FormInt, source.FormBigInt:
@@ -208,7 +208,7 @@ func convertText(v source.Value, to source.Form) (source.Value, bool) {
 }
 
 // sqlLiteral returns a value as an SQL literal.
-func (c *condition) sqlLiteral(v *source.Value) string {
+func (c *whereTemplate) sqlLiteral(v *source.Value) string {
 	text := string(v.Bytes)
 	switch {
 	case v.Kind == source.Null:

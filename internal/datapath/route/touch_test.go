@@ -98,7 +98,7 @@ func TestRelatedRows_ChildChangePublishesParent(t *testing.T) {
 	}
 }
 
-func TestRepublishesRows_OnlyRefreshedAndRelatedTables(t *testing.T) {
+func TestRepublishesRows_TrueOnlyForPeriodicSnapshotOrRelatedTable(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}},
 		route.Rule{Match: "public.prices", Refresh: time.Hour}, route.Rule{Match: "public.*"})
@@ -109,7 +109,7 @@ func TestRepublishesRows_OnlyRefreshedAndRelatedTables(t *testing.T) {
 	}
 }
 
-func TestRelatedRows_SeveralTablesFromOneRule(t *testing.T) {
+func TestRelatedRows_OneChangePublishesRowsOfSeveralParentTables(t *testing.T) {
 	touches := []route.Touch{touchProduct("product_id"), {Table: "public.shops", Columns: column("id=shop_id")}}
 	r := router(t, route.Rule{Match: "public.offers", Touches: touches}, route.Rule{Match: "public.*"})
 	r.Describe(map[string]source.Description{
@@ -150,7 +150,7 @@ func TestRelatedRows_ParentMayRepeatInLargeTransaction(t *testing.T) {
 }
 
 // A touched row gets the same message as an updated one, for each kind of rule.
-func TestRelatedRows_MessageEqualsParentUpdate(t *testing.T) {
+func TestRelatedRows_ParentGetsSameMessageAsIfItWereUpdated(t *testing.T) {
 	lines := &source.Table{Name: "public.lines", Columns: []string{"id", "product", "tenant"}, PrimaryKey: []string{"id"}}
 	parent := &source.Table{Name: "shop.products", Columns: []string{"tenant", "id"}, PrimaryKey: []string{"tenant", "id"}}
 	touches := []route.Touch{{Table: parent.Name, Columns: column("id=product", "tenant")}}
@@ -247,7 +247,7 @@ func TestRelatedRows_AreQueriedIfChangeDoesNotIdentifyThem(t *testing.T) {
 
 // Because of the changed setting, a change to the variant does not touch its product. A change to
 // its image must.
-func TestRelatedRows_ChainContinuesFromPublishedRow(t *testing.T) {
+func TestRelatedRows_RepublishedParentTriggersQueryForGrandparent(t *testing.T) {
 	byName := touchProduct("product_id")
 	byName.Changed = []string{"name"}
 	r := router(t, route.Rule{Match: "public.images", Touches: []route.Touch{{Table: "public.variants", Columns: column("id=variant_id")}}},
@@ -264,24 +264,24 @@ func TestRelatedRows_ChainContinuesFromPublishedRow(t *testing.T) {
 	}
 }
 
-func TestRelatedRowQueries_CollapseToAllRowsAtTheLimit(t *testing.T) {
+func TestRelatedRowQueries_TooManyConditionsSelectWholeTable(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
-	var all route.TouchQueries
+	var all route.RelatedRowQuerySet
 	for i := range 500 {
-		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
+		all.Add(route.RelatedRowQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
 	}
 	if got := r.CombineRelatedRowQueries(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
 		t.Errorf("got %+v, want one condition of 250 parts", got)
 	}
 	for i := range 1000 {
-		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
+		all.Add(route.RelatedRowQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
 	}
 	if got := r.CombineRelatedRowQueries(&all); len(got) != 1 || got[0].Where != "" {
 		t.Errorf("got %+v, want all rows", got)
 	}
 }
 
-func TestValidateTouchesEntry_RejectsInvalidEntries(t *testing.T) {
+func TestValidateRelatedRowRule_RejectsInvalidRules(t *testing.T) {
 	variants := route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}
 	for want, rules := range map[string][]route.Rule{
 		"no table rule captures public.products":                                  {variants},
@@ -294,7 +294,7 @@ func TestValidateTouchesEntry_RejectsInvalidEntries(t *testing.T) {
 		"the where condition contains the unsupported quoting $$":                 {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = $$ $kind $$"}}}},
 		"the where condition contains a comment":                                  {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "true -- all"}}}},
 	} {
-		if what, fix := route.ValidateTouchesEntry(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
+		if what, fix := route.ValidateRelatedRowRule(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
 			t.Errorf("got %q with the fix %q, want %q", what, fix, want)
 		}
 	}
@@ -323,16 +323,16 @@ func TestRelatedRows_TopicConflictDoesNotStopThePipeline(t *testing.T) {
 	}
 }
 
-func TestRouter_DetectsSchemaChangeDuringDescribe(t *testing.T) {
+func TestRouter_DetectsSchemaChangeWhileTableDefinitionsAreFetched(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	created := created(table("variants", "id", "id", "product_id"), number("1"), number("7"))
 	touchedBy(t, r, created)
-	if !r.TakeSchemaChanged() {
+	if !r.ReadAndClearSchemaChanged() {
 		t.Error("got false for a new table, want true")
 	}
 	touchedBy(t, r, created) // uses a new buffer, to which the table is new again
 	r.Describe(nil)          // these definitions predate that change
-	if !r.TakeSchemaChanged() || r.TakeSchemaChanged() {
+	if !r.ReadAndClearSchemaChanged() || r.ReadAndClearSchemaChanged() {
 		t.Error("want true, and then false")
 	}
 }
@@ -350,10 +350,10 @@ func TestRelatedRows_JoinTableNeedsNoKey(t *testing.T) {
 	}
 }
 
-func TestRelatedRows_RequirementsAreReportedToCheck(t *testing.T) {
+func TestRelatedRows_RouterListsComparedColumnsAndWhereConditions(t *testing.T) {
 	touches := []route.Touch{{Table: "public.products", Where: "category = $id", Changed: []string{"name"}}, touchProduct("featured")}
 	r := router(t, route.Rule{Match: "public.categories", Touches: touches}, route.Rule{Match: "public.*"})
-	if got, want := r.ComparedColumns("public.categories"), []string{"name"}; !slices.Equal(got, want) {
+	if got, want := r.ColumnsNeedingOldValue("public.categories"), []string{"name"}; !slices.Equal(got, want) {
 		t.Errorf("got the compared columns %q, want %q", got, want)
 	}
 	if got, want := r.RelatedRowConditions("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {

@@ -30,8 +30,8 @@ type avroField struct {
 	Default any    `json:"default"`
 }
 
-// isLogical reports whether Avro writes a type as a logical type.
-func isLogical(t source.Type) bool { return t.Base > source.TypeText }
+// isAvroLogicalType reports whether Avro writes a type as a logical type.
+func isAvroLogicalType(t source.Type) bool { return t.Base > source.TypeText }
 
 // checkLogicalTypes returns an error if readers of s would silently misread values written with
 // latest, or vice versa. Registries compare only the underlying types, so they accept a decimal
@@ -43,7 +43,7 @@ func (s *Schema) checkLogicalTypes(latest *Schema) error {
 			continue
 		}
 		switch was := latest.fields[at].Type; {
-		case was.Base == f.Base && was.Scale == f.Scale, !isLogical(was) && !isLogical(f.Type):
+		case was.Base == f.Base && was.Scale == f.Scale, !isAvroLogicalType(was) && !isAvroLogicalType(f.Type):
 		case was.Base == source.TypeText && f.textBranch: // old values are read as the text branch
 		default:
 			return fmt.Errorf("consumers would misread the field %s: its logical type has changed, and the registry does not check logical types", f.name)
@@ -84,9 +84,9 @@ func avroUnion(t source.Type) []any {
 	}
 }
 
-func (s *Schema) avroText() string {
+func (s *Schema) avroSchemaText() string {
 	record := avroRecord{Type: "record", Fields: []avroField{}}
-	record.Namespace, record.Name = s.splitName()
+	record.Namespace, record.Name = s.splitRecordName()
 	for _, f := range s.fields {
 		union := avroUnion(f.Type)
 		if !f.textBranch {
@@ -97,7 +97,7 @@ func (s *Schema) avroText() string {
 	return marshal(record)
 }
 
-func (s *Schema) parseAvro(text string) bool {
+func (s *Schema) parseAvroSchema(text string) bool {
 	var record avroRecord
 	if json.Unmarshal([]byte(text), &record) != nil || record.Type != "record" {
 		return false
@@ -124,7 +124,7 @@ func (s *Schema) parseAvro(text string) bool {
 }
 
 // appendAvro appends a row, or returns the field that cannot hold its column's value.
-func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *slot) {
+func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *fieldMapping) {
 	for i := range w.slots {
 		one := &w.slots[i]
 		if one.column < 0 || isNull(&row[one.column]) {
@@ -132,7 +132,7 @@ func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *slot) {
 			continue
 		}
 		v := &row[one.column]
-		out, ok := appendAvroTyped(binary.AppendVarint(dst, branchTyped), one.Type, v)
+		out, ok := appendAvroValueAsType(binary.AppendVarint(dst, branchTyped), one.Type, v)
 		switch {
 		case ok:
 			dst = out
@@ -147,7 +147,7 @@ func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *slot) {
 	return dst, nil
 }
 
-func appendAvroTyped(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
+func appendAvroValueAsType(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
 	switch t.Base {
 	case source.TypeBigInt, source.TypeUnsigned:
 		n, ok := asInt(v)
@@ -172,24 +172,24 @@ func appendAvroBytes(dst, b []byte) []byte {
 	return append(binary.AppendVarint(dst, int64(len(b))), b...)
 }
 
-func (s *Schema) readAvro(r *reader, row []source.Value) {
+func (s *Schema) readAvro(r *valueDecoder, row []source.Value) {
 	for i, f := range s.fields {
 		switch r.readLong() {
 		case branchNull:
 		case branchTyped:
 			row[i] = r.readAvroValue(f.Type)
 		case branchText:
-			row[i] = source.Value{Kind: source.Text, Bytes: r.take(uint64(r.readLong()))}
+			row[i] = source.Value{Kind: source.Text, Bytes: r.readBytes(uint64(r.readLong()))}
 			if _, ok := asUnsigned(&row[i]); ok && f.Base == source.TypeUnsigned {
 				row[i].Kind = source.BigInt
 			}
 		default:
-			r.fail()
+			r.markMalformed()
 		}
 	}
 }
 
-func (r *reader) readAvroValue(t source.Type) source.Value {
+func (r *valueDecoder) readAvroValue(t source.Type) source.Value {
 	switch t.Base {
 	case source.TypeBigInt, source.TypeUnsigned:
 		return integerValue(r.readLong())
@@ -198,11 +198,11 @@ func (r *reader) readAvroValue(t source.Type) source.Value {
 	case source.TypeBool:
 		return r.readBool()
 	case source.TypeBinary:
-		return source.Value{Kind: source.Binary, Bytes: r.take(uint64(r.readLong()))}
+		return source.Value{Kind: source.Binary, Bytes: r.readBytes(uint64(r.readLong()))}
 	case source.TypeText:
-		return source.Value{Kind: source.Text, Bytes: r.take(uint64(r.readLong()))}
+		return source.Value{Kind: source.Text, Bytes: r.readBytes(uint64(r.readLong()))}
 	case source.TypeDecimal:
-		return source.Value{Kind: source.Text, Bytes: decimalText(r.take(uint64(r.readLong())), t.Scale)}
+		return source.Value{Kind: source.Text, Bytes: decimalText(r.readBytes(uint64(r.readLong())), t.Scale)}
 	default:
 		return source.Value{Kind: source.Text, Bytes: timeText(t.Base, r.readLong())}
 	}

@@ -72,7 +72,7 @@ func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.Payload) kaf
 		if latest, err := r.client.fetchLatestVersion(ctx, subject, s.format); latest == nil {
 			return 0, nil, err
 		}
-		return r.client.dryRun(ctx, subject, s)
+		return r.client.dryRunRegister(ctx, subject, s)
 	})
 	switch {
 	case err != nil:

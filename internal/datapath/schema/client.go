@@ -139,8 +139,9 @@ type rejectedError struct {
 	fix string
 }
 
-// rejectionOf returns the reason if err is the registry's rejection of a schema, and nil otherwise.
-func rejectionOf(err error) error {
+// schemaRejectionReason returns the reason if err is the registry's rejection of a schema, and nil
+// otherwise.
+func schemaRejectionReason(err error) error {
 	answer, ok := errors.AsType[*sr.ResponseError](err)
 	if !ok || answer.StatusCode != http.StatusConflict && answer.StatusCode != http.StatusUnprocessableEntity {
 		return nil
@@ -163,23 +164,24 @@ func rejectionOf(err error) error {
 // is the registry's reason for rejecting it.
 func (c *client) register(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
 	id, err = c.api.RegisterSchema(ctx, subject, s.toRegistrySchema(), -1, -1)
-	if rejected := rejectionOf(err); rejected != nil {
+	if rejected := schemaRejectionReason(err); rejected != nil {
 		return 0, rejected, nil
 	}
 	return id, nil, c.wrapRequestError("registering a schema under subject "+subject, err)
 }
 
-// dryRun is register without changing the registry, for a subject that has a version. The ID is 0.
-func (c *client) dryRun(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
+// dryRunRegister is register without changing the registry, for a subject that has a version. The
+// ID is 0.
+func (c *client) dryRunRegister(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
 	// The pseudo-version asRegistration runs the same check as a registration, including the
 	// _TRANSITIVE compatibility levels, but not every registry supports it.
 	const latest, asRegistration = -1, -2
 	ctx = sr.WithParams(ctx, sr.Verbose)
 	result, err := c.api.CheckCompatibility(ctx, subject, asRegistration, s.toRegistrySchema())
-	if httpStatusOf(err) != 0 && rejectionOf(err) == nil {
+	if httpStatusOf(err) != 0 && schemaRejectionReason(err) == nil {
 		result, err = c.api.CheckCompatibility(ctx, subject, latest, s.toRegistrySchema())
 	}
-	switch rejected := rejectionOf(err); {
+	switch rejected := schemaRejectionReason(err); {
 	case rejected != nil:
 		return 0, rejected, nil
 	case err == nil && !result.Is && len(result.Messages) > 0:

@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestRegistry_RejectsUnsafeChangeUnlessCompatibilityIsNone(t *testing.T) {
+func TestRegistry_RejectsLogicalTypeChangeUnlessCompatibilityIsNone(t *testing.T) {
 	for name, c := range map[string]struct {
 		from, to source.Type
 		value    string
@@ -142,7 +142,7 @@ func TestProtobuf_KeepsFieldNumbersInSchemaWithOptions(t *testing.T) {
 	}
 }
 
-func TestProtobuf_DoesNotRenumberForeignVersion(t *testing.T) {
+func TestProtobuf_DoesNotRenumberFieldsOfAnotherProgramsSchema(t *testing.T) {
 	theirs := protoHead + `message t { string gone = 1; repeated string a = 2; }`
 	findings, written, latest := (&fakeConfluent{latest: theirs}).offered(t, payloadOf(route.Protobuf, "t", words), two)
 	has(t, findings, "F02 error", "gone = 1")
@@ -152,7 +152,7 @@ func TestProtobuf_DoesNotRenumberForeignVersion(t *testing.T) {
 	has(t, latest, "optional string a = 1;")
 }
 
-func TestProtobuf_ClashingNames(t *testing.T) {
+func TestProtobuf_ColumnRenamedToSnakeCaseKeepsFieldAndClashIsReported(t *testing.T) {
 	theirs, p := protoHead+`message t { optional string userId = 1; }`, payloadOf(route.Protobuf, "t", words, words)
 	p.Names = []string{"name", "user_id"}
 	findings, written, latest := (&fakeConfluent{latest: theirs}).offered(t, p, value(source.Text, "n"), two)
@@ -165,7 +165,7 @@ func TestProtobuf_ClashingNames(t *testing.T) {
 	has(t, written, "\x12\x01n\x0a\x03two")
 }
 
-func TestRejection_FixMatchesReason(t *testing.T) {
+func TestRegistry_SuggestedRemedyMatchesReasonForRejectingSchema(t *testing.T) {
 	first, _ := FromPayload(payloadOf(route.Avro, "t", number))
 	p := payloadOf(route.Avro, "t", number, words)
 	for code, fix := range map[int]string{40901: `"NONE"`, 42201: "rename or omit", 42205: "READWRITE", 42209: "fewer columns"} {

@@ -34,7 +34,7 @@ func jsonType(t source.Type) string {
 	}
 }
 
-func (s *Schema) jsonText() string {
+func (s *Schema) jsonSchemaText() string {
 	object := jsonObject{Dialect: "http://json-schema.org/draft-07/schema#", Title: s.name, Type: "object", Properties: map[string]json.RawMessage{}}
 	for _, f := range s.fields {
 		object.Properties[f.name] = json.RawMessage(jsonType(f.Type))
@@ -42,7 +42,7 @@ func (s *Schema) jsonText() string {
 	return marshal(object)
 }
 
-func (s *Schema) parseJSON(text string) bool {
+func (s *Schema) parseJSONSchema(text string) bool {
 	var object jsonObject
 	if json.Unmarshal([]byte(text), &object) != nil || object.Type != "object" || len(object.Required) > 0 {
 		return false
@@ -58,7 +58,7 @@ func (s *Schema) parseJSON(text string) bool {
 }
 
 // appendJSON appends a row as plain JSON, or returns the field that cannot hold its column's value.
-func (w *Writer) appendJSON(dst []byte, row []source.Value) ([]byte, *slot) {
+func (w *Writer) appendJSON(dst []byte, row []source.Value) ([]byte, *fieldMapping) {
 	dst = append(dst, '{')
 	begin := len(dst)
 	for i := range w.slots {
@@ -93,8 +93,8 @@ func appendJSONValue(dst []byte, base source.Base, v source.Value, enc route.Enc
 	return route.AppendJSON(dst, &v, enc)
 }
 
-// appendLabel appends the name of a property, with its colon.
-func appendLabel(dst []byte, name string) []byte {
+// appendJSONPropertyName appends the name of a property, with its colon.
+func appendJSONPropertyName(dst []byte, name string) []byte {
 	// Names are UTF-8.
 	dst, _ = route.AppendJSON(dst, &source.Value{Kind: source.Text, Bytes: []byte(name)}, route.Encoding{})
 	return append(dst, ':')

@@ -39,7 +39,7 @@ func (f *field) tag() uint64 {
 }
 
 // appendProtobuf appends a row, or returns the field that cannot hold its column's value.
-func (w *Writer) appendProtobuf(dst []byte, row []source.Value) ([]byte, *slot) {
+func (w *Writer) appendProtobuf(dst []byte, row []source.Value) ([]byte, *fieldMapping) {
 	dst = append(dst, 0) // message index: the first message in the file
 	for i := range w.slots {
 		one := &w.slots[i]
@@ -72,15 +72,15 @@ func appendProtobufValue(dst []byte, base source.Base, v *source.Value) ([]byte,
 	}
 }
 
-func (s *Schema) readProtobuf(r *reader, row []source.Value) {
+func (s *Schema) readProtobuf(r *valueDecoder, row []source.Value) {
 	if r.uvarint() != 0 {
-		r.fail()
+		r.markMalformed()
 	}
 	for len(r.rest) > 0 {
 		tag := r.uvarint()
 		at := slices.IndexFunc(s.fields, func(f field) bool { return f.tag() == tag })
 		if at < 0 {
-			r.fail()
+			r.markMalformed()
 			return
 		}
 		switch s.fields[at].Base {
@@ -93,9 +93,9 @@ func (s *Schema) readProtobuf(r *reader, row []source.Value) {
 		case source.TypeBool:
 			row[at] = r.readBool()
 		case source.TypeBinary:
-			row[at] = source.Value{Kind: source.Binary, Bytes: r.take(r.uvarint())}
+			row[at] = source.Value{Kind: source.Binary, Bytes: r.readBytes(r.uvarint())}
 		default:
-			row[at] = source.Value{Kind: source.Text, Bytes: r.take(r.uvarint())}
+			row[at] = source.Value{Kind: source.Text, Bytes: r.readBytes(r.uvarint())}
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 // protobufText returns a file with one message. Its fields are optional, so that a reader can tell
 // null from 0.
 func (s *Schema) protobufText() string {
-	namespace, name := s.splitName()
+	namespace, name := s.splitRecordName()
 	text := fmt.Appendf(nil, "syntax = \"proto3\";\npackage %s;\n", namespace)
 	for _, option := range s.options {
 		text = fmt.Appendf(text, "%s;\n", option)

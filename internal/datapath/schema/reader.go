@@ -25,20 +25,20 @@ func NewReader(cfg Config) (*Reader, error) {
 	return &Reader{client: c, byID: map[uint32]*Schema{}}, err
 }
 
-// HasID reports whether a value starts with a schema ID.
-func HasID(value []byte) bool { return len(value) >= headerSize && value[0] == 0 }
+// HasSchemaID reports whether a value starts with a schema ID.
+func HasSchemaID(value []byte) bool { return len(value) >= headerSize && value[0] == 0 }
 
-// JSON returns a value as JSON. A value without a schema ID, or one that kafkasync did not write,
-// is returned unchanged.
-func (r *Reader) JSON(ctx context.Context, value []byte) ([]byte, error) {
-	if !HasID(value) {
+// DecodeToJSON returns a value as JSON. A value without a schema ID, or one that kafkasync did not
+// write, is returned unchanged.
+func (r *Reader) DecodeToJSON(ctx context.Context, value []byte) ([]byte, error) {
+	if !HasSchemaID(value) {
 		return value, nil
 	}
 	s, err := r.schemaByID(ctx, binary.BigEndian.Uint32(value[1:]))
 	if s == nil {
 		return value, err
 	}
-	if text, err := s.JSON(value[headerSize:], route.Encoding{}); err == nil {
+	if text, err := s.DecodeToJSON(value[headerSize:], route.Encoding{}); err == nil {
 		return text, nil
 	}
 	return value, nil

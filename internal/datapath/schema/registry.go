@@ -66,7 +66,7 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 	e := &encoder{
 		retryAfter: r.retryAfter, payload: p,
 		choose: func() (*choice, error) {
-			chosen, err := r.chooseVersion(ctx, key, p, wanted)
+			chosen, err := r.chooseSchemaVersion(ctx, key, p, wanted)
 			if err == nil {
 				r.rejections.Store(p.Table, chosen.rejection)
 			}
@@ -78,7 +78,7 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 			delete(r.known, key)
 		},
 	}
-	return e, e.reloadVersion()
+	return e, e.reloadSchemaVersion()
 }
 
 // RejectedSchemas returns a Fault for each table that is encoded with a previous schema, sorted by
@@ -95,9 +95,9 @@ func (r *Registry) RejectedSchemas() (all []kafkasync.Fault) {
 	return all
 }
 
-// chooseVersion returns the schema version to encode a payload with, from the cache or else from
-// the registry.
-func (r *Registry) chooseVersion(ctx context.Context, key string, p *route.Payload, wanted *Schema) (*choice, error) {
+// chooseSchemaVersion returns the schema version to encode a payload with, from the cache or else
+// from the registry.
+func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route.Payload, wanted *Schema) (*choice, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.known[key]
@@ -149,7 +149,7 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.Payload, want
 	if rejected == nil {
 		return &choice{version: version{id: id, schema: wanted}}, nil
 	}
-	fault := r.rejectionFault(p, wanted, changes, rejected)
+	fault := r.rejectedSchemaError(p, wanted, changes, rejected)
 	if !usable {
 		return nil, fault
 	}
@@ -180,8 +180,8 @@ func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.Payload, 
 var errBare = errors.New("with schema_id: none, consumers decode with the subject's latest version, " +
 	"and would misread messages that were encoded with the previous schema")
 
-// rejectionFault returns the Fault for a schema that cannot become a version of its subject.
-func (r *Registry) rejectionFault(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
+// rejectedSchemaError returns the Fault for a schema that cannot become a version of its subject.
+func (r *Registry) rejectedSchemaError(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
 	subject := Subject(p)
 	f := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the schema of %s cannot be registered under subject %s", p.Table, subject), Err: why,
@@ -218,7 +218,7 @@ type encoder struct {
 	writer *Writer
 }
 
-func (e *encoder) reloadVersion() error {
+func (e *encoder) reloadSchemaVersion() error {
 	chosen, err := e.choose()
 	if err == nil {
 		e.chosen, e.writer = chosen, chosen.schema.Writer(e.payload, chosen.id)
@@ -229,7 +229,7 @@ func (e *encoder) reloadVersion() error {
 // Append implements route.Encoder.
 func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
 	if e.chosen.rejection != nil && time.Since(e.chosen.asked) >= e.retryAfter {
-		if err := e.reloadVersion(); err != nil {
+		if err := e.reloadSchemaVersion(); err != nil {
 			return dst, err
 		}
 	}

@@ -100,7 +100,7 @@ func (g *registryProxy) written(e route.Encoder, row ...source.Value) string {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	text, err := reader.JSON(g.t.Context(), written)
+	text, err := reader.DecodeToJSON(g.t.Context(), written)
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -189,7 +189,7 @@ func TestRegistry_RejectedMigrationBlocksOnlyValuesThatDoNotFit(t *testing.T) {
 	}
 }
 
-func TestRegistry_DoesNotEncodeWithForeignSchema(t *testing.T) {
+func TestRegistry_DoesNotEncodeWithSchemaOfAnotherProgram(t *testing.T) {
 	g := newRegistryProxy(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
 	if _, err := r.client.api.RegisterSchema(t.Context(), Subject(p), sr.Schema{Schema: `{"type":"record","name":"other","fields":[{"name":"a","type":"string"}]}`}, -1, -1); err != nil {
@@ -199,7 +199,7 @@ func TestRegistry_DoesNotEncodeWithForeignSchema(t *testing.T) {
 	has(t, g.roundTrip(r, p, one), "wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p), "a different topic or subject")
 }
 
-func TestRegistry_NoSecondVersionIfMessagesLackSchemaID(t *testing.T) {
+func TestRegistry_RegistersNoNewSchemaVersionIfMessagesLackSchemaID(t *testing.T) {
 	g, event := newRegistryProxy(t), devtest.Topic(t)
 	bare := func(types ...source.Type) *route.Payload {
 		p := payloadOf(route.Avro, "events", types...)
@@ -248,7 +248,7 @@ func TestRegistry_OutageBlocksOnlyNewSchemas(t *testing.T) {
 	has(t, g.roundTrip(r, payloadOf(route.Avro, p.Topic, number, words), one, two), "retry: ", "does not respond")
 }
 
-func TestRegistry_NamesWrongSetting(t *testing.T) {
+func TestRegistry_ErrorSaysWhetherPasswordCAOrURLIsWrong(t *testing.T) {
 	g := newRegistryProxy(t)
 	good, p := g.cfg, payloadOf(route.Avro, devtest.Topic(t), number)
 	for want, change := range map[string]func(*Config){

@@ -56,19 +56,19 @@ func FromPayload(p *route.Payload) (*Schema, error) {
 		}
 		columns[name] = column
 		if p.Types[i].Base != source.TypeUnknown {
-			s.setField(s.fieldOf(p, i))
+			s.setField(s.fieldForColumn(p, i))
 		}
 	}
 	return s, nil
 }
 
-// fieldOf returns the field that a column of a payload needs, without a number.
-func (s *Schema) fieldOf(p *route.Payload, column int) field {
+// fieldForColumn returns the field that a column of a payload needs, without a number.
+func (s *Schema) fieldForColumn(p *route.Payload, column int) field {
 	f := field{name: s.fieldName(p.Names[column]), Type: typeInFormat(s.format, p.Types[column], p.Encoding)}
 	switch {
 	case s.format != route.Avro:
 	case !p.Format.Nullable:
-		f.textBranch = f.Base == source.TypeUnsigned || isLogical(f.Type)
+		f.textBranch = f.Base == source.TypeUnsigned || isAvroLogicalType(f.Type)
 	case f.Base == source.TypeUnsigned: // with a long, ids of 2^63 and above would become null
 		f.Type = source.DecimalType(len("18446744073709551615"), 0)
 	}
@@ -81,11 +81,11 @@ func Parse(format, text string) (*Schema, bool) {
 	s := &Schema{format: format}
 	switch format {
 	case route.Avro:
-		return s, s.parseAvro(text)
+		return s, s.parseAvroSchema(text)
 	case route.Protobuf:
 		return s, s.parseProtobuf(text)
 	default:
-		return s, s.parseJSON(text)
+		return s, s.parseJSONSchema(text)
 	}
 }
 
@@ -93,11 +93,11 @@ func Parse(format, text string) (*Schema, bool) {
 func (s *Schema) Text() string {
 	switch s.format {
 	case route.Avro:
-		return s.avroText()
+		return s.avroSchemaText()
 	case route.Protobuf:
 		return s.protobufText()
 	default:
-		return s.jsonText()
+		return s.jsonSchemaText()
 	}
 }
 
@@ -221,8 +221,8 @@ func recordName(p *route.Payload) string {
 	return "kafkasync." + sanitizeIdentifier(p.Topic)
 }
 
-// splitName returns the namespace of the record, and its name within it.
-func (s *Schema) splitName() (namespace, name string) {
+// splitRecordName returns the namespace of the record, and its name within it.
+func (s *Schema) splitRecordName() (namespace, name string) {
 	at := strings.LastIndexByte(s.name, '.')
 	return s.name[:at], s.name[at+1:]
 }

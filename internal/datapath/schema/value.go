@@ -24,12 +24,12 @@ type Writer struct {
 	table    string
 	enc      route.Encoding
 	header   []byte
-	slots    []slot // in the order in which they are written
-	unmapped []slot // columns without a field
+	slots    []fieldMapping // in the order in which they are written
+	unmapped []fieldMapping // columns without a field
 }
 
-// slot pairs a field with the column that fills it.
-type slot struct {
+// fieldMapping pairs a field with the column that fills it.
+type fieldMapping struct {
 	field
 	column int // index in the payload; -1 if none
 	// orText is set if Avro may fall back to the union's string branch for a value that the type
@@ -53,7 +53,7 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 		w.header = binary.BigEndian.AppendUint32([]byte{0}, uint32(id))
 	}
 	for _, f := range s.fields {
-		w.slots = append(w.slots, slot{field: f, column: -1})
+		w.slots = append(w.slots, fieldMapping{field: f, column: -1})
 	}
 	names := make([]string, len(p.Names))
 	for i, column := range p.Names {
@@ -65,23 +65,23 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 			// If the column's type has changed, every value could fall back to the union's string
 			// branch, which consumers that use the Elixir library KaufmannEx would misread as the
 			// bytes of a decimal.
-			retyped := s.fieldOf(p, i).Type != one.Type
+			retyped := s.fieldForColumn(p, i).Type != one.Type
 			one.column, one.orText = i, one.textBranch && (!p.Format.Bare || !retyped)
-			one.orNull = p.Format.Nullable && isLogical(one.Type) && !retyped
+			one.orNull = p.Format.Nullable && isAvroLogicalType(one.Type) && !retyped
 		} else {
-			w.unmapped = append(w.unmapped, slot{field: field{name: column}, column: i})
+			w.unmapped = append(w.unmapped, fieldMapping{field: field{name: column}, column: i})
 		}
 	}
 	if s.format == route.Avro { // Avro has no labels: every field is written, in order
 		return w
 	}
-	w.slots = slices.DeleteFunc(w.slots, func(s slot) bool { return s.column < 0 })
-	slices.SortFunc(w.slots, func(a, b slot) int { return cmp.Compare(a.column, b.column) })
+	w.slots = slices.DeleteFunc(w.slots, func(s fieldMapping) bool { return s.column < 0 })
+	slices.SortFunc(w.slots, func(a, b fieldMapping) int { return cmp.Compare(a.column, b.column) })
 	for i := range w.slots {
 		if one := &w.slots[i]; s.format == route.Protobuf {
 			one.label = binary.AppendUvarint(nil, one.tag())
 		} else {
-			one.label = appendLabel(nil, one.name)
+			one.label = appendJSONPropertyName(nil, one.name)
 		}
 	}
 	return w
@@ -95,7 +95,7 @@ func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 		}
 	}
 	dst = append(dst, w.header...)
-	var failed *slot
+	var failed *fieldMapping
 	switch w.format {
 	case route.Avro:
 		dst, failed = w.appendAvro(dst, row)
@@ -156,13 +156,13 @@ func appendBool(dst []byte, v *source.Value) ([]byte, bool) {
 // errMalformed is the error for a value that does not match its schema.
 var errMalformed = errors.New("the message does not match its schema")
 
-// JSON converts a value, without its header, to the JSON that a table rule without a format would
-// produce. Omitted fields become null.
-func (s *Schema) JSON(value []byte, enc route.Encoding) ([]byte, error) {
+// DecodeToJSON converts a value, without its header, to the JSON that a table rule without a format
+// would produce. Omitted fields become null.
+func (s *Schema) DecodeToJSON(value []byte, enc route.Encoding) ([]byte, error) {
 	if s.format == route.JSONSchema {
 		return value, nil
 	}
-	r := &reader{rest: value}
+	r := &valueDecoder{rest: value}
 	row := slices.Repeat([]source.Value{{Kind: source.Null}}, len(s.fields))
 	if s.format == route.Avro {
 		s.readAvro(r, row)
@@ -178,24 +178,24 @@ func (s *Schema) JSON(value []byte, enc route.Encoding) ([]byte, error) {
 			out = append(out, ',')
 		}
 		var ok bool
-		if out, ok = route.AppendJSON(appendLabel(out, s.fields[i].name), &row[i], enc); !ok {
+		if out, ok = route.AppendJSON(appendJSONPropertyName(out, s.fields[i].name), &row[i], enc); !ok {
 			return nil, errMalformed
 		}
 	}
 	return append(out, '}'), nil
 }
 
-// reader consumes an encoded value. After a failure it returns zeros.
-type reader struct {
+// valueDecoder consumes an encoded value. After a failure it returns zeros.
+type valueDecoder struct {
 	rest   []byte
 	broken bool
 }
 
-func (r *reader) fail() { r.rest, r.broken = nil, true }
+func (r *valueDecoder) markMalformed() { r.rest, r.broken = nil, true }
 
-func (r *reader) take(n uint64) []byte {
+func (r *valueDecoder) readBytes(n uint64) []byte {
 	if n > uint64(len(r.rest)) {
-		r.fail()
+		r.markMalformed()
 		return nil
 	}
 	taken := r.rest[:n]
@@ -203,29 +203,29 @@ func (r *reader) take(n uint64) []byte {
 	return taken
 }
 
-func (r *reader) uvarint() uint64 {
+func (r *valueDecoder) uvarint() uint64 {
 	n, size := binary.Uvarint(r.rest)
 	if size <= 0 {
-		r.fail()
+		r.markMalformed()
 		return 0
 	}
-	r.take(uint64(size))
+	r.readBytes(uint64(size))
 	return n
 }
 
 // readLong reads a number in Avro's zigzag encoding.
-func (r *reader) readLong() int64 {
+func (r *valueDecoder) readLong() int64 {
 	n := r.uvarint()
 	return int64(n>>1) ^ -int64(n&1)
 }
 
-func (r *reader) readDouble() source.Value {
+func (r *valueDecoder) readDouble() source.Value {
 	var bits [8]byte
-	copy(bits[:], r.take(8))
+	copy(bits[:], r.readBytes(8))
 	return source.Value{Kind: source.Float, Bytes: source.AppendFloat(nil, math.Float64frombits(binary.LittleEndian.Uint64(bits[:])), 64)}
 }
 
-func (r *reader) readBool() source.Value {
+func (r *valueDecoder) readBool() source.Value {
 	return source.Value{Kind: source.Bool, Bytes: strconv.AppendBool(nil, r.uvarint() != 0)}
 }
 

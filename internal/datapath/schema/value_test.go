@@ -86,10 +86,10 @@ func TestWriter_EncodesPerSpecification(t *testing.T) {
 			continue
 		}
 		plain, _ := route.AppendJSON([]byte(`{"a":`), &v, route.Encoding{})
-		if back, err := s.JSON(got[headerSize:], route.Encoding{}); err != nil || string(back) != string(plain)+"}" {
+		if back, err := s.DecodeToJSON(got[headerSize:], route.Encoding{}); err != nil || string(back) != string(plain)+"}" {
 			t.Errorf("%s in %s: got %s, %v back, want %s}", tt.value, tt.format, back, err, plain)
 		}
-		if cut, err := s.JSON(got[headerSize:len(got)-1], route.Encoding{}); err == nil && tt.format != route.JSONSchema {
+		if cut, err := s.DecodeToJSON(got[headerSize:len(got)-1], route.Encoding{}); err == nil && tt.format != route.JSONSchema {
 			t.Errorf("%s in %s: got %s of a value that is cut short, want an error", tt.value, tt.format, cut)
 		}
 	}
@@ -115,7 +115,7 @@ func TestWriter_ConvertsOtherTypesOnlyLosslessly(t *testing.T) {
 			s := schemaOf(t, p)
 			got, err := s.Writer(p, 1).Append(nil, []source.Value{tt.value})
 			if err == nil {
-				got, err = s.JSON(got[headerSize:], route.Encoding{})
+				got, err = s.DecodeToJSON(got[headerSize:], route.Encoding{})
 			}
 			if (err != nil) != (tt.want == "") || err == nil && string(got) != tt.want {
 				t.Errorf("%s as %s in %s: got %q, %v, want %q", tt.value.Bytes, typeName(typed(tt.field)), format, got, err, tt.want)
@@ -124,12 +124,12 @@ func TestWriter_ConvertsOtherTypesOnlyLosslessly(t *testing.T) {
 	}
 }
 
-func TestWriter_DecimalKeepsValuesOfMigratedColumn(t *testing.T) {
+func TestWriter_DecimalFieldKeepsLeadingZerosAfterColumnBecomesText(t *testing.T) {
 	former := schemaOf(t, payloadOf(route.Avro, "products", source.DecimalType(5, 0)))
 	p := payloadOf(route.Avro, "products", typed(source.TypeText))
 	got, err := former.Writer(p, 1).Append(nil, []source.Value{value(source.Text, "01234")})
 	if err == nil {
-		got, err = former.JSON(got[headerSize:], route.Encoding{})
+		got, err = former.DecodeToJSON(got[headerSize:], route.Encoding{})
 	}
 	if want := `{"a":"01234"}`; err != nil || string(got) != want {
 		t.Errorf("got %s, %v, want %s", got, err, want)
@@ -189,7 +189,7 @@ func TestSubject_FollowsNamingStrategy(t *testing.T) {
 	}
 }
 
-func TestParse_RejectsForeignSchemas(t *testing.T) {
+func TestParse_RejectsSchemasOfKindThatWeDoNotWrite(t *testing.T) {
 	for text, format := range map[string]string{
 		`{"type":"record","name":"p","fields":[{"name":"id","type":"long"}]}`:           route.Avro,
 		`{"type":"record","name":"p","fields":[{"name":"id","type":["long","null"]}]}`:  route.Avro,
@@ -221,9 +221,9 @@ func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	router.UseSchemas(func(p route.Payload) (route.Encoder, error) {
+	router.SetSchemaEncoderFactory(func(p route.Payload) (route.Encoder, error) {
 		e := &encoder{payload: &p, choose: func() (*choice, error) { return &choice{version: version{id: 1, schema: schemaOf(t, &p)}}, nil }}
-		return e, e.reloadVersion()
+		return e, e.reloadSchemaVersion()
 	})
 	change := &source.Change{Table: table, Op: kafkasync.Created, New: []source.Value{
 		value(source.BigInt, "1234567"), value(source.Text, "umbrella"), value(source.Text, "19.90"), value(source.Text, "2026-11-21T10:50:00.12Z"),

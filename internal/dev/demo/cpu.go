@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// usage is the CPU time used so far, in kernel ticks.
-type usage struct {
+// cpuUsage is the CPU time used so far, in kernel ticks.
+type cpuUsage struct {
 	cores int
 	all   int64 // elapsed on all cores together
 	busy  int64 // the part of all that was not idle
@@ -18,7 +18,7 @@ type usage struct {
 
 // readCPUUsage reads the CPU usage of the machine, and of the process self and its descendants,
 // from /proc. cores is 0 if /proc cannot be read.
-func readCPUUsage(proc fs.FS, self int) (u usage) {
+func readCPUUsage(proc fs.FS, self int) (u cpuUsage) {
 	text, _ := fs.ReadFile(proc, "stat") // on error, the summary omits this line
 	for line := range strings.Lines(string(text)) {
 		// The name, then user, nice, system, idle, iowait, irq, softirq and steal.
@@ -53,7 +53,7 @@ func sum(numbers []string) (total int64) {
 
 // otherProgramsShare returns the share of the CPU that other programs have used since before, and
 // its explanation. Both are "" if the share is unknown.
-func (u usage) otherProgramsShare(before usage) (figure, meaning string) {
+func (u cpuUsage) otherProgramsShare(before cpuUsage) (figure, meaning string) {
 	if before.cores == 0 || u.all <= before.all {
 		return "", ""
 	}

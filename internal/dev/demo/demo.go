@@ -48,14 +48,14 @@ type demo struct {
 	cfg     Config
 	screen  *screen
 	stack   *stack
-	ledger  *ledger
+	ledger  *messageLog
 	changes []*change // all changes of the table so far
 
-	began    usage // CPU usage before the first scene
+	began    cpuUsage // CPU usage before the first scene
 	bulk     *change
 	killed   *devstack.Program // the leader that was killed
 	failover time.Duration     // from the kill until the first message from another node
-	stored   comparison        // the store at the end
+	stored   storeComparison   // the store at the end
 }
 
 // Run runs the demo. It returns nil if the messages of all changed rows arrived; with
@@ -72,7 +72,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err != nil {
 		return err
 	}
-	d := &demo{cfg: cfg, screen: newScreen(cfg.Out), ledger: newLedger(k.parsePosition)}
+	d := &demo{cfg: cfg, screen: newScreen(cfg.Out), ledger: newMessageLog(k.parsePosition)}
 	d.screen.line("%s: a real %s, an embedded Kafka, three kafkasync nodes and a real %s,", d.screen.bold("kafkasync demo"), k.name, t.name)
 	d.screen.line("in temporary directories. All of them stop when the demo exits.")
 	if err := devstack.Install(ctx, cfg.Out, k.component, t.component); err != nil {
@@ -84,7 +84,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	defer func() { err = errors.Join(err, d.stack.close()) }()
 	d.began = readCPUUsage(os.DirFS("/proc"), os.Getpid())
-	shown := d.runScenesWithConsumer(ctx)
+	shown := d.runDemoStepsWithConsumer(ctx)
 	if shown == nil {
 		// The consumer has stopped by now, because it can check only the messages for changes to
 		// the products table.
@@ -97,19 +97,19 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return d.stack.withLogTails(err)
 	}
 	if cfg.Keep {
-		return d.keepRunning(ctx)
+		return d.restartNodesUntilCanceled(ctx)
 	}
 	d.screen.line("")
 	d.screen.line("%s keeps the servers and nodes running so that you can experiment.", d.screen.bold(cfg.Call+" demo --keep"))
 	return d.screen.err
 }
 
-// runScenesWithConsumer runs the steps (scenes) of the demo, while a consumer counts messages.
-func (d *demo) runScenesWithConsumer(ctx context.Context) error {
+// runDemoStepsWithConsumer runs the steps (scenes) of the demo, while a consumer counts messages.
+func (d *demo) runDemoStepsWithConsumer(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var consumer sync.WaitGroup
 	var failed error
-	err := d.runScenes(ctx, func() {
+	err := d.runDemoSteps(ctx, func() {
 		consumer.Go(func() {
 			failed = d.stack.consume(ctx, d.ledger)
 			cancel(failed) // aborts the scene that is waiting for messages
@@ -129,15 +129,15 @@ func (d *demo) runScenesWithConsumer(ctx context.Context) error {
 // errDone is the cause with which the consumer ends after the last scene.
 var errDone = errors.New("the demo is over")
 
-func (d *demo) runScenes(ctx context.Context, consume func()) error {
+func (d *demo) runDemoSteps(ctx context.Context, consume func()) error {
 	for _, scene := range []func(context.Context) error{
 		func(ctx context.Context) error { return d.initialLoad(ctx, consume) },
 		d.insertOneRow,
 		d.bulkUpdate,
 		d.showDelayMessages,
 		d.killLeader,
-		d.delayMessagesAfterKill,
-		d.restartKilled,
+		d.awaitDelayMessagesAfterKill,
+		d.restartKilledNode,
 	} {
 		if err := scene(ctx); err != nil {
 			return err

@@ -13,9 +13,9 @@ import (
 // restartPause is the time between two attempts to start a node.
 const restartPause = time.Second
 
-// keepRunning keeps everything running until ctx ends, and restarts any node that exits, as a
-// service manager does.
-func (d *demo) keepRunning(ctx context.Context) error {
+// restartNodesUntilCanceled keeps everything running until ctx ends, and restarts any node that
+// exits, as a service manager does.
+func (d *demo) restartNodesUntilCanceled(ctx context.Context) error {
 	if err := d.showCommands(ctx); err != nil {
 		return explainInterrupt(ctx, err)
 	}
@@ -24,7 +24,7 @@ func (d *demo) keepRunning(ctx context.Context) error {
 	news := make(chan string)
 	var nodes sync.WaitGroup
 	for _, n := range d.stack.nodes.All {
-		nodes.Go(func() { d.stack.supervise(ctx, n, news) })
+		nodes.Go(func() { d.stack.restartNodeOnExit(ctx, n, news) })
 	}
 	go func() {
 		nodes.Wait()
@@ -58,8 +58,8 @@ func (d *demo) showCommands(ctx context.Context) error {
 	return d.screen.err
 }
 
-// supervise restarts a node whenever it exits, until ctx ends.
-func (s *stack) supervise(ctx context.Context, n *devstack.Program, news chan<- string) {
+// restartNodeOnExit restarts a node whenever it exits, until ctx ends.
+func (s *stack) restartNodeOnExit(ctx context.Context, n *devstack.Program, news chan<- string) {
 	for {
 		select {
 		case <-ctx.Done():

@@ -11,10 +11,10 @@ import (
 // shown is how many messages of a transaction are kept for display.
 const shown = 5
 
-// ledger records the messages that have arrived, by the WAL or binlog position of their
+// messageLog records the messages that have arrived, by the WAL or binlog position of their
 // transaction. It cannot compare them with the changed rows at once, because they may arrive before
 // the database has returned these rows. The consumer adds the messages, and the demo reads them.
-type ledger struct {
+type messageLog struct {
 	parsePosition func(pos string) (uint64, error) // parses a message's position
 
 	mu            sync.Mutex
@@ -54,14 +54,14 @@ type received struct {
 	after time.Duration // since the commit
 }
 
-func newLedger(position func(pos string) (uint64, error)) *ledger {
-	return &ledger{parsePosition: position, arrivals: map[uint64]*arrival{}, newest: map[string]*rowSeqs{}, existing: existing{rows: map[string]bool{}}}
+func newMessageLog(position func(pos string) (uint64, error)) *messageLog {
+	return &messageLog{parsePosition: position, arrivals: map[uint64]*arrival{}, newest: map[string]*rowSeqs{}, existing: existing{rows: map[string]bool{}}}
 }
 
-func (l *ledger) add(m kafkasync.Message) error {
+func (l *messageLog) add(m kafkasync.Message) error {
 	after := time.Since(m.Committed)
 	if m.Op == kafkasync.Refreshed {
-		l.addExisting(received{m, after})
+		l.addBackfillMessage(received{m, after})
 		return nil
 	}
 	pos, err := l.parsePosition(m.Pos)
@@ -75,7 +75,7 @@ func (l *ledger) add(m kafkasync.Message) error {
 		a = &arrival{times: map[string]int{}}
 		l.arrivals[pos] = a
 	}
-	l.updateBehind(&m)
+	l.countRowsAwaitingDelayMessage(&m)
 	if m.Delayed != 0 {
 		l.delayMessages++
 		if len(a.delayMessages) < shown {
@@ -99,9 +99,9 @@ func (l *ledger) add(m kafkasync.Message) error {
 	return nil
 }
 
-// addExisting records a message of a backfill. It belongs to no transaction, so it does not count
-// as a change.
-func (l *ledger) addExisting(m received) {
+// addBackfillMessage records a message of a backfill. It belongs to no transaction, so it does not
+// count as a change.
+func (l *messageLog) addBackfillMessage(m received) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := &l.existing
@@ -109,7 +109,7 @@ func (l *ledger) addExisting(m received) {
 		e.swept = true // a sweep has no delay message
 		return
 	}
-	l.updateBehind(&m.Message)
+	l.countRowsAwaitingDelayMessage(&m.Message)
 	if m.Delayed != 0 {
 		return
 	}
@@ -121,32 +121,33 @@ func (l *ledger) addExisting(m received) {
 
 // backfillProgress returns how many rows the backfill has sent, its first messages, and whether it
 // has ended.
-func (l *ledger) backfillProgress() (rows int, first []received, over bool) {
+func (l *messageLog) backfillProgress() (rows int, first []received, over bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.existing.rows), l.existing.first, l.existing.swept
 }
 
-// expectFailover must be called just before the leader is killed, with the end position of the WAL
-// or binlog. From then on, a repeated message, or one of a later commit, must come from another
-// node.
-func (l *ledger) expectFailover(position uint64) {
+// recordLeaderKillPosition must be called just before the leader is killed, with the end position
+// of the WAL or binlog. From then on, a repeated message, or one of a later commit, must come from
+// another node.
+func (l *messageLog) recordLeaderKillPosition(position uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.killed = position
 }
 
 // failoverTime returns when the first message from another node arrived, or the zero time.
-func (l *ledger) failoverTime() time.Time {
+func (l *messageLog) failoverTime() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failover
 }
 
-// updateBehind updates behind, the number of rows whose newest message has no delay message yet. A
-// delay message of an older message does not count. Neither does a message that gets no delay
-// message: when a backfill has lasted for longer than the delay, the rest of its rows needs none.
-func (l *ledger) updateBehind(m *kafkasync.Message) {
+// countRowsAwaitingDelayMessage updates behind, the number of rows whose newest message has no
+// delay message yet. A delay message of an older message does not count. Neither does a message
+// that gets no delay message: when a backfill has lasted for longer than the delay, the rest of its
+// rows needs none.
+func (l *messageLog) countRowsAwaitingDelayMessage(m *kafkasync.Message) {
 	if m.Delay == 0 && m.Delayed == 0 {
 		return
 	}
@@ -170,20 +171,20 @@ func (l *ledger) updateBehind(m *kafkasync.Message) {
 }
 
 // delayMessageCounts returns how many delay messages arrived, and how many rows still wait for one.
-func (l *ledger) delayMessageCounts() (delayMessages, behind int) {
+func (l *messageLog) delayMessageCounts() (delayMessages, behind int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.delayMessages, l.behind
 }
 
-func (l *ledger) count() int {
+func (l *messageLog) messageCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.messages
 }
 
 // latestPosition returns the position of the newest commit for which a message has arrived.
-func (l *ledger) latestPosition() uint64 {
+func (l *messageLog) latestPosition() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	position := uint64(0)
@@ -194,18 +195,18 @@ func (l *ledger) latestPosition() uint64 {
 }
 
 // countArrivedRows returns how many different rows of a change have arrived.
-func (l *ledger) countArrivedRows(c *change) int {
+func (l *messageLog) countArrivedRows(c *change) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	rows := 0
-	for _, a := range l.arrivalsFor(c) {
+	for _, a := range l.receivedTransactionsFor(c) {
 		rows += len(a.times)
 	}
 	return rows
 }
 
-// arrivalsFor returns the arrivals whose commit lies between c.from and c.to.
-func (l *ledger) arrivalsFor(c *change) []*arrival {
+// receivedTransactionsFor returns the arrivals whose commit lies between c.from and c.to.
+func (l *messageLog) receivedTransactionsFor(c *change) []*arrival {
 	var found []*arrival
 	for pos, a := range l.arrivals {
 		if c.from <= pos && pos < c.to {
@@ -215,8 +216,8 @@ func (l *ledger) arrivalsFor(c *change) []*arrival {
 	return found
 }
 
-// account compares changes with the messages that arrived.
-type account struct {
+// deliveryTally compares changes with the messages that arrived.
+type deliveryTally struct {
 	rows       int // the number of changed rows
 	messages   int // the number of instant messages
 	repeated   int // how many of them were duplicates
@@ -224,15 +225,15 @@ type account struct {
 	unexpected int // the number of messages about rows that were not changed
 }
 
-func (l *ledger) compareWithChanges(changes ...*change) account {
+func (l *messageLog) compareWithChanges(changes ...*change) deliveryTally {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	total := account{messages: l.messages}
+	total := deliveryTally{messages: l.messages}
 	counted := 0
 	for _, c := range changes {
 		total.rows += len(c.rows)
 		times := map[string]int{}
-		for _, a := range l.arrivalsFor(c) {
+		for _, a := range l.receivedTransactionsFor(c) {
 			for row, n := range a.times {
 				times[row] += n
 			}
@@ -252,33 +253,33 @@ func (l *ledger) compareWithChanges(changes ...*change) account {
 }
 
 // firstMessages returns the first messages of a change, in the order of their arrival.
-func (l *ledger) firstMessages(c *change) []received {
+func (l *messageLog) firstMessages(c *change) []received {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []received
-	for _, a := range l.arrivalsFor(c) {
+	for _, a := range l.receivedTransactionsFor(c) {
 		all = append(all, a.first...)
 	}
 	return all
 }
 
 // delayMessagesOf returns the first delay messages of a change's messages.
-func (l *ledger) delayMessagesOf(c *change) []received {
+func (l *messageLog) delayMessagesOf(c *change) []received {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []received
-	for _, a := range l.arrivalsFor(c) {
+	for _, a := range l.receivedTransactionsFor(c) {
 		all = append(all, a.delayMessages...)
 	}
 	return all
 }
 
 // latencyOfLastRow returns the time from the commit until a message of every row had arrived.
-func (l *ledger) latencyOfLastRow(c *change) time.Duration {
+func (l *messageLog) latencyOfLastRow(c *change) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	longest := time.Duration(0)
-	for _, a := range l.arrivalsFor(c) {
+	for _, a := range l.receivedTransactionsFor(c) {
 		longest = max(longest, a.last)
 	}
 	return longest

@@ -20,7 +20,7 @@ func changed(from, to uint64, ids ...int) *change {
 }
 
 // arrives adds messages about rows of the transaction with its commit record at pos.
-func arrives(t *testing.T, l *ledger, pos string, ids ...int) {
+func arrives(t *testing.T, l *messageLog, pos string, ids ...int) {
 	t.Helper()
 	for _, id := range ids {
 		m := kafkasync.Message{Topic: topic, Pos: pos, Value: fmt.Appendf(nil, `{"id":%d}`, id), Committed: time.Now()}
@@ -30,47 +30,47 @@ func arrives(t *testing.T, l *ledger, pos string, ids ...int) {
 	}
 }
 
-func TestLedger_CountsLostRepeatedAndUnexpected(t *testing.T) {
+func TestMessageLog_CountsLostRepeatedAndUnexpectedMessages(t *testing.T) {
 	first, second := changed(0x10, 0x20, 1, 2), changed(0x20, 0x40, 1, 2, 3)
 	tests := []struct {
 		name    string
-		arrive  func(*testing.T, *ledger)
-		want    account
+		arrive  func(*testing.T, *messageLog)
+		want    deliveryTally
 		verdict string // the text of the error; "": none
 	}{
-		{"each once", func(t *testing.T, l *ledger) {
+		{"each once", func(t *testing.T, l *messageLog) {
 			arrives(t, l, "0/18", 1, 2)
 			arrives(t, l, "0/30", 3, 2, 1)
-		}, account{rows: 5, messages: 5}, ""},
-		{"a part of a transaction twice", func(t *testing.T, l *ledger) {
+		}, deliveryTally{rows: 5, messages: 5}, ""},
+		{"a part of a transaction twice", func(t *testing.T, l *messageLog) {
 			arrives(t, l, "0/18", 1, 2)
 			arrives(t, l, "0/30", 1, 2, 1, 2, 3)
-		}, account{rows: 5, messages: 7, repeated: 2}, ""},
-		{"a row missing, which an earlier transaction had", func(t *testing.T, l *ledger) {
+		}, deliveryTally{rows: 5, messages: 7, repeated: 2}, ""},
+		{"a row missing, which an earlier transaction had", func(t *testing.T, l *messageLog) {
 			arrives(t, l, "0/18", 1, 2, 2)
 			arrives(t, l, "0/30", 1, 3)
-		}, account{rows: 5, messages: 5, repeated: 1, lost: 1}, "1 of 5 changed rows did not arrive"},
-		{"nothing", func(*testing.T, *ledger) {}, account{rows: 5, lost: 5}, "5 of 5 changed rows did not arrive"},
-		{"a row that was not changed", func(t *testing.T, l *ledger) {
+		}, deliveryTally{rows: 5, messages: 5, repeated: 1, lost: 1}, "1 of 5 changed rows did not arrive"},
+		{"nothing", func(*testing.T, *messageLog) {}, deliveryTally{rows: 5, lost: 5}, "5 of 5 changed rows did not arrive"},
+		{"a row that was not changed", func(t *testing.T, l *messageLog) {
 			arrives(t, l, "0/18", 1, 2, 9)
 			arrives(t, l, "0/20", 1, 2, 3)
-		}, account{rows: 5, messages: 6, unexpected: 1}, "1 messages arrived for rows that were not changed"},
-		{"a transaction that nobody made", func(t *testing.T, l *ledger) {
+		}, deliveryTally{rows: 5, messages: 6, unexpected: 1}, "1 messages arrived for rows that were not changed"},
+		{"a transaction that nobody made", func(t *testing.T, l *messageLog) {
 			arrives(t, l, "0/18", 1, 2)
 			arrives(t, l, "0/30", 1, 2, 3)
 			arrives(t, l, "0/40", 1)
-		}, account{rows: 5, messages: 6, unexpected: 1}, "1 messages arrived for rows that were not changed"},
+		}, deliveryTally{rows: 5, messages: 6, unexpected: 1}, "1 messages arrived for rows that were not changed"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			l := newLedger(parseLSN)
+			l := newMessageLog(parseLSN)
 			tt.arrive(t, l)
 			got := l.compareWithChanges(first, second)
 			if got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 			verdict := ""
-			if err := got.checkExact(); err != nil {
+			if err := got.checkNoneLostOrUnexpected(); err != nil {
 				verdict = err.Error()
 			}
 			if verdict != tt.verdict {
@@ -80,8 +80,8 @@ func TestLedger_CountsLostRepeatedAndUnexpected(t *testing.T) {
 	}
 }
 
-func TestLedger_ExcludesBackfillFromChanges(t *testing.T) {
-	l, c := newLedger(parseLSN), changed(0x10, 0x20, 1)
+func TestMessageLog_DoesNotCountBackfillMessagesAsChanges(t *testing.T) {
+	l, c := newMessageLog(parseLSN), changed(0x10, 0x20, 1)
 	add := func(m kafkasync.Message) {
 		t.Helper()
 		m.Topic, m.Op = topic, kafkasync.Refreshed
@@ -99,7 +99,7 @@ func TestLedger_ExcludesBackfillFromChanges(t *testing.T) {
 	if rows, first, over := l.backfillProgress(); rows != 3 || len(first) != 4 || over {
 		t.Errorf("got %d rows, %d messages to show, over: %t, want 3 rows, 4 messages, and that more may come", rows, len(first), over)
 	}
-	if got, want := l.compareWithChanges(c), (account{rows: 1, messages: 1}); got != want {
+	if got, want := l.compareWithChanges(c), (deliveryTally{rows: 1, messages: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	add(kafkasync.Message{Value: one, Seq: 5, Sweep: 1}) // the sweep, which has no delay message
@@ -116,8 +116,8 @@ func TestLedger_ExcludesBackfillFromChanges(t *testing.T) {
 	}
 }
 
-func TestLedger_LatencyIgnoresDuplicates(t *testing.T) {
-	l, c := newLedger(parseLSN), changed(0x10, 0x20, 1, 2)
+func TestMessageLog_LatencyIgnoresDuplicates(t *testing.T) {
+	l, c := newMessageLog(parseLSN), changed(0x10, 0x20, 1, 2)
 	committed := time.Now().Add(-time.Hour)
 	for _, value := range []string{"1", "2", "1"} {
 		m := kafkasync.Message{Pos: "0/18", Value: []byte(value), Committed: committed}
@@ -136,8 +136,8 @@ func TestLedger_LatencyIgnoresDuplicates(t *testing.T) {
 	}
 }
 
-func TestLedger_RejectsMessageWithoutPosition(t *testing.T) {
-	err := newLedger(parseLSN).add(kafkasync.Message{Topic: topic, Value: []byte(`{"id":1}`)})
+func TestMessageLog_RejectsMessageWithoutWALPosition(t *testing.T) {
+	err := newMessageLog(parseLSN).add(kafkasync.Message{Topic: topic, Value: []byte(`{"id":1}`)})
 	if err == nil || !strings.Contains(err.Error(), "reading the LSN") {
 		t.Errorf("got %v, want an error about the log position", err)
 	}
@@ -153,8 +153,8 @@ func TestFormatDuration_UsesMillisecondsOrSeconds(t *testing.T) {
 	}
 }
 
-func TestLedger_TracksPendingDelayMessages(t *testing.T) {
-	l := newLedger(parseLSN)
+func TestMessageLog_CountsRowsAwaitingDelayedRedelivery(t *testing.T) {
+	l := newMessageLog(parseLSN)
 	arrive := func(id int, seq int64, delayed time.Duration) {
 		t.Helper()
 		m := kafkasync.Message{Topic: topic, Pos: "0/18", Value: fmt.Appendf(nil, `{"id":%d}`, id), Seq: seq, Committed: time.Now(), Delayed: delayed}
@@ -180,20 +180,20 @@ func TestLedger_TracksPendingDelayMessages(t *testing.T) {
 	arrive(1, 3, time.Second)
 	arrive(2, 2, time.Second)
 	check(3, 0)
-	if got := l.count(); got != 3 {
+	if got := l.messageCount(); got != 3 {
 		t.Errorf("got %d messages, want 3: a delay message is none", got)
 	}
 }
 
-func TestLedger_DetectsFirstMessageAfterFailover(t *testing.T) {
-	for name, first := range map[string]func(*testing.T, *ledger){
-		"a message again": func(t *testing.T, l *ledger) { arrives(t, l, "0/18", 1) },
-		"a later change":  func(t *testing.T, l *ledger) { arrives(t, l, "0/20", 9) },
+func TestMessageLog_DetectsFirstMessageAfterFailover(t *testing.T) {
+	for name, first := range map[string]func(*testing.T, *messageLog){
+		"a message again": func(t *testing.T, l *messageLog) { arrives(t, l, "0/18", 1) },
+		"a later change":  func(t *testing.T, l *messageLog) { arrives(t, l, "0/20", 9) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newLedger(parseLSN)
+			l := newMessageLog(parseLSN)
 			arrives(t, l, "0/18", 1, 2, 2) // a repeat before the kill does not count
-			l.expectFailover(0x20)
+			l.recordLeaderKillPosition(0x20)
 			arrives(t, l, "0/18", 3, 4) // published before the kill
 			if got := l.failoverTime(); !got.IsZero() {
 				t.Fatalf("got %s, want none yet", got)

@@ -38,7 +38,7 @@ func (m *mysql) prepare(ctx context.Context, rows int) (err error) {
 	if err := m.server.CreateDatabase(ctx, "shop"); err != nil {
 		return err
 	}
-	if m.shell, err = m.server.Shell("shop"); err != nil {
+	if m.shell, err = m.server.ClientCommandLine("shop"); err != nil {
 		return err
 	}
 	err = m.server.Exec(ctx, "shop", fmt.Sprintf(`

@@ -83,7 +83,7 @@ func (d *demo) showDelayMessages(ctx context.Context) error {
 	}
 	d.printMessages(d.ledger.delayMessagesOf(d.changes[len(d.changes)-1]), true)
 	delayMessages, _ := d.ledger.delayMessageCounts()
-	d.screen.line("  ... in total, %s delay messages for %s original messages", human.WithCommas(delayMessages), human.WithCommas(d.ledger.count()))
+	d.screen.line("  ... in total, %s delay messages for %s original messages", human.WithCommas(delayMessages), human.WithCommas(d.ledger.messageCount()))
 	return d.screen.err
 }
 
@@ -131,7 +131,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 		return err
 	}
 	d.bulk = bulk
-	if err := d.awaitKillPoint(ctx, before); err != nil {
+	if err := d.awaitBulkUpdatePartlyPublished(ctx, before); err != nil {
 		return err
 	}
 	// Ask for the leader only now: on a very busy machine it may change without a kill.
@@ -139,7 +139,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.ledger.expectFailover(d.bulk.to)
+	d.ledger.recordLeaderKillPosition(d.bulk.to)
 	inKafka, pid, killed := d.stack.countTopicRecords()-before, leader.PID(), time.Now()
 	if err := leader.Kill(); err != nil {
 		return err
@@ -150,8 +150,8 @@ func (d *demo) killLeader(ctx context.Context) error {
 	return d.awaitTakeover(ctx, killed, held)
 }
 
-// awaitKillPoint waits until the fraction killAt of the bulk update is in Kafka.
-func (d *demo) awaitKillPoint(ctx context.Context, before int) error {
+// awaitBulkUpdatePartlyPublished waits until the fraction killAt of the bulk update is in Kafka.
+func (d *demo) awaitBulkUpdatePartlyPublished(ctx context.Context, before int) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		n := d.stack.countTopicRecords() - before
 		d.screen.printWaiting("part of the update to reach Kafka: %s messages so far", human.WithCommas(n))
@@ -180,7 +180,7 @@ func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64)
 		d.screen.printWaiting("another node to take over")
 		first := d.ledger.failoverTime()
 		d.failover = first.Sub(killed)
-		return !first.IsZero(), d.ledger.count()
+		return !first.IsZero(), d.ledger.messageCount()
 	})
 	if err != nil {
 		return fmt.Errorf("waiting for another node to take over: %w", err)
@@ -205,10 +205,10 @@ func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64)
 	return d.screen.err
 }
 
-// delayMessagesAfterKill waits for the delay messages of the large transaction. The killed node was
-// also a member of the delayer's consumer group, and Kafka reassigns its partitions only after its
-// session times out.
-func (d *demo) delayMessagesAfterKill(ctx context.Context) error {
+// awaitDelayMessagesAfterKill waits for the delay messages of the large transaction. The killed
+// node was also a member of the delayer's consumer group, and Kafka reassigns its partitions only
+// after its session times out.
+func (d *demo) awaitDelayMessagesAfterKill(ctx context.Context) error {
 	if err := d.awaitDelayMessages(ctx); err != nil {
 		return err
 	}
@@ -217,13 +217,13 @@ func (d *demo) delayMessagesAfterKill(ctx context.Context) error {
 	return d.screen.err
 }
 
-// restartKilled restarts the killed node.
-func (d *demo) restartKilled(ctx context.Context) error {
+// restartKilledNode restarts the killed node.
+func (d *demo) restartKilledNode(ctx context.Context) error {
 	began := time.Now()
 	if err := d.killed.Start(ctx); err != nil {
 		return err
 	}
-	leader, err := d.awaitJoined(ctx, d.killed)
+	leader, err := d.awaitNodeJoined(ctx, d.killed)
 	if err != nil {
 		return err
 	}
@@ -236,8 +236,8 @@ func (d *demo) restartKilled(ctx context.Context) error {
 	return d.screen.err
 }
 
-// awaitJoined waits until a node is a follower or the leader, and returns which node leads.
-func (d *demo) awaitJoined(ctx context.Context, node *devstack.Program) (leader string, err error) {
+// awaitNodeJoined waits until a node is a follower or the leader, and returns which node leads.
+func (d *demo) awaitNodeJoined(ctx context.Context, node *devstack.Program) (leader string, err error) {
 	role := ""
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		if response, ok := d.stack.status(ctx); ok {

@@ -86,7 +86,7 @@ func (d *demo) printSummary() error {
 	d.screen.title("Summary")
 	plain := func(text string) string { return text }
 	verdict := d.screen.green
-	if total.checkExact() != nil {
+	if total.checkNoneLostOrUnexpected() != nil {
 		verdict = d.screen.red
 	}
 	d.printSummaryRow("rows changed", human.WithCommas(total.rows), plain, "as reported by "+d.stack.kind.name)
@@ -127,7 +127,7 @@ func (d *demo) printSummary() error {
 	if d.screen.err != nil {
 		return d.screen.err
 	}
-	return cmp.Or(total.checkExact(), d.stored.checkEqual())
+	return cmp.Or(total.checkNoneLostOrUnexpected(), d.stored.checkEqual())
 }
 
 // printSummaryRow prints a figure and its meaning.
@@ -135,8 +135,8 @@ func (d *demo) printSummaryRow(name, figure string, style func(string) string, m
 	d.screen.line("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.screen.dim(meaning))
 }
 
-// checkExact returns nil if messages of exactly the changed rows have arrived.
-func (a account) checkExact() error {
+// checkNoneLostOrUnexpected returns nil if messages of exactly the changed rows have arrived.
+func (a deliveryTally) checkNoneLostOrUnexpected() error {
 	switch {
 	case a.lost > 0:
 		return fmt.Errorf("%s of %s changed rows did not arrive", human.WithCommas(a.lost), human.WithCommas(a.rows))

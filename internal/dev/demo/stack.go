@@ -72,8 +72,8 @@ func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack
 	return s, nil
 }
 
-// query returns the query of the store.
-func (s *stack) query() string { return fmt.Sprintf(storeQuery, s.db.info().skus) }
+// storeQueryText returns the query of the store.
+func (s *stack) storeQueryText() string { return fmt.Sprintf(storeQuery, s.db.info().skus) }
 
 func (s *stack) brokers() string { return strings.Join(s.kafka.ListenAddrs(), ",") }
 
@@ -91,7 +91,7 @@ func (s *stack) countTopicRecords() int {
 
 // consume reads the topic from its beginning and records all messages in l until ctx ends. Its
 // error then wraps the cause.
-func (s *stack) consume(ctx context.Context, l *ledger) error {
+func (s *stack) consume(ctx context.Context, l *messageLog) error {
 	return tail.Run(ctx, tail.Options{Brokers: s.kafka.ListenAddrs(), Topic: topic, FromBeginning: true},
 		func(m kafkasync.Message) error { return l.add(m) })
 }
@@ -186,7 +186,7 @@ func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 		"  - name: "+storeName,
 		"    table: "+db.schema+".products",
 		"    query: |",
-		"      "+strings.ReplaceAll(s.query(), "\n", "\n      "),
+		"      "+strings.ReplaceAll(s.storeQueryText(), "\n", "\n      "),
 		"    "+s.target.info().line,
 		"",
 	)

@@ -80,15 +80,15 @@ func expectedDocuments(ctx context.Context, db database) (map[string]document, e
 	return all, nil
 }
 
-// comparison is the result of comparing the store with the join.
-type comparison struct {
+// storeComparison is the result of comparing the store with the join.
+type storeComparison struct {
 	rows  int // the number of products
 	wrong int // the number of products whose document is missing or differs
 	held  int // the number of documents in the store
 }
 
 // checkEqual returns nil if the store equals the join.
-func (c comparison) checkEqual() error {
+func (c storeComparison) checkEqual() error {
 	if c.wrong > 0 || c.held != c.rows {
 		return fmt.Errorf("the store has %s documents for %s products, and %s are missing or differ from the tables",
 			human.WithCommas(c.held), human.WithCommas(c.rows), human.WithCommas(c.wrong))
@@ -98,7 +98,7 @@ func (c comparison) checkEqual() error {
 
 // awaitEqualDocuments waits until the store has all wanted documents, or has made no progress for
 // timeout, and returns the remaining differences.
-func awaitEqualDocuments(ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration) (c comparison, err error) {
+func awaitEqualDocuments(ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration) (c storeComparison, err error) {
 	left := slices.Collect(maps.Keys(want))
 	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= timeout; {
 		scr.printWaiting("the store to match the tables: %s of %s documents match", human.WithCommas(len(want)-len(left)), human.WithCommas(len(want)))
@@ -127,10 +127,10 @@ func awaitEqualDocuments(ctx context.Context, scr *screen, t target, want map[st
 }
 
 // compareStore compares the store with the tables as they are now.
-func (d *demo) compareStore(ctx context.Context) (comparison, error) {
+func (d *demo) compareStore(ctx context.Context) (storeComparison, error) {
 	want, err := expectedDocuments(ctx, d.stack.db)
 	if err != nil {
-		return comparison{}, err
+		return storeComparison{}, err
 	}
 	return awaitEqualDocuments(ctx, d.screen, d.stack.target, want, storeTimeout)
 }
@@ -161,7 +161,7 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 	}
 	d.screen.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
 		d.stack.target.info().name, human.WithCommas(c.rows))
-	for line := range strings.SplitSeq(d.stack.query(), "\n") {
+	for line := range strings.SplitSeq(d.stack.storeQueryText(), "\n") {
 		d.screen.printRemark("    %s", line)
 	}
 	return d.screen.err

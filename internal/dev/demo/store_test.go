@@ -19,7 +19,7 @@ type fixed struct {
 func (f fixed) get(context.Context, []string) (map[string][]byte, error) { return f.bodies, nil }
 func (f fixed) count(context.Context) (int, error)                       { return len(f.bodies), nil }
 
-func TestCompare_PassesOnlyEqualStore(t *testing.T) {
+func TestCompareStore_PassesOnlyIfAllDocumentsMatchDatabase(t *testing.T) {
 	want := map[string]document{"1": {"pot", 9, "tea", []string{"a", "b"}}, "2": {Name: "cup", Price: 1}}
 	right := map[string][]byte{
 		"1": []byte(`{"name":"pot","price":9.00,"category":"tea","skus":["b","a"]}`),
@@ -27,14 +27,14 @@ func TestCompare_PassesOnlyEqualStore(t *testing.T) {
 	}
 	for _, test := range []struct {
 		name, id, body string
-		want           comparison
+		want           storeComparison
 	}{
-		{"equal", "", "", comparison{2, 0, 2}},
-		{"missing", "2", "", comparison{2, 1, 1}},
-		{"too much", "3", `{}`, comparison{2, 0, 3}},
-		{"an old price", "1", `{"name":"pot","price":10,"category":"tea","skus":["a","b"]}`, comparison{2, 1, 2}},
-		{"an old category", "1", `{"name":"pot","price":9,"category":"old","skus":["a","b"]}`, comparison{2, 1, 2}},
-		{"a variant too few", "1", `{"name":"pot","price":9,"category":"tea","skus":["a"]}`, comparison{2, 1, 2}},
+		{"equal", "", "", storeComparison{2, 0, 2}},
+		{"missing", "2", "", storeComparison{2, 1, 1}},
+		{"too much", "3", `{}`, storeComparison{2, 0, 3}},
+		{"an old price", "1", `{"name":"pot","price":10,"category":"tea","skus":["a","b"]}`, storeComparison{2, 1, 2}},
+		{"an old category", "1", `{"name":"pot","price":9,"category":"old","skus":["a","b"]}`, storeComparison{2, 1, 2}},
+		{"a variant too few", "1", `{"name":"pot","price":9,"category":"tea","skus":["a"]}`, storeComparison{2, 1, 2}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -100,7 +100,7 @@ func (d *demo) awaitRows(ctx context.Context, c *change) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		n := d.ledger.countArrivedRows(c)
 		d.screen.printWaiting("the changed rows to reach Kafka: %s of %s", human.WithCommas(n), human.WithCommas(len(c.rows)))
-		return n >= len(c.rows), d.ledger.count()
+		return n >= len(c.rows), d.ledger.messageCount()
 	})
 	if err != nil {
 		return fmt.Errorf("waiting for the messages: %w", err)
@@ -120,14 +120,14 @@ func (d *demo) awaitPublished(ctx context.Context) error {
 		d.screen.printWaiting("the nodes to save a checkpoint")
 		response, ok := d.stack.status(ctx)
 		if !ok {
-			return false, d.ledger.count()
+			return false, d.ledger.messageCount()
 		}
 		at, err := d.stack.db.publishedPosition(ctx, response.Pipelines[0].Position)
 		if err != nil {
 			failed = err
 			return true, 0
 		}
-		n := d.ledger.count()
+		n := d.ledger.messageCount()
 		return at > d.ledger.latestPosition(), n
 	})
 	switch {

@@ -12,41 +12,41 @@ import (
 	"strings"
 )
 
-// debianTree is a directory with the unpacked packages of a server, from any Debian release.
-// Nothing is installed into the system, so it needs no root and conflicts with no installed
-// package. It contains its own C library, and therefore its own dynamic loader.
-type debianTree struct {
+// unpackedPackageDir is a directory with the unpacked packages of a server, from any Debian
+// release. Nothing is installed into the system, so it needs no root and conflicts with no
+// installed package. It contains its own C library, and therefore its own dynamic loader.
+type unpackedPackageDir struct {
 	root string
 }
 
 // command returns the command line for one of the unpacked programs.
-func (t debianTree) command(program string, args ...string) ([]string, error) {
-	loader, libs, err := t.loader()
+func (t unpackedPackageDir) command(program string, args ...string) ([]string, error) {
+	loader, libs, err := t.dynamicLoader()
 	if err != nil {
 		return nil, err
 	}
-	path, err := t.find(filepath.Join("usr/sbin", program), filepath.Join("usr/bin", program))
+	path, err := t.firstGlobMatch(filepath.Join("usr/sbin", program), filepath.Join("usr/bin", program))
 	if err != nil {
 		return nil, err
 	}
 	return append([]string{loader, "--library-path", libs, path}, args...), nil
 }
 
-// loader returns the path of the unpacked dynamic loader, and its library search path.
-func (t debianTree) loader() (path, libs string, err error) {
-	if path, err = t.find("usr/lib/*/ld-linux*.so.*", "lib/*/ld-linux*.so.*"); err != nil {
+// dynamicLoader returns the path of the unpacked dynamic loader, and its library search path.
+func (t unpackedPackageDir) dynamicLoader() (path, libs string, err error) {
+	if path, err = t.firstGlobMatch("usr/lib/*/ld-linux*.so.*", "lib/*/ld-linux*.so.*"); err != nil {
 		return "", "", err
 	}
 	triplet := filepath.Base(filepath.Dir(path))
-	return path, t.file(filepath.Join("usr/lib", triplet)) + ":" + t.file(filepath.Join("lib", triplet)), nil
+	return path, t.filePath(filepath.Join("usr/lib", triplet)) + ":" + t.filePath(filepath.Join("lib", triplet)), nil
 }
 
-// file returns the path of an unpacked file.
-func (t debianTree) file(name string) string { return filepath.Join(t.root, name) }
+// filePath returns the path of an unpacked file.
+func (t unpackedPackageDir) filePath(name string) string { return filepath.Join(t.root, name) }
 
-func (t debianTree) find(patterns ...string) (string, error) {
+func (t unpackedPackageDir) firstGlobMatch(patterns ...string) (string, error) {
 	for _, pattern := range patterns {
-		found, err := filepath.Glob(t.file(pattern))
+		found, err := filepath.Glob(t.filePath(pattern))
 		if err != nil {
 			return "", fmt.Errorf("looking for %s: %w", pattern, err)
 		}
@@ -159,7 +159,7 @@ func debianMirror(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("asking apt for its mirror: %w", err)
 	}
-	ours, err := codename()
+	ours, err := debianCodename()
 	if err != nil {
 		return "", err
 	}
@@ -173,8 +173,8 @@ func debianMirror(ctx context.Context) (string, error) {
 	return "", fmt.Errorf("apt's sources name no mirror of Debian %s", ours)
 }
 
-// codename returns the code name of the machine's Debian release.
-func codename() (string, error) {
+// debianCodename returns the code name of the machine's Debian release.
+func debianCodename() (string, error) {
 	const file = "/etc/os-release"
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -201,20 +201,20 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// prometheusTree holds the Prometheus package of this machine's Debian release. Its programs need
-// no other package.
-func prometheusTree() (debianTree, error) {
+// prometheusPackageDir holds the Prometheus package of this machine's Debian release. Its programs
+// need no other package.
+func prometheusPackageDir() (unpackedPackageDir, error) {
 	cache, err := cacheDir()
-	return debianTree{filepath.Join(cache, "prometheus-debian")}, err
+	return unpackedPackageDir{filepath.Join(cache, "prometheus-debian")}, err
 }
 
 // PrometheusProgram returns the path of a program of ComponentPrometheus: prometheus or promtool.
 func PrometheusProgram(name string) (string, error) {
-	tree, err := prometheusTree()
+	tree, err := prometheusPackageDir()
 	if err != nil {
 		return "", err
 	}
-	return tree.find("usr/bin/" + name)
+	return tree.firstGlobMatch("usr/bin/" + name)
 }
 
 func prometheusInstalled() bool {
@@ -223,11 +223,11 @@ func prometheusInstalled() bool {
 }
 
 func installPrometheus(ctx context.Context, log io.Writer) error {
-	tree, err := prometheusTree()
+	tree, err := prometheusPackageDir()
 	if err != nil {
 		return err
 	}
-	release, err := codename()
+	release, err := debianCodename()
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func elasticsearch(version string) searchEngine {
 // the whole server, but few modules and no Java.
 func installElasticsearch(ctx context.Context, log io.Writer, version string) error {
 	e, release := elasticsearch(version), elasticsearchReleases()[version]
-	cache, err := createSearchCache()
+	cache, err := createSearchEngineInstallDir()
 	if err != nil {
 		return err
 	}

@@ -29,18 +29,18 @@ fi
 // the PID before the server runs.
 const wrapScript = `echo $$ >&3; exec 3>&-; exec "$@"`
 
-// guard is a process that outlives this one until it has stopped a server. A parent-death signal
-// would not be enough: only Linux has it, it is sent when the parent thread exits rather than the
-// process, and it removes no directory.
-type guard struct {
+// cleanupProcess is a process that outlives this one until it has stopped a server. A parent-death
+// signal would not be enough: only Linux has it, it is sent when the parent thread exits rather
+// than the process, and it removes no directory.
+type cleanupProcess struct {
 	cmd  *exec.Cmd
 	pipe *os.File
 }
 
-// newGuard starts a guard that stops its server with the named signal and then removes dir, unless
-// dir is "". waiting holds the pipes of guards that must not clean up before this one: the new
-// guard keeps them open until it exits.
-func newGuard(signal, dir string, waiting ...*os.File) (*guard, error) {
+// startCleanupProcess starts a guard that stops its server with the named signal and then removes
+// dir, unless dir is "". waiting holds the pipes of guards that must not clean up before this one:
+// the new guard keeps them open until it exits.
+func startCleanupProcess(signal, dir string, waiting ...*os.File) (*cleanupProcess, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("opening the guard's pipe: %w", err)
@@ -57,11 +57,11 @@ func newGuard(signal, dir string, waiting ...*os.File) (*guard, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the guard: %w", err), w.Close())
 	}
-	return &guard{cmd: cmd, pipe: w}, nil
+	return &cleanupProcess{cmd: cmd, pipe: w}, nil
 }
 
 // clearServerPID tells the guard that its server has ended.
-func (g *guard) clearServerPID() error {
+func (g *cleanupProcess) clearServerPID() error {
 	if _, err := g.pipe.WriteString("\n"); err != nil {
 		return fmt.Errorf("telling the guard that the server ended: %w", err)
 	}
@@ -69,20 +69,20 @@ func (g *guard) clearServerPID() error {
 }
 
 // close makes the guard clean up now, and waits for its end. Further calls do nothing.
-func (g *guard) close() error {
+func (g *cleanupProcess) close() error {
 	if err := g.pipe.Close(); errors.Is(err, os.ErrClosed) {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("closing the guard's pipe: %w", err)
 	}
 	// The exit status does not matter: the directory, for example, may already be removed.
-	if err := g.cmd.Wait(); err != nil && !isExit(err) {
+	if err := g.cmd.Wait(); err != nil && !isExitError(err) {
 		return fmt.Errorf("waiting for the guard: %w", err)
 	}
 	return nil
 }
 
-func isExit(err error) bool {
+func isExitError(err error) bool {
 	var exit *exec.ExitError
 	return errors.As(err, &exit)
 }

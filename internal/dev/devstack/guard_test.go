@@ -81,7 +81,7 @@ func startVictim(t *testing.T, what string) (cmd *exec.Cmd, stdin io.Closer, dir
 	return cmd, in, dir, addr
 }
 
-func TestGuard_StopsServerAfterKill(t *testing.T) {
+func TestCleanupProcess_StopsServerAfterParentIsKilled(t *testing.T) {
 	install(t, devstack.ComponentPostgres, devstack.ComponentKafka)
 	for _, what := range []string{"postgres", "kafka", "programs"} {
 		t.Run(what, func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestGuard_StopsServerAfterKill(t *testing.T) {
 	}
 }
 
-func TestGuard_StopsServerAfterExitWithoutClose(t *testing.T) {
+func TestCleanupProcess_StopsServerAfterParentExitsWithoutClose(t *testing.T) {
 	install(t, devstack.ComponentPostgres)
 	cmd, stdin, dir, addr := startVictim(t, "postgres")
 	if err := stdin.Close(); err != nil {

@@ -10,19 +10,19 @@ import (
 	"syscall"
 )
 
-// instance is a server across restarts: its directory, its guard, and its current process.
-type instance struct {
+// serverInstance is a server across restarts: its directory, its guard, and its current process.
+type serverInstance struct {
 	name  string
 	dir   string
-	guard *guard
+	guard *cleanupProcess
 
 	mu   sync.Mutex // because a test may kill a server while other code uses it
 	proc *Process   // nil before Start and after a stop
 }
 
-// newInstance prepares the directory of a server. If dir is "", it creates a temporary
+// newServerInstance prepares the directory of a server. If dir is "", it creates a temporary
 // one, which is removed when the instance is closed or this process ends.
-func newInstance(name, dir, signal string) (*instance, error) {
+func newServerInstance(name, dir, signal string) (*serverInstance, error) {
 	temporary := ""
 	if dir == "" {
 		var err error
@@ -33,15 +33,15 @@ func newInstance(name, dir, signal string) (*instance, error) {
 	} else if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("creating a folder for %s: %w", name, err)
 	}
-	g, err := newGuard(signal, temporary)
+	g, err := startCleanupProcess(signal, temporary)
 	if err != nil {
 		return nil, err
 	}
-	return &instance{name: name, dir: dir, guard: g}, nil
+	return &serverInstance{name: name, dir: dir, guard: g}, nil
 }
 
 // stopProcess stops the process, if there is one.
-func (i *instance) stopProcess(sig syscall.Signal) error {
+func (i *serverInstance) stopProcess(sig syscall.Signal) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.proc == nil {
@@ -53,7 +53,7 @@ func (i *instance) stopProcess(sig syscall.Signal) error {
 }
 
 // kill ends the process and its children with SIGKILL.
-func (i *instance) kill() error {
+func (i *serverInstance) kill() error {
 	var children []int
 	if pid := i.pid(); pid != 0 {
 		children = childrenOf(pid)
@@ -62,7 +62,7 @@ func (i *instance) kill() error {
 }
 
 // close stops the process and the guard, which removes a temporary directory.
-func (i *instance) close(sig syscall.Signal) error {
+func (i *serverInstance) close(sig syscall.Signal) error {
 	if i.guard == nil { // the server is shared, and another process owns it
 		return nil
 	}
@@ -70,7 +70,7 @@ func (i *instance) close(sig syscall.Signal) error {
 }
 
 // startProcess starts the server's process. It is an error if the server already runs.
-func (i *instance) startProcess(c command) (*Process, error) {
+func (i *serverInstance) startProcess(c command) (*Process, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.proc != nil {
@@ -81,7 +81,7 @@ func (i *instance) startProcess(c command) (*Process, error) {
 		}
 	}
 	c.name, c.dir, c.log = i.name, i.dir, i.logFile()
-	proc, err := launch(i.guard, c)
+	proc, err := launchServer(i.guard, c)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func (i *instance) startProcess(c command) (*Process, error) {
 }
 
 // pid returns the PID of the current process, or 0 after a stop.
-func (i *instance) pid() int {
+func (i *serverInstance) pid() int {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.proc == nil {
@@ -100,12 +100,12 @@ func (i *instance) pid() int {
 }
 
 // Dir returns the server's directory.
-func (i *instance) Dir() string { return i.dir }
+func (i *serverInstance) Dir() string { return i.dir }
 
-func (i *instance) logFile() string { return filepath.Join(i.dir, "server.log") }
+func (i *serverInstance) logFile() string { return filepath.Join(i.dir, "server.log") }
 
 // Log returns the tail of the output of the latest run, for a test's error message.
-func (i *instance) Log() string {
+func (i *serverInstance) Log() string {
 	text, err := os.ReadFile(i.logFile())
 	if err != nil {
 		return "(unreadable: " + err.Error() + ")"

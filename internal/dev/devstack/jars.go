@@ -36,11 +36,11 @@ const (
 
 func kafkaInstalled() bool {
 	libs, err := kafkaLibs()
-	return err == nil && jarsInstalled(libs) && exists(startupCache(libs))
+	return err == nil && jarsInstalled(libs) && exists(kafkaStartupCacheDir(libs))
 }
 
-// startupCache returns the directory of the startup cache for the jars in libs.
-func startupCache(libs string) string { return libs + "-start" }
+// kafkaStartupCacheDir returns the directory of the startup cache for the jars in libs.
+func kafkaStartupCacheDir(libs string) string { return libs + "-start" }
 
 func installKafka(ctx context.Context, log io.Writer) error {
 	libs, err := kafkaLibs()
@@ -50,12 +50,12 @@ func installKafka(ctx context.Context, log io.Writer) error {
 	if err := installJars(ctx, log, "Apache Kafka "+kafkaVersion+" (Maven, 54 MB)", libs, kafkaPOM); err != nil {
 		return err
 	}
-	return fillStartupCache(ctx, libs)
+	return createKafkaStartupCache(ctx, libs)
 }
 
-// fillStartupCache runs a server once and saves the files that make later starts cheaper.
-func fillStartupCache(ctx context.Context, libs string) error {
-	start := startupCache(libs)
+// createKafkaStartupCache runs a server once and saves the files that make later starts cheaper.
+func createKafkaStartupCache(ctx context.Context, libs string) error {
+	start := kafkaStartupCacheDir(libs)
 	if exists(start) {
 		return nil
 	}
@@ -69,7 +69,7 @@ func fillStartupCache(ctx context.Context, libs string) error {
 		if err != nil {
 			return err
 		}
-		first, err := os.ReadFile(filepath.Join(k.file("data"), kafkaBootstrap))
+		first, err := os.ReadFile(filepath.Join(k.filePath("data"), kafkaBootstrap))
 		if err == nil {
 			err = os.WriteFile(filepath.Join(staged, kafkaBootstrap), first, 0o644)
 		}

@@ -34,7 +34,7 @@ type KafkaConfig struct {
 // Kafka is a single Apache Kafka node that is both broker and controller. Its methods are safe for
 // concurrent use, so that a test can kill the server while other code uses it.
 type Kafka struct {
-	*instance
+	*serverInstance
 	cfg        KafkaConfig
 	libs       string
 	port       int
@@ -65,11 +65,11 @@ func startKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, erro
 	if cfg.Java == nil {
 		cfg.Java = quickStartJVMOptions()
 	}
-	inst, err := newInstance("Kafka", cfg.Dir, "KILL")
+	inst, err := newServerInstance("Kafka", cfg.Dir, "KILL")
 	if err != nil {
 		return nil, err
 	}
-	k := &Kafka{instance: inst, cfg: cfg, libs: libs}
+	k := &Kafka{serverInstance: inst, cfg: cfg, libs: libs}
 	if err := k.firstStart(ctx); err != nil {
 		return nil, errors.Join(err, k.Close())
 	}
@@ -78,7 +78,7 @@ func startKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, erro
 
 // firstStart starts the server on free ports, and on others if another process took one meanwhile.
 func (k *Kafka) firstStart(ctx context.Context) error {
-	if err := os.WriteFile(k.file("log4j2.properties"), kafkaLogging, 0o644); err != nil {
+	if err := os.WriteFile(k.filePath("log4j2.properties"), kafkaLogging, 0o644); err != nil {
 		return fmt.Errorf("configuring Kafka: %w", err)
 	}
 	return onFreePorts(ctx, 2+len(k.cfg.Fronts), func(ports []int) error {
@@ -101,7 +101,7 @@ func (k *Kafka) configure() error {
 		"listeners":                        "PLAINTEXT://" + loopback(k.port) + ",CONTROLLER://" + loopback(k.controller),
 		"advertised.listeners":             "PLAINTEXT://" + loopback(k.port),
 		"controller.listener.names":        "CONTROLLER",
-		"log.dirs":                         k.file("data"),
+		"log.dirs":                         k.filePath("data"),
 		"num.partitions":                   "6",
 		"offsets.topic.replication.factor": "1",
 		// Kafka's default of 50 partitions takes a second to create.
@@ -121,7 +121,7 @@ func (k *Kafka) configure() error {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		fmt.Fprintf(&conf, "%s=%s\n", name, settings[name])
 	}
-	if err := os.WriteFile(k.file("server.properties"), []byte(conf.String()), 0o644); err != nil {
+	if err := os.WriteFile(k.filePath("server.properties"), []byte(conf.String()), 0o644); err != nil {
 		return fmt.Errorf("configuring Kafka: %w", err)
 	}
 	return nil
@@ -149,19 +149,19 @@ func (k *Kafka) addProxyListeners(settings map[string]string) {
 // no startup cache: the tool takes seconds, and its output differs between clusters only in the
 // IDs.
 func (k *Kafka) formatStorage(ctx context.Context) error {
-	properties := filepath.Join(k.file("data"), "meta.properties")
+	properties := filepath.Join(k.filePath("data"), "meta.properties")
 	if exists(properties) {
 		return nil
 	}
-	first, err := os.ReadFile(filepath.Join(startupCache(k.libs), kafkaBootstrap))
+	first, err := os.ReadFile(filepath.Join(kafkaStartupCacheDir(k.libs), kafkaBootstrap))
 	if errors.Is(err, os.ErrNotExist) {
 		// One argument, because 1 in 64 IDs starts with "-" and would be parsed as an option.
-		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+kafkaID(), "-c", k.file("server.properties"))...)
+		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+kafkaID(), "-c", k.filePath("server.properties"))...)
 		err = run(ctx, k.dir, line...)
 	} else if err == nil {
 		ids := "version=1\nnode.id=1\ncluster.id=" + kafkaID() + "\ndirectory.id=" + kafkaID() + "\n"
-		err = errors.Join(os.MkdirAll(k.file("data"), 0o755),
-			os.WriteFile(filepath.Join(k.file("data"), kafkaBootstrap), first, 0o644),
+		err = errors.Join(os.MkdirAll(k.filePath("data"), 0o755),
+			os.WriteFile(filepath.Join(k.filePath("data"), kafkaBootstrap), first, 0o644),
 			os.WriteFile(properties, []byte(ids), 0o644))
 	}
 	if err != nil {
@@ -179,10 +179,10 @@ func kafkaID() string {
 
 // javaCommand returns the command line that runs a class of Kafka.
 func (k *Kafka) javaCommand(args ...string) []string {
-	return append([]string{"java", "-cp", filepath.Join(k.libs, "*"), "-Dlog4j2.configurationFile=" + k.file("log4j2.properties")}, args...)
+	return append([]string{"java", "-cp", filepath.Join(k.libs, "*"), "-Dlog4j2.configurationFile=" + k.filePath("log4j2.properties")}, args...)
 }
 
-func (k *Kafka) file(name string) string { return filepath.Join(k.dir, name) }
+func (k *Kafka) filePath(name string) string { return filepath.Join(k.dir, name) }
 
 // Version returns the server's version of Apache Kafka.
 func (k *Kafka) Version() string { return kafkaVersion }
@@ -208,10 +208,10 @@ func quickStartJVMOptions() []string { return []string{"-XX:+UseSerialGC", "-XX:
 // Start starts the server again after Stop or Kill, on the same port and directory.
 func (k *Kafka) Start(ctx context.Context) error {
 	options := append([]string{"-Xmx" + k.cfg.Heap}, k.cfg.Java...)
-	if classes := filepath.Join(startupCache(k.libs), kafkaClasses); exists(classes) {
+	if classes := filepath.Join(kafkaStartupCacheDir(k.libs), kafkaClasses); exists(classes) {
 		options = append(options, "-XX:SharedArchiveFile="+classes)
 	}
-	proc, err := k.startProcess(command{line: k.javaCommand(append(options, "kafka.Kafka", k.file("server.properties"))...)})
+	proc, err := k.startProcess(command{line: k.javaCommand(append(options, "kafka.Kafka", k.filePath("server.properties"))...)})
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestVersions_MatchPOMs(t *testing.T) {
+func TestJarVersionConstants_MatchMavenPOMs(t *testing.T) {
 	for _, tt := range []struct {
 		name, version string
 		pom           []byte

@@ -35,13 +35,13 @@ func LlamaCommand(ctx context.Context, log io.Writer, address string) (*exec.Cmd
 				return err
 			}
 		}
-		return createAtomically(modelDir, func(work, staged string) error { return convertModel(ctx, work, staged) })
+		return createAtomically(modelDir, func(work, staged string) error { return convertModelToGGUF(ctx, work, staged) })
 	})
 	return exec.CommandContext(ctx, filepath.Join(programs, "bin/llama-server"), "--embeddings", "--threads", "1", "--host", host, "--port", port,
 		"--model", filepath.Join(modelDir, "model.gguf")), err
 }
 
-func convertModel(ctx context.Context, work, staged string) error {
+func convertModelToGGUF(ctx context.Context, work, staged string) error {
 	python := filepath.Join(work, "venv/bin/python")
 	for _, line := range [][]string{
 		{"mkdir", "-p", staged},

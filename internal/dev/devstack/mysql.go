@@ -31,10 +31,10 @@ type MySQLConfig struct {
 // MySQL is a MySQL or MariaDB server. Its methods are safe for concurrent use, so
 // that a test can kill the server while other code uses it.
 type MySQL struct {
-	*instance
+	*serverInstance
 	cfg     MySQLConfig
 	flavour mysqlFlavour
-	tree    debianTree
+	tree    unpackedPackageDir
 	port    int
 }
 
@@ -68,11 +68,11 @@ func newMySQL(f mysqlFlavour, cfg MySQLConfig) (*MySQL, error) {
 	if err != nil {
 		return nil, err
 	}
-	inst, err := newInstance(f.name, cfg.Dir, "KILL") // its redo log recovers it after a kill
+	inst, err := newServerInstance(f.name, cfg.Dir, "KILL") // its redo log recovers it after a kill
 	if err != nil {
 		return nil, err
 	}
-	return &MySQL{instance: inst, cfg: cfg, flavour: f, tree: debianTree{filepath.Join(dir, mysqlTree)}}, nil
+	return &MySQL{serverInstance: inst, cfg: cfg, flavour: f, tree: unpackedPackageDir{filepath.Join(dir, mysqlTree)}}, nil
 }
 
 // firstStart creates the data directory if it is missing, and starts the server on a free
@@ -166,31 +166,31 @@ func (m *MySQL) configure() error {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		fmt.Fprintf(&conf, "%s = \"%s\"\n", name, quote.Replace(settings[name]))
 	}
-	return m.write("my.cnf", conf.String())
+	return m.writePrivateFile("my.cnf", conf.String())
 }
 
 // galeraSettings returns the settings for a cluster with this server as its only node. Its port is
 // random, so no other node can join.
 func (m *MySQL) galeraSettings() map[string]string {
 	return map[string]string{
-		"wsrep_provider":         m.tree.file("usr/lib/galera/libgalera_smm.so"),
+		"wsrep_provider":         m.tree.filePath("usr/lib/galera/libgalera_smm.so"),
 		"wsrep_provider_options": "gmcast.listen_addr=tcp://127.0.0.1:0",
 		"wsrep_cluster_address":  "gcomm://",
 		"wsrep_node_address":     "127.0.0.1",
 	}
 }
 
-// write writes a file that only the server may read.
-func (m *MySQL) write(name, text string) error {
-	if err := os.WriteFile(m.file(name), []byte(text), 0o600); err != nil {
+// writePrivateFile writes a file that only the server may read.
+func (m *MySQL) writePrivateFile(name, text string) error {
+	if err := os.WriteFile(m.filePath(name), []byte(text), 0o600); err != nil {
 		return fmt.Errorf("configuring %s: %w", m.name, err)
 	}
 	return nil
 }
 
-func (m *MySQL) file(name string) string { return filepath.Join(m.dir, name) }
+func (m *MySQL) filePath(name string) string { return filepath.Join(m.dir, name) }
 
-func (m *MySQL) dataDir() string { return m.file("data") }
+func (m *MySQL) dataDir() string { return m.filePath("data") }
 
 // Flavour returns "mysql" or "mariadb", as go-mysql names them.
 func (m *MySQL) Flavour() string { return m.flavour.key }
@@ -213,7 +213,7 @@ func (m *MySQL) Start(ctx context.Context) error {
 	if err := m.configure(); err != nil {
 		return err
 	}
-	line, err := m.tree.command(m.flavour.daemon, mysqlPaths(m.tree, m.dataDir(), "--defaults-file="+m.file("my.cnf"))...)
+	line, err := m.tree.command(m.flavour.daemon, mysqlPaths(m.tree, m.dataDir(), "--defaults-file="+m.filePath("my.cnf"))...)
 	if err != nil {
 		return err
 	}

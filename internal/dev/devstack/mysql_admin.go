@@ -26,8 +26,8 @@ func (m *MySQL) Command(ctx context.Context, program string, args ...string) (*e
 	return cmd, nil
 }
 
-// Shell returns the command line of the server's own client, for root in a database.
-func (m *MySQL) Shell(database string) ([]string, error) {
+// ClientCommandLine returns the command line of the server's own client, for root in a database.
+func (m *MySQL) ClientCommandLine(database string) ([]string, error) {
 	program := m.flavour.key // the client has the name of the flavour
 	return m.tree.command(program, "--no-defaults", "-h", "127.0.0.1", "-P", strconv.Itoa(m.port), "-u", "root", "-D", database)
 }

@@ -20,7 +20,7 @@ type mysqlFlavour struct {
 	daemon   string // the server's program
 	settings map[string]string
 	// create creates the data directory, which must not exist, of a server with these settings.
-	create  func(ctx context.Context, tree debianTree, data string, settings []string) error
+	create  func(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error
 	dialect mysqlDialect
 }
 
@@ -111,7 +111,7 @@ func flavourMariaDB() mysqlFlavour {
 
 // createMySQL creates a data directory of MySQL. It takes two seconds, most of them for the tables
 // of mysql and sys.
-func createMySQL(ctx context.Context, tree debianTree, data string, settings []string) error {
+func createMySQL(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
 	// A small redo log keeps the directory cheap to copy for every server.
 	args := append(mysqlPaths(tree, data, "--no-defaults"), "--initialize-insecure", "--innodb-redo-log-capacity=8M", "--auto-generate-certs=OFF", "--mysqlx=OFF")
 	line, err := tree.command("mysqld", append(args, settings...)...)
@@ -131,7 +131,7 @@ func createMySQL(ctx context.Context, tree debianTree, data string, settings []s
 
 // createMariaDB creates a MariaDB data directory, without a test database or anonymous users. It
 // replaces mariadb-install-db, which does not find its programs in unpacked, uninstalled packages.
-func createMariaDB(ctx context.Context, tree debianTree, data string, settings []string) error {
+func createMariaDB(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return fmt.Errorf("creating the data folder: %w", err)
 	}
@@ -139,7 +139,7 @@ func createMariaDB(ctx context.Context, tree debianTree, data string, settings [
 	for _, name := range []string{
 		"mysql_system_tables", "mysql_performance_tables", "mysql_system_tables_data", "maria_add_gis_sp_bootstrap", "mysql_sys_schema",
 	} {
-		text, err := os.Open(tree.file("usr/share/mysql/" + name + ".sql"))
+		text, err := os.Open(tree.filePath("usr/share/mysql/" + name + ".sql"))
 		if err != nil {
 			return fmt.Errorf("opening the system tables' definition: %w", err)
 		}
@@ -159,11 +159,11 @@ func createMariaDB(ctx context.Context, tree debianTree, data string, settings [
 }
 
 // mysqlPaths returns the arguments with the paths of a server's files.
-func mysqlPaths(tree debianTree, data, defaults string) []string {
+func mysqlPaths(tree unpackedPackageDir, data, defaults string) []string {
 	args := []string{
 		defaults, // must come first
-		"--basedir=" + tree.file("usr"), "--lc-messages-dir=" + tree.file("usr/share/mysql"),
-		"--plugin-dir=" + tree.file("usr/lib/mysql/plugin"), "--datadir=" + data,
+		"--basedir=" + tree.filePath("usr"), "--lc-messages-dir=" + tree.filePath("usr/share/mysql"),
+		"--plugin-dir=" + tree.filePath("usr/lib/mysql/plugin"), "--datadir=" + data,
 	}
 	if os.Geteuid() == 0 {
 		args = append(args, "--user=root") // without this option it refuses to run as root
@@ -198,7 +198,7 @@ func (f mysqlFlavour) install(ctx context.Context, log io.Writer) error {
 	}
 	logInstalling(log, "%s into %s", f.label, dir)
 	return createAtomically(dir, func(work, staged string) error {
-		tree := debianTree{filepath.Join(staged, mysqlTree)}
+		tree := unpackedPackageDir{filepath.Join(staged, mysqlTree)}
 		if err := f.packages.unpack(ctx, work, tree.root); err != nil {
 			return err
 		}

@@ -10,12 +10,12 @@ import (
 	"github.com/go-mysql-org/go-mysql/client"
 )
 
-// Replica starts a replica of the running server m on its own port, and returns once the replica
-// has executed all transactions in m's binlog. It replicates by GTID from the very first
+// StartReplica starts a replica of the running server m on its own port, and returns once the
+// replica has executed all transactions in m's binlog. It replicates by GTID from the very first
 // transaction, so m must not have purged any binlog. It is read-only (MariaDB still lets root
-// write), and acknowledges m's semi-synchronous commits (see SemiSync). cfg.Settings override m's;
-// the password and certificates are m's.
-func (m *MySQL) Replica(ctx context.Context, cfg MySQLConfig) (*MySQL, error) {
+// write), and acknowledges m's semi-synchronous commits (see SetSemiSync). cfg.Settings override
+// m's; the password and certificates are m's.
+func (m *MySQL) StartReplica(ctx context.Context, cfg MySQLConfig) (*MySQL, error) {
 	if cfg.Password != "" || cfg.TLS != nil {
 		return nil, errors.New("starting a replica: password and certificates are those of its primary")
 	}
@@ -37,7 +37,7 @@ func (m *MySQL) Replica(ctx context.Context, cfg MySQLConfig) (*MySQL, error) {
 
 func (m *MySQL) startAsReplica(ctx context.Context, primary *MySQL) error {
 	if m.cfg.TLS != nil {
-		if err := m.shareTLS(primary); err != nil {
+		if err := m.copyCertificatesFrom(primary); err != nil {
 			return err
 		}
 	}
@@ -80,10 +80,10 @@ func (m *MySQL) setGlobal(ctx context.Context, variable, value string) error {
 	return nil
 }
 
-// SemiSync switches semi-synchronous replication on or off. While it is on, every
+// SetSemiSync switches semi-synchronous replication on or off. While it is on, every
 // commit on m waits, for up to an hour, until a replica has it in its relay log.
-// SemiSync returns once there is such a replica.
-func (m *MySQL) SemiSync(ctx context.Context, on bool) error {
+// SetSemiSync returns once there is such a replica.
+func (m *MySQL) SetSemiSync(ctx context.Context, on bool) error {
 	dialect := m.flavour.dialect
 	if !on {
 		return m.setGlobal(ctx, dialect.semiSource+"_enabled", "OFF")

@@ -12,7 +12,7 @@ import (
 // startReplica starts a replica of m that ends with the test.
 func startReplica(t *testing.T, m *devstack.MySQL, cfg devstack.MySQLConfig) *devstack.MySQL {
 	t.Helper()
-	r, err := m.Replica(t.Context(), cfg)
+	r, err := m.StartReplica(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestReplica_ReplicatesAndIsPromoted(t *testing.T) {
 		if got, ours := ask(t, r, "SELECT @@server_id"), ask(t, m, "SELECT @@server_id"); got == ours {
 			t.Errorf("got server_id %s twice, want another", got)
 		}
-		if err := firstOf(func() error { return m.SemiSync(ctx, true) }, func() error { return m.Exec(ctx, "shop", "INSERT INTO t VALUES (2)") }); err != nil {
+		if err := firstOf(func() error { return m.SetSemiSync(ctx, true) }, func() error { return m.Exec(ctx, "shop", "INSERT INTO t VALUES (2)") }); err != nil {
 			t.Fatal(err)
 		}
 		// Kill the primary right after the commit: the transaction is at least in the replica's
@@ -73,7 +73,7 @@ func TestSemiSync_CommitWaitsForReplica(t *testing.T) {
 		if got := ask(t, r, "SELECT @@global.read_only"); got != "1" {
 			t.Errorf("read_only of the replica: got %s, want 1", got)
 		}
-		if err := firstOf(func() error { return m.SemiSync(ctx, true) }, r.Kill); err != nil {
+		if err := firstOf(func() error { return m.SetSemiSync(ctx, true) }, r.Kill); err != nil {
 			t.Fatal(err)
 		}
 		commit := make(chan error, 1)
@@ -101,7 +101,7 @@ func TestSemiSync_CommitWaitsForReplica(t *testing.T) {
 		if got := ask(t, r, "SELECT count(*) FROM shop.t WHERE n = 1"); got != "1" {
 			t.Errorf("replica: got %s rows, want 1", got)
 		}
-		if err := firstOf(func() error { return m.SemiSync(ctx, false) }, r.Kill, func() error { return m.Exec(ctx, "shop", "INSERT INTO t VALUES (2)") }); err != nil {
+		if err := firstOf(func() error { return m.SetSemiSync(ctx, false) }, r.Kill, func() error { return m.Exec(ctx, "shop", "INSERT INTO t VALUES (2)") }); err != nil {
 			t.Errorf("without semi-synchronous commits: %v", err)
 		}
 	})
@@ -122,7 +122,7 @@ func TestReplica_ReportsPurgedBinlog(t *testing.T) {
 			logs, err := m.Query(ctx, "", "SHOW BINARY LOGS")
 			return err == nil && len(logs) == 1
 		})
-		r, err := m.Replica(ctx, devstack.MySQLConfig{})
+		r, err := m.StartReplica(ctx, devstack.MySQLConfig{})
 		if err == nil {
 			r.Close()
 			t.Fatal("got a replica, want none")

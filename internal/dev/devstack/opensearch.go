@@ -22,7 +22,7 @@ const (
 )
 
 // searchEngine is what differs between OpenSearch and Elasticsearch. Its directories are relative
-// to searchCache.
+// to searchEngineInstallDir.
 type searchEngine struct {
 	name     string // in lower case, also the name of its program and of its config file
 	prefix   string // of its environment variables
@@ -37,16 +37,17 @@ func openSearch() searchEngine {
 	return searchEngine{name: "OpenSearch", prefix: "OPENSEARCH", dirName: dirName, home: filepath.Join(dirName, "libexec", "opensearch"), jvm: dirName}
 }
 
-// searchCache returns the directory of the installed programs, which the user nobody can read.
-func searchCache() (string, error) {
+// searchEngineInstallDir returns the directory of the installed programs, which the user nobody can
+// read.
+func searchEngineInstallDir() (string, error) {
 	if os.Geteuid() == 0 {
 		return "/var/cache/kafkasync", nil
 	}
 	return cacheDir()
 }
 
-func createSearchCache() (string, error) {
-	cache, err := searchCache()
+func createSearchEngineInstallDir() (string, error) {
+	cache, err := searchEngineInstallDir()
 	if err != nil {
 		return "", err
 	}
@@ -57,13 +58,13 @@ func createSearchCache() (string, error) {
 }
 
 func (e searchEngine) installed() bool {
-	cache, err := searchCache()
+	cache, err := searchEngineInstallDir()
 	return err == nil && exists(filepath.Join(cache, e.dirName))
 }
 
 // installOpenSearch installs the package of conda-forge, which has its own Java.
 func installOpenSearch(ctx context.Context, log io.Writer) error {
-	cache, err := createSearchCache()
+	cache, err := createSearchEngineInstallDir()
 	if err != nil {
 		return err
 	}
@@ -82,9 +83,9 @@ func installOpenSearch(ctx context.Context, log io.Writer) error {
 // OpenSearch is a single-node search engine without authentication. StartElasticsearch returns one
 // that runs Elasticsearch.
 type OpenSearch struct {
-	*instance
+	*serverInstance
 	engine searchEngine
-	cache  string // what searchCache returns
+	cache  string // what searchEngineInstallDir returns
 	java   string // JVM options
 	port   int
 }
@@ -101,15 +102,15 @@ func StartOpenSearchWith(ctx context.Context, java string) (*OpenSearch, error) 
 }
 
 func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, error) {
-	cache, err := searchCache()
+	cache, err := searchEngineInstallDir()
 	if err != nil || !e.installed() {
 		return nil, errors.Join(err, fmt.Errorf("this machine has no %s: devstack.Install was not called", e.name))
 	}
-	inst, err := newInstance(e.name, "", "KILL")
+	inst, err := newServerInstance(e.name, "", "KILL")
 	if err != nil {
 		return nil, err
 	}
-	s := &OpenSearch{instance: inst, engine: e, cache: cache, java: java}
+	s := &OpenSearch{serverInstance: inst, engine: e, cache: cache, java: java}
 	if err := onFreePorts(ctx, 2, func(ports []int) error {
 		s.port = ports[0]
 		if err := s.configure(ctx, ports[1]); err != nil {

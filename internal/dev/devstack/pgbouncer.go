@@ -23,7 +23,7 @@ type PgBouncerConfig struct {
 // PgBouncer is a connection pooler for a Postgres whose roles need no password. It
 // accepts every role of that server.
 type PgBouncer struct {
-	*instance
+	*serverInstance
 	cfg      PgBouncerConfig
 	upstream *Postgres
 	program  string
@@ -37,11 +37,11 @@ func StartPgBouncer(ctx context.Context, upstream *Postgres, cfg PgBouncerConfig
 	if err != nil {
 		return nil, err
 	}
-	inst, err := newInstance("PgBouncer", "", "KILL") // it stores nothing, so a kill loses nothing
+	inst, err := newServerInstance("PgBouncer", "", "KILL") // it stores nothing, so a kill loses nothing
 	if err != nil {
 		return nil, err
 	}
-	b := &PgBouncer{instance: inst, cfg: cfg, upstream: upstream, program: program}
+	b := &PgBouncer{serverInstance: inst, cfg: cfg, upstream: upstream, program: program}
 	err = chown(b.dir, upstream.user) // like Postgres, it refuses to run as root
 	if err == nil {
 		err = onFreePort(ctx, func(port int) error {
@@ -66,7 +66,7 @@ func (b *PgBouncer) configure() error {
 		"auth_type":       "trust",
 		"auth_user":       "postgres",
 		"auth_query":      "SELECT rolname, '' FROM pg_roles WHERE rolname = $1",
-		"auth_file":       b.file("users.txt"),
+		"auth_file":       b.filePath("users.txt"),
 		"pool_mode":       "session",
 	}
 	if b.cfg.Mode != "" {
@@ -79,15 +79,15 @@ func (b *PgBouncer) configure() error {
 		fmt.Fprintf(&ini, "%s = %s\n", name, settings[name])
 	}
 	return errors.Join(
-		b.upstream.write(b.file("users.txt"), "\"postgres\" \"\"\n"),
-		b.upstream.write(b.file("pgbouncer.ini"), ini.String()),
+		b.upstream.writePrivateFile(b.filePath("users.txt"), "\"postgres\" \"\"\n"),
+		b.upstream.writePrivateFile(b.filePath("pgbouncer.ini"), ini.String()),
 	)
 }
 
-func (b *PgBouncer) file(name string) string { return filepath.Join(b.dir, name) }
+func (b *PgBouncer) filePath(name string) string { return filepath.Join(b.dir, name) }
 
 func (b *PgBouncer) start(ctx context.Context) error {
-	proc, err := b.startProcess(command{line: []string{b.program, b.file("pgbouncer.ini")}, user: b.upstream.user})
+	proc, err := b.startProcess(command{line: []string{b.program, b.filePath("pgbouncer.ini")}, user: b.upstream.user})
 	if err != nil {
 		return err
 	}

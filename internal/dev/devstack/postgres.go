@@ -31,7 +31,7 @@ type PostgresConfig struct {
 // Postgres is a PostgreSQL server. Its methods are safe for concurrent use, so that a
 // test can kill the server while other code uses it.
 type Postgres struct {
-	*instance
+	*serverInstance
 	cfg  PostgresConfig
 	bin  string              // the directory of the server's programs, and of the clients
 	user *syscall.Credential // the user that the server runs as; nil for this process's
@@ -51,11 +51,11 @@ func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 		return nil, err
 	}
 	// On SIGQUIT, Postgres immediately stops its children and then itself.
-	inst, err := newInstance("Postgres", cfg.Dir, "QUIT")
+	inst, err := newServerInstance("Postgres", cfg.Dir, "QUIT")
 	if err != nil {
 		return nil, err
 	}
-	p := &Postgres{instance: inst, cfg: cfg, bin: bin, user: user}
+	p := &Postgres{serverInstance: inst, cfg: cfg, bin: bin, user: user}
 	if err := p.firstStart(ctx); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
@@ -85,7 +85,7 @@ func (p *Postgres) initialize(ctx context.Context) error {
 	if err := p.chown(p.dir); err != nil {
 		return err
 	}
-	if err := p.createData(ctx); errors.Is(err, os.ErrPermission) && p.user != nil {
+	if err := p.createDataDir(ctx); errors.Is(err, os.ErrPermission) && p.user != nil {
 		return fmt.Errorf("creating a database cluster as user postgres, who needs access to every folder above %s: %w", p.dir, err)
 	} else if err != nil {
 		return fmt.Errorf("creating a database cluster: %w", err)
@@ -117,7 +117,7 @@ func (p *Postgres) configure() error {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		fmt.Fprintf(&conf, "%s = '%s'\n", name, quote.Replace(settings[name]))
 	}
-	if err := p.write(p.dataFile("postgresql.conf"), conf.String()); err != nil {
+	if err := p.writePrivateFile(p.dataFile("postgresql.conf"), conf.String()); err != nil {
 		return err
 	}
 	if len(p.cfg.HBA) == 0 {
@@ -128,11 +128,11 @@ func (p *Postgres) configure() error {
 	if err != nil {
 		return fmt.Errorf("reading pg_hba.conf: %w", err)
 	}
-	return p.write(path, strings.Join(p.cfg.HBA, "\n")+"\n"+string(hba))
+	return p.writePrivateFile(path, strings.Join(p.cfg.HBA, "\n")+"\n"+string(hba))
 }
 
-// write writes a file that only the server may read.
-func (p *Postgres) write(path, text string) error {
+// writePrivateFile writes a file that only the server may read.
+func (p *Postgres) writePrivateFile(path, text string) error {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		return fmt.Errorf("configuring Postgres: %w", err)
 	}

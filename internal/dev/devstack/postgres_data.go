@@ -11,13 +11,13 @@ import (
 	"strings"
 )
 
-// createData creates the data directory. Without a password, it copies the cached result of an
+// createDataDir creates the data directory. Without a password, it copies the cached result of an
 // earlier initdb, which takes more CPU than the rest of a server's start.
-func (p *Postgres) createData(ctx context.Context) error {
+func (p *Postgres) createDataDir(ctx context.Context) error {
 	line := []string{"-U", "postgres", "-E", "UTF8", "--locale=C", "--no-sync"}
 	if p.cfg.Password != "" {
 		pwfile := filepath.Join(p.dir, "password")
-		if err := p.write(pwfile, p.cfg.Password+"\n"); err != nil {
+		if err := p.writePrivateFile(pwfile, p.cfg.Password+"\n"); err != nil {
 			return err
 		}
 		return runCommand(p.Command(ctx, "initdb", append(line, "--auth=scram-sha-256", "--pwfile="+pwfile, "-D", p.dataDir())...))
@@ -28,7 +28,7 @@ func (p *Postgres) createData(ctx context.Context) error {
 		return err
 	}
 	if exists(prepared) {
-		return errors.Join(run(ctx, "", "cp", "-a", prepared, p.dataDir()), p.changeIdentity(ctx))
+		return errors.Join(run(ctx, "", "cp", "-a", prepared, p.dataDir()), p.assignNewSystemIdentifier(ctx))
 	}
 	if err := runCommand(p.Command(ctx, "initdb", append(line, "-D", p.dataDir())...)); err != nil {
 		return err
@@ -51,8 +51,8 @@ func (p *Postgres) cachedDataDir(ctx context.Context, line []string) (string, er
 	return filepath.Join(cache, fmt.Sprintf("postgresql-cluster-%x", made[:4])), nil
 }
 
-// cacheDataDir caches the new data directory for later servers, without its WAL: changeIdentity
-// writes a new one.
+// cacheDataDir caches the new data directory for later servers, without its WAL:
+// assignNewSystemIdentifier writes a new one.
 func (p *Postgres) cacheDataDir(ctx context.Context, prepared string) error {
 	return createAtomically(prepared, func(_, staged string) error {
 		if err := run(ctx, "", "cp", "-a", p.dataDir(), staged); err != nil {
@@ -66,10 +66,10 @@ func (p *Postgres) cacheDataDir(ctx context.Context, prepared string) error {
 	})
 }
 
-// changeIdentity gives a copied data directory a unique system identifier. The identifier is the
-// first field of pg_control. Overwriting it invalidates the checksum, which pg_resetwal repairs
-// while it writes a new WAL with the identifier.
-func (p *Postgres) changeIdentity(ctx context.Context) error {
+// assignNewSystemIdentifier gives a copied data directory a unique system identifier. The
+// identifier is the first field of pg_control. Overwriting it invalidates the checksum, which
+// pg_resetwal repairs while it writes a new WAL with the identifier.
+func (p *Postgres) assignNewSystemIdentifier(ctx context.Context) error {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	id[7] &= 0x7f           // some Postgres functions return it as a signed number

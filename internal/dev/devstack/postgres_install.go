@@ -186,7 +186,7 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 		if err := packages.unpack(ctx, work, staged); err != nil {
 			return err
 		}
-		if err := r.writeLoaderScripts(debianTree{staged}, debianTree{dir}); err != nil {
+		if err := r.writeLoaderScripts(unpackedPackageDir{staged}, unpackedPackageDir{dir}); err != nil {
 			return err
 		}
 		return makeWorldReadable(ctx, staged)
@@ -197,23 +197,23 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 // it with their dynamic loader and libraries, at their final location dir. Scripts are needed
 // because Postgres programs start each other, and find their files by the path that they were
 // started with.
-func (r postgresRelease) writeLoaderScripts(tree, dir debianTree) error {
-	loader, libs, err := tree.loader()
+func (r postgresRelease) writeLoaderScripts(tree, dir unpackedPackageDir) error {
+	loader, libs, err := tree.dynamicLoader()
 	if err != nil {
 		return err
 	}
 	bin, programs := r.bin(), filepath.Join(filepath.Dir(r.bin()), "programs")
-	if err := errors.Join(os.Rename(tree.file(bin), tree.file(programs)), os.Mkdir(tree.file(bin), 0o755)); err != nil {
+	if err := errors.Join(os.Rename(tree.filePath(bin), tree.filePath(programs)), os.Mkdir(tree.filePath(bin), 0o755)); err != nil {
 		return fmt.Errorf("making room for the scripts that start the programs: %w", err)
 	}
-	found, err := os.ReadDir(tree.file(programs))
+	found, err := os.ReadDir(tree.filePath(programs))
 	if err != nil {
 		return fmt.Errorf("listing the programs: %w", err)
 	}
 	for _, f := range found {
-		script := fmt.Sprintf("#!/bin/sh\nexec '%s' --library-path '%s' --argv0 \"$0\" '%s' \"$@\"\n", loader, libs, tree.file(filepath.Join(programs, f.Name())))
+		script := fmt.Sprintf("#!/bin/sh\nexec '%s' --library-path '%s' --argv0 \"$0\" '%s' \"$@\"\n", loader, libs, tree.filePath(filepath.Join(programs, f.Name())))
 		script = strings.ReplaceAll(script, tree.root, dir.root)
-		if err := os.WriteFile(tree.file(filepath.Join(bin, f.Name())), []byte(script), 0o755); err != nil { //nolint:gosec // user postgres runs it
+		if err := os.WriteFile(tree.filePath(filepath.Join(bin, f.Name())), []byte(script), 0o755); err != nil { //nolint:gosec // user postgres runs it
 			return fmt.Errorf("writing the script that starts %s: %w", f.Name(), err)
 		}
 	}

@@ -12,23 +12,23 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Standby starts a streaming standby of the running server p on its own port, and returns once it
-// answers queries. It has a physical slot on p (StandbySlot), sends hot standby feedback and, from
-// version 17 on, synchronizes the failover slots. cfg.Settings override p's; the version, password
-// and certificates are p's.
+// StartStandby starts a streaming standby of the running server p on its own port, and returns once
+// it answers queries. It has a physical slot on p (StandbySlot), sends hot standby feedback and,
+// from version 17 on, synchronizes the failover slots. cfg.Settings override p's; the version,
+// password and certificates are p's.
 //
 // For a failover under load, p must not send changes to logical clients before the standby has
 // them. The caller must set synchronized_standby_slots for that.
-func (p *Postgres) Standby(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
+func (p *Postgres) StartStandby(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 	if len(cfg.HBA) > 0 || cfg.Version != "" || cfg.Password != "" || cfg.TLS != nil {
 		return nil, errors.New("starting a standby: access rules, version, password and certificates are those of its primary")
 	}
-	inst, err := newInstance("Standby", cfg.Dir, "QUIT")
+	inst, err := newServerInstance("Standby", cfg.Dir, "QUIT")
 	if err != nil {
 		return nil, err
 	}
 	s := &Postgres{
-		instance: inst, cfg: p.cfg, bin: p.bin, user: p.user,
+		serverInstance: inst, cfg: p.cfg, bin: p.bin, user: p.user,
 		slot: fmt.Sprintf("standby_%08x", rand.Uint32()),
 	}
 	if err := s.startAsStandby(ctx, p, cfg.Settings); err != nil {
@@ -63,7 +63,7 @@ func (p *Postgres) startAsStandby(ctx context.Context, primary *Postgres, settin
 	maps.Copy(all, settings)
 	p.cfg.Settings = all
 	p.cfg.HBA = nil // the copied pg_hba.conf already has them
-	if err := errors.Join(p.configure(), p.write(p.dataFile("standby.signal"), "")); err != nil {
+	if err := errors.Join(p.configure(), p.writePrivateFile(p.dataFile("standby.signal"), "")); err != nil {
 		return err
 	}
 	return p.startOnFreePort(ctx)

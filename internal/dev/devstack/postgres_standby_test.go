@@ -13,7 +13,7 @@ import (
 // startStandby starts a standby of p that ends with the test.
 func startStandby(t *testing.T, p *devstack.Postgres, cfg devstack.PostgresConfig) *devstack.Postgres {
 	t.Helper()
-	s, err := p.Standby(t.Context(), cfg)
+	s, err := p.StartStandby(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

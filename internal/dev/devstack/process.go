@@ -63,8 +63,8 @@ type command struct {
 	user *syscall.Credential // nil: the user of this process
 }
 
-// launch starts a server that the guard stops if this process dies.
-func launch(g *guard, c command) (*Process, error) {
+// launchServer starts a server that the guard stops if this process dies.
+func launchServer(g *cleanupProcess, c command) (*Process, error) {
 	cmd := exec.Command("/bin/sh", append([]string{"-c", wrapScript, "sh"}, c.line...)...) //nolint:noctx // the server must outlive the context of its start
 	cmd.Dir = c.dir
 	cmd.Env = serverEnv()

@@ -32,13 +32,13 @@ type Programs struct {
 
 	cfg   ProgramsConfig
 	dir   string
-	guard *guard // removes the directory after the last program has ended
+	guard *cleanupProcess // removes the directory after the last program has ended
 }
 
 // StartPrograms starts programs at the same time and returns once all are ready. ctx
 // limits only the start; they then run until Close.
 func StartPrograms(ctx context.Context, cfg ProgramsConfig) (*Programs, error) {
-	root, err := newInstance(cfg.Name, "", "KILL")
+	root, err := newServerInstance(cfg.Name, "", "KILL")
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (p *Programs) forEachInParallel(do func(*Program) error) error {
 // Program is one of the Programs. Like a server, it does not outlive the process that
 // started it.
 type Program struct {
-	*instance
+	*serverInstance
 	name  string
 	ports []int
 	line  []string
@@ -171,11 +171,11 @@ func (p *Program) Kill() error { return p.stopProcess(syscall.SIGKILL) }
 
 // newProgram prepares one of the programs. dirGuard guards the shared directory, and must wait for
 // the program to exit.
-func newProgram(name, dir string, ready func(context.Context, []int) bool, dirGuard *guard) (*Program, error) {
+func newProgram(name, dir string, ready func(context.Context, []int) bool, dirGuard *cleanupProcess) (*Program, error) {
 	// SIGKILL, because a clean stop may need other servers, which end with this process too.
-	g, err := newGuard("KILL", "", dirGuard.pipe)
+	g, err := startCleanupProcess("KILL", "", dirGuard.pipe)
 	if err != nil {
 		return nil, fmt.Errorf("preparing %s: %w", name, err)
 	}
-	return &Program{instance: &instance{name: name, dir: dir, guard: g}, name: name, ready: ready}, nil
+	return &Program{serverInstance: &serverInstance{name: name, dir: dir, guard: g}, name: name, ready: ready}, nil
 }

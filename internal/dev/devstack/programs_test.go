@@ -34,7 +34,7 @@ func writers(ctx context.Context) (*devstack.Programs, error) {
 	})
 }
 
-func TestPrograms_KillRestartAndClose(t *testing.T) {
+func TestPrograms_CanBeKilledRestartedAndClosed(t *testing.T) {
 	both, err := writers(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ type RedisConfig struct {
 
 // Redis is a Redis server. It writes its data to its directory only on SAVE.
 type Redis struct {
-	*instance
+	*serverInstance
 	cfg  RedisConfig
 	port int
 	bus  int // the cluster bus port
@@ -31,11 +31,11 @@ func StartRedis(ctx context.Context, cfg RedisConfig) (*Redis, error) {
 	if !Installed(ComponentRedis) {
 		return nil, errors.New("this machine has no Redis: devstack.Install was not called")
 	}
-	inst, err := newInstance("Redis", "", "KILL")
+	inst, err := newServerInstance("Redis", "", "KILL")
 	if err != nil {
 		return nil, err
 	}
-	r := &Redis{instance: inst, cfg: cfg}
+	r := &Redis{serverInstance: inst, cfg: cfg}
 	if cfg.TLS {
 		err = r.configureTLS()
 	}

@@ -49,7 +49,7 @@ func installRegistry(ctx context.Context, log io.Writer) error {
 // Registry is a schema registry with Confluent's API and no authentication. It keeps schemas in
 // memory, and accepts every schema version unless its subject has a compatibility level.
 type Registry struct {
-	*instance
+	*serverInstance
 	port int
 }
 
@@ -60,11 +60,11 @@ func StartRegistry(ctx context.Context) (*Registry, error) {
 	if err != nil || !exists(dir) {
 		return nil, errors.Join(err, errors.New("this machine has no schema registry: devstack.Install was not called"))
 	}
-	inst, err := newInstance("Registry", "", "KILL")
+	inst, err := newServerInstance("Registry", "", "KILL")
 	if err != nil {
 		return nil, err
 	}
-	r := &Registry{instance: inst}
+	r := &Registry{serverInstance: inst}
 	if err := onFreePorts(ctx, 1, func(ports []int) error {
 		r.port = ports[0]
 		proc, err := r.startProcess(command{line: []string{

@@ -18,10 +18,10 @@ import (
 // servers.
 const ShareVariable = "DEVTEST_SHARE"
 
-// Share starts each server once for all test processes of a run, when the first process asks for
-// it. It supports the JVM servers, whose start takes many CPU seconds. Databases are not shared:
-// they start quickly, and each test would read the binlog or WAL of all others.
-type Share struct {
+// SharedServers starts each server once for all test processes of a run, when the first process
+// asks for it. It supports the JVM servers, whose start takes many CPU seconds. Databases are not
+// shared: they start quickly, and each test would read the binlog or WAL of all others.
+type SharedServers struct {
 	servers map[Component]*sharedServer
 	http    *http.Server
 	url     string
@@ -42,8 +42,8 @@ type sharedAddress struct {
 }
 
 // StartServerSharing listens for requests for these servers until Close.
-func StartServerSharing(ctx context.Context, components ...Component) (*Share, error) {
-	s := &Share{servers: map[Component]*sharedServer{}}
+func StartServerSharing(ctx context.Context, components ...Component) (*SharedServers, error) {
+	s := &SharedServers{servers: map[Component]*sharedServer{}}
 	for _, c := range components {
 		if c != ComponentKafka && c != ComponentOpenSearch && c != ComponentRegistry {
 			return nil, fmt.Errorf("sharing %s: want %s, %s or %s", c, ComponentKafka, ComponentOpenSearch, ComponentRegistry)
@@ -65,9 +65,9 @@ func StartServerSharing(ctx context.Context, components ...Component) (*Share, e
 }
 
 // URL returns the value for ShareVariable.
-func (s *Share) URL() string { return s.url }
+func (s *SharedServers) URL() string { return s.url }
 
-func (s *Share) handleServerRequest(ctx context.Context, w http.ResponseWriter, c Component) {
+func (s *SharedServers) handleServerRequest(ctx context.Context, w http.ResponseWriter, c Component) {
 	server, ok := s.servers[c]
 	if !ok {
 		w.WriteHeader(http.StatusNotFound)
@@ -110,7 +110,7 @@ func (s *sharedServer) start(ctx context.Context, c Component) error {
 }
 
 // Close stops the servers.
-func (s *Share) Close() error {
+func (s *SharedServers) Close() error {
 	s.cancel()
 	err := s.http.Close()
 	for _, server := range s.servers {
@@ -125,7 +125,7 @@ func (s *Share) Close() error {
 // requestSharedServer requests a shared server from the URL in ShareVariable. The instance has no
 // process, so stopping it does nothing. The instance is nil if the variable is not set, or if the
 // component is not shared.
-func requestSharedServer(ctx context.Context, c Component) (_ *instance, port int, err error) {
+func requestSharedServer(ctx context.Context, c Component) (_ *serverInstance, port int, err error) {
 	url := os.Getenv(ShareVariable)
 	if url == "" {
 		return nil, 0, nil
@@ -149,7 +149,7 @@ func requestSharedServer(ctx context.Context, c Component) (_ *instance, port in
 	if response.StatusCode != http.StatusOK || json.Unmarshal(body, &address) != nil {
 		return nil, 0, fmt.Errorf("asking for the shared %s: %s", c, body)
 	}
-	return &instance{name: string(c), dir: address.Dir}, address.Port, nil
+	return &serverInstance{name: string(c), dir: address.Dir}, address.Port, nil
 }
 
 // SharedKafka returns the Kafka that the test processes share, or else starts one with the default
@@ -159,7 +159,7 @@ func SharedKafka(ctx context.Context) (*Kafka, error) {
 	if inst == nil && err == nil {
 		return StartKafka(ctx, KafkaConfig{})
 	}
-	return &Kafka{instance: inst, port: port}, err
+	return &Kafka{serverInstance: inst, port: port}, err
 }
 
 // SharedOpenSearch returns the OpenSearch that the test processes share, or else starts one.
@@ -168,7 +168,7 @@ func SharedOpenSearch(ctx context.Context) (*OpenSearch, error) {
 	if inst == nil && err == nil {
 		return StartOpenSearch(ctx)
 	}
-	return &OpenSearch{instance: inst, port: port}, err
+	return &OpenSearch{serverInstance: inst, port: port}, err
 }
 
 // SharedRegistry returns the schema registry that the test processes share, or else starts one.
@@ -177,5 +177,5 @@ func SharedRegistry(ctx context.Context) (*Registry, error) {
 	if inst == nil && err == nil {
 		return StartRegistry(ctx)
 	}
-	return &Registry{instance: inst, port: port}, err
+	return &Registry{serverInstance: inst, port: port}, err
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-func TestSharedKafka_StartsOnceAndStopsWithShare(t *testing.T) {
+func TestSharedKafka_StartsOnceAndStopsWhenSharingEnds(t *testing.T) {
 	install(t, devstack.ComponentKafka)
 	share, err := devstack.StartServerSharing(t.Context(), devstack.ComponentKafka)
 	if err != nil {

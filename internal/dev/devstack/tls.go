@@ -175,7 +175,7 @@ func (p *Postgres) ClientCertificate(role string) (cert, key string, err error) 
 		return "", "", err
 	}
 	cert, key = filepath.Join(p.dir, role+".crt"), filepath.Join(p.dir, role+".key")
-	return cert, key, errors.Join(p.write(cert, certPEM), p.write(key, keyPEM))
+	return cert, key, errors.Join(p.writePrivateFile(cert, certPEM), p.writePrivateFile(key, keyPEM))
 }
 
 // configureTLS creates a CA and a certificate for the configured names. They are in the data
@@ -186,25 +186,25 @@ func (p *Postgres) configureTLS() error {
 		return err
 	}
 	return errors.Join(
-		p.write(p.CA(), made.ca),
-		p.write(p.dataFile(caKeyFile), made.caKey),
-		p.write(p.dataFile(certFile), made.cert),
-		p.write(p.dataFile(keyFile), made.key),
+		p.writePrivateFile(p.CA(), made.ca),
+		p.writePrivateFile(p.dataFile(caKeyFile), made.caKey),
+		p.writePrivateFile(p.dataFile(certFile), made.cert),
+		p.writePrivateFile(p.dataFile(keyFile), made.key),
 	)
 }
 
 // CA returns the path of the CA certificate. The file exists only if the config has TLS.
-func (m *MySQL) CA() string { return m.file(caCertFile) }
+func (m *MySQL) CA() string { return m.filePath(caCertFile) }
 
 // ClientCertificate creates a certificate that satisfies "REQUIRE SUBJECT '/CN=<user>'". It returns
 // the paths of its files, which are in the server's directory.
 func (m *MySQL) ClientCertificate(user string) (cert, key string, err error) {
-	certPEM, keyPEM, err := clientCertificate(m.CA(), m.file(caKeyFile), user)
+	certPEM, keyPEM, err := clientCertificate(m.CA(), m.filePath(caKeyFile), user)
 	if err != nil {
 		return "", "", err
 	}
 	cert, key = user+".crt", user+".key"
-	return m.file(cert), m.file(key), errors.Join(m.write(cert, certPEM), m.write(key, keyPEM))
+	return m.filePath(cert), m.filePath(key), errors.Join(m.writePrivateFile(cert, certPEM), m.writePrivateFile(key, keyPEM))
 }
 
 // configureTLS creates a CA and a certificate, because MySQL's auto-generated certificate names no
@@ -215,20 +215,20 @@ func (m *MySQL) configureTLS() error {
 		return err
 	}
 	return errors.Join(
-		m.write(caCertFile, made.ca), m.write(caKeyFile, made.caKey),
-		m.write(certFile, made.cert), m.write(keyFile, made.key),
+		m.writePrivateFile(caCertFile, made.ca), m.writePrivateFile(caKeyFile, made.caKey),
+		m.writePrivateFile(certFile, made.cert), m.writePrivateFile(keyFile, made.key),
 	)
 }
 
-// shareTLS copies another server's CA and certificate to m, for a client that uses one name for
-// both.
-func (m *MySQL) shareTLS(of *MySQL) error {
+// copyCertificatesFrom copies another server's CA and certificate to m, for a client that uses one
+// name for both.
+func (m *MySQL) copyCertificatesFrom(of *MySQL) error {
 	for _, name := range []string{caCertFile, caKeyFile, certFile, keyFile} {
-		text, err := os.ReadFile(of.file(name))
+		text, err := os.ReadFile(of.filePath(name))
 		if err != nil {
 			return fmt.Errorf("reading the certificates of %s: %w", of.name, err)
 		}
-		if err := m.write(name, string(text)); err != nil {
+		if err := m.writePrivateFile(name, string(text)); err != nil {
 			return err
 		}
 	}
@@ -238,7 +238,7 @@ func (m *MySQL) shareTLS(of *MySQL) error {
 func (m *MySQL) tlsSettings() map[string]string {
 	switch {
 	case m.cfg.TLS != nil:
-		return map[string]string{"ssl_ca": m.CA(), "ssl_cert": m.file(certFile), "ssl_key": m.file(keyFile)}
+		return map[string]string{"ssl_ca": m.CA(), "ssl_cert": m.filePath(certFile), "ssl_key": m.filePath(keyFile)}
 	case m.flavour.key == flavourMySQL().key:
 		// only for MySQL: without a certificate, MariaDB accepts no TLS anyway
 		return map[string]string{"tls_version": ""}

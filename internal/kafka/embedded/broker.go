@@ -82,7 +82,7 @@ func (b *Broker) start(ctx context.Context, dir string) error {
 	if err := os.RemoveAll(run); err != nil {
 		return err
 	}
-	if err := requireSpace(dir); err != nil {
+	if err := requireFreeDiskSpace(dir); err != nil {
 		return err
 	}
 	if err := os.Mkdir(run, 0o700); err != nil {
@@ -116,7 +116,7 @@ func clientTLSConfig(server *tls.Config) *tls.Config {
 	return &tls.Config{Certificates: server.Certificates, RootCAs: server.ClientCAs, MinVersion: tls.VersionTLS12}
 }
 
-func requireSpace(dir string) error {
+func requireFreeDiskSpace(dir string) error {
 	var fs syscall.Statfs_t
 	if err := syscall.Statfs(dir, &fs); err != nil {
 		return fmt.Errorf("reading the free space of %s: %w", dir, err)

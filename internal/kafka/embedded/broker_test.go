@@ -49,7 +49,7 @@ func TestOpen_StartsEmptyWithNewID(t *testing.T) {
 	}
 }
 
-func TestOpen_SecondNodeLeavesBrokerRunning(t *testing.T) {
+func TestOpen_SecondOpenOfSameDirLeavesFirstBrokerRunning(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	if _, err := Open(t.Context(), Config{DataDir: dataDir}); err == nil || !strings.Contains(err.Error(), "another process") {
@@ -60,7 +60,7 @@ func TestOpen_SecondNodeLeavesBrokerRunning(t *testing.T) {
 	}
 }
 
-func TestBroker_AcceptsOnlyOwner(t *testing.T) {
+func TestBroker_AcceptsOnlyClientsWithItsOwnCertificate(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	if address := b.Endpoint.Brokers[0]; !strings.HasPrefix(address, "127.0.0.1:") {

@@ -108,10 +108,10 @@ func NewAssignment[P any](member Client, work Work[P], last map[rdkafka.Partitio
 	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: last, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
 }
 
-// AdvanceAndPoll completes any pending revocation and assignment that it can, and then waits up to
-// limit for the next group event. A Kafka error that does not end the membership is returned as
-// nonFatal.
-func (a *Assignment[P]) AdvanceAndPoll(ctx context.Context, limit time.Duration) (nonFatal, err error) {
+// ApplyRebalanceAndPoll completes any pending revocation and assignment that it can, and then waits
+// up to limit for the next group event. A Kafka error that does not end the membership is returned
+// as nonFatal.
+func (a *Assignment[P]) ApplyRebalanceAndPoll(ctx context.Context, limit time.Duration) (nonFatal, err error) {
 	if err := a.applyPendingRebalance(ctx); err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (a *Assignment[P]) AdvanceAndPoll(ctx context.Context, limit time.Duration)
 	switch e := event.(type) {
 	case rdkafka.Assigned:
 		a.Lost = false
-		a.addPending(e.Places)
+		a.addPendingPartitions(e.Places)
 	case rdkafka.Revoked:
 		a.Lost = a.Lost || e.Lost
 		a.leaving = a.beginRevoke(e.Places, e.Lost)
@@ -139,10 +139,10 @@ func (a *Assignment[P]) AdvanceAndPoll(ctx context.Context, limit time.Duration)
 	return nil, a.applyPendingRebalance(ctx)
 }
 
-// addPending adds partitions to the pending assignment, and makes all of them due for an immediate
-// attempt. It merges rather than replaces, because a partition released by Restart may still be
-// pending during a rebalance, and the group does not assign that partition again.
-func (a *Assignment[P]) addPending(positions []rdkafka.Position) {
+// addPendingPartitions adds partitions to the pending assignment, and makes all of them due for an
+// immediate attempt. It merges rather than replaces, because a partition released by Restart may
+// still be pending during a rebalance, and the group does not assign that partition again.
+func (a *Assignment[P]) addPendingPartitions(positions []rdkafka.Position) {
 	var all []rdkafka.Position
 	if a.waiting != nil {
 		all = withoutPartitions(a.waiting.positions, positions)
@@ -182,7 +182,7 @@ func (a *Assignment[P]) applyPendingRebalance(ctx context.Context) error {
 			return nil
 		}
 		a.leaving = nil
-		if err := a.release(ctx, g); err != nil {
+		if err := a.releasePartitions(ctx, g); err != nil {
 			return err
 		}
 	}
@@ -192,8 +192,9 @@ func (a *Assignment[P]) applyPendingRebalance(ctx context.Context) error {
 	return nil
 }
 
-// release commits the partitions' offsets, unless the partitions are lost, and unassigns them.
-func (a *Assignment[P]) release(ctx context.Context, g *pendingRevoke[P]) error {
+// releasePartitions commits the partitions' offsets, unless the partitions are lost, and unassigns
+// them.
+func (a *Assignment[P]) releasePartitions(ctx context.Context, g *pendingRevoke[P]) error {
 	if done := a.offsetsToCommit(g.partitions, true); !g.lost {
 		a.commitNow(ctx, done)
 	}
@@ -286,7 +287,7 @@ func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkaf
 		return nil, nil, nil, err
 	}
 	for i, f := range found {
-		if a.RememberCommitted(f); positions[i].Offset != f.Committed {
+		if a.RememberCommittedOffset(f); positions[i].Offset != f.Committed {
 			moved = append(moved, partitions[i])
 		}
 	}
@@ -300,10 +301,10 @@ func (a *Assignment[P]) Restart(ctx context.Context, positions []rdkafka.Positio
 	if len(positions) == 0 || a.leaving != nil {
 		return nil
 	}
-	if err := a.release(ctx, a.beginRevoke(positions, false)); err != nil {
+	if err := a.releasePartitions(ctx, a.beginRevoke(positions, false)); err != nil {
 		return err
 	}
-	a.addPending(positions)
+	a.addPendingPartitions(positions)
 	return nil
 }
 
@@ -316,19 +317,19 @@ func (a *Assignment[P]) Leave(ctx context.Context) {
 	if len(positions) == 0 {
 		return
 	}
-	if err := a.release(ctx, a.beginRevoke(positions, false)); err != nil {
+	if err := a.releasePartitions(ctx, a.beginRevoke(positions, false)); err != nil {
 		a.log.InfoContext(ctx, "partitions could not be unassigned while leaving the consumer group", "err", err)
 	}
 }
 
-// CheckProgress returns an error if a partition is stalled. After Kafka outages, single partitions
-// have been seen to stall without an error while the others continued; a new client reads them
-// again.
+// CheckPartitionNotStalled returns an error if a partition is stalled. After Kafka outages, single
+// partitions have been seen to stall without an error while the others continued; a new client
+// reads them again.
 //
 // at is the offset after the last record taken. end is the end offset from the previous offset
 // poll, which librdkafka has since had time to fetch up to. reads is false while no fetching is
 // expected.
-func (a *Assignment[P]) CheckProgress(at rdkafka.Position, end int64, reads bool) error {
+func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64, reads bool) error {
 	if !reads || at.Offset >= end {
 		delete(a.stalls, at.Key())
 		return nil

@@ -111,9 +111,9 @@ func (a *Assignment[P]) restoreOffsets(ctx context.Context, assigned []*Partitio
 	a.commitNow(ctx, restored)
 }
 
-// RememberCommitted records the committed offset of another member's partition for restoreOffsets:
-// this process may be assigned the partition after its topic is recreated.
-func (a *Assignment[P]) RememberCommitted(f *Partition) {
+// RememberCommittedOffset records the committed offset of another member's partition for
+// restoreOffsets: this process may be assigned the partition after its topic is recreated.
+func (a *Assignment[P]) RememberCommittedOffset(f *Partition) {
 	if f.Committed >= 0 {
 		a.Last[f.Key()] = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: f.Committed, Metadata: f.Note}
 	}

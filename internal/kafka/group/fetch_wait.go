@@ -25,14 +25,14 @@ const (
 	remoteFor  = 10 * time.Minute
 )
 
-// pace chooses how long a broker may hold an empty fetch (fetch.wait.max.ms). New records end the
-// wait immediately.
+// fetchWaitTuner chooses how long a broker may hold an empty fetch (fetch.wait.max.ms). New records
+// end the wait immediately.
 //
 // A backlog needs a short wait. librdkafka has one fetch in flight per broker and omits partitions
 // whose queues are full, so those get nothing more while the broker holds the fetch. An idle member
 // needs a long wait: every fetch costs CPU, and every request and response lists all partitions,
 // which adds up to megabytes per second for a thousand partitions.
-type pace struct {
+type fetchWaitTuner struct {
 	busy, idle time.Duration
 	taken      atomic.Int64 // weight of the records taken since began; the feeds add to it
 
@@ -41,10 +41,10 @@ type pace struct {
 	remoteUntil time.Time // until then, records may come from tiered storage
 }
 
-// newPace starts with busy, the fetch wait for a backlog. If chosen is true, the user configured
-// that wait, and it also applies while the member is idle.
-func newPace(busy time.Duration, chosen bool) *pace {
-	p := &pace{busy: busy, idle: busy, wait: busy, began: time.Now()}
+// newFetchWaitTuner starts with busy, the fetch wait for a backlog. If chosen is true, the user
+// configured that wait, and it also applies while the member is idle.
+func newFetchWaitTuner(busy time.Duration, chosen bool) *fetchWaitTuner {
+	p := &fetchWaitTuner{busy: busy, idle: busy, wait: busy, began: time.Now()}
 	if !chosen {
 		p.idle = max(busy, idleWait)
 	}
@@ -52,7 +52,7 @@ func newPace(busy time.Duration, chosen bool) *pace {
 }
 
 // nextFetchWait returns the wait for the next fetches, and whether it has changed.
-func (p *pace) nextFetchWait(now time.Time) (wait time.Duration, changed bool) {
+func (p *fetchWaitTuner) nextFetchWait(now time.Time) (wait time.Duration, changed bool) {
 	switch {
 	case now.Before(p.remoteUntil):
 		wait = max(p.busy, remoteWait)
@@ -69,4 +69,4 @@ func (p *pace) nextFetchWait(now time.Time) (wait time.Duration, changed bool) {
 }
 
 // isIdle reports whether the longer wait of an idle member is in effect.
-func (p *pace) isIdle() bool { return p.wait == p.idle && p.idle != p.busy }
+func (p *fetchWaitTuner) isIdle() bool { return p.wait == p.idle && p.idle != p.busy }

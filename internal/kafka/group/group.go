@@ -104,9 +104,9 @@ type Client interface {
 
 // Claims finds partitions that no other member owns. Any goroutine may use it.
 type Claims interface {
-	// Unclaimed returns the positions whose partitions are not assigned to another member. It
-	// returns none while the group is rebalancing.
-	Unclaimed(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error)
+	// UnassignedPartitions returns the positions whose partitions are not assigned to another
+	// member. It returns none while the group is rebalancing.
+	UnassignedPartitions(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error)
 }
 
 // Partition holds a partition's start, end and committed offsets.
@@ -137,17 +137,17 @@ func FetchOffsetsOf(ctx context.Context, o Offsets, positions []rdkafka.Position
 	return of, all, nil
 }
 
-// Contact detects that a member's client has permanently lost its brokers. librdkafka may keep
-// using the old address of a coordinator that has moved, and only a new client finds the new
-// address.
-type Contact struct{ unanswered int }
+// LostBrokerDetector detects that a member's client has permanently lost its brokers. librdkafka
+// may keep using the old address of a coordinator that has moved, and only a new client finds the
+// new address.
+type LostBrokerDetector struct{ unanswered int }
 
 // unansweredPolls is how many consecutive offset polls must go unanswered on the member's client.
 // Each takes up to ten seconds.
 const unansweredPolls = 3
 
 // Check takes the result of an offset poll, and returns an error if the member must be replaced.
-func (c *Contact) Check(ctx context.Context, member Claims, polled error) error {
+func (c *LostBrokerDetector) Check(ctx context.Context, member Claims, polled error) error {
 	if !errors.Is(polled, rdkafka.ErrNoCommits) {
 		c.unanswered = 0
 		return nil
@@ -156,7 +156,7 @@ func (c *Contact) Check(ctx context.Context, member Claims, polled error) error 
 		return nil
 	}
 	// Ask through a new client. If that fails too, Kafka or the coordinator is down.
-	if _, err := member.Unclaimed(ctx, nil); err == nil {
+	if _, err := member.UnassignedPartitions(ctx, nil); err == nil {
 		return errors.New("this consumer's Kafka client has lost its broker connections, " +
 			"although Kafka responds to other clients; the consumer will rejoin its group")
 	}
@@ -171,8 +171,8 @@ var ErrOutgrown = errors.New("the consumer has been assigned many more partition
 // outgrown is the factor by which the partition count may exceed the member's Size.
 const outgrown = 4
 
-// CheckSize returns ErrOutgrown if m was sized for far fewer partitions.
-func CheckSize(m Events, partitions int) error {
+// CheckPartitionsFitBuffers returns ErrOutgrown if m was sized for far fewer partitions.
+func CheckPartitionsFitBuffers(m Events, partitions int) error {
 	if partitions > outgrown*m.Size() {
 		return ErrOutgrown
 	}

@@ -90,7 +90,7 @@ type Kafka struct {
 	name       string
 	properties map[string]string
 	size       int
-	pace       *pace
+	pace       *fetchWaitTuner
 	backoff    time.Duration // fetch.queue.backoff.ms during a backlog
 }
 
@@ -110,11 +110,11 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
 	offsets := &rdkafka.Offsets{Admin: admin, Consumer: consumer}
 	if pooled, ok := admin.(*PoolAdmin); ok {
-		offsets.Consumer = queuedCommits{pooled.pool.memberRequests, consumer}
+		offsets.Consumer = throttledCommitReader{pooled.pool.memberRequests, consumer}
 	}
 	return &Kafka{
 		Consumer: consumer, Offsets: offsets, log: log, name: group, size: size,
-		admin: admin, token: s.Token, properties: properties, pace: newPace(time.Duration(ms)*time.Millisecond, chosen),
+		admin: admin, token: s.Token, properties: properties, pace: newFetchWaitTuner(time.Duration(ms)*time.Millisecond, chosen),
 		backoff: time.Duration(backoff) * time.Millisecond,
 	}, nil
 }
@@ -126,7 +126,7 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 		if k.pace.isIdle() {
 			backoff = max(backoff, idleBackoff)
 		}
-		if err := k.SetFetchPace(wait, backoff); err != nil {
+		if err := k.SetFetchWaitAndBackoff(wait, backoff); err != nil {
 			return nil, err
 		}
 	}
@@ -152,9 +152,9 @@ func (k *Kafka) ExtendFetchWait() { k.pace.remoteUntil = time.Now().Add(remoteFo
 // Size implements Events.
 func (k *Kafka) Size() int { return k.size }
 
-// Unclaimed implements Claims. It opens a new client, because calls are rare and are made when the
-// member's own client may be broken.
-func (k *Kafka) Unclaimed(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
+// UnassignedPartitions implements Claims. It opens a new client, because calls are rare and are
+// made when the member's own client may be broken.
+func (k *Kafka) UnassignedPartitions(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
 	admin, err := rdkafka.NewGroupAdmin(k.properties, k.token)
 	if err != nil {
 		return nil, err
@@ -202,7 +202,7 @@ func (k *Kafka) Assign(positions []rdkafka.Position) ([]Feed, error) {
 type kafkaFeed struct {
 	*rdkafka.Partition
 
-	pace   *pace
+	pace   *fetchWaitTuner
 	record Record // reused, so that its headers are allocated only once
 }
 

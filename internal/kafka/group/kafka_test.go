@@ -39,7 +39,7 @@ func TestJoin_AcceptsProducerProperties(t *testing.T) {
 
 // librdkafka aborts the process if an admin request times out while the coordinator is looked up
 // (confluentinc/librdkafka#4605).
-func TestUnclaimed_TimesOutWithoutAborting(t *testing.T) {
+func TestUnassignedPartitions_TimeoutDoesNotCrashLibrdkafka(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(3), kfake.SeedTopics(1, "products"))
 	if err != nil {
 		t.Fatal(err)
@@ -66,11 +66,11 @@ func TestUnclaimed_TimesOutWithoutAborting(t *testing.T) {
 	positions := []rdkafka.Position{{Topic: "products"}, {Topic: "orders"}}
 	for timeout := time.Millisecond; timeout < 100*time.Millisecond; timeout += timeout / 2 { // the deadline passes in every phase
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
-		_, _ = m.Unclaimed(ctx, positions)
+		_, _ = m.UnassignedPartitions(ctx, positions)
 		cancel()
 	}
 	hurry()
-	if got, err := m.Unclaimed(t.Context(), positions); err != nil || !slices.Equal(got, positions[1:]) {
+	if got, err := m.UnassignedPartitions(t.Context(), positions); err != nil || !slices.Equal(got, positions[1:]) {
 		t.Errorf("got %v, %v, want only the partition that the other member does not have", got, err)
 	}
 }

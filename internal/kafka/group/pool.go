@@ -35,12 +35,12 @@ type Pool struct {
 	// Buffers holds the *rdkafka.Records that the members read into.
 	Buffers sync.Pool
 
-	topics shared[*rdkafka.Admin]
-	groups shared[*rdkafka.GroupAdmin]
-	ends   endsBatcher
+	topics sharedClientHolder[*rdkafka.Admin]
+	groups sharedClientHolder[*rdkafka.GroupAdmin]
+	ends   endOffsetsBatcher
 
 	groupRequests  requestLimiter // for the client in groups
-	memberRequests requestLimiter // see queuedCommits
+	memberRequests requestLimiter // see throttledCommitReader
 }
 
 // NewPool returns a Pool without open clients.
@@ -82,13 +82,13 @@ type PoolAdmin struct {
 	settings Settings
 }
 
-func (a *PoolAdmin) withTopics(request func(*rdkafka.Admin) error) error {
+func (a *PoolAdmin) withTopicAdmin(request func(*rdkafka.Admin) error) error {
 	return a.pool.topics.withClient(request, func() (*rdkafka.Admin, error) {
 		return rdkafka.NewAdmin("kafkasync", a.brokers, a.settings.User, a.settings.Token)
 	})
 }
 
-func (a *PoolAdmin) withGroups(ctx context.Context, request func(*rdkafka.GroupAdmin) error) error {
+func (a *PoolAdmin) withGroupAdmin(ctx context.Context, request func(*rdkafka.GroupAdmin) error) error {
 	defer a.pool.groupRequests.acquire(ctx)()
 	if err := context.Cause(ctx); err != nil {
 		return err
@@ -102,7 +102,7 @@ func (a *PoolAdmin) withGroups(ctx context.Context, request func(*rdkafka.GroupA
 func (a *PoolAdmin) DescribeTopics(
 	ctx context.Context, topics ck.TopicCollection, options ...ck.DescribeTopicsAdminOption,
 ) (result ck.DescribeTopicsResult, err error) {
-	err = a.withTopics(func(admin *rdkafka.Admin) (err error) {
+	err = a.withTopicAdmin(func(admin *rdkafka.Admin) (err error) {
 		result, err = admin.DescribeTopics(ctx, topics, options...)
 		return err
 	})
@@ -114,7 +114,7 @@ func (a *PoolAdmin) DescribeTopics(
 func (a *PoolAdmin) ListOffsets(
 	ctx context.Context, partitions map[ck.TopicPartition]ck.OffsetSpec, options ...ck.ListOffsetsAdminOption,
 ) (result ck.ListOffsetsResult, err error) {
-	err = a.withTopics(func(admin *rdkafka.Admin) (err error) {
+	err = a.withTopicAdmin(func(admin *rdkafka.Admin) (err error) {
 		result, err = admin.ListOffsets(ctx, partitions, options...)
 		for _, one := range result.ResultInfos {
 			if one.Error.Code() != ck.ErrNoError {
@@ -129,7 +129,7 @@ func (a *PoolAdmin) ListOffsets(
 // Committed implements rdkafka.CommitReader.
 func (a *PoolAdmin) Committed(ctx context.Context, positions []rdkafka.Position, _ time.Duration) ([]rdkafka.Position, error) {
 	var committed map[rdkafka.PartitionKey]rdkafka.Position
-	err := a.withGroups(ctx, func(admin *rdkafka.GroupAdmin) (err error) {
+	err := a.withGroupAdmin(ctx, func(admin *rdkafka.GroupAdmin) (err error) {
 		committed, err = admin.CommittedWithMetadata(ctx, a.group)
 		return err
 	})
@@ -149,12 +149,12 @@ func (a *PoolAdmin) Committed(ctx context.Context, positions []rdkafka.Position,
 
 // Commit commits offsets for the group. It fails if the group has members.
 func (a *PoolAdmin) Commit(ctx context.Context, positions []rdkafka.Position) error {
-	return a.withGroups(ctx, func(admin *rdkafka.GroupAdmin) error { return admin.Commit(ctx, a.group, positions) })
+	return a.withGroupAdmin(ctx, func(admin *rdkafka.GroupAdmin) error { return admin.Commit(ctx, a.group, positions) })
 }
 
 // Delete deletes the group. It fails if the group has members. A missing group is not an error.
 func (a *PoolAdmin) Delete(ctx context.Context) error {
-	err := a.withGroups(ctx, func(admin *rdkafka.GroupAdmin) error { return admin.Delete(ctx, a.group) })
+	err := a.withGroupAdmin(ctx, func(admin *rdkafka.GroupAdmin) error { return admin.Delete(ctx, a.group) })
 	if rdkafka.IsCode(err, ck.ErrGroupIDNotFound) {
 		return nil
 	}
@@ -164,23 +164,23 @@ func (a *PoolAdmin) Delete(ctx context.Context) error {
 // Close implements Admin. The clients belong to the Pool, and stay open.
 func (a *PoolAdmin) Close() {}
 
-// queuedCommits makes a member's own requests for its committed offsets wait at a requestLimiter.
-// Members whose end offsets were fetched in one batch would otherwise all send this request at the
-// same time.
-type queuedCommits struct {
+// throttledCommitReader makes a member's own requests for its committed offsets wait at a
+// requestLimiter. Members whose end offsets were fetched in one batch would otherwise all send this
+// request at the same time.
+type throttledCommitReader struct {
 	gate   requestLimiter
 	member rdkafka.CommitReader
 }
 
-func (q queuedCommits) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
+func (q throttledCommitReader) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
 	queueing, cancel := context.WithTimeout(ctx, maxQueueTime)
 	defer cancel()
 	defer q.gate.acquire(queueing)()
 	return q.member.Committed(ctx, positions, limit)
 }
 
-// shared holds the current client of one type. The zero value is ready.
-type shared[C interface{ Close() }] struct {
+// sharedClientHolder holds the current client of one type. The zero value is ready.
+type sharedClientHolder[C interface{ Close() }] struct {
 	mu      sync.Mutex
 	current *sharedClient[C] // nil while no client is open
 }
@@ -197,7 +197,7 @@ type sharedClient[C any] struct {
 // withClient calls request with the current client, which it opens if necessary. After a transient
 // error, later calls get a new client. Only a new client reads renewed certificates, and is certain
 // to find brokers that have moved.
-func (s *shared[C]) withClient(request func(C) error, open func() (C, error)) error {
+func (s *sharedClientHolder[C]) withClient(request func(C) error, open func() (C, error)) error {
 	c, err := s.acquire(open)
 	if err != nil {
 		return err
@@ -208,7 +208,7 @@ func (s *shared[C]) withClient(request func(C) error, open func() (C, error)) er
 	return err
 }
 
-func (s *shared[C]) acquire(open func() (C, error)) (*sharedClient[C], error) {
+func (s *sharedClientHolder[C]) acquire(open func() (C, error)) (*sharedClient[C], error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.current == nil {
@@ -227,7 +227,7 @@ func (s *shared[C]) acquire(open func() (C, error)) (*sharedClient[C], error) {
 }
 
 // release ends a use of c. A replaced client is closed by its last user.
-func (s *shared[C]) release(c *sharedClient[C], replace bool) {
+func (s *sharedClientHolder[C]) release(c *sharedClient[C], replace bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if replace && s.current == c {
@@ -238,12 +238,12 @@ func (s *shared[C]) release(c *sharedClient[C], replace bool) {
 	case s.current != c:
 		go c.client.Close() // may wait for an unreachable broker
 	default:
-		c.expiry = time.AfterFunc(poolLinger, func() { s.expire(c) })
+		c.expiry = time.AfterFunc(poolLinger, func() { s.closeIfUnused(c) })
 	}
 }
 
-// expire closes c, unless a caller has acquired c since the timer fired.
-func (s *shared[C]) expire(c *sharedClient[C]) {
+// closeIfUnused closes c, unless a caller has acquired c since the timer fired.
+func (s *sharedClientHolder[C]) closeIfUnused(c *sharedClient[C]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.current == c && c.users == 0 {

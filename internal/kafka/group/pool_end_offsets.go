@@ -22,9 +22,9 @@ func (a *PoolAdmin) EndOffsets(ctx context.Context, topics []string) ([]Partitio
 // fetchEnds fetches the partitions of topics. It must time out by itself.
 type fetchEnds func(ctx context.Context, topics []string) ([]Partition, error)
 
-// endsBatcher runs one fetch at a time, for all callers that arrived during the previous fetch. A
-// caller never joins a running fetch, whose end offsets may predate the call.
-type endsBatcher struct {
+// endOffsetsBatcher runs one fetch at a time, for all callers that arrived during the previous
+// fetch. A caller never joins a running fetch, whose end offsets may predate the call.
+type endOffsetsBatcher struct {
 	mu      sync.Mutex
 	running bool
 	next    *endsBatch // nil if no caller is waiting for the next fetch
@@ -39,7 +39,7 @@ type endsBatch struct {
 }
 
 // fetchEndOffsets returns the partitions of topics, from a fetch that starts after the call.
-func (e *endsBatcher) fetchEndOffsets(ctx context.Context, topics []string, fetch fetchEnds) ([]Partition, error) {
+func (e *endOffsetsBatcher) fetchEndOffsets(ctx context.Context, topics []string, fetch fetchEnds) ([]Partition, error) {
 	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
 	b := e.addToNextBatch(ctx, topics, fetch)
 	select {
@@ -62,7 +62,7 @@ func (e *endsBatcher) fetchEndOffsets(ctx context.Context, topics []string, fetc
 }
 
 // addToNextBatch adds topics to the next batch, and returns that batch.
-func (e *endsBatcher) addToNextBatch(ctx context.Context, topics []string, fetch fetchEnds) *endsBatch {
+func (e *endOffsetsBatcher) addToNextBatch(ctx context.Context, topics []string, fetch fetchEnds) *endsBatch {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.next == nil {
@@ -79,7 +79,7 @@ func (e *endsBatcher) addToNextBatch(ctx context.Context, topics []string, fetch
 }
 
 // run fetches batches until no caller is waiting.
-func (e *endsBatcher) run(ctx context.Context, fetch fetchEnds) {
+func (e *endOffsetsBatcher) run(ctx context.Context, fetch fetchEnds) {
 	for b := e.takeNextBatch(); b != nil; b = e.takeNextBatch() {
 		var all []Partition
 		all, b.err = fetch(ctx, slices.Sorted(maps.Keys(b.topics)))
@@ -90,7 +90,7 @@ func (e *endsBatcher) run(ctx context.Context, fetch fetchEnds) {
 	}
 }
 
-func (e *endsBatcher) takeNextBatch() (b *endsBatch) {
+func (e *endOffsetsBatcher) takeNextBatch() (b *endsBatch) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	b, e.next, e.running = e.next, nil, e.next != nil

@@ -30,7 +30,7 @@ func (s *slowEnds) fetch(ctx context.Context, topics []string) (found []Partitio
 
 func TestEndOffsets_CallerSharesOnlyFetchThatStartsAfterItsCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var e endsBatcher
+		var e endOffsetsBatcher
 		var broker slowEnds
 		var callers sync.WaitGroup
 		first, cancel := context.WithCancel(t.Context())
@@ -54,7 +54,7 @@ func TestEndOffsets_CallerSharesOnlyFetchThatStartsAfterItsCall(t *testing.T) {
 
 func TestEndOffsets_ErrorOfOneTopicFailsOnlyItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var e endsBatcher
+		var e endOffsetsBatcher
 		var broker slowEnds
 		var callers sync.WaitGroup
 		for _, topic := range []string{"first", "allowed", "forbidden"} {

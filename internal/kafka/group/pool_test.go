@@ -16,7 +16,7 @@ type closable struct{ closed atomic.Bool }
 func (c *closable) Close() { c.closed.Store(true) }
 
 // useOnce returns the client that s provides for a request that ends with err.
-func useOnce(s *shared[*closable], err error) (used *closable) {
+func useOnce(s *sharedClientHolder[*closable], err error) (used *closable) {
 	_ = s.withClient(func(c *closable) error {
 		used = c
 		return err
@@ -42,7 +42,7 @@ func TestPool_ReplacesClientOnlyAfterTransientError(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var s shared[*closable]
+				var s sharedClientHolder[*closable]
 				first := useOnce(&s, nil)
 				<-time.After(c.age)
 				useOnce(&s, c.err)
@@ -56,7 +56,7 @@ func TestPool_ReplacesClientOnlyAfterTransientError(t *testing.T) {
 
 func TestPool_ClosesClientOnlyWhenUnused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s shared[*closable]
+		var s sharedClientHolder[*closable]
 		first := useOnce(&s, nil)
 		_ = s.withClient(func(*closable) error {
 			<-time.After(2 * poolLinger)

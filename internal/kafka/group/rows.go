@@ -7,10 +7,10 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Rows indexes a list of messages by row, to find a row's newest message since the last Forget. For
-// each message, call Find, and then Put if the message is the newest for its row. Tombstones never
-// match.
-type Rows struct {
+// MessageIndexByRow indexes a list of messages by row, to find a row's newest message since the
+// last Forget. For each message, call Find, and then Put if the message is the newest for its row.
+// Tombstones never match.
+type MessageIndexByRow struct {
 	Hash func(*kafkasync.Message) uint64 // hashes a row; tests replace it
 
 	newest map[uint64]int // from a row's hash to the index of its newest message
@@ -19,11 +19,11 @@ type Rows struct {
 	from   int            // Find ignores messages before this index
 }
 
-// NewRows returns the index of an empty list of messages.
-func NewRows() Rows {
+// NewMessageIndexByRow returns the index of an empty list of messages.
+func NewMessageIndexByRow() MessageIndexByRow {
 	const spread = 0x9e3779b97f4a7c15 // so that equal values in different fields do not cancel out
 	seed := maphash.MakeSeed()
-	return Rows{newest: map[uint64]int{}, Hash: func(m *kafkasync.Message) uint64 {
+	return MessageIndexByRow{newest: map[uint64]int{}, Hash: func(m *kafkasync.Message) uint64 {
 		h := maphash.Bytes(seed, m.Key)
 		h = h*spread ^ maphash.Bytes(seed, m.Value)
 		h = h*spread ^ maphash.String(seed, m.Table)
@@ -32,17 +32,17 @@ func NewRows() Rows {
 }
 
 // Reset empties the index, for a new list of messages.
-func (r *Rows) Reset() {
+func (r *MessageIndexByRow) Reset() {
 	clear(r.newest)
 	r.from, r.end = 0, 0
 }
 
 // Forget makes Find ignore all messages so far, such as those before a truncate.
-func (r *Rows) Forget() { r.from = r.end }
+func (r *MessageIndexByRow) Forget() { r.from = r.end }
 
 // Find returns the index of the newest message for m's row. On a hash collision it may miss a
 // message, but never returns another row's.
-func (r *Rows) Find(messages []kafkasync.Message, m *kafkasync.Message) (int, bool) {
+func (r *MessageIndexByRow) Find(messages []kafkasync.Message, m *kafkasync.Message) (int, bool) {
 	r.last = r.Hash(m)
 	at, ok := r.newest[r.last]
 	if !ok || at < r.from || m.Value == nil {
@@ -54,4 +54,4 @@ func (r *Rows) Find(messages []kafkasync.Message, m *kafkasync.Message) (int, bo
 
 // Put records that the message last passed to Find is its row's newest, and is at index at in the
 // list.
-func (r *Rows) Put(at int) { r.newest[r.last], r.end = at, at+1 }
+func (r *MessageIndexByRow) Put(at int) { r.newest[r.last], r.end = at, at+1 }

@@ -66,13 +66,13 @@ func (b *Batch) AddWithSameHeaders(t *Topic, partition int32, cost int64, key, v
 func (b *Batch) add(t *Topic, partition int32, cost int64, key, value []byte, headers int) {
 	b.records = append(b.records, C.ks_record{
 		topic: C.uintptr_t(uintptr(unsafe.Pointer(t.handle))), partition: C.int32_t(partition), cost: C.uint32_t(cost),
-		at: C.uint64_t(len(b.bytes)), key: lengthOrNull(key), value: lengthOrNull(value), headers: C.int32_t(headers),
+		at: C.uint64_t(len(b.bytes)), key: lengthOrMinusOneIfNil(key), value: lengthOrMinusOneIfNil(value), headers: C.int32_t(headers),
 	})
 	b.bytes = append(b.bytes, key...)
 	b.bytes = append(b.bytes, value...)
 }
 
-func lengthOrNull(b []byte) C.int64_t {
+func lengthOrMinusOneIfNil(b []byte) C.int64_t {
 	if b == nil {
 		return -1
 	}
@@ -85,8 +85,8 @@ func (b *Batch) Len() int { return len(b.records) }
 // Size is how many bytes the records take in the batch.
 func (b *Batch) Size() int { return len(b.bytes) }
 
-// Cost returns the total memory cost (see Add) of the records from index n onward.
-func (b *Batch) Cost(n int) int64 {
+// MemoryCostFrom returns the total memory cost (see Add) of the records from index n onward.
+func (b *Batch) MemoryCostFrom(n int) int64 {
 	var sum int64
 	for i := range b.records[n:] {
 		sum += int64(b.records[n+i].cost)
@@ -116,12 +116,12 @@ func (p *Producer) Produce(b *Batch, from int) (int, error) {
 	return int(done.taken), errorFromCode(done.err)
 }
 
-// MarkDrained tells the producer that all delivery reports have been polled, so that no record
-// needs to wait for another. Without it, Produce could return ErrAlone forever: after an outage
-// longer than metadata.max.age.ms, librdkafka forgets a topic's partitions. If the topic has grown
-// meanwhile, a first record goes to an unexpected partition, and its acknowledgement unblocks only
-// that partition.
-func (p *Producer) MarkDrained() {
+// NoteAllReportsPolled tells the producer that all delivery reports have been polled, so that no
+// record needs to wait for another. Without it, Produce could return ErrAlone forever: after an
+// outage longer than metadata.max.age.ms, librdkafka forgets a topic's partitions. If the topic has
+// grown meanwhile, a first record goes to an unexpected partition, and its acknowledgement unblocks
+// only that partition.
+func (p *Producer) NoteAllReportsPolled() {
 	for _, t := range p.topics {
 		C.ks_drained(t.handle)
 	}

@@ -94,15 +94,15 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 		fault.Fix = "correct the ssl.* properties and security.protocol " + c.PropertiesPlace
 		fault.Unreachable = true // another process has its own certificate
 	case IsUnreachable(err), IsCode(err, ck.ErrTimedOutQueue):
-		return c.Unreachable(err)
+		return c.UnreachableFault(err)
 	default:
 		return nil
 	}
 	return fault
 }
 
-// Unreachable returns the Fault for a client that gets no response.
-func (c Client) Unreachable(err error) *kafkasync.Fault {
+// UnreachableFault returns the Fault for a client that gets no response.
+func (c Client) UnreachableFault(err error) *kafkasync.Fault {
 	fix := "start Kafka, correct " + c.BrokersKey + ", or allow the connection through the firewall"
 	if strings.Contains(strings.ToLower(c.Properties["security.protocol"]), "ssl") {
 		// In TLS 1.3 a broker rejects a certificate after the handshake, which librdkafka reports

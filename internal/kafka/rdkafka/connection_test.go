@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-func TestFault_BlamesThePolicyOnlyIfAccessIsDenied(t *testing.T) {
+func TestFault_SuggestsIAMPolicyChangeOnlyIfAccessIsDenied(t *testing.T) {
 	client := rdkafka.Client{Brokers: []string{"msk:9098"}, Properties: rdkafka.IAMProperties()}
 	for reason, want := range map[string]string{
 		"Access denied": "kafka-cluster:Connect",

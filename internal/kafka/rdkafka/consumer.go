@@ -25,8 +25,8 @@ import (
 type Consumer struct {
 	client // its queue has rebalances, commit results, errors and logs, but no records
 
-	events   *pipe // signals the entries of that queue, and Interrupt
-	arrivals *pipe // signals records; nil without WakeOnRecords
+	events   *wakeupPipe // signals the entries of that queue, and Interrupt
+	arrivals *wakeupPipe // signals records; nil without WakeOnRecords
 
 	lost        bool      // the assignment was lost, and there is no new one yet
 	nextConnect time.Time // the earliest time of the next forceConnect
@@ -234,10 +234,10 @@ func (c *Consumer) sendCommit(positions []Position, queue *C.rd_kafka_queue_t) (
 	return parts, nil
 }
 
-// SetFetchPace changes fetch.wait.max.ms and fetch.queue.backoff.ms, starting with the next fetch.
-// librdkafka has no API for this, but it rereads both settings for every fetch, and the write of a
-// single int cannot be torn.
-func (c *Consumer) SetFetchPace(wait, backoff time.Duration) error {
+// SetFetchWaitAndBackoff changes fetch.wait.max.ms and fetch.queue.backoff.ms, starting with the
+// next fetch. librdkafka has no API for this, but it rereads both settings for every fetch, and the
+// write of a single int cannot be torn.
+func (c *Consumer) SetFetchWaitAndBackoff(wait, backoff time.Duration) error {
 	conf := C.rd_kafka_conf(c.handle)
 	return errors.Join(setProperty(conf, "fetch.wait.max.ms", strconv.FormatInt(wait.Milliseconds(), 10)),
 		setProperty(conf, "fetch.queue.backoff.ms", strconv.FormatInt(backoff.Milliseconds(), 10)))
@@ -322,7 +322,7 @@ func (c *Consumer) forceConnect() {
 func committedPositions(list *C.rd_kafka_topic_partition_list_t) ([]Position, error) {
 	found := fromPartitionList(list)
 	for i := range found {
-		if err := errorFromCode(elements(list)[i].err); err != nil {
+		if err := errorFromCode(partitionListElements(list)[i].err); err != nil {
 			return nil, err
 		}
 		found[i].Offset = max(found[i].Offset, -1)
@@ -339,8 +339,8 @@ func committedError(event *C.rd_kafka_event_t) error {
 	if code != 0 || list == nil {
 		return errorFromCode(code)
 	}
-	for i := range elements(list) {
-		if err := errorFromCode(elements(list)[i].err); err != nil {
+	for i := range partitionListElements(list) {
+		if err := errorFromCode(partitionListElements(list)[i].err); err != nil {
 			return err
 		}
 	}
@@ -368,7 +368,7 @@ func fromPartitionList(list *C.rd_kafka_topic_partition_list_t) []Position {
 		return nil
 	}
 	positions := make([]Position, 0, int(list.cnt))
-	for _, e := range elements(list) {
+	for _, e := range partitionListElements(list) {
 		position := Position{Topic: C.GoString(e.topic), Partition: int32(e.partition), Offset: int64(e.offset)}
 		if e.metadata != nil {
 			position.Metadata = string(C.GoBytes(e.metadata, C.int(e.metadata_size)))
@@ -378,7 +378,7 @@ func fromPartitionList(list *C.rd_kafka_topic_partition_list_t) []Position {
 	return positions
 }
 
-func elements(list *C.rd_kafka_topic_partition_list_t) []C.rd_kafka_topic_partition_t {
+func partitionListElements(list *C.rd_kafka_topic_partition_list_t) []C.rd_kafka_topic_partition_t {
 	return unsafe.Slice(list.elems, int(list.cnt))
 }
 

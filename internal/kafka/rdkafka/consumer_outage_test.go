@@ -139,7 +139,7 @@ func TestConsumer_ClosesWithoutBroker(t *testing.T) {
 	}
 }
 
-func TestCommitted_EndsWithContext(t *testing.T) {
+func TestCommittedOffsets_FetchStopsWhenContextEnds(t *testing.T) {
 	c := join(t, "127.0.0.1:1", nil) // no server listens there
 	ctx, cancel := context.WithCancel(t.Context())
 	mustEnd(t, "the question", func() {

@@ -138,7 +138,7 @@ func TestConsumer_ReadsPartitionsIndependently(t *testing.T) {
 	}
 }
 
-func TestTake_HonorsSizeExceptForOversizedRecord(t *testing.T) {
+func TestTakeRecords_StaysWithinByteLimitUnlessFirstRecordExceedsIt(t *testing.T) {
 	c := join(t, filled(t, 100), nil)
 	p := assigned(t, c)[0]
 	var r rdkafka.Records
@@ -282,7 +282,7 @@ func TestConsumer_InterruptEndsPoll(t *testing.T) {
 }
 
 // A broker takes the offsets of a request only if they fit into one batch, of about a megabyte.
-func TestCommit_SplitsManyPartitions(t *testing.T) {
+func TestCommit_SplitsManyPartitionsIntoSeveralRequests(t *testing.T) {
 	const partitions, fit = 250, 140
 	cluster := broker(t, partitions)
 	tooLarge := func(r kmsg.Request) bool { return len(r.(*kmsg.OffsetCommitRequest).Topics[0].Partitions) > fit }

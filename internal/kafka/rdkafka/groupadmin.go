@@ -164,10 +164,10 @@ func parseCommitted(result *C.rd_kafka_event_t) (map[PartitionKey]Position, erro
 		list := C.rd_kafka_group_result_partitions(g)
 		for i, p := range fromPartitionList(list) {
 			// Omitting such a partition would make the group seem to have lost its offset.
-			if err := errorFromCode(elements(list)[i].err); IsTransient(err) && !IsTopicMissing(err) {
+			if err := errorFromCode(partitionListElements(list)[i].err); IsTransient(err) && !IsTopicMissing(err) {
 				return nil, err
 			}
-			if elements(list)[i].err == 0 && p.Offset >= 0 {
+			if partitionListElements(list)[i].err == 0 && p.Offset >= 0 {
 				committed[p.Key()] = p
 			}
 		}
@@ -188,7 +188,7 @@ func (a *GroupAdmin) Commit(ctx context.Context, group string, positions []Posit
 				defer C.rd_kafka_AlterConsumerGroupOffsets_destroy(request)
 				C.rd_kafka_AlterConsumerGroupOffsets(a.client.handle, &request, 1, options, queue)
 			},
-			parse: parseCommit,
+			parse: parseCommitResult,
 		})
 		if err != nil {
 			return err
@@ -197,7 +197,7 @@ func (a *GroupAdmin) Commit(ctx context.Context, group string, positions []Posit
 	return nil
 }
 
-func parseCommit(result *C.rd_kafka_event_t) (struct{}, error) {
+func parseCommitResult(result *C.rd_kafka_event_t) (struct{}, error) {
 	var count C.size_t
 	groups := C.rd_kafka_AlterConsumerGroupOffsets_result_groups(result, &count)
 	for _, g := range unsafe.Slice(groups, count) {

@@ -83,7 +83,7 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 	if len(known) > 0 {
 		limited, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 		ask(limited, known)
-		if cancel(); isConclusive(err) {
+		if cancel(); isFinalBrokerResponse(err) {
 			return value, err
 		}
 	}
@@ -92,7 +92,7 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 		if brokers, err = a.brokers(ctx); err == nil {
 			ask(ctx, brokers)
 		}
-		if isConclusive(err) {
+		if isFinalBrokerResponse(err) {
 			return value, err
 		}
 		select {
@@ -103,9 +103,9 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 	}
 }
 
-// isConclusive reports whether err is a broker's answer that neither another broker nor a retry
-// would change.
-func isConclusive(err error) bool {
+// isFinalBrokerResponse reports whether err is a broker's answer that neither another broker nor a
+// retry would change.
+func isFinalBrokerResponse(err error) bool {
 	var e ck.Error
 	// librdkafka's own codes are negative.
 	return err == nil || errors.As(err, &e) && e.Code() > 0 && !IsTransient(err)
@@ -141,7 +141,7 @@ func (r adminRequest[T]) sendToBrokers(ctx context.Context, c *Consumer, brokers
 	for range brokers {
 		select {
 		case result := <-results:
-			if err = result.err; isConclusive(err) {
+			if err = result.err; isFinalBrokerResponse(err) {
 				return result.value, result.broker, err
 			}
 		case <-ctx.Done():

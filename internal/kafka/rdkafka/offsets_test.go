@@ -137,7 +137,7 @@ func TestOffsets_MissingResponseIsAnError(t *testing.T) {
 }
 
 // The leader of a new topic's partition may hear of it later than the other brokers.
-func TestList_RetriesDuringLeaderChange(t *testing.T) {
+func TestListOffsets_RetriesDuringLeaderChange(t *testing.T) {
 	cluster := broker(t, 1)
 	admin, _ := counted(t, cluster.ListenAddrs())
 	cluster.ControlKey(int16(kmsg.ListOffsets), func(r kmsg.Request) (kmsg.Response, error, bool) { // once

@@ -23,7 +23,7 @@ func (r *optionRecorder) ListOffsets(ctx context.Context, _ map[ck.TopicPartitio
 	return ck.ListOffsetsResult{}, ctx.Err()
 }
 
-func TestList_EnforcesMinimumTimeout(t *testing.T) {
+func TestListOffsets_EnforcesMinimumRequestTimeout(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	admin := &optionRecorder{}

@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// pipe receives a byte from librdkafka when a queue becomes non-empty. A callback would not work:
-// librdkafka invokes it with the queue locked, and forbids it to call librdkafka.
-type pipe struct {
+// wakeupPipe receives a byte from librdkafka when a queue becomes non-empty. A callback would not
+// work: librdkafka invokes it with the queue locked, and forbids it to call librdkafka.
+type wakeupPipe struct {
 	reader  *os.File
 	writer  int // a file descriptor
 	signals [512]byte
 }
 
-func newPipe() (*pipe, error) {
+func newPipe() (*wakeupPipe, error) {
 	var fds [2]int
 	syscall.ForkLock.RLock() // keep child processes from inheriting the pipe; pipe2 is not portable
 	defer syscall.ForkLock.RUnlock()
@@ -29,12 +29,12 @@ func newPipe() (*pipe, error) {
 		syscall.CloseOnExec(fd)
 		_ = syscall.SetNonblock(fd, true) // cannot fail on a new pipe
 	}
-	return &pipe{reader: os.NewFile(uintptr(fds[0]), "librdkafka"), writer: fds[1]}, nil
+	return &wakeupPipe{reader: os.NewFile(uintptr(fds[0]), "librdkafka"), writer: fds[1]}, nil
 }
 
 // watch makes librdkafka signal the pipe when a queue gets entries. Like setDeadline and close, it
 // does nothing if p is nil.
-func (p *pipe) watch(queue *C.rd_kafka_queue_t) {
+func (p *wakeupPipe) watch(queue *C.rd_kafka_queue_t) {
 	if p != nil {
 		C.ks_signal(queue, C.int(p.writer))
 	}
@@ -42,12 +42,12 @@ func (p *pipe) watch(queue *C.rd_kafka_queue_t) {
 
 // await consumes the pending signals, or waits for the next one. It reports false after the
 // deadline.
-func (p *pipe) await() bool {
+func (p *wakeupPipe) await() bool {
 	_, err := p.reader.Read(p.signals[:])
 	return err == nil
 }
 
-func (p *pipe) setDeadline(deadline time.Time) {
+func (p *wakeupPipe) setDeadline(deadline time.Time) {
 	if p != nil {
 		_ = p.reader.SetReadDeadline(deadline) // a non-blocking pipe supports deadlines
 	}
@@ -55,7 +55,7 @@ func (p *pipe) setDeadline(deadline time.Time) {
 
 // close must be called after librdkafka is destroyed, or librdkafka could write to another file
 // with the same descriptor.
-func (p *pipe) close() {
+func (p *wakeupPipe) close() {
 	if p != nil {
 		_, _ = p.reader.Close(), syscall.Close(p.writer)
 	}

@@ -173,7 +173,7 @@ func TestProduce_StopsAtRejectedRecord(t *testing.T) {
 	produce(0, 4, ck.ErrMsgSizeTooLarge)
 	produce(5, 6, ck.ErrQueueFull)
 	produce(11, 0, ck.ErrQueueFull)
-	if got := batch.Cost(11); got != 4*7 {
+	if got := batch.MemoryCostFrom(11); got != 4*7 {
 		t.Errorf("cost of what was not taken: got %d, want %d", got, 4*7)
 	}
 	if n, err := p.Produce(&batch, batch.Len()); n != 0 || err != nil {
@@ -198,7 +198,7 @@ func TestProducer_InterruptEndsCurrentOrNextPoll(t *testing.T) {
 	}
 }
 
-func TestNew_NamesInvalidProperty(t *testing.T) {
+func TestNewClient_ErrorNamesInvalidProperty(t *testing.T) {
 	for name, value := range map[string]string{"no.such.property": "1", "batch.size": "large"} {
 		_, err := rdkafka.NewProducer(map[string]string{"client.id": "test", name: value})
 		if err == nil || !strings.Contains(err.Error(), name) {

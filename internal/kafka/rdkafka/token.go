@@ -62,7 +62,7 @@ func RenewTokens(client TokenClient, token TokenFunc) (stop func()) {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &renewal{client: client, token: token}
+	r := &tokenRenewer{client: client, token: token}
 	go r.run(ctx)
 	return func() { // does not wait for token, which may ignore its context
 		r.mu.Lock()
@@ -71,13 +71,13 @@ func RenewTokens(client TokenClient, token TokenFunc) (stop func()) {
 	}
 }
 
-type renewal struct {
+type tokenRenewer struct {
 	client TokenClient
 	token  TokenFunc
 	mu     sync.Mutex // held while client is in use, so that stop waits
 }
 
-func (r *renewal) run(ctx context.Context) {
+func (r *tokenRenewer) run(ctx context.Context) {
 	retry := minTokenPause
 	for {
 		expires, err := r.renew(ctx)
@@ -95,7 +95,7 @@ func (r *renewal) run(ctx context.Context) {
 	}
 }
 
-func (r *renewal) renew(ctx context.Context) (time.Time, error) {
+func (r *tokenRenewer) renew(ctx context.Context) (time.Time, error) {
 	limited, cancel := context.WithTimeout(ctx, tokenTimeout)
 	defer cancel()
 	value, expires, err := r.token(limited)

@@ -73,7 +73,7 @@ func TestKafkaToken_ExpiresNoLaterThanCredentials(t *testing.T) {
 
 func TestSignOpenSearchRequest_CoversPathQueryAndBody(t *testing.T) {
 	a, s := account(t, time.Hour), awsiam.New(devaws.Region)
-	server := httptest.NewServer(a.OpenSearch(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	server := httptest.NewServer(a.RequireOpenSearchSignature(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer server.Close()
 	for sent, want := range map[string]int{`{"a":1}`: http.StatusOK, `{"a":2}`: http.StatusForbidden} {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
@@ -109,7 +109,7 @@ func TestFakeAWS_RejectsInvalidTokens(t *testing.T) {
 		"a password":     a.VerifyDatabaseToken("hunter2", "db:5432", "cdc"),
 		"another region": logIn(t, a, awsiam.New("us-east-1")),
 	}
-	a.Expire()
+	a.ExpireCredentials()
 	refused["expired credentials"] = a.VerifyDatabaseToken(token, "db:5432", "cdc")
 	for name, err := range refused {
 		if err == nil {
@@ -145,7 +145,7 @@ func TestSigner_KeepsSessionNameAcrossRenewals(t *testing.T) {
 		if err := errors.Join(logIn(t, a, s), logIn(t, a, s)); err != nil {
 			t.Fatal(err)
 		}
-		if got := a.Sessions(); !slices.Equal(got, []string{want, want}) {
+		if got := a.RoleSessionNames(); !slices.Equal(got, []string{want, want}) {
 			t.Errorf("got the sessions %q, want %s twice", got, want)
 		}
 	}

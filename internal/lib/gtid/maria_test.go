@@ -80,7 +80,7 @@ func TestMariaPosition_AddReplacesNewestOfDomain(t *testing.T) {
 	}
 }
 
-func TestMariaPosition_Reached(t *testing.T) {
+func TestMariaPosition_ReachedComparesSequenceNumbersPerDomain(t *testing.T) {
 	for _, tt := range []struct {
 		p, other string
 		want     bool
@@ -129,7 +129,7 @@ func TestMariaHistory_FindsMissingTransactions(t *testing.T) {
 	}
 }
 
-func TestMaria_ReportsKnownServersAndCounts(t *testing.T) {
+func TestMariaGTID_FindsServerInHistoryAndCountsMissingTransactions(t *testing.T) {
 	h, err := gtid.ParseMariaHistory("0-1-100,0-2-50,1-1-7")
 	if err != nil {
 		t.Fatal(err)

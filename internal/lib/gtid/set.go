@@ -14,17 +14,17 @@ import (
 // Set is a set of MySQL GTIDs, such as gtid_executed or gtid_purged. The zero Set is empty. Copies
 // share their content; use Clone for an independent copy.
 type Set struct {
-	byTSID map[tsid]intervals // no entry is empty
+	byTSID map[uuidAndTag]intervals // no entry is empty
 }
 
-// tsid identifies a sequence of transaction numbers: MySQL counts separately for each server and
-// tag.
-type tsid struct {
+// uuidAndTag identifies a sequence of transaction numbers: MySQL counts separately for each server
+// and tag.
+type uuidAndTag struct {
 	source UUID
 	tag    string
 }
 
-func (t tsid) compare(other tsid) int {
+func (t uuidAndTag) compare(other uuidAndTag) int {
 	return cmp.Or(bytes.Compare(t.source[:], other.source[:]), strings.Compare(t.tag, other.tag))
 }
 
@@ -42,16 +42,16 @@ func ParseSet(text string) (Set, error) {
 		if err != nil {
 			return Set{}, fmt.Errorf("invalid GTID set: %w (a GTID set looks like uuid:1-5)", err)
 		}
-		if err := s.addFields(source, fields[1:]); err != nil {
+		if err := s.addIntervalsAndTags(source, fields[1:]); err != nil {
 			return Set{}, fmt.Errorf("invalid GTID set for server %s: %w", source, err)
 		}
 	}
 	return s, nil
 }
 
-// addFields adds the fields that follow a UUID: intervals, and tags. A tag applies to the intervals
-// up to the next tag.
-func (s *Set) addFields(source UUID, fields []string) error {
+// addIntervalsAndTags adds the fields that follow a UUID: intervals, and tags. A tag applies to the
+// intervals up to the next tag.
+func (s *Set) addIntervalsAndTags(source UUID, fields []string) error {
 	needsNumber := true // a transaction number has to follow
 	tag := ""
 	for _, field := range fields {
@@ -67,7 +67,7 @@ func (s *Set) addFields(source UUID, fields []string) error {
 		if err != nil {
 			return err
 		}
-		s.add(tsid{source, tag}, i)
+		s.add(uuidAndTag{source, tag}, i)
 		needsNumber = false
 	}
 	if needsNumber {
@@ -92,8 +92,8 @@ func parseInterval(text string) (interval, error) {
 // String returns the set as the server prints it, but without line breaks.
 func (s Set) String() string {
 	var text strings.Builder
-	var before tsid
-	for n, t := range s.sorted() {
+	var before uuidAndTag
+	for n, t := range s.sortedUUIDsAndTags() {
 		if n == 0 || t.source != before.source {
 			if n > 0 {
 				text.WriteByte(',')
@@ -111,8 +111,8 @@ func (s Set) String() string {
 	return text.String()
 }
 
-func (s Set) sorted() []tsid {
-	return slices.SortedFunc(maps.Keys(s.byTSID), tsid.compare)
+func (s Set) sortedUUIDsAndTags() []uuidAndTag {
+	return slices.SortedFunc(maps.Keys(s.byTSID), uuidAndTag.compare)
 }
 
 // Empty reports whether the set has no transactions.
@@ -120,7 +120,7 @@ func (s Set) Empty() bool { return len(s.byTSID) == 0 }
 
 // Clone returns an independent copy of s.
 func (s Set) Clone() Set {
-	byTSID := make(map[tsid]intervals, len(s.byTSID))
+	byTSID := make(map[uuidAndTag]intervals, len(s.byTSID))
 	for t, i := range s.byTSID {
 		byTSID[t] = slices.Clone(i)
 	}
@@ -128,17 +128,17 @@ func (s Set) Clone() Set {
 }
 
 // Add adds one transaction. Its number is not checked, since it comes from a server.
-func (s *Set) Add(id ID) { s.add(tsid{id.Source, id.Tag}, interval{id.Number, id.Number}) }
+func (s *Set) Add(id ID) { s.add(uuidAndTag{id.Source, id.Tag}, interval{id.Number, id.Number}) }
 
-func (s *Set) add(t tsid, i interval) {
+func (s *Set) add(t uuidAndTag, i interval) {
 	if s.byTSID == nil {
-		s.byTSID = map[tsid]intervals{}
+		s.byTSID = map[uuidAndTag]intervals{}
 	}
 	s.byTSID[t] = s.byTSID[t].add(i)
 }
 
-// HasSource reports whether the set has any transaction that originated on source.
-func (s Set) HasSource(source UUID) bool {
+// HasTransactionFrom reports whether the set has any transaction that originated on source.
+func (s Set) HasTransactionFrom(source UUID) bool {
 	for t := range s.byTSID {
 		if t.source == source {
 			return true
@@ -166,7 +166,7 @@ func (s Set) Union(other Set) Set {
 
 // Minus returns the transactions of s that are not in other.
 func (s Set) Minus(other Set) Set {
-	remaining := Set{map[tsid]intervals{}}
+	remaining := Set{map[uuidAndTag]intervals{}}
 	for t, i := range s.byTSID {
 		if i = i.minus(other.byTSID[t]); len(i) > 0 {
 			remaining.byTSID[t] = i

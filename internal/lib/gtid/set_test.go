@@ -96,7 +96,7 @@ func mustParseSet(t *testing.T, text string) gtid.Set {
 	return s
 }
 
-func TestSet_Arithmetic(t *testing.T) {
+func TestSet_ComputesUnionDifferenceAndIntersection(t *testing.T) {
 	tests := []struct{ s, other, minus, both, either string }{
 		{a + ":1-10", "", a + ":1-10", "", a + ":1-10"},
 		{a + ":1-10", a + ":1-10", "", a + ":1-10", a + ":1-10"},
@@ -139,13 +139,13 @@ func TestSet_ReportsItsSourceServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for text, want := range map[string]bool{"": false, a + ":1": true, a + ":x:1": true, b + ":1-9": false, b + ":1," + a + ":7": true} {
-		if got := mustParseSet(t, text).HasSource(first); got != want {
+		if got := mustParseSet(t, text).HasTransactionFrom(first); got != want {
 			t.Errorf("%q: got %v, want %v", text, got, want)
 		}
 	}
 }
 
-func TestSet_AddInAnyOrder(t *testing.T) {
+func TestSet_AddAcceptsTransactionsInAnyOrder(t *testing.T) {
 	var all []gtid.ID
 	for _, tag := range []string{"", "blue"} {
 		for n := range int64(300) {
@@ -172,7 +172,7 @@ func TestSet_AddInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestSet_AddNextDoesNotAllocate(t *testing.T) {
+func TestSet_AddingConsecutiveGTIDDoesNotAllocate(t *testing.T) {
 	s := mustParseSet(t, b+":1-7:9,"+a+":1-5")
 	id := gtid.ID{Number: 6}
 	id.Source, _ = gtid.ParseUUID(a)

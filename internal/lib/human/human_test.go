@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-func TestSizeAndSeconds_Format(t *testing.T) {
+func TestSizeAndSeconds_FormatWithReadableUnits(t *testing.T) {
 	for n, want := range map[int64]string{-1: "not known", 0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 5 << 20: "5.0 MiB", 3 << 40: "3.0 TiB", 2 << 50: "2048.0 TiB"} {
 		if got := human.Size(n); got != want {
 			t.Errorf("%d bytes: got %q, want %q", n, got, want)

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
-func TestGet_KeepsLastContentAndWarnsOncePerOutage(t *testing.T) {
+func TestGet_KeepsLastContentAndWarnsOnceWhileFilesAreUnreadable(t *testing.T) {
 	var now string
 	var unreadable error
 	told := 0

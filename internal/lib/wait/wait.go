@@ -59,10 +59,10 @@ func Poll(ctx context.Context, interval time.Duration, done func() bool) bool {
 	return true
 }
 
-// Aligned returns a pause of about d that ends on a multiple of d, or on a whole second if d is
-// longer. An idle process spends most of its CPU time on waking up, and periodic tasks with aligned
-// pauses share their wakeups.
-func Aligned(d time.Duration) time.Duration {
+// ClockAlignedPause returns a pause of about d that ends on a multiple of d, or on a whole second
+// if d is longer. An idle process spends most of its CPU time on waking up, and periodic tasks with
+// aligned pauses share their wakeups.
+func ClockAlignedPause(d time.Duration) time.Duration {
 	now := time.Now()
 	return now.Add(d).Round(min(d, time.Second)).Sub(now)
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-func TestAligned_KeepsPeriod(t *testing.T) {
+func TestClockAlignedPause_KeepsPeriodDespiteTaskDuration(t *testing.T) {
 	for _, period := range []time.Duration{500 * time.Millisecond, time.Second, 5 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			for round := range time.Duration(3) {
 				wait.For(t.Context(), 70*time.Millisecond) // the task's work
-				if wait.For(t.Context(), wait.Aligned(period)); time.Since(began) != (round+1)*period {
+				if wait.For(t.Context(), wait.ClockAlignedPause(period)); time.Since(began) != (round+1)*period {
 					t.Errorf("got the end of pause %d after %s, want a period of %s", round+1, time.Since(began), period)
 				}
 			}
@@ -27,7 +27,7 @@ func TestAligned_KeepsPeriod(t *testing.T) {
 	}
 }
 
-func TestFor_EndsWithContext(t *testing.T) {
+func TestFor_StopsSleepingWhenContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -90,7 +90,7 @@ func TestAttempts_BackoffGrowsAndResets(t *testing.T) {
 	})
 }
 
-func TestDutyCycle_IgnoresSingleSlowRun(t *testing.T) {
+func TestDutyCycle_SingleSlowRunDoesNotLengthenPause(t *testing.T) {
 	var share wait.DutyCycle
 	for i, run := range []struct{ took, want time.Duration }{
 		{time.Minute, 0},

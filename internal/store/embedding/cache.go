@@ -39,9 +39,9 @@ func (c *cache) getLocked(source string) []byte {
 	return c.stale[source]
 }
 
-// claimText returns the in-flight text that has t's content. If own is set, that is t itself: the
-// caller embeds it, calls storeResults, and closes done.
-func (c *cache) claimText(t *text, done <-chan struct{}) (f inFlightText, own bool) {
+// joinOrStartEmbedding returns the in-flight text that has t's content. If own is set, that is t
+// itself: the caller embeds it, calls storeResults, and closes done.
+func (c *cache) joinOrStartEmbedding(t *text, done <-chan struct{}) (f inFlightText, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.values = c.getLocked(t.source); t.values != nil {

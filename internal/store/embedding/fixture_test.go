@@ -46,7 +46,7 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 	cfg.From, cfg.To, cfg.URL, cfg.APIKey, cfg.Model = "text", "embedding", "http://provider/v1", apiKey, "small"
 	f := &fixture{t: t, cfg: cfg, provider: &devembed.Provider{Dimensions: dimensions, APIKey: apiKey}, fills: map[string]map[string]store.Document{}}
 	f.latency = func(int) time.Duration { return 0 }
-	f.record.EnsureFill(record.Definition{Embeds: []record.Embed{cfg.Embed()}}, time.Now())
+	f.record.StartReindexIfNeeded(record.Definition{Embeds: []record.Embed{cfg.Embed()}}, time.Now())
 	f.restart()
 	return f
 }
@@ -63,7 +63,7 @@ func (f *fixture) restart() {
 // reindex serves the newest fill, and starts another with the current config.
 func (f *fixture) reindex() (served *record.Fill) {
 	f.record.Apply(&record.Event{Fill: f.record.Next.Name, Served: true}, time.Now())
-	f.record.EnsureFill(record.Definition{Hash: "new", Embeds: []record.Embed{f.cfg.Embed()}}, time.Now())
+	f.record.StartReindexIfNeeded(record.Definition{Hash: "new", Embeds: []record.Embed{f.cfg.Embed()}}, time.Now())
 	f.restart()
 	return f.record.Served
 }
@@ -163,17 +163,17 @@ func (f *fixture) writeTo(fill *record.Fill, docs ...store.Document) map[string]
 
 func (f *fixture) write(docs ...store.Document) map[string]error {
 	f.t.Helper()
-	return f.writeTo(f.Answer().Record.Newest(), docs...)
+	return f.writeTo(f.Answer().Record.NewestFill(), docs...)
 }
 
 func (f *fixture) stored(id int) store.Document {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.fills[f.record.Newest().Name][strconv.Itoa(id)]
+	return f.fills[f.record.NewestFill().Name][strconv.Itoa(id)]
 }
 
 func (f *fixture) countPending() int {
-	ids, _, _ := f.ListPending(f.t.Context(), f.Answer().Record.Newest().Name, 0)
+	ids, _, _ := f.ListPending(f.t.Context(), f.Answer().Record.NewestFill().Name, 0)
 	return len(ids)
 }
 
@@ -218,7 +218,7 @@ func (f *fixture) wantCurrentVectors(docs ...store.Document) {
 
 func (f *fixture) wantEmbeddedCount(after string, want int) {
 	f.t.Helper()
-	if got, _ := f.provider.TakeCounts(); got != want {
+	if got, _ := f.provider.ReadAndResetRequestCounts(); got != want {
 		f.t.Errorf("after %s: got %d texts embedded, want %d", after, got, want)
 	}
 }

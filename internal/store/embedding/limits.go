@@ -27,8 +27,8 @@ const (
 // EstimateTokens returns about how many tokens a text has, if it is English.
 func EstimateTokens(text string) int64 { return int64(len(text)+3) / 4 }
 
-// limits decides when this process may send a request to a provider.
-type limits struct {
+// rateLimiter decides when this process may send a request to a provider.
+type rateLimiter struct {
 	cfg Config
 
 	mu         sync.Mutex
@@ -40,12 +40,12 @@ type limits struct {
 }
 
 // tokensPerMinuteShare returns this process's share of tokens_per_minute; 0 if there is no limit.
-func (l *limits) tokensPerMinuteShare(leader store.Leader) float64 {
+func (l *rateLimiter) tokensPerMinuteShare(leader store.Leader) float64 {
 	return float64(l.cfg.TokensPerMinute) / float64(max(leader.Answer().Processes, 1))
 }
 
 // tokenLimitPerRequest returns how many tokens one request may have.
-func (l *limits) tokenLimitPerRequest(leader store.Leader) int64 {
+func (l *rateLimiter) tokenLimitPerRequest(leader store.Leader) int64 {
 	tokens := int64(maxRequestTokens)
 	for _, limit := range []float64{l.tokensPerMinuteShare(leader), float64(l.cfg.TokensPerDay)} {
 		if limit > 0 {
@@ -57,7 +57,7 @@ func (l *limits) tokenLimitPerRequest(leader store.Leader) int64 {
 
 // awaitRateLimit waits for a request's turn, and charges its tokens. It returns false if the
 // provider is unavailable, or if the turn comes after the deadline.
-func (l *limits) awaitRateLimit(ctx context.Context, leader store.Leader, tokens int64, edit bool, deadline time.Time) bool {
+func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, tokens int64, edit bool, deadline time.Time) bool {
 	for {
 		l.mu.Lock()
 		now, turn := time.Now(), l.paidUntil
@@ -70,7 +70,7 @@ func (l *limits) awaitRateLimit(ctx context.Context, leader store.Leader, tokens
 		refused := l.whyBlockedLocked(leader) != nil || turn.After(deadline) || now.After(deadline)
 		admitted := !refused && !turn.After(now)
 		if admitted {
-			l.chargeLocked(leader, tokens)
+			l.adjustTokenUsageLocked(leader, tokens)
 		}
 		l.mu.Unlock()
 		if refused || admitted || !wait.For(ctx, turn.Sub(now)) {
@@ -79,15 +79,15 @@ func (l *limits) awaitRateLimit(ctx context.Context, leader store.Leader, tokens
 	}
 }
 
-// charge adds tokens to the usage, to correct the estimate made before a request; tokens may be
-// negative.
-func (l *limits) charge(leader store.Leader, tokens int64) {
+// adjustTokenUsage adds tokens to the usage, to correct the estimate made before a request; tokens
+// may be negative.
+func (l *rateLimiter) adjustTokenUsage(leader store.Leader, tokens int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.chargeLocked(leader, tokens)
+	l.adjustTokenUsageLocked(leader, tokens)
 }
 
-func (l *limits) chargeLocked(leader store.Leader, tokens int64) {
+func (l *rateLimiter) adjustTokenUsageLocked(leader store.Leader, tokens int64) {
 	l.unreported += tokens
 	if rate := l.tokensPerMinuteShare(leader); rate > 0 {
 		if now := time.Now(); l.paidUntil.Before(now) {
@@ -99,7 +99,7 @@ func (l *limits) chargeLocked(leader store.Leader, tokens int64) {
 
 // reportSpentTokens stores the spent tokens in Raft, so that the daily limit covers all processes
 // and survives a restart.
-func (l *limits) reportSpentTokens(ctx context.Context, leader store.Leader) error {
+func (l *rateLimiter) reportSpentTokens(ctx context.Context, leader store.Leader) error {
 	l.mu.Lock()
 	tokens := l.unreported
 	l.mu.Unlock()
@@ -116,13 +116,13 @@ func (l *limits) reportSpentTokens(ctx context.Context, leader store.Leader) err
 }
 
 // whyBlocked returns why no text can be embedded now, or nil.
-func (l *limits) whyBlocked(leader store.Leader) error {
+func (l *rateLimiter) whyBlocked(leader store.Leader) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.whyBlockedLocked(leader)
 }
 
-func (l *limits) whyBlockedLocked(leader store.Leader) error {
+func (l *rateLimiter) whyBlockedLocked(leader store.Leader) error {
 	answer, spent := leader.Answer(), l.unreported
 	if state := &answer.Record.Embedding; state.Day == record.DayOf(answer.Now) {
 		spent += state.Spent[l.cfg.To]
@@ -139,7 +139,7 @@ func (l *limits) whyBlockedLocked(leader store.Leader) error {
 }
 
 // delayRequests delays all requests after a failure, and returns the end of the delay.
-func (l *limits) delayRequests(retryAfter time.Duration) time.Time {
+func (l *rateLimiter) delayRequests(retryAfter time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
@@ -155,20 +155,20 @@ func (l *limits) delayRequests(retryAfter time.Duration) time.Time {
 	return l.pausedTo
 }
 
-func (l *limits) resetBackoff() {
+func (l *rateLimiter) resetBackoff() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.backoff = 0
 }
 
 // setOutage starts an outage; nil ends it.
-func (l *limits) setOutage(err error) {
+func (l *rateLimiter) setOutage(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.outage = err
 }
 
-func (l *limits) probeDue() bool {
+func (l *rateLimiter) isOutageProbeDue() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.outage != nil && !time.Now().Before(l.pausedTo)

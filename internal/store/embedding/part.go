@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// part is a chunk of one write's documents, whose vectors are in memory together.
-type part struct {
+// documentChunk is a chunk of one write's documents, whose vectors are in memory together.
+type documentChunk struct {
 	step    *Step
 	call    writeContext
 	fill    string
@@ -37,14 +37,14 @@ type missingVector struct {
 	text  *text
 }
 
-func (g missingVector) vector() *store.Vector { return &g.doc.Vectors[g.embed] }
+func (g missingVector) vectorInDocument() *store.Vector { return &g.doc.Vectors[g.embed] }
 
 func (g missingVector) setValues(values []byte) {
-	g.vector().Values, g.vector().Source = values, g.text.source
+	g.vectorInDocument().Values, g.vectorInDocument().Source = values, g.text.source
 }
 
 // write adds the vectors, and writes the documents, which were loaded at the time loaded.
-func (p *part) write(ctx context.Context, loaded time.Time) error {
+func (p *documentChunk) write(ctx context.Context, loaded time.Time) error {
 	p.findMissingVectors()
 	if err := p.reuseStoredVectors(ctx, p.fill); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (p *part) write(ctx context.Context, loaded time.Time) error {
 }
 
 // findMissingVectors extracts the texts, and takes their vectors from the cache where it can.
-func (p *part) findMissingVectors() {
+func (p *documentChunk) findMissingVectors() {
 	for i := range p.docs {
 		doc := &p.docs[i]
 		if doc.Body == nil {
@@ -96,7 +96,7 @@ func (p *part) findMissingVectors() {
 
 // reuseStoredVectors copies the missing vectors that the target already stores under the given
 // fill.
-func (p *part) reuseStoredVectors(ctx context.Context, fill string) error {
+func (p *documentChunk) reuseStoredVectors(ctx context.Context, fill string) error {
 	if len(p.missing) == 0 {
 		return nil
 	}
@@ -118,8 +118,8 @@ func (p *part) reuseStoredVectors(ctx context.Context, fill string) error {
 				p.step.counts.reused.Add(1)
 				return true
 			}
-			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.vector().Values == nil {
-				*g.vector() = v
+			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.vectorInDocument().Values == nil {
+				*g.vectorInDocument() = v
 			}
 		}
 		return false
@@ -128,13 +128,13 @@ func (p *part) reuseStoredVectors(ctx context.Context, fill string) error {
 }
 
 // embedField asks the provider for the missing vectors of one field.
-func (p *part) embedField(ctx context.Context, embed int) {
+func (p *documentChunk) embedField(ctx context.Context, embed int) {
 	gaps := slices.DeleteFunc(slices.Clone(p.missing), func(g missingVector) bool { return g.embed != embed })
 	flights, done := make([]inFlightText, len(gaps)), make(chan struct{})
 	var own []*text
 	for i, g := range gaps {
 		var isOwn bool
-		if flights[i], isOwn = p.step.cache.claimText(g.text, done); isOwn {
+		if flights[i], isOwn = p.step.cache.joinOrStartEmbedding(g.text, done); isOwn {
 			own = append(own, g.text)
 		}
 	}
@@ -155,7 +155,7 @@ func (p *part) embedField(ctx context.Context, embed int) {
 				p.step.counts.reused.Add(1)
 			}
 		case result.refusal != nil:
-			*g.vector() = store.Vector{Field: g.vector().Field}
+			*g.vectorInDocument() = store.Vector{Field: g.vectorInDocument().Field}
 			g.doc.VectorState, p.refused[g.doc.ID] = store.VectorsRefused, result.refusal
 		default:
 			g.doc.VectorState = max(g.doc.VectorState, store.VectorsPending)
@@ -181,8 +181,8 @@ func extractTexts(body []byte, embeds []record.Embed) []*text {
 	return texts
 }
 
-// TextOf returns the text that a document sends to the provider, and whether it was cut.
-func TextOf(body []byte, e record.Embed) (content string, wasCut bool) {
+// TextToEmbed returns the text that a document sends to the provider, and whether it was cut.
+func TextToEmbed(body []byte, e record.Embed) (content string, wasCut bool) {
 	if t := extractTexts(body, []record.Embed{e})[0]; t != nil {
 		return t.content, t.wasCut
 	}

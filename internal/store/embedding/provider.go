@@ -21,7 +21,7 @@ var errNoTurn = errors.New("the request was not sent before its deadline")
 // provider embeds texts with one model, within the limits.
 type provider struct {
 	client *client
-	limits limits
+	limits rateLimiter
 	model  string // see record.Embed.Model
 	counts *counts
 
@@ -40,7 +40,7 @@ func newProvider(cfg Config, counts *counts) (*provider, error) {
 		return nil, err
 	}
 	p := &provider{
-		client: c, limits: limits{cfg: cfg}, model: cfg.Embed().Model, counts: counts,
+		client: c, limits: rateLimiter{cfg: cfg}, model: cfg.Embed().Model, counts: counts,
 		slots: make(chan struct{}, cmp.Or(cfg.Concurrency, DefaultConcurrency)), editSlot: make(chan struct{}, 1),
 	}
 	p.batchSize.Store(p.maxBatchSize())
@@ -132,7 +132,7 @@ func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts [
 	for _, t := range texts {
 		tokens += EstimateTokens(t.content)
 	}
-	release, ok := acquireToken(ctx, p.slots, p.editSlot, c.edit)
+	release, ok := acquireSemaphore(ctx, p.slots, p.editSlot, c.edit)
 	if !ok {
 		return errNoTurn
 	}
@@ -156,13 +156,13 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 	}
 	vectors, tokens, err := p.client.embed(ctx, input)
 	if status, _ := httpStatusOf(err); status != 0 { // after other errors, the provider may still bill
-		p.limits.charge(leader, -estimate)
+		p.limits.adjustTokenUsage(leader, -estimate)
 	}
 	if err != nil {
 		return err
 	}
 	tokens = cmp.Or(tokens, estimate)
-	p.limits.charge(leader, tokens-estimate)
+	p.limits.adjustTokenUsage(leader, tokens-estimate)
 	p.counts.tokens.Add(uint64(tokens))
 	if err := p.checkModel(ctx, leader, vectors[0]); err != nil {
 		return err
@@ -177,10 +177,10 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 	return nil
 }
 
-// probeAndReport ends an outage once a test request with the Probe text succeeds, and returns why
-// the provider is unavailable.
-func (p *provider) probeAndReport(ctx context.Context, leader store.Leader) error {
-	if p.limits.probeDue() {
+// checkAvailability ends an outage once a test request with the Probe text succeeds, and returns
+// why the provider is unavailable.
+func (p *provider) checkAvailability(ctx context.Context, leader store.Leader) error {
+	if p.limits.isOutageProbeDue() {
 		if err := p.send(ctx, leader, nil, 0); err != nil {
 			p.recordOutage(err)
 		} else {
@@ -190,9 +190,9 @@ func (p *provider) probeAndReport(ctx context.Context, leader store.Leader) erro
 	return cmp.Or(p.limits.reportSpentTokens(ctx, leader), p.limits.whyBlocked(leader))
 }
 
-// acquireToken takes a token from a semaphore. A small write (edit) may take the extra token
+// acquireSemaphore takes a token from a semaphore. A small write (edit) may take the extra token
 // instead.
-func acquireToken(ctx context.Context, tokens, extra chan struct{}, edit bool) (release func(), ok bool) {
+func acquireSemaphore(ctx context.Context, tokens, extra chan struct{}, edit bool) (release func(), ok bool) {
 	if !edit {
 		extra = nil
 	}

@@ -90,7 +90,7 @@ func (s *Step) Maintain(ctx context.Context, leader store.Leader) (err error) {
 	}
 	defer s.maintaining.Store(false)
 	for _, p := range s.providers {
-		err = cmp.Or(err, p.probeAndReport(ctx, leader))
+		err = cmp.Or(err, p.checkAvailability(ctx, leader))
 	}
 	return err
 }
@@ -114,7 +114,7 @@ func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embe
 	)
 	refused := map[string]error{}
 	for len(docs) > 0 {
-		release, ok := acquireToken(ctx, s.parts, s.editPart, c.edit)
+		release, ok := acquireSemaphore(ctx, s.parts, s.editPart, c.edit)
 		if !ok {
 			break
 		}
@@ -122,8 +122,8 @@ func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embe
 			release()
 			break
 		}
-		n := min(len(docs), s.partSize(embeds))
-		p := &part{step: s, call: c, fill: fill, embeds: embeds, docs: slices.Clone(docs[:n]), refused: map[string]error{}}
+		n := min(len(docs), s.documentsPerChunk(embeds))
+		p := &documentChunk{step: s, call: c, fill: fill, embeds: embeds, docs: slices.Clone(docs[:n]), refused: map[string]error{}}
 		docs = docs[n:]
 		running.Go(func() {
 			defer release()
@@ -142,8 +142,8 @@ func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embe
 	return refused, context.Cause(ctx)
 }
 
-// partSize returns how many documents are embedded and written together.
-func (s *Step) partSize(embeds []record.Embed) int {
+// documentsPerChunk returns how many documents are embedded and written together.
+func (s *Step) documentsPerChunk(embeds []record.Embed) int {
 	var dimensions, batch int64 = 0, DefaultBatchSize - 1
 	for _, e := range embeds {
 		if p := s.providerOf(e); p != nil {

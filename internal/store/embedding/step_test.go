@@ -74,7 +74,7 @@ func TestWrite_CutsLongTextsAndSkipsEmptyOnes(t *testing.T) {
 	})
 }
 
-func TestWrite_RefusedTextBlocksNoOther(t *testing.T) {
+func TestWrite_TextRejectedByProviderDoesNotBlockOtherTexts(t *testing.T) {
 	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 		docs := documents(100, "cup", 1)
 		f.write(docs[37])
@@ -91,7 +91,7 @@ func TestWrite_RefusedTextBlocksNoOther(t *testing.T) {
 	})
 }
 
-func TestWrite_OutageDelaysOnlyVectors(t *testing.T) {
+func TestWrite_StoresDocumentsWithoutNewVectorsDuringProviderOutage(t *testing.T) {
 	for fault, want := range map[devembed.Fault]string{
 		devembed.RateLimited: "status 429", devembed.Broken: "status 500", devembed.Silent: "no response within 30s",
 		devembed.Short: "vectors for", devembed.WrongDimensions: "another model", devembed.OtherModel: "another model",
@@ -110,10 +110,10 @@ func TestWrite_OutageDelaysOnlyVectors(t *testing.T) {
 					t.Errorf("got %v, want %q", err, want)
 				}
 
-				f.provider.TakeCounts()
+				f.provider.ReadAndResetRequestCounts()
 				began, docs = time.Now(), documents(400, "mug", 3)
 				f.write(docs[7], store.Document{ID: "400", Version: 4})
-				if _, requests := f.provider.TakeCounts(); requests > 0 || time.Since(began) > 0 || string(f.stored(7).Body) != string(docs[7].Body) || f.stored(400).Version != 4 {
+				if _, requests := f.provider.ReadAndResetRequestCounts(); requests > 0 || time.Since(began) > 0 || string(f.stored(7).Body) != string(docs[7].Body) || f.stored(400).Version != 4 {
 					t.Errorf("got %d requests and %s after %s, want the price and the delete at once", requests, f.stored(7).Body, time.Since(began))
 				}
 
@@ -132,7 +132,7 @@ func TestWrite_HonorsRetryAfter(t *testing.T) {
 		time.AfterFunc(time.Second, func() { f.provider.Fail(devembed.None) })
 		began := time.Now()
 		f.write(document(1, "cup", 1))
-		if _, requests := f.provider.TakeCounts(); requests != 2 || time.Since(began) != devembed.RetryAfter*time.Second {
+		if _, requests := f.provider.ReadAndResetRequestCounts(); requests != 2 || time.Since(began) != devembed.RetryAfter*time.Second {
 			t.Errorf("got %d requests in %s, want 2 in %d s", requests, time.Since(began), devembed.RetryAfter)
 		}
 		f.wantCurrentVectors(document(1, "cup", 1))
@@ -178,7 +178,7 @@ func TestWrite_SharesRateLimitAndPrioritizesSmallWrites(t *testing.T) {
 	})
 }
 
-func TestWrite_DailyLimitSurvivesRestart(t *testing.T) {
+func TestWrite_DailyTokenLimitSurvivesRestart(t *testing.T) {
 	withFixture(t, Config{TokensPerDay: 2000}, func(t *testing.T, f *fixture) {
 		docs := documents(300, "cup", 1)
 		for range 2 {
@@ -188,7 +188,7 @@ func TestWrite_DailyLimitSurvivesRestart(t *testing.T) {
 			}
 			f.restart()
 		}
-		if texts, _ := f.provider.TakeCounts(); texts < 180 || texts > 210 || f.countPending() != 300-texts {
+		if texts, _ := f.provider.ReadAndResetRequestCounts(); texts < 180 || texts > 210 || f.countPending() != 300-texts {
 			t.Errorf("got %d texts of 10 tokens and %d pending, want about 200 and the rest", texts, f.countPending())
 		}
 		wait.For(t.Context(), 24*time.Hour)
@@ -197,7 +197,7 @@ func TestWrite_DailyLimitSurvivesRestart(t *testing.T) {
 	})
 }
 
-func TestWrite_NeverMixesModels(t *testing.T) {
+func TestWrite_NeverMixesVectorsOfDifferentModels(t *testing.T) {
 	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 		f.write(document(1, "cup", 1), document(2, "pot", 1))
 		f.cfg.Model = "large"
@@ -233,7 +233,7 @@ func TestWrite_BoundsVectorsInMemory(t *testing.T) {
 	})
 }
 
-func TestWrite_RefusesStaleDocuments(t *testing.T) {
+func TestWrite_FailsIfDocumentsWereLoadedTooLongAgo(t *testing.T) {
 	withFixture(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
 		f.step.parts <- struct{}{}
 		time.AfterFunc(2*maxAge, func() { <-f.step.parts })

@@ -24,9 +24,9 @@ type storeCommand struct {
 	live   []record.Report
 }
 
-// Steer executes a store command. Every command except drop only changes the Raft state, and a
-// store process does the rest.
-func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error) {
+// ExecuteStoreCommand executes a store command. Every command except drop only changes the Raft
+// state, and a store process does the rest.
+func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.SteerStore) (api.Result, error) {
 	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
 	}
@@ -40,12 +40,12 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	known, err := decodeRecord(s.records.Store(o.Store))
-	if err != nil || known.Newest() == nil {
+	if err != nil || known.NewestFill() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
 	command := &storeCommand{o, s, known, live}
 	do := map[string]func(context.Context) (api.Result, error){
-		"rebuild": command.rebuild, "verify": command.verify, "retry": command.retryRejected, "adopt": command.adopt, "drop": command.drop,
+		"rebuild": command.rebuild, "verify": command.verify, "retry": command.retryRejected, "adopt": command.confirmBlockedAction, "drop": command.drop,
 	}[o.Do]
 	if do == nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown store command %q", o.Do), "", "use rebuild, verify, retry, adopt or drop")
@@ -68,15 +68,15 @@ func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 
 func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	text := "Store %s is being reindexed into a new index. Until the new index is complete, searches use the current index, which stays up to date."
-	if d := &o.known.Newest().Definition; d.Queue {
+	if d := &o.known.NewestFill().Definition; d.Queue {
 		text = "The ids of all rows will be resent to the consumers of store %s."
 	} else if d.InPlace {
 		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
 	}
 	return o.applyUnlessDryRun(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
-		newest := r.Newest()
+		newest := r.NewestFill()
 		newest.Outdated = record.Ordered
-		r.EnsureFill(newest.Definition, time.Now())
+		r.StartReindexIfNeeded(newest.Definition, time.Now())
 	})
 }
 
@@ -99,7 +99,8 @@ func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
 }
 
 // retryRejected makes the rejected documents due for a retry. If more were rejected than the Raft
-// state can list, a successful retry clears the list, and resendRejected then resends all rows.
+// state can list, a successful retry clears the list, and resendAfterMassRejection then resends all
+// rows.
 func (o *storeCommand) retryRejected(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, f := range o.known.Fills() {
@@ -120,9 +121,9 @@ func (o *storeCommand) retryRejected(ctx context.Context) (api.Result, error) {
 	})
 }
 
-// adopt confirms the blocked action that status displays, such as a mass delete. If nothing is
-// blocked, adopt approves a resend or a new index in advance.
-func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
+// confirmBlockedAction confirms the blocked action that status displays, such as a mass delete. If
+// nothing is blocked, adopt approves a resend or a new index in advance.
+func (o *storeCommand) confirmBlockedAction(ctx context.Context) (api.Result, error) {
 	if o.awaitsTakeover() {
 		return o.takeOver(ctx)
 	}
@@ -131,7 +132,7 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Adopted = o.live[at].Definition.Hash })
 	}
 	text := fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
-	f, served, held := o.known.Newest(), o.known.Served, o.leader.pendingConfirmation(o.Store, &o.known) != nil
+	f, served, held := o.known.NewestFill(), o.known.Served, o.leader.pendingConfirmation(o.Store, &o.known) != nil
 	switch {
 	case !held && served != nil && served.Passes.WithheldDeletes() > 0:
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveWithheldDeletes(time.Now().UTC().Truncate(time.Millisecond)) })
@@ -159,7 +160,7 @@ func (s *Leader) pendingConfirmation(name string, known *record.Record) *kafkasy
 	defer s.mu.Unlock()
 	// The error of a blocked action remains until the first report after 'store adopt'.
 	foreign := known.Next != nil && !s.mayTakeOver(name, known)
-	adopted := known.Newest() != nil && known.Newest().Adopt
+	adopted := known.NewestFill() != nil && known.NewestFill().Adopt
 	if hold, ok := errors.AsType[record.HoldError](h.lastError); ok && !adopted {
 		return hold.Fault
 	}
@@ -189,7 +190,7 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 		o.cleanUpFills(ctx, fills)
 	}
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
-		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.Newest().Definition.Place)
+		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestFill().Definition.Place)
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { *r = record.Record{} })
 }
 

@@ -57,7 +57,7 @@ func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
 		for _, f := range known.Fills() {
 			if f.Definition.Pipeline == pipeline {
 				all = append(all, dependency.Fill{
-					Store: name, Name: f.Name, Group: record.GroupName(s.cfg.Name, name, f.Name), Table: f.Definition.Table, Started: f.Started(), Trace: f.Trace,
+					Store: name, Name: f.Name, Group: record.GroupName(s.cfg.Name, name, f.Name), Table: f.Definition.Table, Started: f.HasStartedLoading(), Trace: f.Trace,
 				})
 			}
 		}
@@ -88,10 +88,10 @@ func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string
 	return err
 }
 
-// dropTraceIfNodesOutdated removes the dependencies from an event while any node is too old to
+// dropDependenciesIfNodeTooOld removes the dependencies from an event while any node is too old to
 // track them. If such a node became leader, it would also wait for table rules for the tables that
 // only stores need. Meanwhile a new index is kept up to date by periodic reconciliation.
-func (s *Leader) dropTraceIfNodesOutdated(ctx context.Context, name string, e *record.Event) {
+func (s *Leader) dropDependenciesIfNodeTooOld(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
 	}
@@ -102,7 +102,7 @@ func (s *Leader) dropTraceIfNodesOutdated(ctx context.Context, name string, e *r
 	}
 	replies := cluster.Poll[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelf, nil)
 	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", replies); older != nil {
-		if e.Trace = nil; !f.Started() {
+		if e.Trace = nil; !f.HasStartedLoading() {
 			e.Regular = &older.What
 		}
 	}
@@ -113,22 +113,22 @@ func (s *Leader) dropTraceIfNodesOutdated(ctx context.Context, name string, e *r
 func (s *Leader) recordTrackedDependencies(name string, known *record.Record) {
 	for _, f := range known.Fills() {
 		if m := s.pipelines.Find(f.Definition.Pipeline); m != nil && f.Trace != nil {
-			if followed, _ := m.Dependencies.TrackedDependencies(record.GroupName(s.cfg.Name, name, f.Name)); record.SameTrace(followed, f.Trace) {
-				f.MarkDependenciesTracked(dependency.WhyReconcileContinuously(f.Trace, s.classifyTables(f, m)))
+			if followed, _ := m.Dependencies.TrackedDependencies(record.GroupName(s.cfg.Name, name, f.Name)); record.SameQueryDependencies(followed, f.Trace) {
+				f.MarkDependenciesTracked(dependency.WhyReconcileContinuously(f.Trace, s.classifyQueryTables(f, m)))
 			}
 		}
 	}
 }
 
-// awaitsDependencies reports whether it is too early for a fill to load documents: a change that
-// the pipeline reads before it tracks the fill's dependencies would never reach the documents. r is
-// the report of the process in charge.
-func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Report, m *supervisor.Pipeline) bool {
+// mustWaitForTableTracking reports whether it is too early for a fill to load documents: a change
+// that the pipeline reads before it tracks the fill's dependencies would never reach the documents.
+// r is the report of the process in charge.
+func (s *Leader) mustWaitForTableTracking(name string, f *record.Fill, r *record.Report, m *supervisor.Pipeline) bool {
 	if f.Trace == nil {
 		return r.Derives && f.Passes.Regular == ""
 	}
 	followed, since := m.Dependencies.TrackedDependencies(record.GroupName(s.cfg.Name, name, f.Name))
-	if !record.SameTrace(followed, f.Trace) || f.Followed == "" {
+	if !record.SameQueryDependencies(followed, f.Trace) || f.Followed == "" {
 		return true
 	}
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
@@ -136,13 +136,13 @@ func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Repor
 	joining := joins(f.Definition.Table) || slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
 	// The record must show that a table is captured before the fill starts, or
 	// MarkDependenciesTracked would request a reconciliation pass for the table.
-	outdated := f.Passes.Regular != dependency.WhyReconcileContinuously(f.Trace, s.classifyTables(f, m))
+	outdated := f.Passes.Regular != dependency.WhyReconcileContinuously(f.Trace, s.classifyQueryTables(f, m))
 	return (joining || outdated) && time.Since(since) < coverTimeout
 }
 
-// classifyTables returns, for each table that the fill's analyzed query reads, how its changes
+// classifyQueryTables returns, for each table that the fill's analyzed query reads, how its changes
 // reach the documents.
-func (s *Leader) classifyTables(f *record.Fill, m *supervisor.Pipeline) []dependency.Table {
+func (s *Leader) classifyQueryTables(f *record.Fill, m *supervisor.Pipeline) []dependency.Table {
 	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.CaptureProblems()
 	return dependency.ClassifyTables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
 		switch {
@@ -156,9 +156,9 @@ func (s *Leader) classifyTables(f *record.Fill, m *supervisor.Pipeline) []depend
 	})
 }
 
-// warnIfUntracked warns if the pipeline does not track the tables that the live index's query
-// reads.
-func warnIfUntracked(one *api.Store, known *record.Record, live []record.Report) {
+// warnIfQueryTablesUntracked warns if the pipeline does not track the tables that the live index's
+// query reads.
+func warnIfQueryTablesUntracked(one *api.Store, known *record.Record, live []record.Report) {
 	// A process of an earlier release reports its own warning.
 	derives := slices.ContainsFunc(live, func(r record.Report) bool { return r.Derives })
 	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {

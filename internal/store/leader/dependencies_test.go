@@ -31,24 +31,24 @@ func (p *withPeer) AskNode(context.Context, string, []byte) ([]byte, error) {
 	return json.Marshal(cluster.SelfReport{Level: p.level})
 }
 
-func TestInitialLoad_WaitsForDependenciesUnlessNodeIsTooOld(t *testing.T) {
+func TestInitialLoad_WaitsUntilQueryTablesAreTrackedUnlessNodeIsTooOld(t *testing.T) {
 	w := newLeaderFixture(t)
 	peer, shop := &withPeer{w.records, raftstate.PausesSince}, &w.pipelines[0]
 	w.records = peer
 	shop.Dependencies = dependency.New(dependency.Config{Router: new(route.Router), Logger: slog.New(slog.DiscardHandler)})
 	r := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true}
 	f := w.sendReport(r).Record.Next
-	if !w.awaitsDependencies("search", f, &r, shop) || w.awaitsDependencies("search", f, &record.Report{}, shop) {
+	if !w.mustWaitForTableTracking("search", f, &r, shop) || w.mustWaitForTableTracking("search", f, &record.Report{}, shop) {
 		t.Error("want that a fill waits for dependencies only if its process derives them")
 	}
 
 	r.Event = &record.Event{Fill: f.Name, Trace: &source.Trace{Fingerprint: "a"}}
-	if f = w.sendReport(r).Record.Next; f.Trace != nil || !strings.Contains(f.Passes.Regular, "node b") || w.awaitsDependencies("search", f, &r, shop) {
+	if f = w.sendReport(r).Record.Next; f.Trace != nil || !strings.Contains(f.Passes.Regular, "node b") || w.mustWaitForTableTracking("search", f, &r, shop) {
 		t.Errorf("got %+v, want a fill that starts with regular passes in place of dependencies", f)
 	}
 
 	peer.level = raftstate.Level
-	if f = w.sendReport(r).Record.Next; f.Trace == nil || f.Followed != "" || !w.awaitsDependencies("search", f, &r, shop) {
+	if f = w.sendReport(r).Record.Next; f.Trace == nil || f.Followed != "" || !w.mustWaitForTableTracking("search", f, &r, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", f)
 	}
 	if fills := w.Fills("shop"); len(fills) != 1 || fills[0].Group != record.GroupName("k", "search", f.Name) || len(w.Fills("other")) > 0 {
@@ -59,7 +59,7 @@ func TestInitialLoad_WaitsForDependenciesUnlessNodeIsTooOld(t *testing.T) {
 	}
 }
 
-func TestStatus_WarnsOfUntrackedDependencies(t *testing.T) {
+func TestStatus_WarnsIfTablesOfQueryAreNotTracked(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
 	w.editRecord(func(r *record.Record) { r.Served, r.Next = r.Next, nil })

@@ -17,9 +17,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// driver advances one store's loads and backfills on the leader. It runs while the leader handles a
-// report from the process that runs the store's singleton tasks.
-type driver struct {
+// storeCoordinator advances one store's loads and backfills on the leader. It runs while the leader
+// handles a report from the process that runs the store's singleton tasks.
+type storeCoordinator struct {
 	*Leader
 
 	name     string
@@ -30,18 +30,18 @@ type driver struct {
 
 // runSteps runs all steps, and returns the first error. A failing step does not block the next
 // step.
-func (d *driver) runSteps(ctx context.Context) error {
+func (d *storeCoordinator) runSteps(ctx context.Context) error {
 	err := d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline)
 	for _, f := range d.known.Fills() {
 		if f.Definition.Pipeline == d.pipeline.Name {
-			err = cmp.Or(err, d.resendRejected(ctx, f), d.advanceLoad(ctx, d.known.Fill(f.Name)))
+			err = cmp.Or(err, d.resendAfterMassRejection(ctx, f), d.advanceIndexLoadStage(ctx, d.known.Fill(f.Name)))
 		}
 	}
 	return cmp.Or(err, d.reconcileByResending(ctx))
 }
 
 // updateFill changes the Raft state of one index generation (fill).
-func (d *driver) updateFill(ctx context.Context, fill string, edit func(*record.Record, *record.Fill)) error {
+func (d *storeCoordinator) updateFill(ctx context.Context, fill string, edit func(*record.Record, *record.Fill)) error {
 	changed, err := d.updateRecord(ctx, d.name, func(stored *record.Record) {
 		if f := stored.Fill(fill); f != nil {
 			edit(stored, f)
@@ -53,13 +53,13 @@ func (d *driver) updateFill(ctx context.Context, fill string, edit func(*record.
 	return err
 }
 
-// advanceLoad starts the backfill of an initial load, reindex or resend, or checks whether that
-// backfill has finished.
-func (d *driver) advanceLoad(ctx context.Context, f *record.Fill) error {
+// advanceIndexLoadStage starts the backfill of an initial load, reindex or resend, or checks
+// whether that backfill has finished.
+func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, f *record.Fill) error {
 	switch {
 	case f != d.known.Next && !f.Resending:
-	case f.Stage == record.Created && !d.awaitsDependencies(d.name, f, d.report, d.pipeline):
-		return d.startLoad(ctx, f)
+	case f.Stage == record.Created && !d.mustWaitForTableTracking(d.name, f, d.report, d.pipeline):
+		return d.resetOffsetsAndStartBackfill(ctx, f)
 	case f.Stage == record.Filling:
 		return d.finishBackfill(ctx, f)
 	}
@@ -74,15 +74,15 @@ const (
 	maxStarting = 16
 )
 
-// startLoad sets the offsets of a fill's consumer group, and then starts the backfill. In the
-// opposite order, the messages in between would be lost.
-func (d *driver) startLoad(ctx context.Context, f *record.Fill) error {
+// resetOffsetsAndStartBackfill sets the offsets of a fill's consumer group, and then starts the
+// backfill. In the opposite order, the messages in between would be lost.
+func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *record.Fill) error {
 	m, table := d.pipeline, f.Definition.Table
 	view := m.Backfills.View()
 	if !slices.Contains(cluster.TableNames(view.Covered), table) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("pipeline %s does not publish %s", m.Name, table),
-			Fix: cluster.UnknownTableFix(table, view.Covered),
+			Fix: cluster.UnknownTableAdvice(table, view.Covered),
 		}
 	}
 	select {
@@ -115,11 +115,11 @@ func (d *driver) startLoad(ctx context.Context, f *record.Fill) error {
 	if err := d.cancelBackfills(ctx, d.name, []string{f.Name}, m); err != nil {
 		return err
 	}
-	return d.resendAllRows(ctx, f, (*record.Fill).RecordResend)
+	return d.resendAllRows(ctx, f, (*record.Fill).RecordResendBackfill)
 }
 
 // finishBackfill moves a fill to the stage Sent once Kafka has all of its rows.
-func (d *driver) finishBackfill(ctx context.Context, f *record.Fill) error {
+func (d *storeCoordinator) finishBackfill(ctx context.Context, f *record.Fill) error {
 	view, table, id := d.pipeline.Backfills.View(), f.Definition.Table, f.Backfill
 	if id == 0 { // the fill relies on the pipeline's initial snapshot, unless that has ended early
 		at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
@@ -132,7 +132,7 @@ func (d *driver) finishBackfill(ctx context.Context, f *record.Fill) error {
 			id = view.Backfills[at].ID
 		}
 	}
-	b, err := d.awaitResend(ctx, f, id, (*record.Fill).RecordResend)
+	b, err := d.awaitResend(ctx, f, id, (*record.Fill).RecordResendBackfill)
 	if b == nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (d *driver) finishBackfill(ctx context.Context, f *record.Fill) error {
 // mayPurgeStaleDocuments asks the delete guard whether a fill with the given number of rows may
 // delete all other documents that applications read. The baseline is the target's size if that is
 // known, so a store that has applied a TRUNCATE never waits.
-func (d *driver) mayPurgeStaleDocuments(f *record.Fill, rows int64) (bool, error) {
+func (d *storeCoordinator) mayPurgeStaleDocuments(f *record.Fill, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
 	p, runs := d.report.Fills[f.Name]
 	counted := runs && p.Documents >= 0

@@ -51,7 +51,7 @@ type Leader struct {
 	changed        wait.Signal // see Changed
 	announced      wait.Signal // signaled when the news of any store changes
 	decoded        decodedRecords
-	starting       chan struct{} // a semaphore for driver.startLoad
+	starting       chan struct{} // a semaphore for driver.resetOffsetsAndStartBackfill
 	installationMu wait.Mutex    // held while the installation's id is created
 
 	mu         sync.Mutex
@@ -94,7 +94,7 @@ type receivedReport struct {
 // Run tracks since when this node has been the leader, and discards the in-memory state while it is
 // a follower.
 func (s *Leader) Run(ctx context.Context) {
-	for wait.For(ctx, wait.Aligned(record.ReportEvery)) {
+	for wait.For(ctx, wait.ClockAlignedPause(record.ReportEvery)) {
 		leading := cluster.IsLeader(s.records.Status())
 		s.mu.Lock()
 		switch {
@@ -167,7 +167,7 @@ func (s *Leader) updateRecord(ctx context.Context, name string, edit func(*recor
 			return "", err
 		}
 		edit(&r)
-		if r.Newest() == nil {
+		if r.NewestFill() == nil {
 			return "", nil
 		}
 		data, err := json.Marshal(r)
@@ -219,24 +219,24 @@ func (s *Leader) answerReport(ctx context.Context, name string, r *record.Report
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.tryDeleteRetiredGroup(ctx, h, name, e.Fill)
 	}
-	s.dropTraceIfNodesOutdated(ctx, name, r.Event)
+	s.dropDependenciesIfNodeTooOld(ctx, name, r.Event)
 	// During a deployment, processes with the old and the new config file would keep starting
 	// reindexes that replace each other's index generations (fills). A new leader therefore waits
 	// for reports from all processes, unless there is no fill to replace.
 	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Store(name) == "")
 	var err error
 	answer.Record, err = s.updateRecord(ctx, name, func(known *record.Record) {
-		s.useBroker(known)
+		s.recordCurrentBroker(known)
 		if r.Event != nil {
 			known.Apply(r.Event, answer.Now)
 		}
-		if newest := known.Newest(); s.cfg.Ephemeral && newest != nil && newest.Lost() {
+		if newest := known.NewestFill(); s.cfg.Ephemeral && newest != nil && newest.Lost() {
 			newest.Losses = 0 // no backoff: tests empty their targets repeatedly
 		}
 		if agreed && r.Ready {
-			known.EnsureFill(r.Definition, answer.Now)
-		} else if newest := known.Newest(); newest != nil {
-			known.EnsureFill(newest.Definition, answer.Now)
+			known.StartReindexIfNeeded(r.Definition, answer.Now)
+		} else if newest := known.NewestFill(); newest != nil {
+			known.StartReindexIfNeeded(newest.Definition, answer.Now)
 		}
 		if r.Verifiable {
 			known.VerifyIfDue(answer.Now)
@@ -246,16 +246,16 @@ func (s *Leader) answerReport(ctx context.Context, name string, r *record.Report
 	if err != nil {
 		return answer, err
 	}
-	answer.InCharge = processInCharge(live, &answer.Record) == r.Process
+	answer.InCharge = chooseSingletonTaskProcess(live, &answer.Record) == r.Process
 	if answer.InCharge {
-		lastError := (&driver{s, name, &answer.Record, r, m}).runSteps(ctx)
+		lastError := (&storeCoordinator{s, name, &answer.Record, r, m}).runSteps(ctx)
 		s.mu.Lock()
 		h.lastError = lastError
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
 	answer.News, answer.CatchUp, answer.Analyze = h.news, h.waits.catchUp, h.waits.analyze
-	if answer.Hurry = h.waits.unthrottledPassID(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
+	if answer.Hurry = h.waits.urgentReconciliationID(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		h.waits.traced = time.Now()
 	}
 	s.mu.Unlock()
@@ -268,11 +268,11 @@ func configsDiffer(live []record.Report) bool {
 	return slices.ContainsFunc(live, func(r record.Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
 }
 
-// processInCharge selects the process that runs the singleton tasks. It prefers a process that has
-// the newest fill's definition, then one that is ready, then the first by name.
-func processInCharge(live []record.Report, known *record.Record) string {
+// chooseSingletonTaskProcess selects the process that runs the singleton tasks. It prefers a
+// process that has the newest fill's definition, then one that is ready, then the first by name.
+func chooseSingletonTaskProcess(live []record.Report, known *record.Record) string {
 	rank := func(r record.Report) (n int) {
-		if newest := known.Newest(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
+		if newest := known.NewestFill(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
 			n += 2
 		}
 		if r.Ready {

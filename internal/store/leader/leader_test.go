@@ -65,7 +65,7 @@ func (w *leaderFixture) startLeader() {
 	}
 	devtest.Until(w.t, 20*time.Second, "the node to be ready", func() bool { return raft.Ready() == nil })
 	shop := supervisor.Pipeline{
-		Name: "shop", Status: pipeline.NewStatus("shop"), Outlet: &atomic.Pointer[pipeline.Outlet]{},
+		Name: "shop", Status: pipeline.NewStatus("shop"), Outlet: &atomic.Pointer[pipeline.BackfillPublisher]{},
 		Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.All, Raft: raft},
 	}
 	w.Leader = New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}, raft, KafkaGroups{}, supervisor.Pipelines{shop}, quiet)
@@ -91,7 +91,7 @@ func (w *leaderFixture) sendReport(r record.Report) record.Answer {
 func (w *leaderFixture) reportQuery(process, query string) string {
 	w.t.Helper()
 	answer := w.sendReport(record.Report{Process: process, Definition: definitionWith(query), Ready: true})
-	return answer.Record.Newest().Definition.Hash
+	return answer.Record.NewestFill().Definition.Hash
 }
 
 func (w *leaderFixture) editRecord(change func(*record.Record)) {
@@ -103,7 +103,7 @@ func (w *leaderFixture) editRecord(change func(*record.Record)) {
 
 func (w *leaderFixture) storeStatus(consumers ...api.Consumer) api.Store {
 	status := api.Status{Consumers: consumers}
-	w.AddTo(&status)
+	w.AddStoresToStatus(&status)
 	return status.Stores[0]
 }
 
@@ -114,10 +114,10 @@ func (w *leaderFixture) expectFault(want string) {
 	}
 }
 
-func TestReport_AppliesNewQueryOnceAllProcessesAgree(t *testing.T) {
+func TestNewQuery_IsAppliedOnceAllProcessesReportIt(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.expectFault("no process is running the store")
-	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.Newest() != nil {
+	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.NewestFill() != nil {
 		t.Errorf("got %+v, want no fill of a query that does not work", got.Record)
 	}
 	steps := []string{w.reportQuery("1", "old"), w.reportQuery("2", "new"), w.reportQuery("1", "old")}
@@ -140,7 +140,7 @@ func TestReport_AppliesNewQueryOnceAllProcessesAgree(t *testing.T) {
 	}
 }
 
-func TestProcessInCharge_PrefersReadyProcess(t *testing.T) {
+func TestSingletonTasks_AreAssignedToReadyProcessIfPossible(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("2", "query")
 	if w.sendReport(record.Report{Process: "1", Definition: definitionWith("query")}).InCharge {
@@ -156,7 +156,7 @@ func TestStatus_IncludesPipelineLag(t *testing.T) {
 	w.reportQuery("1", "old")
 	for state, want := range map[string]string{"streaming": "filling 40", "stopped": "waiting 40", "waiting": "waiting 40"} {
 		status := api.Status{Pipelines: []api.Pipeline{{Name: "other", State: "stopped", LagSeconds: 90}, {Name: "shop", State: state, LagSeconds: 40}}}
-		w.AddTo(&status)
+		w.AddStoresToStatus(&status)
 		if got := status.Stores[0]; fmt.Sprint(got.State, " ", got.BehindSeconds) != want {
 			t.Errorf("beside a pipeline that is %s: got %s, %v s behind, want %s", state, got.State, got.BehindSeconds, want)
 		}
@@ -166,7 +166,7 @@ func TestStatus_IncludesPipelineLag(t *testing.T) {
 func TestStatus_HidesConsumerGroupsOfOldReindexes(t *testing.T) {
 	w := newLeaderFixture(t)
 	status := api.Status{Consumers: []api.Consumer{{Group: "k-store-search-20261121-103000"}, {Group: "k-store-search-by-hand"}}}
-	w.AddTo(&status)
+	w.AddStoresToStatus(&status)
 	if got := status.Consumers; len(got) != 1 || got[0].Group != "k-store-search-by-hand" {
 		t.Errorf("got the consumers %+v, want only the one that is no fill", got)
 	}
@@ -253,7 +253,7 @@ func TestDeleteGuard_BlocksReloadFromEmptiedTable(t *testing.T) {
 		t.Errorf("got the stage %s, want that the sweep waits", got)
 	}
 	w.expectFault("public.t has shrunk from 1,000 to 3 rows")
-	if _, err := w.Steer(t.Context(), api.SteerStore{Store: "search", Do: "rebuild"}); err != nil {
+	if _, err := w.ExecuteStoreCommand(t.Context(), api.SteerStore{Store: "search", Do: "rebuild"}); err != nil {
 		t.Fatal(err)
 	}
 	b = w.startFill("redis")
@@ -262,15 +262,15 @@ func TestDeleteGuard_BlocksReloadFromEmptiedTable(t *testing.T) {
 	}
 }
 
-func TestAdopt_OverridesDeleteGuardForInPlaceReindex(t *testing.T) {
+func TestAdoptCommand_AllowsMassDeleteByInPlaceReindex(t *testing.T) {
 	w := newLeaderFixture(t)
 	b, adopt := w.startReloadAfterLoss(), api.SteerStore{Store: "search", Do: "adopt"}
-	if _, err := w.Steer(t.Context(), adopt); err == nil {
+	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while no hold is displayed")
 	}
 	w.setBackfillState(&b, "redis", backfill.Done, 3, nil)
 	w.expectFault("kafkasync store adopt search")
-	if _, err := w.Steer(t.Context(), adopt); err != nil {
+	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err != nil {
 		t.Fatal(err)
 	}
 	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Sent {
@@ -326,20 +326,20 @@ func TestChartSamples_SumWritesOfAllProcesses(t *testing.T) {
 		r.Definition = definitionWith("query")
 		w.sendReport(r)
 	}
-	if got := w.Pulses(time.Now())["search"]; got.Messages != 42 || got.LagSeconds != 3 {
+	if got := w.ChartSamples(time.Now())["search"]; got.Messages != 42 || got.LagSeconds != 3 {
 		t.Errorf("got %+v, want 42 documents and a lag of 3 s", got)
 	}
-	if got := w.Pulses(time.Now().Add(time.Hour))["search"]; got.LagSeconds != -1 {
+	if got := w.ChartSamples(time.Now().Add(time.Hour))["search"]; got.LagSeconds != -1 {
 		t.Errorf("got %+v without a process, want the lag unknown", got)
 	}
 }
 
-func TestStatus_ShowsFixOfStoppedPipeline(t *testing.T) {
+func TestStoreStatus_ShowsSuggestedRemedyIfPipelineIsStopped(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "old")
 	const fix = "kafkasync recover shop --new-slot"
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "stopped", LastError: api.LastErrorOf(&kafkasync.Fault{What: "no slot", Fix: fix})}}}
-	if w.AddTo(&status); status.Stores[0].AsFault().Fix != fix {
+	if w.AddStoresToStatus(&status); status.Stores[0].AsFault().Fix != fix {
 		t.Errorf("got %q, want %q", status.Stores[0].AsFault().Fix, fix)
 	}
 }

@@ -28,7 +28,7 @@ func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, err
 	}
 	announced := h.announced.Next()
 	s.mu.Unlock()
-	timeout := time.NewTimer(wait.Aligned(min(o.Timeout, record.ReportEvery)))
+	timeout := time.NewTimer(wait.ClockAlignedPause(min(o.Timeout, record.ReportEvery)))
 	defer timeout.Stop()
 	select {
 	case <-announced:
@@ -45,15 +45,15 @@ func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return result, err
 	}
-	timeout := time.NewTimer(wait.Aligned(record.ReportEvery))
+	timeout := time.NewTimer(wait.ClockAlignedPause(record.ReportEvery))
 	defer timeout.Stop()
 	announced := s.announced.Next()
-	answer := record.Bulletin{News: s.renewReports(o), Positions: map[string]source.Position{}}
+	answer := record.Bulletin{News: s.keepProcessReportsAlive(o), Positions: map[string]source.Position{}}
 	for waiting := true; waiting && len(answer.News) == 0; {
 		select {
 		case <-announced:
 			announced = s.announced.Next()
-			answer.News = s.renewReports(o)
+			answer.News = s.keepProcessReportsAlive(o)
 		case <-timeout.C:
 			waiting = false
 		case <-ctx.Done():
@@ -67,9 +67,9 @@ func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.
 	return result, err
 }
 
-// renewReports counts a long poll as a sign of life for the process's reports, and returns the
-// revisions of the stores that have changed (record.Bulletin.News).
-func (s *Leader) renewReports(o api.ListenStores) map[string]int64 {
+// keepProcessReportsAlive counts a long poll as a sign of life for the process's reports, and
+// returns the revisions of the stores that have changed (record.Bulletin.News).
+func (s *Leader) keepProcessReportsAlive(o api.ListenStores) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	differing, now := map[string]int64{}, time.Now()

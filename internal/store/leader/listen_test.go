@@ -22,7 +22,7 @@ func (leaderRecords) Status() raftstate.Status {
 	return raftstate.Status{ID: "a", Leader: "a"}
 }
 
-func TestListen_ReturnsOnChangeOrTimeout(t *testing.T) {
+func TestLongPoll_ReturnsOnStoreChangeOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
 		h, _ := s.stateOf("search", nil)
@@ -47,7 +47,7 @@ func TestListen_ReturnsOnChangeOrTimeout(t *testing.T) {
 
 func (leaderRecords) Ready() error { return nil }
 
-func TestListenAll_KeepsReportsAliveAndWakesOnProcessChange(t *testing.T) {
+func TestLongPoll_CountsAsHeartbeatAndReturnsWhenProcessesChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
 		s.stateOf("search", &record.Report{Process: "dead"})

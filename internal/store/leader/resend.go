@@ -18,7 +18,7 @@ import (
 // resendAllRows sends all rows to one fill, using a backfill addressed to the fill's consumer
 // group. A reindex, too many rejected documents, and the pass or repair of an HTTP store all use
 // this function. recordBackfill stores the backfill's ID in the fill.
-func (d *driver) resendAllRows(ctx context.Context, f *record.Fill, recordBackfill func(*record.Fill, uint64)) error {
+func (d *storeCoordinator) resendAllRows(ctx context.Context, f *record.Fill, recordBackfill func(*record.Fill, uint64)) error {
 	if err := d.pipeline.Backfills.RequireReady(ctx); err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (d *driver) resendAllRows(ctx context.Context, f *record.Fill, recordBackfi
 // awaitResend returns the backfill if it is done, an error if it is stuck, and nil while it runs.
 // It calls resendAllRows if the backfill was never started, or its record expired while no process
 // was reporting.
-func (d *driver) awaitResend(ctx context.Context, f *record.Fill, id uint64, recordBackfill func(*record.Fill, uint64)) (*backfill.Backfill, error) {
+func (d *storeCoordinator) awaitResend(ctx context.Context, f *record.Fill, id uint64, recordBackfill func(*record.Fill, uint64)) (*backfill.Backfill, error) {
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
 	if at < 0 {
@@ -54,9 +54,10 @@ func (d *driver) awaitResend(ctx context.Context, f *record.Fill, id uint64, rec
 	return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
 
-// resendRejected resends all rows if the target has rejected more documents than the Raft state can
-// list. It waits until the listed documents are accepted, which shows that the cause is fixed.
-func (d *driver) resendRejected(ctx context.Context, f *record.Fill) error {
+// resendAfterMassRejection resends all rows if the target has rejected more documents than the Raft
+// state can list. It waits until the listed documents are accepted, which shows that the cause is
+// fixed.
+func (d *storeCoordinator) resendAfterMassRejection(ctx context.Context, f *record.Fill) error {
 	if !f.MoreRefused || len(f.Refused) > 0 {
 		return nil
 	}
@@ -103,14 +104,14 @@ const (
 
 // reconcileByResending runs the reconciliation passes of a target that cannot be read back: each
 // pass resends all rows.
-func (d *driver) reconcileByResending(ctx context.Context) error {
+func (d *storeCoordinator) reconcileByResending(ctx context.Context) error {
 	f, r := d.known.Served, d.report
 	if f == nil || f.Resending || r.Verifiable || f.Definition.Queue || f.Definition.Hash != r.Definition.Hash {
 		return nil
 	}
 	now, event := time.Now().UTC().Truncate(time.Millisecond), &record.PassEvent{ID: f.Passes.NextID()}
 	if f.Passes.Current == nil {
-		if !resendDue(f, cmp.Or(r.PassShare, record.DefaultShare), now) {
+		if !isFullResendDue(f, cmp.Or(r.PassShare, record.DefaultShare), now) {
 			return nil
 		}
 		// Store the pass first, because a stored pass postpones the purge (sweep) that follows its
@@ -136,9 +137,9 @@ func (d *driver) reconcileByResending(ctx context.Context) error {
 	})
 }
 
-// resendDue reports whether the next reconciliation by backfill may start. A backfill cannot be
-// slowed to the store's share of time, so the pause after it enforces that share.
-func resendDue(f *record.Fill, runShared float64, now time.Time) bool {
+// isFullResendDue reports whether the next reconciliation by backfill may start. A backfill cannot
+// be slowed to the store's share of time, so the pause after it enforces that share.
+func isFullResendDue(f *record.Fill, runShared float64, now time.Time) bool {
 	p := &f.Passes
 	// A new pass would postpone the purge (sweep) that the last pass has left pending.
 	if !p.Due(now) || f.Sweep > f.Swept && p.WithheldDeletes() == 0 {

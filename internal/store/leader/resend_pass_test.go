@@ -28,51 +28,51 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 	w.editRecord(func(r *record.Record) { r.Served.RequestPass("public.tags has changed", source.Commit{}) })
 	f, backfills := report(time.Minute), w.pipelines[0].Backfills
 	b := backfills.View().Backfills[0]
-	if b.ID != f.Passes.Current.Backfill || b.For != record.GroupName("k", "search", f.Name) || !f.Passes.BlocksSweep() {
+	if b.ID != f.Passes.Current.Backfill || b.For != record.GroupName("k", "search", f.Name) || !f.Passes.BlocksStaleDocumentPurge() {
 		t.Fatalf("got %+v for %+v, want a backfill for this fill alone, whose sweep waits", b, f.Passes.Current)
 	}
 	b.State, b.Rows = backfill.Done, 3
 	if _, err := backfills.Save(t.Context(), b, nil); err != nil {
 		t.Fatal(err)
 	}
-	if f = report(0); f.Passes.WithheldDeletes() != 997 || !f.Passes.BlocksSweep() {
+	if f = report(0); f.Passes.WithheldDeletes() != 997 || !f.Passes.BlocksStaleDocumentPurge() {
 		t.Errorf("got %+v, want that an emptied table holds the sweep", f.Passes.Last)
 	}
 	w.expectFault("kafkasync store adopt search")
-	if _, err := w.Steer(t.Context(), api.SteerStore{Store: "search", Do: "adopt"}); err != nil {
+	if _, err := w.ExecuteStoreCommand(t.Context(), api.SteerStore{Store: "search", Do: "adopt"}); err != nil {
 		t.Fatal(err)
 	}
-	if f = report(0); f.Passes.BlocksSweep() {
+	if f = report(0); f.Passes.BlocksStaleDocumentPurge() {
 		t.Errorf("got %+v after adopt, want the sweep released", f.Passes.Last)
 	}
 }
 
-func TestResendDue_RespectsTimeShare(t *testing.T) {
+func TestFullResend_PausesToStayWithinConfiguredShareOfTime(t *testing.T) {
 	ended := time.Now()
 	f := &record.Fill{Passes: record.Passes{Requested: &record.Request{}, Last: &record.Pass{Began: ended.Add(-time.Minute), Ended: ended}}}
 	f.Passes.Last.Checked = 1000
-	if !resendDue(f, 0.05, ended.Add(time.Minute)) {
+	if !isFullResendDue(f, 0.05, ended.Add(time.Minute)) {
 		t.Error("want no long pause after a pass of few rows that has waited for its receiver")
 	}
 	f.Passes.Last.Checked = 100_000
-	if resendDue(f, 0.05, ended.Add(18*time.Minute)) || !resendDue(f, 0.05, ended.Add(20*time.Minute)) {
+	if isFullResendDue(f, 0.05, ended.Add(18*time.Minute)) || !isFullResendDue(f, 0.05, ended.Add(20*time.Minute)) {
 		t.Error("want a pause of 19 minutes after a pass of one")
 	}
-	if f.Sweep = 1; resendDue(f, 0.05, ended.Add(time.Hour)) {
+	if f.Sweep = 1; isFullResendDue(f, 0.05, ended.Add(time.Hour)) {
 		t.Error("want no pass before the last one's sweep")
 	}
 }
 
-func TestAdopt_AllowsQueryThatShrinksTargetInPlace(t *testing.T) {
+func TestAdoptCommand_AllowsNewQueryThatDeletesMostDocuments(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "redis")
 	adopt := api.SteerStore{Store: "search", Do: "adopt"}
-	if _, err := w.Steer(t.Context(), adopt); err == nil {
+	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while nothing waits")
 	}
 	shrinks := record.Report{Process: "1", Definition: definitionWith("redis, with less"), Shrinks: true}
 	w.sendReport(shrinks)
-	if _, err := w.Steer(t.Context(), adopt); err != nil || w.sendReport(shrinks).Record.Adopted != shrinks.Definition.Hash {
+	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err != nil || w.sendReport(shrinks).Record.Adopted != shrinks.Definition.Hash {
 		t.Errorf("got %v, want the new query adopted", err)
 	}
 }

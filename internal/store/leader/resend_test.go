@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestNewBroker_ResetsLoadStageToCreated(t *testing.T) {
+func TestNewEmbeddedBroker_RestartsIndexLoadFromOffsetReset(t *testing.T) {
 	known := record.Record{
 		Served: &record.Fill{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
 		Next:   &record.Fill{Name: "2", Stage: record.Filling, Backfill: 5},
@@ -41,7 +41,7 @@ func TestDeleteGuard_AppliesToResendAfterRestart(t *testing.T) {
 		"half of the rows":                {500, true, false},
 	} {
 		known, report := &record.Record{Rows: 1000, Served: &record.Fill{Name: "1", Resending: true}}, &record.Report{}
-		if sweeps, err := (&driver{Leader: &Leader{cfg: &config.Config{}}, known: known, report: report}).mayPurgeStaleDocuments(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
+		if sweeps, err := (&storeCoordinator{Leader: &Leader{cfg: &config.Config{}}, known: known, report: report}).mayPurgeStaleDocuments(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
 			t.Errorf("%s: got %t, %v, want %t, and an operator: %t", name, sweeps, err, tt.sweeps, tt.asks)
 		}
 	}

@@ -25,10 +25,10 @@ import (
 // UseBroker makes all records refer to the node's new embedded broker, which clears their
 // record.CleanStop. It must return before a pipeline acquires its lease, or no store resumes.
 func (s *Leader) UseBroker(ctx context.Context) error {
-	return s.forEachStore(func(name string) error { return s.lockAndUpdateRecord(ctx, name, s.useBroker) })
+	return s.forEachStore(func(name string) error { return s.lockAndUpdateRecord(ctx, name, s.recordCurrentBroker) })
 }
 
-func (s *Leader) useBroker(known *record.Record) {
+func (s *Leader) recordCurrentBroker(known *record.Record) {
 	known.UseBroker(s.cfg.BrokerID, s.started, s.pipelineEpoch)
 }
 
@@ -62,7 +62,7 @@ func (s *Leader) lockAndUpdateRecord(ctx context.Context, name string, edit func
 
 // resumeOnNewBroker sets the offsets of the live index's consumer group on a new broker. The store
 // then resumes, or repairs what the lost messages would have changed.
-func (d *driver) resumeOnNewBroker(ctx context.Context, f *record.Fill) error {
+func (d *storeCoordinator) resumeOnNewBroker(ctx context.Context, f *record.Fill) error {
 	// Only a process that runs the fill can tell whether its target can be read back.
 	if d.report.Definition.Place != f.Definition.Place {
 		return nil
@@ -79,7 +79,7 @@ func (d *driver) resumeOnNewBroker(ctx context.Context, f *record.Fill) error {
 		replays = !firstMessagesExpired(lags)
 	}
 	if replays && f.Resuming {
-		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Resume() })
+		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.ResumeWithoutResend() })
 	}
 	if !replays {
 		if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
@@ -90,9 +90,9 @@ func (d *driver) resumeOnNewBroker(ctx context.Context, f *record.Fill) error {
 		return err
 	}
 	if d.report.Verifiable {
-		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.RequestRepairPass() })
+		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.ReconcileLostMessages() })
 	}
-	return d.resendAllRows(ctx, f, (*record.Fill).RecordResend)
+	return d.resendAllRows(ctx, f, (*record.Fill).RecordResendBackfill)
 }
 
 // firstMessagesExpired reports whether a topic has lost its first messages.
@@ -137,7 +137,7 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 		}
 		stop.Delayed = false
 	}
-	token := (&waiter{Leader: s, name: name, state: &h.waits}).issueToken(&h.waits.catchUp)
+	token := (&catchUpWaiter{Leader: s, name: name, state: &h.waits}).issueRequestID(&h.waits.catchUp)
 	err = wait.Until(ctx, func() (bool, error) {
 		_, live := s.stateOf(name, nil)
 		// A concurrent 'store wait' may have replaced the catch-up request's ID (token) with a
@@ -159,7 +159,7 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 // does not wait for the commit to become visible.
 func (s *Leader) mayLoadBeforeCommitVisible(f *record.Fill) bool {
 	m := s.pipelines.Find(f.Definition.Pipeline)
-	if m == nil || m.Router.HasTouchesSetting() && m.Router.RepublishesRows(f.Definition.Table) {
+	if m == nil || m.Router.HasRelatedRowRules() && m.Router.RepublishesRows(f.Definition.Table) {
 		return true
 	}
 	db, ok := m.Source.(source.EarlyLoader)

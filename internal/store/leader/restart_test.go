@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestNewBroker_ResumesOnlyAfterCleanStopInCurrentEpoch(t *testing.T) {
+func TestNewEmbeddedBroker_StoreResumesOnlyIfLastRunStoppedCleanly(t *testing.T) {
 	for name, tt := range map[string]struct {
 		broker        string
 		stop          *record.CleanStop
@@ -22,18 +22,18 @@ func TestNewBroker_ResumesOnlyAfterCleanStopInCurrentEpoch(t *testing.T) {
 		f := &record.Fill{Stage: record.Sent, CleanStop: tt.stop, Resuming: tt.stop == nil}
 		(&record.Record{Broker: "old", Served: f}).UseBroker(tt.broker, time.Now(), func(string) uint64 { return 7 })
 		// DDL of the downtime requests a pass only for a started fill.
-		if f.Resuming != tt.resumes || f.Started() != tt.resumes || (f.Passes.Requested != nil) != tt.pass || f.CleanStop != nil {
+		if f.Resuming != tt.resumes || f.HasStartedLoading() != tt.resumes || (f.Passes.Requested != nil) != tt.pass || f.CleanStop != nil {
 			t.Errorf("%s: got %+v, want resuming %t, a pass %t, and no mark", name, f, tt.resumes, tt.pass)
 		}
 	}
 }
 
-func TestRepair_RestartsRunningReconciliation(t *testing.T) {
+func TestRepairAfterLostMessages_RestartsRunningReconciliation(t *testing.T) {
 	now := time.Now()
 	f := &record.Fill{Resending: true, Retried: now, Passes: record.Passes{Last: &record.Pass{ID: 1, Ended: now}}}
 	f.Passes.Apply(&record.PassEvent{ID: 2}, now)
 	end := &record.PassEvent{ID: 2, Began: now, Progress: &record.PassProgress{}, Ended: true}
-	f.RequestRepairPass()
+	f.ReconcileLostMessages()
 	if f.Passes.Apply(end, now); isFullyLoaded(f) || !f.Passes.Due(now) || !f.Retried.IsZero() {
 		t.Fatalf("got %+v, want a new pass and a retry of the rejected documents to be due", f)
 	}

@@ -29,9 +29,10 @@ func (s *Leader) inConfig(name string) bool {
 	return slices.ContainsFunc(s.currentConfig().Stores, func(one config.Store) bool { return one.Name == name })
 }
 
-// AddTo adds the configured stores, and those that only have a record, to the leader's status. It
-// removes their consumer groups from the list of consumers, because each store shows its own lag.
-func (s *Leader) AddTo(status *api.Status) {
+// AddStoresToStatus adds the configured stores, and those that only have a record, to the leader's
+// status. It removes their consumer groups from the list of consumers, because each store shows its
+// own lag.
+func (s *Leader) AddStoresToStatus(status *api.Status) {
 	records, shown := s.records.Stores(), map[string]api.Store{}
 	for name := range records {
 		shown[name] = api.Store{Name: name}
@@ -46,7 +47,7 @@ func (s *Leader) AddTo(status *api.Status) {
 		one := shown[name]
 		known, err := decodeRecord(records[name])
 		s.addStoreStatus(&one, &known, err)
-		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.Newest(), status.Repairs, time.Now()))
+		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestFill(), status.Repairs, time.Now()))
 		addPipelineStatus(&one, status.Pipelines)
 		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
 			// A process knows only the age of the messages that it is handling, and a process that
@@ -115,7 +116,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 		}
 		one.Warnings = live[0].Warnings
 	}
-	warnIfUntracked(one, known, live)
+	warnIfQueryTablesUntracked(one, known, live)
 	lastError = cmp.Or(lastError, whyStale(one.Name, known))
 	switch {
 	case len(live) > 0 && configsDiffer(live):
@@ -145,7 +146,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 
 // whyStale returns why the documents that applications see are stale, or nil.
 func whyStale(name string, known *record.Record) error {
-	newest, served := known.Newest(), known.Served
+	newest, served := known.NewestFill(), known.Served
 	switch {
 	case newest != nil && newest.Lost():
 		return &kafkasync.Fault{
@@ -169,7 +170,7 @@ func whyStale(name string, known *record.Record) error {
 // addFillStatus adds the state of the fills, from the record and the reports.
 func addFillStatus(one *api.Store, known *record.Record, live []record.Report) {
 	one.State = api.StoreStarting
-	if newest := known.Newest(); newest != nil {
+	if newest := known.NewestFill(); newest != nil {
 		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
 	}
 	for _, f := range known.Fills() {
@@ -209,7 +210,7 @@ func mergeProgress(fill string, known *record.Record, live []record.Report) reco
 		p, has := live[i].Fills[fill]
 		all.Behind = max(all.Behind, p.Behind)
 		// A process that is no longer in charge reports stale counts.
-		if has && live[i].Process == processInCharge(live, known) {
+		if has && live[i].Process == chooseSingletonTaskProcess(live, known) {
 			all.Documents, all.Checked, all.PendingVectors = p.Documents, p.Checked, p.PendingVectors
 		}
 	}
@@ -240,13 +241,14 @@ func missedDeletesWarning(f *record.Fill, repairs []api.Repair, now time.Time) [
 	}}
 }
 
-// Pulses returns, for the charts, the write counter and the lag of each store that has a process.
-func (s *Leader) Pulses(now time.Time) map[string]pipeline.Pulse {
+// ChartSamples returns, for the charts, the write counter and the lag of each store that has a
+// process.
+func (s *Leader) ChartSamples(now time.Time) map[string]pipeline.MetricsSample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make(map[string]pipeline.Pulse, len(s.stores))
+	all := make(map[string]pipeline.MetricsSample, len(s.stores))
 	for name, h := range s.stores {
-		pulse := pipeline.Pulse{Messages: h.written, LagBytes: -1, LagSeconds: -1}
+		pulse := pipeline.MetricsSample{Messages: h.written, LagBytes: -1, LagSeconds: -1}
 		for _, r := range h.reports {
 			if now.Sub(r.at) > record.ProcessTimeout {
 				continue
@@ -255,7 +257,7 @@ func (s *Leader) Pulses(now time.Time) map[string]pipeline.Pulse {
 				pulse.LagSeconds = max(pulse.LagSeconds, progress.Behind.Seconds())
 			}
 			if p := s.pipelines.Find(r.Definition.Pipeline); p != nil {
-				pulse.LagSeconds = max(pulse.LagSeconds, p.Status.Pulse(now).LagSeconds)
+				pulse.LagSeconds = max(pulse.LagSeconds, p.Status.SampleMetrics(now).LagSeconds)
 			}
 		}
 		all[name] = pulse

@@ -8,7 +8,7 @@ import (
 
 // embeddingStatus returns the status of a store's vectors; nil if it has none.
 func embeddingStatus(counts record.EmbedCounts, known *record.Record, live []record.Report) *api.Embeddings {
-	if newest := known.Newest(); newest == nil || len(newest.Definition.Embeds) == 0 {
+	if newest := known.NewestFill(); newest == nil || len(newest.Definition.Embeds) == 0 {
 		return nil
 	}
 	status := &api.Embeddings{EmbedCounts: counts}
@@ -20,7 +20,7 @@ func embeddingStatus(counts record.EmbedCounts, known *record.Record, live []rec
 
 // describePendingVectors describes the vectors that the live index still lacks, if any. The command
 // 'store wait' prints this among the things it did not wait for.
-func (w *waiter) describePendingVectors(known *record.Record) []string {
+func (w *catchUpWaiter) describePendingVectors(known *record.Record) []string {
 	_, live := w.stateOf(w.name, nil)
 	if n := mergeProgress(known.Served.Name, known, live).PendingVectors; n > 0 {
 		return []string{"the pending vectors of " + human.Count(int(n), "document")}

@@ -13,7 +13,7 @@ import (
 // addTableStatus adds the tables of the newest fill's query to a store's status, whose lag is
 // already set.
 func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
-	f := known.Newest()
+	f := known.NewestFill()
 	if f == nil || f.Trace == nil || f.Followed == "" {
 		return
 	}
@@ -22,13 +22,13 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 		return
 	}
 	d := delays{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.Behind(), fill: f, now: time.Now()}
-	for i, t := range s.classifyTables(f, m) {
+	for i, t := range s.classifyQueryTables(f, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		if t.Reason != "" {
 			shown.Mode = api.TableReconciled
 		}
 		if f == known.Served && one.State != api.StoreWaiting && one.BehindSeconds >= 0 {
-			shown.DelaySeconds = new(d.forTable(&t, f.Trace.Tables[i].Lookups).Seconds())
+			shown.DelaySeconds = new(d.replicationLagOfTable(&t, f.Trace.Tables[i].Lookups).Seconds())
 		}
 		one.Tables = append(one.Tables, shown)
 	}
@@ -43,8 +43,8 @@ type delays struct {
 	now    time.Time
 }
 
-// forTable returns how long a change to a table may have been waiting.
-func (d *delays) forTable(t *dependency.Table, lookups []source.Lookup) time.Duration {
+// replicationLagOfTable returns how long a change to a table may have been waiting.
+func (d *delays) replicationLagOfTable(t *dependency.Table, lookups []source.Lookup) time.Duration {
 	if t.Reason == "" && !slices.ContainsFunc(lookups, func(l source.Lookup) bool { return !l.Direct }) {
 		return d.lag
 	}

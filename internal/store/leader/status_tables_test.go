@@ -9,10 +9,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTableDelay_CountsOnlyRelevantWaits(t *testing.T) {
+func TestTableLag_IncludesLookupAndReconcileDelayOnlyIfTableNeedsThem(t *testing.T) {
 	var known record.Record
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	known.EnsureFill(definitionWith("query"), began)
+	known.StartReindexIfNeeded(definitionWith("query"), began)
 	now, request := began.Add(time.Hour), &record.Request{Why: "a change"}
 	last := &record.Pass{Began: now.Add(-30 * time.Second)}
 	awaitPass, unseen := dependency.Table{Reason: "no link"}, dependency.Table{Reason: "a materialized view", Unseen: true}
@@ -31,10 +31,10 @@ func TestTableDelay_CountsOnlyRelevantWaits(t *testing.T) {
 		{name: "regular passes", table: unseen, passes: record.Passes{Regular: "a view", Last: last}, want: 30},
 		{name: "no pass since the fill", table: unseen, passes: record.Passes{Regular: "a view"}, want: 3600},
 	} {
-		f := known.Newest()
+		f := known.NewestFill()
 		f.Passes = test.passes
 		d := delays{lag: time.Second, queued: 2 * time.Second, fill: f, now: now}
-		if got := d.forTable(&test.table, test.lookups).Seconds(); got != test.want {
+		if got := d.replicationLagOfTable(&test.table, test.lookups).Seconds(); got != test.want {
 			t.Errorf("%s: got a delay of %g s, want %g s", test.name, got, test.want)
 		}
 	}

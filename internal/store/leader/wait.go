@@ -46,7 +46,7 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) 
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
 	h, _ := s.stateOf(o.Store, nil)
-	w := &waiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.WaitedDuration())}
+	w := &catchUpWaiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.WaitedDuration())}
 	deadline := time.Now().Add(timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -65,8 +65,8 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) 
 
 var errReplaced = errors.New("a reindex has replaced the store's documents")
 
-// waiter is one call of Wait.
-type waiter struct {
+// catchUpWaiter is one call of Wait.
+type catchUpWaiter struct {
 	*Leader
 
 	request api.WaitStore
@@ -79,7 +79,7 @@ type waiter struct {
 	skipped string // why a pass was needed, if the call did not wait for it
 }
 
-func (w *waiter) run(ctx context.Context) error {
+func (w *catchUpWaiter) run(ctx context.Context) error {
 	if err := w.awaitLoaded(ctx); err != nil {
 		return err
 	}
@@ -87,19 +87,20 @@ func (w *waiter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = w.runSharedPhase(ctx, &w.state.published, w.called, func() error { return w.awaitMessages(ctx, m) })
+	err = w.runPhaseOrReuseResult(ctx, &w.state.published, w.called, func() error { return w.awaitMessages(ctx, m) })
 	if err == nil {
-		err = w.awaitPass(ctx, m)
+		err = w.awaitReconciliation(ctx, m)
 	}
 	if err != nil {
 		return err
 	}
-	return w.runSharedPhase(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
+	return w.runPhaseOrReuseResult(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
 }
 
-// runSharedPhase runs a phase of Wait, unless a concurrent Wait call has completed a run of that
-// phase that started later than the time after. last is the start of the phase's last complete run.
-func (w *waiter) runSharedPhase(ctx context.Context, last *time.Time, after time.Time, phase func() error) error {
+// runPhaseOrReuseResult runs a phase of Wait, unless a concurrent Wait call has completed a run of
+// that phase that started later than the time after. last is the start of the phase's last complete
+// run.
+func (w *catchUpWaiter) runPhaseOrReuseResult(ctx context.Context, last *time.Time, after time.Time, phase func() error) error {
 	covered := func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -128,7 +129,7 @@ func (w *waiter) runSharedPhase(ctx context.Context, last *time.Time, after time
 }
 
 // pollUntil polls done with the store's record. step describes the wait for a timeout error.
-func (w *waiter) pollUntil(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
+func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
 	w.mu.Lock()
 	w.step, w.state.step = step, step
 	w.mu.Unlock()
@@ -154,7 +155,7 @@ func isFullyLoaded(f *record.Fill) bool {
 }
 
 // checkNeedsOperator returns an error if the store cannot catch up without an operator.
-func (w *waiter) checkNeedsOperator(known *record.Record) error {
+func (w *catchUpWaiter) checkNeedsOperator(known *record.Record) error {
 	if hold := w.pendingConfirmation(w.name, known); hold != nil {
 		return w.needsOperatorError(hold.What, hold.Fix)
 	}
@@ -168,8 +169,8 @@ func (w *waiter) checkNeedsOperator(known *record.Record) error {
 }
 
 // pipelineOf returns nil if the store's pipeline is not known yet.
-func (w *waiter) pipelineOf(known *record.Record) *supervisor.Pipeline {
-	if f := known.Newest(); f != nil {
+func (w *catchUpWaiter) pipelineOf(known *record.Record) *supervisor.Pipeline {
+	if f := known.NewestFill(); f != nil {
 		return w.pipelines.Find(f.Definition.Pipeline)
 	}
 	for _, one := range w.currentConfig().Stores {
@@ -189,12 +190,12 @@ func pipelineFault(now *pipeline.Snapshot) *kafkasync.Fault {
 	return fault
 }
 
-func (w *waiter) needsOperatorError(what, fix string) error {
+func (w *catchUpWaiter) needsOperatorError(what, fix string) error {
 	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
 }
 
 // result returns the result of a completed wait, which lists what the wait does not cover.
-func (w *waiter) result() (api.Result, error) {
+func (w *catchUpWaiter) result() (api.Result, error) {
 	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
 	known, err := decodeRecord(w.records.Store(w.name))
 	f := known.Served
@@ -224,7 +225,7 @@ func (w *waiter) result() (api.Result, error) {
 	return result, nil
 }
 
-func (w *waiter) timeoutError(timeout time.Duration) error {
+func (w *catchUpWaiter) timeoutError(timeout time.Duration) error {
 	known, err := decodeRecord(w.records.Store(w.name))
 	shown := api.Store{Name: w.name}
 	w.addStoreStatus(&shown, &known, err)

@@ -23,7 +23,7 @@ const maxTouchDepth = 5
 
 // awaitLoaded waits until any reindex or repair is over, and the live index is fully loaded with
 // the query and settings that the processes report.
-func (w *waiter) awaitLoaded(ctx context.Context) error {
+func (w *catchUpWaiter) awaitLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
 		_, live := w.stateOf(w.name, nil)
@@ -39,7 +39,7 @@ func (w *waiter) awaitLoaded(ctx context.Context) error {
 
 // mayBeReloading reports whether a process may be about to load the config file that the node has
 // just accepted. A process on another machine may never be reloaded, so this applies only briefly.
-func (w *waiter) mayBeReloading(r *record.Report) bool {
+func (w *catchUpWaiter) mayBeReloading(r *record.Report) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return r.Started.Before(w.reloadedAt) && time.Since(w.reloadedAt) < record.ProcessTimeout
@@ -47,8 +47,8 @@ func (w *waiter) mayBeReloading(r *record.Report) bool {
 
 // awaitMessages returns once each earlier commit has its messages in Kafka, or has requested a
 // reconciliation pass.
-func (w *waiter) awaitMessages(ctx context.Context, m *supervisor.Pipeline) error {
-	token := w.issueToken(&w.state.analyze) // the process checks the catalog meanwhile
+func (w *catchUpWaiter) awaitMessages(ctx context.Context, m *supervisor.Pipeline) error {
+	token := w.issueRequestID(&w.state.analyze) // the process checks the catalog meanwhile
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -57,15 +57,15 @@ func (w *waiter) awaitMessages(ctx context.Context, m *supervisor.Pipeline) erro
 	if err := w.awaitPublished(ctx, m); err != nil {
 		return err
 	}
-	if err := w.awaitAnalysis(ctx, token); err != nil {
+	if err := w.awaitQueryAnalysis(ctx, token); err != nil {
 		return err
 	}
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
 }
 
-// issueToken stores a new request ID (token) in field and wakes the store's processes. The process
-// in charge reports the ID back once it has carried out the request.
-func (w *waiter) issueToken(field *int64) int64 {
+// issueRequestID stores a new request ID (token) in field and wakes the store's processes. The
+// process in charge reports the ID back once it has carried out the request.
+func (w *catchUpWaiter) issueRequestID(field *int64) int64 {
 	w.mu.Lock()
 	w.state.token = max(time.Now().UnixNano(), w.state.token+1)
 	token := w.state.token
@@ -75,10 +75,10 @@ func (w *waiter) issueToken(field *int64) int64 {
 	return token
 }
 
-// awaitAnalysis waits until the record has the query's current dependencies, and any DDL has
+// awaitQueryAnalysis waits until the record has the query's current dependencies, and any DDL has
 // requested its reconciliation pass. The analysis is needed because no WAL record announces a
 // replaced view.
-func (w *waiter) awaitAnalysis(ctx context.Context, token int64) error {
+func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, token int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.reportOfProcessInCharge(known)
 		return r != nil && (r.Analyzed == nil || *r.Analyzed == token), nil
@@ -87,26 +87,26 @@ func (w *waiter) awaitAnalysis(ctx context.Context, token int64) error {
 		return err
 	}
 	return w.pollUntil(ctx, "the pipeline to track the tables that the query reads now", func(known *record.Record) (bool, error) {
-		if !known.Served.HasUntrackedChange() {
+		if !known.Served.HasUntrackedSchemaChange() {
 			return true, nil
 		}
-		return false, w.updateServedFill(ctx, func(*record.Fill) {})
+		return false, w.updateLiveIndexRecord(ctx, func(*record.Fill) {})
 	})
 }
 
 // reportOfProcessInCharge returns nil if no process runs the store.
-func (w *waiter) reportOfProcessInCharge(known *record.Record) *record.Report {
+func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Report {
 	_, live := w.stateOf(w.name, nil)
 	if len(live) == 0 {
 		return nil
 	}
-	process := processInCharge(live, known)
+	process := chooseSingletonTaskProcess(live, known)
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
-// updateServedFill changes the Raft state of the live index, after bringing its dependencies up to
-// date as a report does.
-func (w *waiter) updateServedFill(ctx context.Context, edit func(*record.Fill)) error {
+// updateLiveIndexRecord changes the Raft state of the live index, after bringing its dependencies
+// up to date as a report does.
+func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Fill)) error {
 	h, _ := w.stateOf(w.name, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
@@ -121,7 +121,7 @@ func (w *waiter) updateServedFill(ctx context.Context, edit func(*record.Fill)) 
 
 // awaitPublished waits until the pipeline's checkpoint is past the current end of the WAL or
 // binlog.
-func (w *waiter) awaitPublished(ctx context.Context, m *supervisor.Pipeline) error {
+func (w *catchUpWaiter) awaitPublished(ctx context.Context, m *supervisor.Pipeline) error {
 	marker, ok := m.Source.(source.Bookmarker)
 	if !ok {
 		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
@@ -144,7 +144,7 @@ func (w *waiter) awaitPublished(ctx context.Context, m *supervisor.Pipeline) err
 
 // awaitBackfills waits for the backfills that republish related rows (touches), and for those that
 // resend the table's missed changes (gaps).
-func (w *waiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
+func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool {
 		return b.Why == backfill.Touched && (b.State == backfill.Running || b.State == backfill.Paused)
 	}
@@ -181,17 +181,17 @@ func (w *waiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tab
 
 // makeSearchable waits until searches reflect the messages that Kafka has now. It delegates to the
 // processes, because only they can reach the target.
-func (w *waiter) makeSearchable(ctx context.Context) error {
+func (w *catchUpWaiter) makeSearchable(ctx context.Context) error {
 	for before, after := int64(0), int64(-1); before != after; {
 		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
 			f := known.Served
 			before = f.Sweep
-			return f.Sweep == f.Swept || f.Passes.BlocksSweep() && f.Definition.InPlace && !w.request.Strict, nil
+			return f.Sweep == f.Swept || f.Passes.BlocksStaleDocumentPurge() && f.Definition.InPlace && !w.request.Strict, nil
 		})
 		if err != nil {
 			return err
 		}
-		token := w.issueToken(&w.state.catchUp)
+		token := w.issueRequestID(&w.state.catchUp)
 		err = w.pollUntil(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
 			_, live := w.stateOf(w.name, nil)
 			return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp == token }), nil

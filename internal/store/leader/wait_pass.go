@@ -31,18 +31,18 @@ type neededPass struct {
 	covers time.Time // the pass applies everything that was committed before this time
 }
 
-// unthrottledPassID returns the ID of the last pass that must run unthrottled: see
+// urgentReconciliationID returns the ID of the last pass that must run unthrottled: see
 // record.Answer.Hurry. The caller holds Leader.mu.
-func (w *waits) unthrottledPassID(served *record.Fill) int {
+func (w *waits) urgentReconciliationID(served *record.Fill) int {
 	if last := len(w.neededPasses) - 1; last >= 0 && served != nil && w.neededPasses[last].fill == served.Name {
 		return w.neededPasses[last].pass
 	}
 	return 0
 }
 
-// awaitPass waits for a reconciliation pass that began after the changes were published, if the
-// store needs one.
-func (w *waiter) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
+// awaitReconciliation waits for a reconciliation pass that began after the changes were published,
+// if the store needs one.
+func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.Pipeline) error {
 	if w.request.SkipPass || w.served.Definition.Queue {
 		return nil
 	}
@@ -52,13 +52,13 @@ func (w *waiter) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
 		if v := known.Verification; f.Passes.WithheldDeletes() > 0 && v.IsRunning() && v.Repair && !v.Automatic {
 			return false, nil // an operator has confirmed the deletes
 		}
-		if id = cmp.Or(id, w.alreadyRequestedPass()); id == 0 {
-			why, always := w.passReason(f, m)
+		if id = cmp.Or(id, w.requestedReconciliationID()); id == 0 {
+			why, always := w.whyReconciliationNeeded(f, m)
 			if w.skipped = ""; why == "" {
 				return true, nil
 			}
-			if w.request.Strict || w.passIsQuick(known) {
-				id, err = w.requestPass(ctx, always)
+			if w.request.Strict || w.isReconciliationQuick(known) {
+				id, err = w.requestReconciliation(ctx, always)
 				return false, err
 			}
 			w.skipped = why
@@ -73,9 +73,9 @@ func (w *waiter) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
 	})
 }
 
-// passReason returns why messages alone may leave documents stale, or "". always is set if such
-// changes do not request a pass themselves, so that a new pass is required.
-func (w *waiter) passReason(f *record.Fill, m *supervisor.Pipeline) (why string, always bool) {
+// whyReconciliationNeeded returns why messages alone may leave documents stale, or "". always is
+// set if such changes do not request a pass themselves, so that a new pass is required.
+func (w *catchUpWaiter) whyReconciliationNeeded(f *record.Fill, m *supervisor.Pipeline) (why string, always bool) {
 	w.mu.Lock()
 	traced := w.state.traced
 	w.mu.Unlock()
@@ -88,16 +88,16 @@ func (w *waiter) passReason(f *record.Fill, m *supervisor.Pipeline) (why string,
 		return "the store has drifted recently", true
 	case polls && poller.CoverageReadAt().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case f.Trace != nil && dependency.WhyReconcileContinuously(f.Trace, w.classifyTables(f, m)) != "":
+	case f.Trace != nil && dependency.WhyReconcileContinuously(f.Trace, w.classifyQueryTables(f, m)) != "":
 		// Passes.Regular in the Raft state does not reflect the uncaptured table yet.
 		return "a table that the query reads is not captured", true
 	}
-	return f.Passes.PendingReason(), false
+	return f.Passes.ReasonForPendingPass(), false
 }
 
-// passIsQuick reports whether a reconciliation pass is short enough for a non-strict wait to
-// include.
-func (w *waiter) passIsQuick(known *record.Record) bool {
+// isReconciliationQuick reports whether a reconciliation pass is short enough for a non-strict wait
+// to include.
+func (w *catchUpWaiter) isReconciliationQuick(known *record.Record) bool {
 	r, f := w.reportOfProcessInCharge(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
@@ -109,9 +109,9 @@ func (w *waiter) passIsQuick(known *record.Record) bool {
 	return work <= quickPass && (work > 0 || known.Rows <= quickRows)
 }
 
-// alreadyRequestedPass returns the ID of the pass that an earlier attempt or another wait has
+// requestedReconciliationID returns the ID of the pass that an earlier attempt or another wait has
 // requested for this call's commits, or 0.
-func (w *waiter) alreadyRequestedPass() int {
+func (w *catchUpWaiter) requestedReconciliationID() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, g := range w.state.neededPasses {
@@ -122,15 +122,15 @@ func (w *waiter) alreadyRequestedPass() int {
 	return 0
 }
 
-// requestPass returns the ID of a reconciliation pass that applies the published changes, and lifts
-// its throttle.
-func (w *waiter) requestPass(ctx context.Context, always bool) (id int, err error) {
+// requestReconciliation returns the ID of a reconciliation pass that applies the published changes,
+// and lifts its throttle.
+func (w *catchUpWaiter) requestReconciliation(ctx context.Context, always bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
-	err = w.updateServedFill(ctx, func(f *record.Fill) {
+	err = w.updateLiveIndexRecord(ctx, func(f *record.Fill) {
 		w.mu.Lock()
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
-			hurried = w.state.unthrottledPassID(f)
+			hurried = w.state.urgentReconciliationID(f)
 		}
 		covers = w.state.published
 		w.mu.Unlock()
@@ -147,17 +147,17 @@ func (w *waiter) requestPass(ctx context.Context, always bool) (id int, err erro
 		}
 		// The process must receive Answer.Hurry together with the request, or it would start a
 		// throttled pass.
-		w.setNeededPass(neededPass{fill: f.Name, pass: id})
+		w.trackAwaitedReconciliation(neededPass{fill: f.Name, pass: id})
 	})
 	if err != nil {
 		return 0, err
 	}
-	w.setNeededPass(neededPass{fill: w.served.Name, pass: id, covers: covers})
+	w.trackAwaitedReconciliation(neededPass{fill: w.served.Name, pass: id, covers: covers})
 	w.wakeLongPolls(w.name)
 	return id, nil
 }
 
-func (w *waiter) setNeededPass(g neededPass) {
+func (w *catchUpWaiter) trackAwaitedReconciliation(g neededPass) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	neededPasses := w.state.neededPasses

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestWait_ExplainsFailure(t *testing.T) {
+func TestWaitCommand_ExplainsUnknownStoreInvalidTimeoutAndExpiry(t *testing.T) {
 	w := newLeaderFixture(t)
 	for want, o := range map[int]api.WaitStore{
 		api.NotFound: {Store: "serach"},
@@ -32,7 +32,7 @@ func TestWait_ExplainsFailure(t *testing.T) {
 	}
 }
 
-func TestWait_SuggestsCommandThatClosesGap(t *testing.T) {
+func TestWaitCommand_SuggestsHowToBackfillMissedChanges(t *testing.T) {
 	w := newLeaderFixture(t)
 	const table = "public.products"
 	err := w.raft.HoldLease(t.Context(), "shop", func(ctx context.Context, l *raftstate.Lease) error {
@@ -42,13 +42,13 @@ func TestWait_SuggestsCommandThatClosesGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	shop := &supervisor.Pipeline{Name: "shop", Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.Off, Raft: w.raft}}
-	err = (&waiter{Leader: w.Leader, name: "search", state: &waits{}}).awaitBackfills(t.Context(), shop, table)
+	err = (&catchUpWaiter{Leader: w.Leader, name: "search", state: &waits{}}).awaitBackfills(t.Context(), shop, table)
 	if want := "kafkasync backfill start shop --table " + table; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 }
 
-func TestWait_ReusesResultOfLaterWaitAndListsExceptions(t *testing.T) {
+func TestWaitCommand_ReusesResultOfLaterCallAndListsWhatMayBeStale(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
 	w.editRecord(func(r *record.Record) {
@@ -72,7 +72,7 @@ func TestWait_ReusesResultOfLaterWaitAndListsExceptions(t *testing.T) {
 	}
 }
 
-func TestWait_AwaitsReconciliationOnlyIfItIsQuick(t *testing.T) {
+func TestWaitCommand_AwaitsReconciliationOnlyIfItIsQuick(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true, Analyzed: new(int64)})
 	for name, tt := range map[string]struct {
@@ -88,13 +88,13 @@ func TestWait_AwaitsReconciliationOnlyIfItIsQuick(t *testing.T) {
 	} {
 		last := &record.Pass{PassProgress: record.PassProgress{Work: tt.pass}}
 		known := &record.Record{Rows: tt.rows, Served: &record.Fill{LoadWork: tt.load, Passes: record.Passes{Last: last}}}
-		if got := (&waiter{Leader: w.Leader, name: "search"}).passIsQuick(known); got != tt.want {
+		if got := (&catchUpWaiter{Leader: w.Leader, name: "search"}).isReconciliationQuick(known); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}
 }
 
-func TestWait_AbortsThrottledReconciliationOnce(t *testing.T) {
+func TestWaitCommand_RestartsThrottledReconciliationOnceAtFullSpeed(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
 	startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.PassEvent{ID: 1}, time.Now()) }
@@ -106,9 +106,9 @@ func TestWait_AbortsThrottledReconciliationOnce(t *testing.T) {
 	})
 	report := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true}
 	h, _ := w.stateOf("search", nil)
-	one := &waiter{Leader: w.Leader, name: "search", state: &h.waits, served: w.sendReport(report).Record.Served}
+	one := &catchUpWaiter{Leader: w.Leader, name: "search", state: &h.waits, served: w.sendReport(report).Record.Served}
 	for _, hurried := range []bool{false, true} {
-		id, err := one.requestPass(t.Context(), false)
+		id, err := one.requestReconciliation(t.Context(), false)
 		answer := w.sendReport(report)
 		if running := answer.Record.Served.Passes.Current != nil; err != nil || id != 1 || answer.Hurry != 1 || running != hurried {
 			t.Fatalf("hurried before: %t: got pass %d, hurry %d, running %t and %v", hurried, id, answer.Hurry, running, err)

@@ -62,7 +62,7 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 // deferTemplateAliases moves the aliases that index templates have put on a new index into its
 // aliasPlan, so that they take effect only when the index goes live.
 func (x *Index) deferTemplateAliases(ctx context.Context, fill string) error {
-	index, err := x.describeFill(ctx, fill)
+	index, err := x.describeGenerationIndex(ctx, fill)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
-	own, err := x.describeFill(ctx, fill)
+	own, err := x.describeGenerationIndex(ctx, fill)
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
 			continue
 		}
 		if !adopt {
-			if err := x.checkReplace(previous, own.name); err != nil {
+			if err := x.checkMayMoveAliasFrom(previous, own.name); err != nil {
 				return err
 			}
 		}
@@ -133,14 +133,15 @@ func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
 	return x.updateAliases(ctx, append(x.addAliasActions(own, wanted), actions...))
 }
 
-// checkReplace returns an error if moving the alias away from an index needs an operator's consent.
-func (x *Index) checkReplace(previous *indexInfo, own string) error {
+// checkMayMoveAliasFrom returns an error if moving the alias away from an index needs an operator's
+// consent.
+func (x *Index) checkMayMoveAliasFrom(previous *indexInfo, own string) error {
 	const complete = "the new index is complete, but "
 	var what, effect string
 	switch {
-	case previous.isOurs() && previous.name < own:
+	case previous.isCreatedByKafkasync() && previous.name < own:
 		return nil
-	case previous.isOurs(): // this process was frozen, or a node's clock was wrong
+	case previous.isCreatedByKafkasync(): // this process was frozen, or a node's clock was wrong
 		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", previous.name, own)
 	case previous.name == x.alias:
 		what, effect = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", previous.name),
@@ -212,7 +213,7 @@ func (x *Index) Watch(ctx context.Context, fill, next string) error {
 		}
 	}
 	if own == nil {
-		if own, err = x.describeFill(ctx, fill); err != nil {
+		if own, err = x.describeGenerationIndex(ctx, fill); err != nil {
 			return err
 		}
 	}

@@ -23,7 +23,7 @@ func (e indexFixture) requireAliases(t *testing.T, fill string, want ...string) 
 	}
 }
 
-func TestServe_MovesAllAliases(t *testing.T) {
+func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
 	e := open(t, "")
 	settings := func(text string) indexFixture {
 		return e.withTypedColumns(t, strings.ReplaceAll(text, "ALIAS", e.alias))
@@ -52,7 +52,7 @@ func TestServe_MovesAllAliases(t *testing.T) {
 	e.requireCount(t, "ALIAS_file", `{"match_all": {}}`, 3) // with the other index
 }
 
-func TestEnsureServed_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
+func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	e := open(t, "")
 	e = e.withTypedColumns(t, `{"aliases": {"`+e.alias+`_all": {}}}`)
 	e.createFill(t, "1")

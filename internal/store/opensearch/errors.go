@@ -27,15 +27,15 @@ var errTimeout = fmt.Errorf("timeout after %s", requestTimeout)
 
 const timeoutFix = "check the search engine's load and the network; if the engine is only slow, wait: the store retries with smaller bulk requests"
 
-// cause is an error as the engine describes it.
-type cause struct {
-	Type     string `json:"type"`
-	Reason   string `json:"reason"`
-	Index    string `json:"index"`
-	CausedBy *cause `json:"caused_by"`
+// errorCause is an error as the engine describes it.
+type errorCause struct {
+	Type     string      `json:"type"`
+	Reason   string      `json:"reason"`
+	Index    string      `json:"index"`
+	CausedBy *errorCause `json:"caused_by"`
 }
 
-func (c *cause) text() string {
+func (c *errorCause) text() string {
 	if c.CausedBy == nil || strings.Contains(c.Reason, c.CausedBy.Reason) {
 		return c.Reason
 	}
@@ -43,14 +43,14 @@ func (c *cause) text() string {
 }
 
 // hasType reports whether the error or one of its causes is of this type.
-func (c *cause) hasType(kind string) bool {
+func (c *errorCause) hasType(kind string) bool {
 	return c != nil && (c.Type == kind || c.CausedBy.hasType(kind))
 }
 
 // engineError is an error response of the engine.
 type engineError struct {
 	status int
-	cause  cause
+	cause  errorCause
 }
 
 func (f *engineError) Error() string {
@@ -98,8 +98,8 @@ func transportFault(ctx context.Context, host string, err error) error {
 // responseError explains a response with an error or redirect status.
 func (c *client) responseError(doing string, response *http.Response, body []byte) error {
 	var parsed struct {
-		Error   cause  `json:"error"`
-		Message string `json:"message"` // from AWS, for a request that does not reach the engine
+		Error   errorCause `json:"error"`
+		Message string     `json:"message"` // from AWS, for a request that does not reach the engine
 	}
 	// A proxy's response may have any format, and then only the status is known.
 	_ = json.Unmarshal(body, &parsed)

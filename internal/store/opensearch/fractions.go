@@ -26,15 +26,15 @@ type numberSamples struct {
 	integer  bool        // some value has no decimal point, so the engine may guess long
 }
 
-// CheckFractions returns a warning for each field inside a JSON column that has fractions in the
-// sample documents, and that the live index maps as an integer. Before there is a live index, a
-// temporary index shows what the engine would guess.
-func (x *Index) CheckFractions(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error) {
+// CheckTruncatedDecimals returns a warning for each field inside a JSON column that has fractions
+// in the sample documents, and that the live index maps as an integer. Before there is a live
+// index, a temporary index shows what the engine would guess.
+func (x *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error) {
 	columns, err := x.columns(ctx)
 	if err != nil {
 		return nil, err
 	}
-	fields := fractionFields(documents, columns)
+	fields := fieldsWithDecimals(documents, columns)
 	if len(fields) == 0 {
 		return nil, nil
 	}
@@ -42,7 +42,7 @@ func (x *Index) CheckFractions(ctx context.Context, documents [][]byte) ([]kafka
 	if err != nil {
 		return nil, err
 	}
-	if at := slices.IndexFunc(indexes, (*indexInfo).isOurs); at >= 0 {
+	if at := slices.IndexFunc(indexes, (*indexInfo).isCreatedByKafkasync); at >= 0 {
 		return truncatedFractionWarnings(indexes[at], "the index maps", fields), nil
 	}
 	trial, err := x.probeMapping(ctx, fields)
@@ -71,9 +71,9 @@ func truncatedFractionWarnings(index *indexInfo, subject string, fields map[stri
 	return found
 }
 
-// fractionFields returns the fields with fractions, by their path. CheckMapping covers the columns
-// whose type has fractions.
-func fractionFields(documents [][]byte, columns []source.ResultColumn) map[string]numberSamples {
+// fieldsWithDecimals returns the fields with fractions, by their path. CheckMapping covers the
+// columns whose type has fractions.
+func fieldsWithDecimals(documents [][]byte, columns []source.ResultColumn) map[string]numberSamples {
 	all := map[string]numberSamples{}
 	for _, body := range documents {
 		document, _ := decodeObject(body) // nil where the query returns none
@@ -137,5 +137,5 @@ func (x *Index) probeMapping(ctx context.Context, fields map[string]numberSample
 	if _, err := x.Write(ctx, fill, []store.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
 		return nil, err
 	}
-	return x.describeFill(ctx, fill)
+	return x.describeGenerationIndex(ctx, fill)
 }

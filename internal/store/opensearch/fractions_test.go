@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-func TestCheckFractions_ReportsIntegerFieldsInsideJSON(t *testing.T) {
+func TestCheckDecimals_WarnsIfJSONFieldWithDecimalsIsMappedAsInteger(t *testing.T) {
 	const first, second = `{"price":1,"data":{"kg":1,"sizes":[{"cm":2}],"count":1,"ratio":0.5}}`,
 		`{"price":1.5,"data":{"kg":2.5,"sizes":[{"cm":2.5}],"count":2.0,"ratio":1.5}}`
 	reports := func(e indexFixture, when string, want ...string) {
 		t.Helper()
-		found, err := e.CheckFractions(t.Context(), [][]byte{[]byte(first), nil, []byte(second)})
+		found, err := e.CheckTruncatedDecimals(t.Context(), [][]byte{[]byte(first), nil, []byte(second)})
 		must(t, err)
 		var got []string
 		for _, f := range found {

@@ -13,7 +13,7 @@ import (
 func TestIAM_SignsWithRenewedCredentials(t *testing.T) {
 	account := devaws.NewAccount(t, 2*time.Minute) // about to expire, so renewed
 	account.Setenv(t)
-	server := httptest.NewServer(account.OpenSearch(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	server := httptest.NewServer(account.RequireOpenSearchSignature(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer server.Close()
 	open := func(region string) *client {
 		c, err := newClient(Config{URL: server.URL, AWSRegion: region})
@@ -27,7 +27,7 @@ func TestIAM_SignsWithRenewedCredentials(t *testing.T) {
 		if err := c.send(t.Context(), http.MethodPost, path, body, nil); err != nil {
 			t.Errorf("%s: %v", path, err)
 		}
-		account.Expire()
+		account.ExpireCredentials()
 	}
 	err := open("us-east-1").send(t.Context(), http.MethodGet, "/", nil, nil)
 	if err == nil || !strings.Contains(err.Error(), "wrong scope") || !strings.Contains(err.Error(), "aws_iam_region") {

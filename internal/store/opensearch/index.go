@@ -99,7 +99,7 @@ func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) erro
 	case err == nil:
 		return x.deferTemplateAliases(ctx, fill)
 	case statusOf(err) == http.StatusBadRequest:
-		return x.createError(err)
+		return x.indexCreationError(err)
 	default:
 		return err
 	}
@@ -122,7 +122,7 @@ func (x *Index) createIndex(ctx context.Context, fill string, body map[string]an
 	return x.client.send(ctx, http.MethodPut, path, body, nil)
 }
 
-func (x *Index) createError(err error) error {
+func (x *Index) indexCreationError(err error) error {
 	answer, _ := errors.AsType[*engineError](err)
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "the search engine cannot create an index for " + x.alias, Err: answer,
@@ -134,9 +134,9 @@ func (x *Index) createError(err error) error {
 	return fault
 }
 
-// UsableName returns a name for the alias whose indexes match none of Elasticsearch's built-in
-// templates for data streams.
-func UsableName(name string) string {
+// NameAvoidingDataStreams returns a name for the alias whose indexes match none of Elasticsearch's
+// built-in templates for data streams.
+func NameAvoidingDataStreams(name string) string {
 	first, _, _ := strings.Cut(name, "-")
 	if slices.Contains([]string{"logs", "metrics", "synthetics", "traces"}, first) {
 		return "search_" + name
@@ -162,7 +162,7 @@ type fieldInfo struct {
 	Properties map[string]fieldInfo `json:"properties"`
 }
 
-func (i *indexInfo) isOurs() bool { return i.Mappings.Meta["kafkasync"] != nil }
+func (i *indexInfo) isCreatedByKafkasync() bool { return i.Mappings.Meta["kafkasync"] != nil }
 
 // describeIndexes returns the indexes that a name resolves to, sorted by name.
 func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo, error) {
@@ -179,8 +179,8 @@ func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo,
 	return all, nil
 }
 
-// describeFill returns the index of a fill, or store.ErrLost.
-func (x *Index) describeFill(ctx context.Context, fill string) (*indexInfo, error) {
+// describeGenerationIndex returns the index of a fill, or store.ErrLost.
+func (x *Index) describeGenerationIndex(ctx context.Context, fill string) (*indexInfo, error) {
 	all, err := x.describeIndexes(ctx, x.indexName(fill))
 	if err != nil {
 		return nil, err
@@ -206,7 +206,7 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 func (x *Index) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
-	index, err := x.describeFill(ctx, fill)
+	index, err := x.describeGenerationIndex(ctx, fill)
 	if err != nil {
 		return err
 	}

@@ -123,7 +123,7 @@ func (e indexFixture) applyFix(t *testing.T, err error) {
 	e.rawRequest(t, request[1], request[2], request[3])
 }
 
-func TestTarget_Conformance(t *testing.T) {
+func TestIndex_PassesStoreConformanceSuite(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	storetest.Run(t, func(t *testing.T) store.Target {
 		// The suite's documents have fields of any type, which the engine must not guess.
@@ -150,7 +150,7 @@ func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
-func TestServe_MovesAliasOnlyToNewerIndex(t *testing.T) {
+func TestSwitchToNewIndex_NeverMovesAliasToOlderIndex(t *testing.T) {
 	e := open(t, "")
 	e.createFill(t, "1")
 	e.createFill(t, "2")
@@ -165,7 +165,7 @@ func TestServe_MovesAliasOnlyToNewerIndex(t *testing.T) {
 	must(t, e.Remove(t.Context(), "1"))
 }
 
-func TestServe_ReplacesForeignIndexOnlyWithAdopt(t *testing.T) {
+func TestSwitchToNewIndex_ReplacesOtherProgramsIndexOnlyWithConsent(t *testing.T) {
 	for name, c := range map[string]struct{ index, settings, left string }{
 		"an index": {"ALIAS", "{}", ""},
 		"an alias": {"ALIAS_theirs", `{"aliases": {"ALIAS": {}}}`, "_theirs"},
@@ -186,7 +186,7 @@ func TestServe_ReplacesForeignIndexOnlyWithAdopt(t *testing.T) {
 	}
 }
 
-func TestHashes_AreZeroForForeignDocuments(t *testing.T) {
+func TestHashes_AreZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 	e := open(t, `{"mappings": {"_meta": {"owner": "shop"}}}`)
 	e.createFill(t, "1")
 	_, err := e.Write(t.Context(), "1", []store.Document{doc("edited")})
@@ -294,16 +294,16 @@ func TestSettings_ExplainsInvalidFile(t *testing.T) {
 	}
 }
 
-func TestSettings_IgnoresFormatting(t *testing.T) {
+func TestSettingsFile_IsNormalizedRegardlessOfJSONFormatting(t *testing.T) {
 	one := newIndex(t, opensearch.Config{}, `{"settings":{"a":1.0},"mappings":{"properties":{"on":{"type":"boolean"},"n":{"type":"long"}}}}`)
 	other := newIndex(t, opensearch.Config{}, "{\r\n\"mappings\": {\"properties\": {\"n\": {\"type\": \"long\"}, \"on\": {\"type\": \"boolean\"}}},\r\n\"settings\": {\"a\": 1.0}}\r\n")
-	if one.Settings() != other.Settings() || !slices.Equal(one.Booleans(), []string{"on"}) {
-		t.Errorf("got %s and %s with the booleans %q, want the same, and on", one.Settings(), other.Settings(), one.Booleans())
+	if one.Settings() != other.Settings() || !slices.Equal(one.BooleanFields(), []string{"on"}) {
+		t.Errorf("got %s and %s with the booleans %q, want the same, and on", one.Settings(), other.Settings(), one.BooleanFields())
 	}
 }
 
 // The test server has no authentication and accepts 100 MB, so these responses are scripted.
-func TestClient_CredentialsTLSAndLargeRequests(t *testing.T) {
+func TestClient_AuthenticatesOverTLSAndSplitsOversizedRequests(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, _ := r.BasicAuth()
 		switch {

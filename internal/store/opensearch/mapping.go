@@ -104,7 +104,7 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 		return nil, err
 	}
 	if len(served) == 0 {
-		return x.unmappedVectors(), nil
+		return x.unmappedVectorWarnings(), nil
 	}
 	columns, err := x.columns(ctx)
 	if err != nil {
@@ -113,14 +113,14 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 	var found []kafkasync.Finding
 	inFile := childObject(childObject(x.settingsFileBody(), "mappings"), "properties")
 	for _, index := range served {
-		found = append(found, x.unsearchableVectors(index)...)
+		found = append(found, x.unsearchableVectorWarnings(index)...)
 		for _, c := range columns {
 			declared, _ := inFile[c.Name].(map[string]any)
 			mapped := index.Mappings.Properties[c.Name].Type
 			f := kafkasync.Finding{ID: "S16", Severity: kafkasync.SeverityWarning, Fix: "kafkasync store rebuild " + x.store}
 			f.What = fmt.Sprintf("the index %s maps the field %q as %s, ", index.name, c.Name, mapped)
 			switch {
-			case !index.isOurs():
+			case !index.isCreatedByKafkasync():
 				continue
 			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
 				f.What, f.Why = f.What+"but the column can contain fractional values", "filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9"

@@ -127,8 +127,8 @@ func TestSettings_AcceptsGetIndexResponse(t *testing.T) {
 	for i, query := range []string{"", "?flat_settings=true"} {
 		e, fill := original.withTypedColumns(t, original.rawRequest(t, "GET", "ALIAS-1"+query, "")), strconv.Itoa(i+2)
 		must(t, e.TryWrite(t.Context(), doc("1")))
-		if refused := e.createAndServe(t, fill, ordinary); len(refused) > 0 || !slices.Equal(e.Booleans(), []string{"on"}) {
-			t.Errorf("got the refusals %v and the booleans %q, want none and on", refused, e.Booleans())
+		if refused := e.createAndServe(t, fill, ordinary); len(refused) > 0 || !slices.Equal(e.BooleanFields(), []string{"on"}) {
+			t.Errorf("got the refusals %v and the booleans %q, want none and on", refused, e.BooleanFields())
 		}
 		e.requireCount(t, "ALIAS", `{"match": {"code": "AB"}}`, 1)
 		// The pasted analyzer does not fold case.

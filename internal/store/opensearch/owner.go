@@ -37,7 +37,7 @@ func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
 	for i, index := range slices.Concat(served, named) {
 		c := store.Claim{Fill: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
 		listed := slices.ContainsFunc(claims, func(other store.Claim) bool { return other.Fill == c.Fill })
-		if index.isOurs() && !listed && (c.Served || fillName.MatchString(c.Fill)) {
+		if index.isCreatedByKafkasync() && !listed && (c.Served || fillName.MatchString(c.Fill)) {
 			claims = append(claims, c)
 		}
 	}
@@ -48,7 +48,7 @@ func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
 func (x *Index) Claim(ctx context.Context, fill string, owner store.Owner) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
-	index, err := x.describeFill(ctx, fill)
+	index, err := x.describeGenerationIndex(ctx, fill)
 	if err != nil || index.owner() != (store.Owner{}) {
 		return err
 	}
@@ -58,7 +58,7 @@ func (x *Index) Claim(ctx context.Context, fill string, owner store.Owner) error
 // requireOwner returns store.ErrLost if another owner has created the fill's index. A fill is named
 // after its start time in seconds, so two installations that start together choose the same name.
 func (x *Index) requireOwner(ctx context.Context, fill string, owner store.Owner) error {
-	index, err := x.describeFill(ctx, fill)
+	index, err := x.describeGenerationIndex(ctx, fill)
 	if err == nil && index.owner().Conflicts(owner) {
 		return store.ErrLost
 	}

@@ -85,7 +85,9 @@ type hit struct {
 	} `json:"fields"`
 }
 
-func (h *hit) metadata() store.Stored { return versionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0]) }
+func (h *hit) storedVersionAndHash() store.Stored {
+	return versionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0])
+}
 
 // List implements store.Reader. It uses a scroll, the only way to page through a whole index that
 // both engines support.
@@ -139,7 +141,7 @@ func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[stri
 	found, ok, err := x.searchDocValues(ctx, fill, ids, map[string]any{"_source": false})
 	hashes := make(map[string]uint64, len(ids))
 	for i := range found {
-		hashes[found[i].ID] = found[i].metadata().Hash
+		hashes[found[i].ID] = found[i].storedVersionAndHash().Hash
 	}
 	if ok || err != nil {
 		return hashes, err
@@ -157,7 +159,7 @@ func (x *Index) ListHashes(ctx context.Context, fill string, ids []string) ([]st
 	found, _, err := x.searchDocValues(ctx, fill, ids, map[string]any{"stored_fields": "_none_"})
 	stored := make([]store.Stored, len(found))
 	for i := range found {
-		stored[i] = found[i].metadata()
+		stored[i] = found[i].storedVersionAndHash()
 	}
 	return stored, err
 }
@@ -173,7 +175,7 @@ func (x *Index) hasDocValues(ctx context.Context, fill string) (bool, error) {
 	if known := x.docValues.Load(); known != nil && known.fill == fill {
 		return known.present, nil
 	}
-	index, err := x.describeFill(ctx, fill)
+	index, err := x.describeGenerationIndex(ctx, fill)
 	if err != nil {
 		return false, err
 	}
@@ -243,7 +245,7 @@ func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query s
 			ID      string          `json:"_id"`
 			Found   bool            `json:"found"`
 			Version int64           `json:"_version"`
-			Error   cause           `json:"error"`
+			Error   errorCause      `json:"error"`
 			Source  json.RawMessage `json:"_source"`
 		} `json:"docs"`
 	}

@@ -180,12 +180,12 @@ func TestCreate_SuggestsFixForPermissionAndDataStreamErrors(t *testing.T) {
 			t.Errorf("got %v, want %q", err, fix)
 		}
 	}
-	if got := UsableName("logs") + " " + UsableName("logs_2026"); got != "search_logs logs_2026" {
+	if got := NameAvoidingDataStreams("logs") + " " + NameAvoidingDataStreams("logs_2026"); got != "search_logs logs_2026" {
 		t.Errorf("got %q, want only the name of a built-in template changed", got)
 	}
 }
 
-func TestList_PrefersPrimariesAndClearsScroll(t *testing.T) {
+func TestListIDs_PrefersPrimaryShardsAndClearsScroll(t *testing.T) {
 	page := `{"_scroll_id":"s","hits":{"hits":[` + string(bytes.Repeat([]byte(`{"_id":"1"},`), scrollPageSize-1)) + `{"_id":"1"}]}}`
 	for _, failing := range []string{"/_bulk", "POST /_search/scroll"} {
 		for _, elasticsearch := range []bool{false, true} {

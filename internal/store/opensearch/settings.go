@@ -89,7 +89,7 @@ func (x *Index) Settings() string { return string(x.settings) }
 func (x *Index) settingsFileBody() map[string]any {
 	body, _ := decodeObject(x.settings) // readSettings has validated it
 	for key, value := range body {
-		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isSection(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isSection) {
+		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isIndexBodySection(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isIndexBodySection) {
 			body = inner
 			delete(childObject(body, "aliases"), key+writeSuffix)
 			break
@@ -106,7 +106,9 @@ func (x *Index) settingsFileBody() map[string]any {
 	return body
 }
 
-func isSection(key string) bool { return key == "settings" || key == "mappings" || key == "aliases" }
+func isIndexBodySection(key string) bool {
+	return key == "settings" || key == "mappings" || key == "aliases"
+}
 
 // dropGeneratedSettings removes the settings that describe one existing index. Keys may be nested
 // or dotted, with or without "index.".
@@ -125,9 +127,9 @@ func dropGeneratedSettings(settings map[string]any, path string) {
 	}
 }
 
-// Booleans returns the fields that the settings file maps as boolean. MySQL and MariaDB return
+// BooleanFields returns the fields that the settings file maps as boolean. MySQL and MariaDB return
 // booleans as numbers, which the engine rejects.
-func (x *Index) Booleans() (names []string) {
+func (x *Index) BooleanFields() (names []string) {
 	for name, field := range childObject(childObject(x.settingsFileBody(), "mappings"), "properties") {
 		if field, ok := field.(map[string]any); ok && field["type"] == "boolean" {
 			names = append(names, name)

@@ -103,8 +103,8 @@ func (x *Index) checkVectorsReadable(ctx context.Context, fill string, doc *stor
 
 const fixVectorMapping = "map the field as knn_vector (OpenSearch) or dense_vector (Elasticsearch) in the settings file"
 
-// unmappedVectors returns a warning for each vector that the settings file does not map.
-func (x *Index) unmappedVectors() (found []kafkasync.Finding) {
+// unmappedVectorWarnings returns a warning for each vector that the settings file does not map.
+func (x *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
 	for _, field := range x.client.cfg.Vectors {
 		if childObject(childObject(x.settingsFileBody(), "mappings"), "properties")[field] == nil {
 			found = append(found, kafkasync.Finding{
@@ -116,10 +116,10 @@ func (x *Index) unmappedVectors() (found []kafkasync.Finding) {
 	return found
 }
 
-// unsearchableVectors returns a warning for each vector that an index maps as plain numbers.
-func (x *Index) unsearchableVectors(index *indexInfo) (found []kafkasync.Finding) {
+// unsearchableVectorWarnings returns a warning for each vector that an index maps as plain numbers.
+func (x *Index) unsearchableVectorWarnings(index *indexInfo) (found []kafkasync.Finding) {
 	for _, field := range x.client.cfg.Vectors {
-		if mapped := index.Mappings.Properties[field].Type; index.isOurs() && slices.Contains([]string{"float", "double"}, mapped) {
+		if mapped := index.Mappings.Properties[field].Type; index.isCreatedByKafkasync() && slices.Contains([]string{"float", "double"}, mapped) {
 			found = append(found, kafkasync.Finding{
 				ID: "S16", Severity: kafkasync.SeverityWarning,
 				What: fmt.Sprintf("the index %s maps the vector %q as %s", index.name, field, mapped), Why: "vector searches fail on this field",

@@ -24,7 +24,7 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 		settings = opensearch.StarterSettings(nil, opensearch.VectorField{Name: storetest.VectorField, Dimensions: 3, Elasticsearch: true})
 	}
 	e := openWithVectors(t, settings)
-	storetest.RunVectors(t, e.Target(), storetest.NamedDocument)
+	storetest.RunVectorTests(t, e.Target(), storetest.DocumentWithNameField)
 	must(t, e.Serve(t.Context(), "20261121-103000", false))
 	found, err := e.CheckMapping(t.Context())
 	if err != nil || (len(found) == 0) != searchable {
@@ -41,7 +41,7 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 
 func TestTryWrite_FailsIfSourceFieldExcludesVectors(t *testing.T) {
 	e := openWithVectors(t, `{"mappings": {"_source": {"excludes": ["embedding"]}}}`)
-	doc := storetest.NamedDocument("1", 1)
+	doc := storetest.DocumentWithNameField("1", 1)
 	doc.Vectors = []store.Vector{{Field: storetest.VectorField, Values: []byte("[0.5]"), Source: "a"}}
 	requireContains(t, e.TryWrite(t.Context(), doc), "does not return the stored vector")
 }

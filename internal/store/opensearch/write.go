@@ -132,10 +132,10 @@ const hashBase = 36
 
 // bulkItem is the result for one document of a bulk request.
 type bulkItem struct {
-	ID     string `json:"_id"`
-	Index  string `json:"_index"` // only of a delete
-	Status int    `json:"status"`
-	Error  cause  `json:"error"`
+	ID     string     `json:"_id"`
+	Index  string     `json:"_index"` // only of a delete
+	Status int        `json:"status"`
+	Error  errorCause `json:"error"`
 }
 
 // sendBulk sends one request, and adds the documents that the engine rejects to rejections.

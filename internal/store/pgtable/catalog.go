@@ -59,9 +59,9 @@ func primaryKey(columns []column) []column {
 	return key
 }
 
-// layout holds the columns that the store writes, and the SQL statements for them. Other columns of
-// the table are left alone.
-type layout struct {
+// columnLayout holds the columns that the store writes, and the SQL statements for them. Other
+// columns of the table are left alone.
+type columnLayout struct {
 	fill    fillRow
 	key     []column
 	values  []column // the written columns outside the key
@@ -71,8 +71,8 @@ type layout struct {
 	function, functionSQL string
 }
 
-func (t *target) newLayout(fill fillRow, table []column) *layout {
-	l := &layout{fill: fill, key: primaryKey(table)}
+func (t *target) newLayout(fill fillRow, table []column) *columnLayout {
+	l := &columnLayout{fill: fill, key: primaryKey(table)}
 	for _, c := range l.key {
 		l.kinds = append(l.kinds, pgoutput.KindOf(c.OID))
 	}
@@ -87,12 +87,12 @@ func (t *target) newLayout(fill fillRow, table []column) *layout {
 }
 
 // reloadLayout reads the current generation's state row (fillRow) and the table's columns.
-func (t *target) reloadLayout(ctx context.Context) (l *layout, err error) {
+func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) {
 	var table []column
 	var fill fillRow
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if table, err = t.readColumns(ctx, conn); err == nil {
-			fill, err = t.readFill(ctx, conn)
+			fill, err = t.readGenerationRow(ctx, conn)
 		}
 		return err
 	})
@@ -110,7 +110,7 @@ func (t *target) reloadLayout(ctx context.Context) (l *layout, err error) {
 }
 
 // cachedLayout returns the latest layout. CheckAndRaiseMark refreshes the layout every few seconds.
-func (t *target) cachedLayout(ctx context.Context) (*layout, error) {
+func (t *target) cachedLayout(ctx context.Context) (*columnLayout, error) {
 	if l := t.layout.Load(); l != nil {
 		return l, nil
 	}
@@ -126,7 +126,7 @@ func documentColumnRef(i int, c column) string { return fmt.Sprintf("d.c%d::%s",
 
 // keyTextSQL returns the expression for the key of the versions table. The server formats the text,
 // so that a row and a document ID give the same text.
-func (l *layout) keyTextSQL(ref func(int, column) string) string {
+func (l *columnLayout) keyTextSQL(ref func(int, column) string) string {
 	text := joinFormatted(l.key, func(i int, c column) string {
 		if l.kinds[i] == source.Float { // an ID has 0 for -0
 			return "(" + ref(i, c) + " + 0)::text"
@@ -141,7 +141,7 @@ func (l *layout) keyTextSQL(ref func(int, column) string) string {
 
 // keyJoinSQL returns the condition that joins t and d. It also compares the text, because the index
 // may treat the keys of two documents as equal, such as A and a in a citext column.
-func (l *layout) keyJoinSQL() string {
+func (l *columnLayout) keyJoinSQL() string {
 	var all strings.Builder
 	for i, c := range l.key {
 		fmt.Fprintf(&all, "%s::%s %s %s AND ", tableColumnRef(i, c), c.Unlimited, c.Equals, documentColumnRef(i, c))
@@ -151,17 +151,17 @@ func (l *layout) keyJoinSQL() string {
 
 // rowTextSQL returns the expression for the text of the written columns. Unlike =, a comparison of
 // this text works for every type, and distinguishes 1.0 from 1.00.
-func (l *layout) rowTextSQL(ref func(int, column) string) string {
+func (l *columnLayout) rowTextSQL(ref func(int, column) string) string {
 	return "(ROW(" + joinFormatted(l.columns, ref) + `)::text COLLATE "C")`
 }
 
-func (l *layout) rowDigestSQL(ref func(int, column) string) string {
+func (l *columnLayout) rowDigestSQL(ref func(int, column) string) string {
 	return "hashtextextended(" + l.rowTextSQL(ref) + ", 0)"
 }
 
 // unnestKeysSQL returns the call that unnests the parameters from $first on, one for each key
 // column.
-func (l *layout) unnestKeysSQL(first int) string {
+func (l *columnLayout) unnestKeysSQL(first int) string {
 	return joinFormatted(l.key, func(i int, _ column) string { return fmt.Sprintf("unnest($%d::text[])", first+i) })
 }
 

@@ -37,11 +37,11 @@ const stateSQL = `
 // concurrent CREATE ... IF NOT EXISTS statements fails.
 const schemaLockID = 0x6b61666b6173796e
 
-// readFill returns the state of the latest initial load or reindex (fill). The result is zero if
-// there was none, or a state table is missing.
-func (t *target) readFill(ctx context.Context, conn *pgx.Conn) (fill fillRow, err error) {
+// readGenerationRow returns the state of the latest initial load or reindex (fill). The result is
+// zero if there was none, or a state table is missing.
+func (t *target) readGenerationRow(ctx context.Context, conn *pgx.Conn) (fill fillRow, err error) {
 	var owner []byte
-	err = conn.QueryRow(ctx, "SELECT name, owner, mark, columns, identity FROM "+t.fillTable()+" WHERE to_regclass($1) IS NOT NULL",
+	err = conn.QueryRow(ctx, "SELECT name, owner, mark, columns, identity FROM "+t.generationTableName()+" WHERE to_regclass($1) IS NOT NULL",
 		t.versionsTable()).Scan(&fill.Name, &owner, &fill.Mark, &fill.Columns, &fill.Identity)
 	if errors.Is(err, pgx.ErrNoRows) || sqlState(err) == undefinedTable {
 		return fillRow{}, nil
@@ -58,9 +58,9 @@ func ownerText(owner store.Owner) string {
 	return string(text)
 }
 
-// requireFill returns an error unless the caller's generation (fill) is the current one, whose name
-// the state table has stored.
-func (t *target) requireFill(fill, stored string) error {
+// requireCurrentGeneration returns an error unless the caller's generation (fill) is the current
+// one, whose name the state table has stored.
+func (t *target) requireCurrentGeneration(fill, stored string) error {
 	switch {
 	case stored == fill:
 		return nil
@@ -76,7 +76,7 @@ func (t *target) requireFill(fill, stored string) error {
 }
 
 func (t *target) dataLostError() error {
-	return fmt.Errorf("checking %s: %w", t.fillTable(), store.ErrLost)
+	return fmt.Errorf("checking %s: %w", t.generationTableName(), store.ErrLost)
 }
 
 // Create implements store.Marker. A reindex (fill) keeps the table's rows, and fences the writers
@@ -85,7 +85,7 @@ func (t *target) Create(ctx context.Context, fill string, owner store.Owner) err
 	const doing = "starting a reindex in"
 	l, err := t.checkSchema(ctx)
 	if err != nil {
-		return t.wrapWithFix(doing, err)
+		return t.wrapWithRemedy(doing, err)
 	}
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		if err := t.createStateTables(ctx, conn); err != nil {
@@ -95,7 +95,7 @@ func (t *target) Create(ctx context.Context, fill string, owner store.Owner) err
 		if err != nil {
 			return err
 		}
-		_, err = conn.Exec(ctx, "INSERT INTO "+t.fillTable()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
+		_, err = conn.Exec(ctx, "INSERT INTO "+t.generationTableName()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
 			ON CONFLICT (target) DO UPDATE SET name = $2, owner = $3, mark = 0, columns = $4, identity = $5 WHERE f.name < $2`,
 			t.table, fill, ownerText(owner), l.fill.Columns, identity, t.lockID)
 		return err
@@ -108,9 +108,9 @@ func (t *target) Create(ctx context.Context, fill string, owner store.Owner) err
 	case l.fill.Name == fill && l.fill.Owner.Conflicts(owner):
 		err = t.dataLostError()
 	default:
-		err = t.requireFill(fill, l.fill.Name)
+		err = t.requireCurrentGeneration(fill, l.fill.Name)
 	}
-	return t.wrapWithFix(doing, err)
+	return t.wrapWithRemedy(doing, err)
 }
 
 // createStateTables creates the schema and the state tables if they are missing, and drops the
@@ -126,7 +126,7 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 		FOR old IN SELECT oid FROM pg_proc WHERE pronamespace = '%[2]s'::regnamespace AND starts_with('%[2]s.' || proname, '%[6]s_write_') LOOP
 			EXECUTE 'DROP FUNCTION ' || old;
 		END LOOP;
-	END`, schemaLockID, route.StateSchema, t.fillTable(), t.versionsTable(), fmt.Sprintf(stateSQL, t.fillTable(), t.versionsTable()), t.prefix)
+	END`, schemaLockID, route.StateSchema, t.generationTableName(), t.versionsTable(), fmt.Sprintf(stateSQL, t.generationTableName(), t.versionsTable()), t.prefix)
 	_, err := conn.Exec(ctx, "DO "+quoteText(block))
 	return err
 }
@@ -136,7 +136,7 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 func (t *target) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
-		err = t.requireFill(fill, l.fill.Name)
+		err = t.requireCurrentGeneration(fill, l.fill.Name)
 	}
 	switch {
 	case err != nil:
@@ -145,9 +145,9 @@ func (t *target) CheckAndRaiseMark(ctx context.Context, fill string, least, next
 	case l.fill.Mark < next:
 		err = t.exec(ctx, fmt.Sprintf(`WITH expired AS (DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 				SELECT ctid FROM %[1]s WHERE deleted < now() - interval '1 hour' LIMIT 200000 FOR UPDATE SKIP LOCKED)))
-			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`, t.versionsTable(), t.fillTable()), fill, least, next)
+			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`, t.versionsTable(), t.generationTableName()), fill, least, next)
 	}
-	return t.wrapWithFix("checking for lost writes in", err)
+	return t.wrapWithRemedy("checking for lost writes in", err)
 }
 
 func (t *target) exec(ctx context.Context, sql string, args ...any) error {
@@ -166,29 +166,29 @@ func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+t.table+")").Scan(&hasRows); err != nil && sqlState(err) != undefinedTable {
 			return err
 		}
-		fill, err := t.readFill(ctx, conn)
+		fill, err := t.readGenerationRow(ctx, conn)
 		if fill.Name != "" || hasRows {
 			claims = []store.Claim{{Fill: fill.Name, Owner: fill.Owner, Served: true}}
 		}
 		return err
 	})
-	return claims, t.wrapWithFix("reading the owner of", err)
+	return claims, t.wrapWithRemedy("reading the owner of", err)
 }
 
 // Claim implements store.Owners.
 func (t *target) Claim(ctx context.Context, fill string, owner store.Owner) error {
-	err := t.exec(ctx, "UPDATE "+t.fillTable()+" SET owner = $2 WHERE name = $1 AND owner = ''", fill, ownerText(owner))
+	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", fill, ownerText(owner))
 	if sqlState(err) == undefinedTable { // CheckAndRaiseMark reports the loss
 		return nil
 	}
-	return t.wrapWithFix("recording the owner of", err)
+	return t.wrapWithRemedy("recording the owner of", err)
 }
 
 // tableFingerprint returns a hash that changes when rows may have changed without a write of the
 // store. TRUNCATE and a restored dump give a table a new file. A failover or a point-in-time
 // recovery can lose writes that are newer than the data-loss watermark, and gives the server a new
 // start time.
-func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *layout) (string, error) {
+func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *columnLayout) (string, error) {
 	var files string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),
 		ARRAY(SELECT pg_relation_filenode(relid) FROM pg_partition_tree($1::text) ORDER BY 1))`, t.table, t.versionsTable()).Scan(&files)
@@ -200,7 +200,7 @@ func (t *target) Watch(ctx context.Context, fill string, requestPass func(why st
 	const doing = "checking for a TRUNCATE of"
 	l, err := t.reloadLayout(ctx)
 	if err != nil || l.fill.Name != fill { // CheckAndRaiseMark reports another fill
-		return t.wrapWithFix(doing, err)
+		return t.wrapWithRemedy(doing, err)
 	}
 	var identity string
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
@@ -208,18 +208,18 @@ func (t *target) Watch(ctx context.Context, fill string, requestPass func(why st
 		return err
 	})
 	if err != nil || identity == l.fill.Identity {
-		return t.wrapWithFix(doing, err)
+		return t.wrapWithRemedy(doing, err)
 	}
 	if err := requestPass("the target table was truncated, altered or restored, or its server has restarted"); err != nil {
 		return err
 	}
-	return t.wrapWithFix(doing, t.exec(ctx, "UPDATE "+t.fillTable()+" SET identity = $2 WHERE name = $1", fill, identity))
+	return t.wrapWithRemedy(doing, t.exec(ctx, "UPDATE "+t.generationTableName()+" SET identity = $2 WHERE name = $1", fill, identity))
 }
 
 // addNewFields makes the fill write the fields of body that are new, as when the query has a * and
 // its table has gained a column. The new layout changes the tableFingerprint, so a reconciliation
 // pass updates the other rows.
-func (t *target) addNewFields(ctx context.Context, l *layout, fill string, body []byte) (*layout, error) {
+func (t *target) addNewFields(ctx context.Context, l *columnLayout, fill string, body []byte) (*columnLayout, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // the server rejects a malformed document
 	for name := range fields {
@@ -227,14 +227,14 @@ func (t *target) addNewFields(ctx context.Context, l *layout, fill string, body 
 			continue
 		}
 		if !slices.Contains(l.fill.Columns, name) {
-			err := t.exec(ctx, "UPDATE "+t.fillTable()+" SET columns = columns || $2::text WHERE name = $1 AND $2 <> ALL (columns)", fill, name)
+			err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET columns = columns || $2::text WHERE name = $1 AND $2 <> ALL (columns)", fill, name)
 			if err != nil && sqlState(err) != undefinedTable { // reloadLayout reports the loss
 				return nil, err
 			}
 		}
 		var err error
 		if l, err = t.reloadLayout(ctx); err == nil {
-			err = t.requireFill(fill, l.fill.Name)
+			err = t.requireCurrentGeneration(fill, l.fill.Name)
 		}
 		if err != nil {
 			return nil, err

@@ -21,7 +21,7 @@ import (
 func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	l, err := t.checkSchema(ctx, doc.Vectors...)
 	if err != nil || doc.Body == nil {
-		return t.wrapWithFix("checking", err)
+		return t.wrapWithRemedy("checking", err)
 	}
 	args, err := t.batchArgs(l, []store.Document{doc})
 	if err == nil {
@@ -35,7 +35,7 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 			return err
 		})
 	}
-	return t.wrapWithFix("writing the sample document "+doc.ID+" to", err)
+	return t.wrapWithRemedy("writing the sample document "+doc.ID+" to", err)
 }
 
 // schemaMismatchError returns the error for a table that cannot hold a fill's documents. If the
@@ -47,41 +47,41 @@ func (t *target) schemaMismatchError(ctx context.Context, what string) error {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: record.FixReindexing}
 }
 
-// problems collects what is wrong with the table, and the statements that fix it.
-type problems struct {
+// schemaProblems collects what is wrong with the table, and the statements that fix it.
+type schemaProblems struct {
 	what, sql []string
 	// needsReview is set if a statement removes or converts something, so that the user must review
 	// it.
 	needsReview bool
 }
 
-func (p *problems) add(what, sql string, args ...any) {
+func (p *schemaProblems) add(what, sql string, args ...any) {
 	p.what, p.sql = append(p.what, what), append(p.sql, fmt.Sprintf(sql, args...)+";")
 }
 
 // checkSchema returns the layout for the configured query, or a Fault with the SQL that makes the
 // table and the privileges fit that query.
-func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (l *layout, err error) {
+func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (l *columnLayout, err error) {
 	query, err := t.cfg.Columns(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("reading the columns of the query: %w", err)
 	}
-	var p problems
+	var p schemaProblems
 	var database string
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		p = problems{}
-		a, err := t.readAccess(ctx, conn)
+		p = schemaProblems{}
+		a, err := t.readPrivileges(ctx, conn)
 		if err != nil {
 			return err
 		}
 		database = a.Database
-		if query, err = withKnownTypes(ctx, conn, query); err != nil {
+		if query, err = replaceUnknownTypesWithText(ctx, conn, query); err != nil {
 			return err
 		}
 		columns := slices.Concat(query, t.vectorColumns(sample))
 		switch {
 		case a.Kind == "":
-			t.addCreateTableFix(&p, a, columns)
+			t.suggestCreateTable(&p, a, columns)
 		case a.Kind != "r" && a.Kind != "p":
 			return &kafkasync.Fault{Class: kafkasync.Wait, What: "it is not an ordinary table", Fix: "set the store's postgres.table to another name"}
 		case a.Usage: // names cannot be resolved otherwise
@@ -90,7 +90,7 @@ func (t *target) checkSchema(ctx context.Context, sample ...store.Vector) (l *la
 			}
 		}
 		t.checkPrivileges(&p, a)
-		t.addVectorExtensionFix(&p)
+		t.suggestCreateExtension(&p)
 		return nil
 	})
 	if err != nil || len(p.what) == 0 {
@@ -124,14 +124,14 @@ const accessSQL = `SELECT current_user::text, current_database()::text, coalesce
 	FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1
 	LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = $2 LEFT JOIN pg_namespace s ON s.nspname = $3`
 
-func (t *target) readAccess(ctx context.Context, conn *pgx.Conn) (access, error) {
+func (t *target) readPrivileges(ctx context.Context, conn *pgx.Conn) (access, error) {
 	rows, _ := conn.Query(ctx, accessSQL, t.schema, t.name, route.StateSchema) // rows has the error, too
 	return pgx.CollectOneRow(rows, pgx.RowToStructByPos[access])
 }
 
-// withKnownTypes replaces the types that the target's database lacks, such as the source's enums,
-// with text.
-func withKnownTypes(ctx context.Context, conn *pgx.Conn, query []source.ResultColumn) ([]source.ResultColumn, error) {
+// replaceUnknownTypesWithText replaces the types that the target's database lacks, such as the
+// source's enums, with text.
+func replaceUnknownTypesWithText(ctx context.Context, conn *pgx.Conn, query []source.ResultColumn) ([]source.ResultColumn, error) {
 	var known []string
 	// Unlike to_regtype, this needs no privileges on the type's schema.
 	err := conn.QueryRow(ctx, `SELECT ARRAY(SELECT format_type(oid, NULL) FROM pg_type
@@ -168,7 +168,7 @@ func keyColumnList(query []source.ResultColumn) string {
 	return joinFormatted(key, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) })
 }
 
-func (t *target) addCreateTableFix(p *problems, a access, query []source.ResultColumn) {
+func (t *target) suggestCreateTable(p *schemaProblems, a access, query []source.ResultColumn) {
 	if !a.HasSchema {
 		p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+quoteName(t.schema)+";")
 	}
@@ -176,7 +176,7 @@ func (t *target) addCreateTableFix(p *problems, a access, query []source.ResultC
 		joinFormatted(query, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) + " " + c.SQLType }), keyColumnList(query))
 }
 
-func (t *target) checkPrivileges(p *problems, a access) {
+func (t *target) checkPrivileges(p *schemaProblems, a access) {
 	role, before := quoteName(a.Role), len(p.sql)
 	if !a.Usage {
 		p.sql = append(p.sql, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(t.schema), role))
@@ -196,7 +196,7 @@ func (t *target) checkPrivileges(p *problems, a access) {
 }
 
 // checkTable compares an existing table with the query, and returns the layout for the query.
-func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *problems, query []source.ResultColumn) (*layout, error) {
+func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *schemaProblems, query []source.ResultColumn) (*columnLayout, error) {
 	table, err := t.readColumns(ctx, conn)
 	if err != nil {
 		return nil, err
@@ -263,7 +263,7 @@ const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrab
 		AND NOT (i.indkey::int2[])[0:i.indnkeyatts - 1] @> (k.indkey::int2[])[0:k.indnkeyatts - 1])
 	ORDER BY 1, 2`
 
-func (t *target) checkConstraints(ctx context.Context, conn *pgx.Conn, p *problems, hasKey, wantsKey string) error {
+func (t *target) checkConstraints(ctx context.Context, conn *pgx.Conn, p *schemaProblems, hasKey, wantsKey string) error {
 	var kind, name, drop string
 	wrongKey := hasKey != wantsKey
 	rows, _ := conn.Query(ctx, constraintsSQL, t.table) // rows has the error, too

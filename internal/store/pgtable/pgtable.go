@@ -66,7 +66,7 @@ type target struct {
 	// (fill) or of the minimum version (floor) takes it exclusively.
 	lockID int64
 
-	layout atomic.Pointer[layout] // the latest one; nil before the first
+	layout atomic.Pointer[columnLayout] // the latest one; nil before the first
 }
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
@@ -113,8 +113,8 @@ func (t *target) takeIdle() *pgx.Conn {
 	}
 }
 
-func (t *target) fillTable() string     { return t.prefix + "_fill" }
-func (t *target) versionsTable() string { return t.prefix + "_versions" }
+func (t *target) generationTableName() string { return t.prefix + "_fill" }
+func (t *target) versionsTable() string       { return t.prefix + "_versions" }
 
 // withConn calls do with a connection. do must be idempotent, because it is called again if the
 // server has closed an idle connection.
@@ -166,8 +166,8 @@ const (
 	canceled          = "57014"
 )
 
-// wrapWithFix wraps an error with the operation and a suggested remedy. It returns nil for nil.
-func (t *target) wrapWithFix(doing string, err error) error {
+// wrapWithRemedy wraps an error with the operation and a suggested remedy. It returns nil for nil.
+func (t *target) wrapWithRemedy(doing string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -39,12 +39,12 @@ const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.dige
 	WHERE t.digest IS NOT NULL OR s.version IS NOT NULL`
 
 // readRows calls each for the IDs that have a row or a version. each may be called twice for an ID.
-func (t *target) readRows(ctx context.Context, ids []string, withValues bool, each func(id string, l *layout, row storedRow)) error {
+func (t *target) readRows(ctx context.Context, ids []string, withValues bool, each func(id string, l *columnLayout, row storedRow)) error {
 	l, err := t.cachedLayout(ctx)
 	if err != nil {
-		return t.wrapWithFix("reading", err)
+		return t.wrapWithRemedy("reading", err)
 	}
-	return t.wrapWithFix("reading", t.bisectOnBadRow(ctx, l, documentsAtVersion(ids, 0), func(l *layout, docs []store.Document) error {
+	return t.wrapWithRemedy("reading", t.bisectOnBadRow(ctx, l, documentsAtVersion(ids, 0), func(l *columnLayout, docs []store.Document) error {
 		keys, err := t.keyArgs(l, docs)
 		if err != nil {
 			return err
@@ -77,7 +77,7 @@ func textOutputSQL(i int, c column) string {
 // Versions implements store.VersionReader.
 func (t *target) Versions(ctx context.Context, _ string, ids []string) (map[string]store.Stored, error) {
 	all := make(map[string]store.Stored, len(ids))
-	return all, t.readRows(ctx, ids, false, func(id string, _ *layout, row storedRow) {
+	return all, t.readRows(ctx, ids, false, func(id string, _ *columnLayout, row storedRow) {
 		if row.exists {
 			all[id] = row.Stored
 		}
@@ -96,7 +96,7 @@ func (t *target) Hashes(ctx context.Context, fill string, ids []string) (map[str
 
 // Get implements store.Getter. The bodies lack the key columns.
 func (t *target) Get(ctx context.Context, _ string, ids []string) (docs []store.Document, err error) {
-	err = t.readRows(ctx, ids, true, func(id string, l *layout, row storedRow) {
+	err = t.readRows(ctx, ids, true, func(id string, l *columnLayout, row storedRow) {
 		doc := store.Document{ID: id, Version: row.Version}
 		if row.exists {
 			fields := make([]source.Field, len(row.values))
@@ -125,11 +125,11 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 	const doing = "listing the rows of"
 	from, err := strconv.ParseInt(cmp.Or(after, "0"), 10, 64)
 	if err != nil {
-		return nil, "", t.wrapWithFix(doing, err)
+		return nil, "", t.wrapWithRemedy(doing, err)
 	}
 	l, err := t.cachedLayout(ctx)
 	if err != nil {
-		return nil, "", t.wrapWithFix(doing, err)
+		return nil, "", t.wrapWithRemedy(doing, err)
 	}
 	sql, to := fmt.Sprintf(listSQL, joinFormatted(l.key, textOutputSQL), t.table, t.versionsTable(), l.keyTextSQL(tableColumnRef)), from+listBlocks
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
@@ -147,15 +147,15 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 			if err := row.Scan(&id, &key); err != nil || id != nil {
 				return *cmp.Or(id, new("")), err
 			}
-			return t.idOf(l, key)
+			return t.documentIDOfKey(l, key)
 		})
 		return err
 	})
-	return ids, next, t.wrapWithFix(doing, err)
+	return ids, next, t.wrapWithRemedy(doing, err)
 }
 
-// idOf returns the document ID for the text output of the key columns.
-func (t *target) idOf(l *layout, key []string) (_ string, err error) {
+// documentIDOfKey returns the document ID for the text output of the key columns.
+func (t *target) documentIDOfKey(l *columnLayout, key []string) (_ string, err error) {
 	var buffer source.Batch
 	values := make([]source.Value, len(key))
 	for i, text := range key {
@@ -180,5 +180,5 @@ func (t *target) Count(ctx context.Context, _ string) (n int64, err error) {
 	if sqlState(err) == undefinedTable {
 		err = t.schemaMismatchError(ctx, "the table does not exist")
 	}
-	return n, t.wrapWithFix("counting the rows of", err)
+	return n, t.wrapWithRemedy("counting the rows of", err)
 }

@@ -82,7 +82,8 @@ func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name varchar(5) CHECK (name <> 'bad'))", "integer")
 	rejected, err := p.Writer.Write(t.Context(), fill, []store.Document{
 		product("1", 1, "cup"), product("2", 1, "too long"), product("3", 1, "bad"), product("4", 1, "pot"),
-		product("5000000000", 1, "big"), product("6000000000", 1, ""), {ID: "7", Version: 1, Body: []byte(`{"name":"\u0000"}`)},
+		product("5000000000", 1, "big"), product("6000000000", 1, ""),
+		{ID: "7", Version: 1, Body: []byte(`{"name":"\u0000"}`)},
 	})
 	if got := slices.Sorted(maps.Keys(rejected)); err != nil || !slices.Equal(got, []string{"2", "3", "5000000000", "7"}) ||
 		!strings.Contains(rejected["2"].Error(), "too long") {
@@ -121,7 +122,7 @@ func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
 	p.requireResult("SELECT ROW(count(*), bool_and(id % 2 = 0 AND name = 'v3')) FROM products", fmt.Sprintf("(%d,t)", rounds*size/2))
 }
 
-func TestWrite_DeletesByExactKey(t *testing.T) {
+func TestWrite_DeleteMatchesKeyExactlyInCaseInsensitiveColumn(t *testing.T) {
 	p := newProducts(t, "CREATE EXTENSION citext; CREATE TABLE products (id citext PRIMARY KEY, name text)", "public.citext")
 	p.write(product("A", 1, "cup"))
 	p.write(product("a", 2, "cup"), product("A", 2, ""))
@@ -141,7 +142,7 @@ func TestWrite_PicksUpColumnAddedToQuery(t *testing.T) {
 	p.requirePassRequested(true, "a new column")
 }
 
-func TestReader_RevealsManualChanges(t *testing.T) {
+func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	p := newProducts(t, `CREATE TABLE products (id int PRIMARY KEY, name text) PARTITION BY HASH (id);
 		CREATE TABLE even PARTITION OF products FOR VALUES WITH (MODULUS 2, REMAINDER 0);
 		CREATE TABLE odd PARTITION OF products FOR VALUES WITH (MODULUS 2, REMAINDER 1)`, "integer")
@@ -181,7 +182,7 @@ func TestReader_RevealsManualChanges(t *testing.T) {
 	}
 }
 
-func TestCheckAndRaiseMark_PurgesOldTombstones(t *testing.T) {
+func TestRaisingWatermark_PurgesOldTombstones(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"), product("2", 1, ""), product("3", 1, ""))
 	versions := route.StoreStateTablePrefix("public", "products") + "_versions"

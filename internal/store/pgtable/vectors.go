@@ -71,8 +71,8 @@ func (t *target) canStoreVector(c column, sqlType string) bool {
 	return slices.Contains(t.cfg.Vectors, c.Name) && (have == sqlType || have == "vector" || sqlType == "vector" && strings.HasPrefix(have, "vector("))
 }
 
-// addVectorExtensionFix puts CREATE EXTENSION before statements that use pgvector's type.
-func (t *target) addVectorExtensionFix(p *problems) {
+// suggestCreateExtension puts CREATE EXTENSION before statements that use pgvector's type.
+func (t *target) suggestCreateExtension(p *schemaProblems) {
 	if len(t.cfg.Vectors) > 0 && slices.ContainsFunc(p.sql, func(sql string) bool { return strings.Contains(sql, " vector") }) {
 		p.sql = slices.Insert(p.sql, 0, "CREATE EXTENSION IF NOT EXISTS vector;")
 	}
@@ -81,7 +81,7 @@ func (t *target) addVectorExtensionFix(p *problems) {
 // Vectors implements store.VectorReader. It skips rows that another program has changed.
 func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (map[string][]store.Vector, error) {
 	vectors := make(map[string][]store.Vector, len(ids))
-	return vectors, t.readRows(ctx, ids, true, func(id string, l *layout, row storedRow) {
+	return vectors, t.readRows(ctx, ids, true, func(id string, l *columnLayout, row storedRow) {
 		var sources map[string]string
 		if vectors[id] = nil; row.Hash == 0 || json.Unmarshal(row.sources, &sources) != nil {
 			return
@@ -103,5 +103,5 @@ func (t *target) ListPending(ctx context.Context, _ string, limit int) (ids []st
 	if sqlState(err) == undefinedTable {
 		err = t.dataLostError()
 	}
-	return ids, total, t.wrapWithFix("listing the pending vectors of", err)
+	return ids, total, t.wrapWithRemedy("listing the pending vectors of", err)
 }

@@ -48,9 +48,9 @@ END`
 // buildWriteFunction returns the name and the definition of a layout's function. The name contains
 // a hash of the body, so processes with different layouts or releases never replace each other's
 // function.
-func (t *target) buildWriteFunction(l *layout) (name, definition string) {
+func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 	body := strings.NewReplacer(
-		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.fillTable(), "{versions}", t.versionsTable(), "{table}", t.table,
+		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.generationTableName(), "{versions}", t.versionsTable(), "{table}", t.table,
 		"{documents}", l.documentRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
 		"{digest}", l.rowDigestSQL(func(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Type) }),
 		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyTextSQL(documentColumnRef), "{same}", l.keyJoinSQL(),
@@ -64,7 +64,7 @@ func (t *target) buildWriteFunction(l *layout) (name, definition string) {
 
 // documentRowsSQL returns the query that turns the parameters from $first on into typed rows: see
 // batchArgs.
-func (l *layout) documentRowsSQL(first int) string {
+func (l *columnLayout) documentRowsSQL(first int) string {
 	typed := joinFormatted(l.columns, func(i int, c column) string {
 		if c.KeyOrder > 0 { // a delete has only the ID
 			return fmt.Sprintf("coalesce(d.field%d, d.c%[1]d)::%s AS c%[1]d", i, c.Unlimited)
@@ -80,7 +80,7 @@ func (l *layout) documentRowsSQL(first int) string {
 }
 
 // upsertSQL returns the statement that writes the rows of d. It does not update an unchanged row.
-func (t *target) upsertSQL(l *layout, filter string) string {
+func (t *target) upsertSQL(l *columnLayout, filter string) string {
 	name := func(_ int, c column) string { return quoteName(c.Name) }
 	excluded := func(_ int, c column) string { return "excluded." + quoteName(c.Name) }
 	return fmt.Sprintf("INSERT INTO %s AS t (%s) SELECT %s FROM d %s ON CONFLICT (%s) DO UPDATE SET (%[2]s) = ROW(%[6]s) WHERE %s <> %s",
@@ -92,7 +92,7 @@ func (t *target) upsertSQL(l *layout, filter string) string {
 type badKeyError struct{ error }
 
 // keyArgs returns one array for each key column, with the values in Postgres's text format.
-func (t *target) keyArgs(l *layout, docs []store.Document) ([]any, error) {
+func (t *target) keyArgs(l *columnLayout, docs []store.Document) ([]any, error) {
 	arrays := make([][]string, len(l.key))
 	// The server validates the values, and knows more formats than the message key.
 	kinds := slices.Clone(l.kinds)
@@ -122,7 +122,7 @@ func (t *target) keyArgs(l *layout, docs []store.Document) ([]any, error) {
 }
 
 // batchArgs returns the IDs, versions, hashes, bodies and keys of documents. A delete has no hash.
-func (t *target) batchArgs(l *layout, docs []store.Document) ([]any, error) {
+func (t *target) batchArgs(l *columnLayout, docs []store.Document) ([]any, error) {
 	ids, versions, hashes := make([]string, len(docs)), make([]int64, len(docs)), make([]*int64, len(docs))
 	var bodies strings.Builder
 	separator := byte('[')
@@ -153,18 +153,18 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 	}
 	rejected := map[string]error{}
 	if err == nil {
-		err = t.bisectOnBadRow(ctx, l, docs, func(l *layout, docs []store.Document) error { return t.callWriteFunction(ctx, l, fill, docs) },
+		err = t.bisectOnBadRow(ctx, l, docs, func(l *columnLayout, docs []store.Document) error { return t.callWriteFunction(ctx, l, fill, docs) },
 			func(d store.Document, why error) {
 				if d.Body != nil || !isBadValueError(why) { // no row has an invalid key
 					rejected[d.ID] = rejectionReason(why)
 				}
 			})
 	}
-	return rejected, t.wrapWithFix("writing to", err)
+	return rejected, t.wrapWithRemedy("writing to", err)
 }
 
 // callWriteFunction writes documents in one transaction.
-func (t *target) callWriteFunction(ctx context.Context, l *layout, fill string, docs []store.Document) error {
+func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, fill string, docs []store.Document) error {
 	args, err := t.batchArgs(l, docs)
 	if err != nil {
 		return err
@@ -182,13 +182,13 @@ func (t *target) callWriteFunction(ctx context.Context, l *layout, fill string, 
 		if err != nil {
 			return err
 		}
-		return t.requireFill(fill, stored)
+		return t.requireCurrentGeneration(fill, stored)
 	})
 }
 
 // bisectOnBadRow calls do for documents. One bad value fails the whole statement, so it then
 // bisects the documents, and calls reject for each that fails alone.
-func (t *target) bisectOnBadRow(ctx context.Context, l *layout, docs []store.Document, do func(*layout, []store.Document) error,
+func (t *target) bisectOnBadRow(ctx context.Context, l *columnLayout, docs []store.Document, do func(*columnLayout, []store.Document) error,
 	reject func(store.Document, error),
 ) error {
 	if len(docs) == 0 {
@@ -245,14 +245,14 @@ func rejectionReason(err error) error {
 func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
-		err = t.requireFill(fill, l.fill.Name)
+		err = t.requireCurrentGeneration(fill, l.fill.Name)
 	}
 	if err == nil {
-		err = t.exec(ctx, "UPDATE "+t.fillTable()+" SET floor = $2 FROM pg_advisory_xact_lock($3::bigint) WHERE name = $1 AND floor < $2",
+		err = t.exec(ctx, "UPDATE "+t.generationTableName()+" SET floor = $2 FROM pg_advisory_xact_lock($3::bigint) WHERE name = $1 AND floor < $2",
 			fill, version, t.lockID)
 	}
 	if err != nil {
-		return t.wrapWithFix("deleting stale rows from", err)
+		return t.wrapWithRemedy("deleting stale rows from", err)
 	}
 	for after := ""; ; {
 		ids, next, err := t.List(ctx, fill, version, after)
@@ -261,7 +261,7 @@ func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) er
 		}
 		rejected, err := t.Write(ctx, fill, documentsAtVersion(ids, version-1))
 		for id, why := range rejected {
-			return t.wrapWithFix("deleting the row "+id+" from", why)
+			return t.wrapWithRemedy("deleting the row "+id+" from", why)
 		}
 		if after = next; err != nil || next == "" {
 			return err

@@ -43,7 +43,7 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 		if d := &trace.Tables[i]; d.Scanned > largeTable {
 			add("S09", kafkasync.SeverityError, fmt.Sprintf("the query scans all rows (about %d) of %s to load one document",
 				d.Scanned, d.Table),
-				"the store is blocked until this is fixed, because every change would repeat that scan", cmp.Or(indexSQL(d), scanFix(q, d, len(trace.Key))), indexSQL(d))
+				"the store is blocked until this is fixed, because every change would repeat that scan", cmp.Or(suggestedCreateIndexSQL(d), adviceToAvoidTableScan(q, d, len(trace.Key))), suggestedCreateIndexSQL(d))
 		}
 		for _, a := range t.Advice {
 			if a.Kind == source.AdviceIdentity {
@@ -80,8 +80,9 @@ const Misplaced = "S11"
 // ForeignRows is the id of the finding about rows of a query that the store's table lacks.
 const ForeignRows = "S17"
 
-// indexSQL returns the first CREATE INDEX statement that is advised for a table, or "".
-func indexSQL(d *source.Dependency) (index string) {
+// suggestedCreateIndexSQL returns the first CREATE INDEX statement that is advised for a table, or
+// "".
+func suggestedCreateIndexSQL(d *source.Dependency) (index string) {
 	for _, a := range d.Advice {
 		if a.Kind == source.AdviceIndex {
 			index = cmp.Or(index, a.Fix)
@@ -90,9 +91,9 @@ func indexSQL(d *source.Dependency) (index string) {
 	return index
 }
 
-// scanFix returns how to rewrite the query so that a load does not scan a table. key is the number
-// of key columns.
-func scanFix(q source.Query, d *source.Dependency, key int) string {
+// adviceToAvoidTableScan returns how to rewrite the query so that a load does not scan a table. key
+// is the number of key columns.
+func adviceToAvoidTableScan(q source.Query, d *source.Dependency, key int) string {
 	// /*ids*/ leaves the result unchanged only where each row belongs to the one document whose key
 	// it holds.
 	at := slices.IndexFunc(d.Lookups, func(l source.Lookup) bool { return l.Direct })

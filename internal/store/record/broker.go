@@ -51,14 +51,14 @@ func (r *Record) UseBroker(id string, since time.Time, epoch func(pipeline strin
 	}
 }
 
-// Resume marks the fill as loaded again after a broker restart, without resending its rows: its
-// consumer group starts at the new broker's first offset.
-func (f *Fill) Resume() { f.Stage, f.Resending, f.Resuming = Sent, false, false }
+// ResumeWithoutResend marks the fill as loaded again after a broker restart, without resending its
+// rows: its consumer group starts at the new broker's first offset.
+func (f *Fill) ResumeWithoutResend() { f.Stage, f.Resending, f.Resuming = Sent, false, false }
 
-// RequestRepairPass recovers from a broker restart without resending all rows: a reconciliation
+// ReconcileLostMessages recovers from a broker restart without resending all rows: a reconciliation
 // pass makes up for the lost messages. The target must be readable.
-func (f *Fill) RequestRepairPass() {
-	f.Resume()
+func (f *Fill) ReconcileLostMessages() {
+	f.ResumeWithoutResend()
 	if f.Passes.Current != nil { // it may have passed the rows of the lost messages
 		f.Passes.Abort()
 	}
@@ -66,9 +66,9 @@ func (f *Fill) RequestRepairPass() {
 	f.Passes.Repair, f.Retried = true, time.Time{} // a pass skips the rejected documents
 }
 
-// RecordResend records the backfill that sends all rows to a fill. After a restart, that backfill
-// and its guard replace any reconciliation pass that runs as a backfill.
-func (f *Fill) RecordResend(backfill uint64) {
+// RecordResendBackfill records the backfill that sends all rows to a fill. After a restart, that
+// backfill and its guard replace any reconciliation pass that runs as a backfill.
+func (f *Fill) RecordResendBackfill(backfill uint64) {
 	f.Stage, f.Backfill, f.Resuming = Filling, backfill, false
 	if pass := f.Passes.Current; pass != nil && pass.Backfill != 0 {
 		f.Passes.Current = nil

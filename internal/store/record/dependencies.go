@@ -9,8 +9,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Started reports whether processes may have loaded documents that the fill will not load again.
-func (f *Fill) Started() bool { return f.Stage != Planned && f.Stage != Created || f.Resuming }
+// HasStartedLoading reports whether processes may have loaded documents that the fill will not load
+// again.
+func (f *Fill) HasStartedLoading() bool {
+	return f.Stage != Planned && f.Stage != Created || f.Resuming
+}
 
 // MarkDependenciesTracked records that the running pipeline tracks the dependencies in f.Trace.
 // regular is the new value of Passes.Regular. Documents that were loaded under other dependencies
@@ -18,7 +21,7 @@ func (f *Fill) Started() bool { return f.Stage != Planned && f.Stage != Created 
 func (f *Fill) MarkDependenciesTracked(regular string) {
 	fingerprint := cmp.Or(f.Trace.Fingerprint, "none")
 	switch {
-	case !f.Started():
+	case !f.HasStartedLoading():
 	case f.Followed == "":
 		f.RequestPass("kafkasync has started to track the tables that the query reads", source.Commit{})
 	case f.Followed != fingerprint:
@@ -40,10 +43,10 @@ func (f *Fill) tablesAltered() bool {
 	return f.Identity != "" && now != "" && now != f.Identity && !slices.Contains(f.Trace.Earlier, f.Identity)
 }
 
-// HasUntrackedChange reports whether the query's stored dependencies (trace) show a schema change
-// for which MarkDependenciesTracked has not requested a pass yet. That method runs only after the
-// pipeline has applied the trace.
-func (f *Fill) HasUntrackedChange() bool {
+// HasUntrackedSchemaChange reports whether the query's stored dependencies (trace) show a schema
+// change for which MarkDependenciesTracked has not requested a pass yet. That method runs only
+// after the pipeline has applied the trace.
+func (f *Fill) HasUntrackedSchemaChange() bool {
 	return f.Trace != nil && (f.Followed != cmp.Or(f.Trace.Fingerprint, "none") || f.tablesAltered())
 }
 
@@ -51,9 +54,9 @@ func (f *Fill) HasUntrackedChange() bool {
 // fill's own backfills send these rows.
 func (f *Fill) ReadsInheritingTables() bool { return f.Trace != nil && f.Trace.Children }
 
-// SameTrace reports whether two analyses of a query's dependencies are equal, ignoring what depends
-// on the tables' rows: the estimates, and which partitions are empty.
-func SameTrace(a, b *source.Trace) bool {
+// SameQueryDependencies reports whether two analyses of a query's dependencies are equal, ignoring
+// what depends on the tables' rows: the estimates, and which partitions are empty.
+func SameQueryDependencies(a, b *source.Trace) bool {
 	if a == nil || b == nil {
 		return a == b
 	}

@@ -40,29 +40,29 @@ func TestDependencyChange_RequestsOneReconciliation(t *testing.T) {
 	}
 }
 
-func TestDependencyChange_IsUntrackedUntilReconciliationIsRequested(t *testing.T) {
+func TestSchemaChange_CountsAsUnhandledUntilReconciliationIsRequested(t *testing.T) {
 	f := &record.Fill{Stage: record.Sent, Followed: "a", Identity: "1"}
 	for _, trace := range []*source.Trace{{Fingerprint: "a", Identity: "2"}, {Fingerprint: "b", Identity: "2"}} {
 		f.Trace = trace
-		before := f.HasUntrackedChange()
-		if f.MarkDependenciesTracked(""); !before || f.HasUntrackedChange() {
-			t.Errorf("%+v: got %t before Follow and %t after it, want true and false", trace, before, f.HasUntrackedChange())
+		before := f.HasUntrackedSchemaChange()
+		if f.MarkDependenciesTracked(""); !before || f.HasUntrackedSchemaChange() {
+			t.Errorf("%+v: got %t before Follow and %t after it, want true and false", trace, before, f.HasUntrackedSchemaChange())
 		}
 	}
 }
 
-func TestSameTrace_ComparesOnlyCurrentTableIdentity(t *testing.T) {
+func TestSameQueryDependencies_DetectsDDLButIgnoresFirstRowOfPartition(t *testing.T) {
 	stored := &source.Trace{Identity: "2", Earlier: []string{"1"}}
-	if !record.SameTrace(stored, &source.Trace{Identity: "2"}) || record.SameTrace(stored, &source.Trace{Identity: "3"}) {
+	if !record.SameQueryDependencies(stored, &source.Trace{Identity: "2"}) || record.SameQueryDependencies(stored, &source.Trace{Identity: "3"}) {
 		t.Error("want that DDL changes a trace, and that the first row of a partition does not")
 	}
 }
 
-func TestSameTrace_IgnoresStatistics(t *testing.T) {
+func TestSameQueryDependencies_IgnoresRowEstimates(t *testing.T) {
 	of := func(d source.Dependency) *source.Trace { return &source.Trace{Tables: []source.Dependency{d}} }
 	stored := of(source.Dependency{Scanned: 5})
-	if !record.SameTrace(stored, of(source.Dependency{Scanned: 6})) || record.SameTrace(stored, of(source.Dependency{Untraced: "why"})) ||
-		record.SameTrace(stored, nil) || stored.Tables[0].Scanned != 5 {
+	if !record.SameQueryDependencies(stored, of(source.Dependency{Scanned: 6})) || record.SameQueryDependencies(stored, of(source.Dependency{Untraced: "why"})) ||
+		record.SameQueryDependencies(stored, nil) || stored.Tables[0].Scanned != 5 {
 		t.Error("want that only the estimates of rows are left out of the comparison")
 	}
 }

@@ -28,9 +28,9 @@ type Embedding struct {
 // DayOf returns the value of Embedding.Day for a time.
 func DayOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
-// applyEmbedding records new model fingerprints (Probes), and adds spent tokens. A repeated event
-// counts its tokens twice, which only makes a daily limit stricter.
-func (r *Record) applyEmbedding(e *Embedding, now time.Time) {
+// applyEmbeddingEvent records new model fingerprints (Probes), and adds spent tokens. A repeated
+// event counts its tokens twice, which only makes a daily limit stricter.
+func (r *Record) applyEmbeddingEvent(e *Embedding, now time.Time) {
 	state := &r.Embedding
 	if len(e.Probes) > 0 {
 		maps.DeleteFunc(state.Probes, func(model string, _ []byte) bool { return e.Probes[model] == nil && !r.usesModel(model) })
@@ -55,7 +55,7 @@ func (r *Record) usesModel(model string) bool {
 // FieldWithChangedModel returns a field in which a fill with the definition d would overwrite the
 // vectors of another model while applications search them, or "".
 func (r *Record) FieldWithChangedModel(d *Definition) string {
-	newest := r.Newest()
+	newest := r.NewestFill()
 	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {
 		return ""
 	}

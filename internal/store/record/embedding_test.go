@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestFieldWithChangedModel_ReportsOnlyInPlaceOverwrite(t *testing.T) {
+func TestEmbeddingModelChange_IsReportedOnlyIfItOverwritesLiveVectors(t *testing.T) {
 	old := record.Embed{To: "v", Model: "old"}
 	for name, c := range map[string]struct {
 		embeds          []record.Embed
@@ -21,7 +21,7 @@ func TestFieldWithChangedModel_ReportsOnlyInPlaceOverwrite(t *testing.T) {
 		"the same model, another cut": {[]record.Embed{{To: "v", Model: "old", MaxBytes: 9}}, true, true, ""},
 	} {
 		var r record.Record
-		r.EnsureFill(record.Definition{InPlace: c.inPlace, Embeds: []record.Embed{old}}, time.Now())
+		r.StartReindexIfNeeded(record.Definition{InPlace: c.inPlace, Embeds: []record.Embed{old}}, time.Now())
 		if c.probed {
 			r.Apply(&record.Event{Embedding: &record.Embedding{Probes: map[string][]byte{"old": {1}}}}, time.Now())
 		}
@@ -31,7 +31,7 @@ func TestFieldWithChangedModel_ReportsOnlyInPlaceOverwrite(t *testing.T) {
 	}
 }
 
-func TestEmbedCounts_SurviveReload(t *testing.T) {
+func TestEmbeddingCounters_SurviveConfigReload(t *testing.T) {
 	var total record.EmbedCounts
 	total.AddIncrease(record.EmbedCounts{Tokens: 5}, record.EmbedCounts{Tokens: 9, Reused: 1})
 	total.AddIncrease(record.EmbedCounts{Tokens: 9, Reused: 1}, record.EmbedCounts{Tokens: 2, Reused: 3})

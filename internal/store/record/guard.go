@@ -49,9 +49,9 @@ func (g *DeleteGuard) Allows(n, left int64) bool {
 	return !WouldDeleteMost(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
 }
 
-// GuardAt returns the mass-delete guard's baseline for a scan of a target with the given number of
-// documents. The 24-hour window does not expire while deletes are withheld.
-func (p *Passes) GuardAt(now time.Time, documents int64) DeleteGuard {
+// DeleteGuardBaselineAt returns the mass-delete guard's baseline for a scan of a target with the
+// given number of documents. The 24-hour window does not expire while deletes are withheld.
+func (p *Passes) DeleteGuardBaselineAt(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
 	if now.Sub(g.Since) >= 24*time.Hour && p.WithheldDeletes() == 0 {
 		g = DeleteGuard{Since: now}

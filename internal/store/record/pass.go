@@ -38,8 +38,8 @@ type Request struct {
 	Committed time.Time `json:"committed,omitzero"`
 }
 
-// Commits returns the transactions that a pass waits for.
-func (r *Request) Commits() []source.Commit {
+// CommitsToAwait returns the transactions that a pass waits for.
+func (r *Request) CommitsToAwait() []source.Commit {
 	if r.Pos == "" && r.Xid == 0 {
 		return nil
 	}
@@ -128,8 +128,8 @@ func (p *Passes) Abort() {
 	p.Current = nil
 }
 
-// PendingReason returns why a requested pass is running or due; "" if none is.
-func (p *Passes) PendingReason() string {
+// ReasonForPendingPass returns why a requested pass is running or due; "" if none is.
+func (p *Passes) ReasonForPendingPass() string {
 	switch {
 	case p.Requested != nil:
 		return p.Requested.Why
@@ -164,10 +164,10 @@ func (p *Passes) WithheldDeletes() (n int64) {
 	return n
 }
 
-// BlocksSweep reports whether the purge of stale documents (sweep) in a target that cannot be read
-// back has to wait: the table may have been emptied by mistake, and that is known only when the
-// pass's backfill has ended.
-func (p *Passes) BlocksSweep() bool { return p.Current != nil || p.WithheldDeletes() > 0 }
+// BlocksStaleDocumentPurge reports whether the purge of stale documents (sweep) in a target that
+// cannot be read back has to wait: the table may have been emptied by mistake, and that is known
+// only when the pass's backfill has ended.
+func (p *Passes) BlocksStaleDocumentPurge() bool { return p.Current != nil || p.WithheldDeletes() > 0 }
 
 // Apply updates the passes with an event. A duplicate event, or an event of another pass, has no
 // effect.
@@ -200,5 +200,5 @@ func (p *Passes) start(e *PassEvent, now time.Time) {
 	} else if p.Regular == "" && p.WithheldDeletes() > 0 {
 		pass.Why = "the delete guard is withholding deletes"
 	}
-	p.Current, p.Requested, p.Guard = pass, nil, p.GuardAt(now, e.Documents)
+	p.Current, p.Requested, p.Guard = pass, nil, p.DeleteGuardBaselineAt(now, e.Documents)
 }

@@ -86,8 +86,9 @@ type Fill struct {
 	// applications see.
 	Adopt bool `json:"adopt,omitempty"`
 	// Resending is set while the live index recovers from a restart of the embedded broker: from
-	// UseBroker until ResumeWithoutResend or RequestRepairPass, or else until all rows are resent
-	// and the stale documents are purged. Resuming is set with it if the fill has lost no messages.
+	// UseBroker until ResumeWithoutResend or ReconcileLostMessages, or else until all rows are
+	// resent and the stale documents are purged. Resuming is set with it if the fill has lost no
+	// messages.
 	Resending bool `json:"resending,omitempty"`
 	Resuming  bool `json:"resuming,omitempty"`
 	// CleanStop is set on the live index from a clean shutdown of the node until the next embedded
@@ -146,7 +147,7 @@ func (f *Fill) Lost() bool { return f.Outdated != "" && f.Outdated != Ordered }
 
 // Began returns the fill's start time, which its name encodes.
 func (f *Fill) Began() time.Time {
-	at, _ := time.Parse(nameLayout, f.Name) // EnsureFill generated the name
+	at, _ := time.Parse(nameLayout, f.Name) // StartReindexIfNeeded generated the name
 	return at
 }
 
@@ -181,8 +182,8 @@ func (r *Record) Fills() (all []*Fill) {
 	return all
 }
 
-// Newest returns the fill that started last, or nil.
-func (r *Record) Newest() *Fill {
+// NewestFill returns the fill that started last, or nil.
+func (r *Record) NewestFill() *Fill {
 	if r.Next != nil {
 		return r.Next
 	}
@@ -210,11 +211,11 @@ func IsStoreGroup(group, cluster, store string) bool {
 	return found && err == nil
 }
 
-// EnsureFill starts a new index generation (fill), unless the newest fill has this definition and
-// is intact. Every reindex starts here.
-func (r *Record) EnsureFill(d Definition, now time.Time) {
+// StartReindexIfNeeded starts a new index generation (fill), unless the newest fill has this
+// definition and is intact. Every reindex starts here.
+func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 	next := &Fill{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
-	if newest := r.Newest(); newest != nil {
+	if newest := r.NewestFill(); newest != nil {
 		switch {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
@@ -238,18 +239,18 @@ func (r *Record) EnsureFill(d Definition, now time.Time) {
 	if r.Adopted == d.Hash && d.Hash != "" {
 		next.Adopt, r.Adopted = true, ""
 	}
-	r.retire(r.Next)
+	r.scheduleFillDeletion(r.Next)
 	r.Next = next
 	if d.InPlace { // both fills would write the same keys, each with its own query
-		r.retire(r.Served)
+		r.scheduleFillDeletion(r.Served)
 		r.Served = nil
 	}
 }
 
 const nameLayout = "20060102-150405"
 
-// retire adds a fill to those that await deletion. f may be nil.
-func (r *Record) retire(f *Fill) {
+// scheduleFillDeletion adds a fill to those that await deletion. f may be nil.
+func (r *Record) scheduleFillDeletion(f *Fill) {
 	const maxRetired = 20 // more means that deletion always fails, as without the privilege
 	if f == nil {
 		return
@@ -265,7 +266,7 @@ func (r *Record) Apply(e *Event, now time.Time) {
 		r.Retired = slices.DeleteFunc(r.Retired, func(name string) bool { return name == e.Fill })
 	}
 	if e.Embedding != nil {
-		r.applyEmbedding(e.Embedding, now)
+		r.applyEmbeddingEvent(e.Embedding, now)
 	}
 	f := r.Fill(e.Fill)
 	if f == nil {
@@ -303,7 +304,7 @@ func (r *Record) Apply(e *Event, now time.Time) {
 		f.RequestPass(e.RequestPass, source.Commit{})
 	}
 	if e.Served && f == r.Next {
-		r.retire(r.Served)
+		r.scheduleFillDeletion(r.Served)
 		r.Served, r.Next, f.LoadWork = f, nil, e.LoadWork
 		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old fill
 			r.Verification = &Verification{ID: v.ID}

@@ -19,7 +19,7 @@ var (
 // servedRecord returns a record whose first fill is complete.
 func servedRecord(d record.Definition) *record.Record {
 	r := &record.Record{}
-	r.EnsureFill(d, noon)
+	r.StartReindexIfNeeded(d, noon)
 	r.Apply(&record.Event{Fill: r.Next.Name, Served: true}, noon)
 	return r
 }
@@ -34,30 +34,30 @@ func describeFills(r *record.Record) string {
 	return fmt.Sprintf("served %s, next %s, %d former", name(r.Served), name(r.Next), len(r.Retired))
 }
 
-func TestEnsureFill_StartsReindexOnlyWhenNeeded(t *testing.T) {
+func TestReindex_StartsOnlyWhenNeeded(t *testing.T) {
 	later := noon.Add(time.Hour)
 	inPlace := record.Definition{Hash: "two", InPlace: true}
 	for name, c := range map[string]struct {
 		do   func(*record.Record)
 		want string
 	}{
-		"never for the same definition": {func(r *record.Record) { r.EnsureFill(one, later) }, "served 120000 one, next none, 0 former"},
-		"for another one, once":         {func(r *record.Record) { r.EnsureFill(two, later); r.EnsureFill(two, later) }, "served 120000 one, next 130000 two, 0 former"},
-		"for the former one again":      {func(r *record.Record) { r.EnsureFill(two, later); r.EnsureFill(one, later) }, "served 120000 one, next 130001 one, 1 former"},
-		"with a clock that is behind":   {func(r *record.Record) { r.EnsureFill(two, noon.Add(-time.Hour)) }, "served 120000 one, next 120001 two, 0 former"},
-		"in place of the served one":    {func(r *record.Record) { r.EnsureFill(inPlace, later) }, "served none, next 130000 two, 1 former"},
+		"never for the same definition": {func(r *record.Record) { r.StartReindexIfNeeded(one, later) }, "served 120000 one, next none, 0 former"},
+		"for another one, once":         {func(r *record.Record) { r.StartReindexIfNeeded(two, later); r.StartReindexIfNeeded(two, later) }, "served 120000 one, next 130000 two, 0 former"},
+		"for the former one again":      {func(r *record.Record) { r.StartReindexIfNeeded(two, later); r.StartReindexIfNeeded(one, later) }, "served 120000 one, next 130001 one, 1 former"},
+		"with a clock that is behind":   {func(r *record.Record) { r.StartReindexIfNeeded(two, noon.Add(-time.Hour)) }, "served 120000 one, next 120001 two, 0 former"},
+		"in place of the served one":    {func(r *record.Record) { r.StartReindexIfNeeded(inPlace, later) }, "served none, next 130000 two, 1 former"},
 		"after a loss, once": {func(r *record.Record) {
 			for range 2 {
 				r.Apply(&record.Event{Fill: r.Served.Name, Outdated: "lost"}, later)
-				r.EnsureFill(one, later)
+				r.StartReindexIfNeeded(one, later)
 			}
 		}, "served 120000 one, next 130000 one, 0 former"},
 		"not for the loss of a fill that was replaced": {func(r *record.Record) {
 			former := r.Served.Name
-			r.EnsureFill(two, later)
+			r.StartReindexIfNeeded(two, later)
 			r.Apply(&record.Event{Fill: r.Next.Name, Served: true}, later)
 			r.Apply(&record.Event{Fill: former, Outdated: "lost", Served: true, Removed: true}, later)
-			r.EnsureFill(two, later)
+			r.StartReindexIfNeeded(two, later)
 		}, "served 130000 two, next none, 0 former"},
 	} {
 		r := servedRecord(one)
@@ -67,13 +67,13 @@ func TestEnsureFill_StartsReindexOnlyWhenNeeded(t *testing.T) {
 	}
 }
 
-func TestEnsureFill_BacksOffAfterRepeatedDataLoss(t *testing.T) {
+func TestReindex_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 	r, now := servedRecord(one), noon.Add(24*time.Hour)
 	var pauses []time.Duration
 	for range 10 {
-		lost, at := r.Newest(), now
+		lost, at := r.NewestFill(), now
 		r.Apply(&record.Event{Fill: lost.Name, Outdated: "flushed"}, now)
-		for r.EnsureFill(one, now); r.Newest() == lost; r.EnsureFill(one, now) {
+		for r.StartReindexIfNeeded(one, now); r.NewestFill() == lost; r.StartReindexIfNeeded(one, now) {
 			now = now.Add(time.Second)
 		}
 		pauses = append(pauses, now.Sub(at))
@@ -83,12 +83,12 @@ func TestEnsureFill_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 	}
 	lost := r.Next
 	lost.Outdated = record.Ordered
-	if r.EnsureFill(one, now); r.Next == lost {
+	if r.StartReindexIfNeeded(one, now); r.Next == lost {
 		t.Error("got no new fill, want one at once after an order")
 	}
 }
 
-func TestApply_IgnoresStaleEvent(t *testing.T) {
+func TestApplyEvent_OlderEventDoesNotUndoProgress(t *testing.T) {
 	r := servedRecord(one)
 	f := r.Served
 	f.Stage = record.Sent

@@ -182,6 +182,6 @@ func (a *Answer) Idle() bool {
 	}
 	p := &f.Passes
 	loaded := f.Stage == Sent && f.Sweep == f.Swept && !f.Resending && f.Outdated == "" && !f.MoreRefused
-	traced := f.Trace != nil && !f.HasUntrackedChange() && p.Regular == "" && !f.RepairedDriftRecently(a.Now)
+	traced := f.Trace != nil && !f.HasUntrackedSchemaChange() && p.Regular == "" && !f.RepairedDriftRecently(a.Now)
 	return loaded && traced && p.Requested == nil && (p.Current == nil || p.Current.IsBackground())
 }

@@ -12,9 +12,9 @@ import (
 // it). Its field "owner" holds the fill's name, a space and the store.Owner as JSON. The name
 // exposes a stale owner: an earlier release starts a new fill without updating the field.
 
-// OwnerField returns the value for the hash field "owner": the fill's name and the owner as JSON,
-// or "" for no owner.
-func OwnerField(fill string, owner store.Owner) string {
+// FormatOwnerField returns the value for the hash field "owner": the fill's name and the owner as
+// JSON, or "" for no owner.
+func FormatOwnerField(fill string, owner store.Owner) string {
 	if owner == (store.Owner{}) {
 		return ""
 	}
@@ -23,8 +23,8 @@ func OwnerField(fill string, owner store.Owner) string {
 }
 
 // RequireOwner is the Lua prelude of a script that starts a fill (a load of all documents) named
-// ARGV[1] in the hash KEYS[1]. ARGV[mine] is the caller's OwnerField. If another owner has a fill
-// of the same name, the prelude returns "", which the caller treats as data loss.
+// ARGV[1] in the hash KEYS[1]. ARGV[mine] is the caller's FormatOwnerField. If another owner has a
+// fill of the same name, the prelude returns "", which the caller treats as data loss.
 const RequireOwner = `
 local named, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if named == ARGV[1] and ARGV[mine] ~= '' and owner and owner ~= ARGV[mine] and owner:sub(1, #named) == named then return '' end
@@ -44,9 +44,9 @@ type owners struct {
 	key    string
 }
 
-// Owners returns a store.Owners that records which installation and store own a target's data. key
-// is the Redis hash that describes the target's newest fill (index generation).
-func (s *Server) Owners(key string) store.Owners { return owners{s.target, key} }
+// OwnerRegistry returns a store.Owners that records which installation and store own a target's
+// data. key is the Redis hash that describes the target's newest fill (index generation).
+func (s *Server) OwnerRegistry(key string) store.Owners { return owners{s.target, key} }
 
 // Claims implements store.Owners.
 func (o owners) Claims(ctx context.Context) ([]store.Claim, error) {
@@ -65,6 +65,6 @@ func (o owners) Claims(ctx context.Context) ([]store.Claim, error) {
 
 // Claim implements store.Owners.
 func (o owners) Claim(ctx context.Context, fill string, owner store.Owner) error {
-	err := o.target.client.Eval(ctx, claimScript, []string{o.key}, fill, OwnerField(fill, owner)).Err()
+	err := o.target.client.Eval(ctx, claimScript, []string{o.key}, fill, FormatOwnerField(fill, owner)).Err()
 	return o.target.wrapWithFix("recording the owner of the keys in", err)
 }

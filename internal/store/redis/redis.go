@@ -76,7 +76,7 @@ func New(cfg Config) (store.Target, error) {
 	}
 	disableLogging()
 	t := &target{client: goredis.NewClient(options), prefix: cfg.Prefix}
-	return store.Target{Writer: t, Marker: t, Owners: owners{t, t.fillKey()}, Reader: t}, nil
+	return store.Target{Writer: t, Marker: t, Owners: owners{t, t.metadataHashKey()}, Reader: t}, nil
 }
 
 func clientOptions(cfg Config) (*goredis.Options, error) {
@@ -115,13 +115,13 @@ func (t *target) Close() error {
 	return nil
 }
 
-func (t *target) fillKey() string     { return t.prefix + reserved + "fill" }
-func (t *target) versionsKey() string { return t.prefix + reserved + "versions" }
+func (t *target) metadataHashKey() string { return t.prefix + reserved + "fill" }
+func (t *target) versionsKey() string     { return t.prefix + reserved + "versions" }
 
 // TryWrite implements store.Writer. Redis accepts any document, so it checks the key, the
 // privileges, and that Redis does not evict documents.
 func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
-	if err := checkID(doc.ID); err != nil {
+	if err := rejectReservedID(doc.ID); err != nil {
 		return err
 	}
 	info, err := t.client.InfoMap(ctx).Result()
@@ -129,7 +129,7 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 		return t.wrapWithFix("reading the settings of", err)
 	}
 	if info["Cluster"]["cluster_enabled"] == "1" {
-		return t.clusterError(nil)
+		return t.clusterModeError(nil)
 	}
 	if memory := info["Memory"]; evictsDocuments(memory["maxmemory_policy"]) && memory["maxmemory"] != "0" {
 		return &kafkasync.Fault{
@@ -140,7 +140,7 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 				"or use a Redis server that does not evict keys",
 		}
 	}
-	keys := []string{t.prefix + reserved + "try", t.fillKey(), t.versionsKey()}
+	keys := []string{t.prefix + reserved + "try", t.metadataHashKey(), t.versionsKey()}
 	return t.wrapWithFix("testing write access to", t.client.Eval(ctx, tryScript, keys).Err())
 }
 
@@ -151,7 +151,7 @@ func evictsDocuments(policy string) bool {
 	return policy != "" && policy != "noeviction" && !strings.HasPrefix(policy, "volatile-")
 }
 
-func checkID(id string) error {
+func rejectReservedID(id string) error {
 	if strings.HasPrefix(id, reserved) {
 		return fmt.Errorf("the document's id begins with %q, which is reserved for the store's version keys", reserved)
 	}
@@ -186,14 +186,14 @@ func (t *target) wrapWithFix(doing string, err error) error {
 	case contains("READONLY"):
 		fault.Fix = "set the store's url to the address of the primary"
 	case contains("CROSSSLOT", "MOVED ", "CLUSTERDOWN", "not allowed in cluster mode"):
-		return t.clusterError(err)
+		return t.clusterModeError(err)
 	default:
 		return fmt.Errorf("%s: %w", fault.What, err)
 	}
 	return fault
 }
 
-func (t *target) clusterError(err error) error {
+func (t *target) clusterModeError(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Err: err,
 		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot update a document and its version key atomically", t.client.Options().Addr),

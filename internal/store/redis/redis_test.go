@@ -99,7 +99,7 @@ func TestWrite_StoresPlainJSONAndExpiresOnlyTombstones(t *testing.T) {
 	}
 }
 
-func TestDeleteOlder_BlocksOlderWrites(t *testing.T) {
+func TestDeleteOlder_IgnoresLaterWritesBelowDeletedVersion(t *testing.T) {
 	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("1", 2)))
 	must(t, target.Writer.DeleteOlder(t.Context(), fill, 10))
@@ -122,7 +122,7 @@ func TestWrite_RejectsReservedID(t *testing.T) {
 	}
 }
 
-func TestReader_DetectsForeignWritesAndKeepsForeignKeys(t *testing.T) {
+func TestReader_DetectsEditsByOtherProgramsAndKeepsTheirKeys(t *testing.T) {
 	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("changed", 2), doc("deleted", 2)))
 	must(t, client.MSet(t.Context(), "p:changed", "{}", "p:foreign", doc("", 0).Body).Err())
@@ -247,7 +247,7 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 	})
 }
 
-func TestConnect_CredentialsAndTLS(t *testing.T) {
+func TestConnect_ExplainsWrongPasswordOrUnknownCA(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{TLS: true, Options: []string{"--requirepass", "secret"}})
 	const login = "correct the store's password, or the user name"
 	for _, test := range []struct{ name, url, password, ca, fix string }{

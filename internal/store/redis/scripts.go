@@ -140,7 +140,7 @@ func (w *writeCounter) recordAndGetMax(fill string, number int64) int64 {
 
 // runScript runs a script that begins with fillPrelude, and returns its integer result.
 func (t *target) runScript(ctx context.Context, doing, script, fill string, keys []string, args ...any) (int64, error) {
-	keys = append([]string{t.fillKey(), t.versionsKey()}, keys...)
+	keys = append([]string{t.metadataHashKey(), t.versionsKey()}, keys...)
 	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{fill}, args, []any{t.writeCounter.recordAndGetMax(fill, 0)})...).Result()
 	if err != nil {
 		return 0, t.wrapWithFix(doing, err)
@@ -169,7 +169,7 @@ func (t *target) dataLostError() error {
 // Create implements store.Marker. It starts a new fill (initial load or reindex). The existing
 // documents stay, but writes for the previous fill are rejected from now on.
 func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
-	_, err := t.runScript(ctx, "starting a reindex in", createScript, fill, nil, OwnerField(fill, owner))
+	_, err := t.runScript(ctx, "starting a reindex in", createScript, fill, nil, FormatOwnerField(fill, owner))
 	return err
 }
 
@@ -191,7 +191,7 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 		args := []any{int(tombstoneTTL.Seconds())}
 		for n, size := 0, 0; len(docs) > 0 && n < maxDocuments && size < maxBytes; n, docs = n+1, docs[1:] {
 			doc := docs[0]
-			if err := checkID(doc.ID); err == nil {
+			if err := rejectReservedID(doc.ID); err == nil {
 				keys = append(keys, t.prefix+doc.ID, t.prefix+reserved+"deleted:"+doc.ID)
 				value, state := encodeValue(&doc), byte('-')
 				if doc.VectorState == store.VectorsPending {
@@ -203,7 +203,7 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 				rejected[doc.ID] = err
 			}
 		}
-		number, err := t.runScript(ctx, "writing documents to", writeScript, fill, append(keys, t.pendingKey()), append(args, states)...)
+		number, err := t.runScript(ctx, "writing documents to", writeScript, fill, append(keys, t.pendingVectorsKey()), append(args, states)...)
 		if err != nil {
 			return nil, err
 		}

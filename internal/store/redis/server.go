@@ -27,8 +27,10 @@ func NewServer(cfg Config) (*Server, error) {
 	return &Server{t.client, t}, nil
 }
 
-// Try returns an error if Redis is unreachable, rejects writes, or may evict keys.
-func (s *Server) Try(ctx context.Context) error { return s.target.TryWrite(ctx, store.Document{}) }
+// CheckUsable returns an error if Redis is unreachable, rejects writes, or may evict keys.
+func (s *Server) CheckUsable(ctx context.Context) error {
+	return s.target.TryWrite(ctx, store.Document{})
+}
 
 // WrapWithFix wraps a client error with a suggested remedy for the operator. doing is the
 // operation, and precedes "Redis at HOST" in the message. WrapWithFix returns nil for nil.

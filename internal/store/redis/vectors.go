@@ -20,7 +20,7 @@ const (
 	refusedKey = `,"refused":true`
 )
 
-func (t *target) pendingKey() string { return t.prefix + reserved + "pending" }
+func (t *target) pendingVectorsKey() string { return t.prefix + reserved + "pending" }
 
 // encodeValue returns what is stored for a document.
 func encodeValue(doc *store.Document) []byte {
@@ -77,9 +77,9 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 
 // ListPending implements store.VectorReader.
 func (t *target) ListPending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
-	total, err = t.client.SCard(ctx, t.pendingKey()).Result()
+	total, err = t.client.SCard(ctx, t.pendingVectorsKey()).Result()
 	if err == nil && total > 0 && limit > 0 {
-		ids, err = t.client.SRandMemberN(ctx, t.pendingKey(), int64(limit)).Result()
+		ids, err = t.client.SRandMemberN(ctx, t.pendingVectorsKey(), int64(limit)).Result()
 	}
 	return ids, total, t.wrapWithFix("listing the pending vectors in", err)
 }

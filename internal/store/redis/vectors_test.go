@@ -9,7 +9,7 @@ import (
 
 func TestVectors_AreKeptInTheDocument(t *testing.T) {
 	target, _, client := newFilledTarget(t)
-	storetest.RunVectors(t, target, storetest.NamedDocument)
+	storetest.RunVectorTests(t, target, storetest.DocumentWithNameField)
 	var got struct {
 		Name      string
 		Embedding []float64

@@ -81,7 +81,7 @@ func New(cfg Config) (store.Target, error) {
 	if s.server, err = redis.NewServer(redis.Config{URL: cfg.URL, Password: cfg.Password, CA: cfg.CA, Prefix: s.prefix}); err != nil {
 		return store.Target{}, err
 	}
-	return store.Target{Writer: s, Marker: s, Owners: s.server.Owners(s.keys[0]), Queue: s}, nil
+	return store.Target{Writer: s, Marker: s, Owners: s.server.OwnerRegistry(s.keys[0]), Queue: s}, nil
 }
 
 // streamNames returns the names of the streams, by shard.
@@ -107,10 +107,14 @@ func (s *streams) shardOf(id string) int {
 }
 
 func (s *streams) streamKey(name string) string { return s.prefix + "stream:" + name }
-func (s *streams) truncatedKey() string         { return s.prefix + "kafkasync:truncated:" + s.cfg.Stream }
+func (s *streams) truncateWarningKey() string {
+	return s.prefix + "kafkasync:truncated:" + s.cfg.Stream
+}
 
 // TryWrite implements store.Writer. Redis accepts any entry.
-func (s *streams) TryWrite(ctx context.Context, _ store.Document) error { return s.server.Try(ctx) }
+func (s *streams) TryWrite(ctx context.Context, _ store.Document) error {
+	return s.server.CheckUsable(ctx)
+}
 
 // Close closes the connections.
 func (s *streams) Close() error {

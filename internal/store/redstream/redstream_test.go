@@ -141,7 +141,7 @@ func TestWrite_EntryHasOnlyPayloadField(t *testing.T) {
 	s.requireEntries(products, "7", "3", "7")
 }
 
-func TestWrite_ShardsAndNamespaceMatchGem(t *testing.T) {
+func TestWrite_ShardsAndKeyNamesMatchRubyRedstreamGem(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{Namespace: "my_app", Shards: 3})
 	must(t, s.write("1", "2", "3", "4", "5", "42"))
 	// Ruby: Digest::SHA1.hexdigest(id.to_s)[0, 4].to_i(16) % 3
@@ -245,7 +245,7 @@ func TestLossCheck_DetectsLossInNewProcess(t *testing.T) {
 	}
 }
 
-func TestTrim_WarnsOfTruncateAndGemTrimmer(t *testing.T) {
+func TestTrim_WarnsOfTruncatedTableAndOfRunningRubyTrimmer(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
 	must(t, s.write("1"))
 	must(t, s.Writer.DeleteOlder(t.Context(), fill, 9))

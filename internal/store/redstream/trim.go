@@ -22,8 +22,9 @@ const lagWarningAfter = 10 * time.Minute
 // 1798011281700-9.
 type entryID struct{ millisecond, number uint64 }
 
-// parseID parses an entry id. For invalid input it returns the zero ID, which precedes all entries.
-func parseID(text string) entryID {
+// parseEntryID parses an entry id. For invalid input it returns the zero ID, which precedes all
+// entries.
+func parseEntryID(text string) entryID {
 	first, second, _ := strings.Cut(text, "-")
 	millisecond, err1 := strconv.ParseUint(first, 10, 64)
 	number, err2 := strconv.ParseUint(cmp.Or(second, "0"), 10, 64)
@@ -59,7 +60,7 @@ func (s *streams) slowestConsumers(ctx context.Context, names []string) ([]slowe
 	for i, name := range names {
 		for j, consumer := range s.cfg.Consumers {
 			text, _ := offsets[i*len(s.cfg.Consumers)+j].(string)
-			if done := parseID(text); j == 0 || done.compare(all[i].done) < 0 {
+			if done := parseEntryID(text); j == 0 || done.compare(all[i].done) < 0 {
 				all[i] = slowestConsumer{name, consumer, done}
 			}
 		}
@@ -110,7 +111,7 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 		}
 		oldest[i], locks[i] = pipe.XRangeN(ctx, s.streamKey(c.stream), "-", "+", 1), s.prefix+"lock:trimmer:"+c.stream
 	}
-	trimmers, truncated := pipe.Exists(ctx, locks...), pipe.Exists(ctx, s.truncatedKey())
+	trimmers, truncated := pipe.Exists(ctx, locks...), pipe.Exists(ctx, s.truncateWarningKey())
 	if _, err := pipe.Exec(ctx); err != nil {
 		return nil, s.server.WrapWithFix("trimming the streams in", err)
 	}
@@ -142,5 +143,5 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 // isOldestEntryOverdue reports whether the oldest entry of a stream has waited for too long.
 func isOldestEntryOverdue(oldest *goredis.XMessageSliceCmd) bool {
 	entries := oldest.Val()
-	return len(entries) > 0 && parseID(entries[0].ID).millisecond < uint64(time.Now().Add(-lagWarningAfter).UnixMilli())
+	return len(entries) > 0 && parseEntryID(entries[0].ID).millisecond < uint64(time.Now().Add(-lagWarningAfter).UnixMilli())
 }

@@ -101,7 +101,7 @@ func (s *streams) runScript(ctx context.Context, doing, script, fill string, arg
 // Create implements store.Marker. It starts a new fill (generation of the store's data). Existing
 // stream entries stay, but appends for the previous fill are rejected from now on.
 func (s *streams) Create(ctx context.Context, fill string, owner store.Owner) error {
-	_, err := s.runScript(ctx, "creating the streams in", createScript, fill, redis.OwnerField(fill, owner))
+	_, err := s.runScript(ctx, "creating the streams in", createScript, fill, redis.FormatOwnerField(fill, owner))
 	return err
 }
 
@@ -131,5 +131,5 @@ const truncateWarningFor = 24 * time.Hour
 // DeleteOlder implements store.Writer. No entry type can represent a truncate, so Trim warns the
 // operator instead.
 func (s *streams) DeleteOlder(ctx context.Context, _ string, _ int64) error {
-	return s.server.WrapWithFix("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncatedKey(), "", truncateWarningFor).Err())
+	return s.server.WrapWithFix("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncateWarningKey(), "", truncateWarningFor).Err())
 }

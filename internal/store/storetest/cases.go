@@ -14,35 +14,35 @@ import (
 
 func testHighestVersionWins(t *testing.T, f fill) {
 	f.requireDocuments(t)
-	f.write(t)
-	f.write(t, doc("1", 2), doc("2", 2), doc("3", 2))
+	f.writeDocuments(t)
+	f.writeDocuments(t, doc("1", 2), doc("2", 2), doc("3", 2))
 	again := store.Document{ID: "3", Version: base + 2, Body: []byte(`{"name":"loaded again"}`)}
-	f.write(t, doc("1", 1), doc("2", 3), again)
+	f.writeDocuments(t, doc("1", 1), doc("2", 3), again)
 	f.requireDocuments(t, doc("1", 2), doc("2", 3), again)
 }
 
 func testDeleteBlocksOlderWrites(t *testing.T, f fill) {
-	f.write(t, doc("deleted", 2), doc("newer than its delete", 4), doc("as old as its delete", 3))
-	f.write(t, deletion("deleted", 3), deletion("newer than its delete", 3), deletion("as old as its delete", 3), deletion("never there", 3))
-	f.write(t, deletion("never there", 1)) // must not lower the tombstone's version
-	f.write(t, doc("deleted", 2), doc("never there", 2))
+	f.writeDocuments(t, doc("deleted", 2), doc("newer than its delete", 4), doc("as old as its delete", 3))
+	f.writeDocuments(t, deletion("deleted", 3), deletion("newer than its delete", 3), deletion("as old as its delete", 3), deletion("never there", 3))
+	f.writeDocuments(t, deletion("never there", 1)) // must not lower the tombstone's version
+	f.writeDocuments(t, doc("deleted", 2), doc("never there", 2))
 	f.requireDocuments(t, doc("newer than its delete", 4))
 
-	f.write(t, doc("deleted", 3), doc("never there", 4))
+	f.writeDocuments(t, doc("deleted", 3), doc("never there", 4))
 	f.requireDocuments(t, doc("newer than its delete", 4), doc("deleted", 3), doc("never there", 4))
 }
 
-func testVersionsAreExact(t *testing.T, f fill) {
+func testLargeVersionsAreNotRounded(t *testing.T, f fill) {
 	const lowest, highest = 1 - base, 1<<54 - 1 - base
-	f.write(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest), doc("deleted", highest-2))
-	f.write(t, doc("high", highest-3), deletion("highest", highest-1), deletion("deleted", highest-1))
-	f.write(t, doc("deleted", highest-2))
+	f.writeDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest), doc("deleted", highest-2))
+	f.writeDocuments(t, doc("high", highest-3), deletion("highest", highest-1), deletion("deleted", highest-1))
+	f.writeDocuments(t, doc("deleted", highest-2))
 	f.requireDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest))
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+highest-1))
 	f.requireDocuments(t, doc("highest", highest))
 }
 
-func testUnusualKeysAndBodies(t *testing.T, f fill) {
+func testUnusualIDsAndBodiesRoundTrip(t *testing.T, f fill) {
 	docs := []store.Document{
 		{ID: "empty", Version: base, Body: []byte(`{}`)},
 		{ID: "nested", Version: base, Body: []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`)},
@@ -51,11 +51,11 @@ func testUnusualKeysAndBodies(t *testing.T, f fill) {
 	for _, id := range []string{`["acme",7]`, "a b/ü?#%2F", "*", "-1", "A", "a", "two\nlines", strings.Repeat("k", 500)} {
 		docs = append(docs, doc(id, 1))
 	}
-	f.write(t, docs...)
+	f.writeDocuments(t, docs...)
 	f.requireDocuments(t, docs...)
 }
 
-func testDeleteOlder(t *testing.T, f fill) {
+func testDeleteOlderKeepsNewerVersions(t *testing.T, f fill) {
 	var all, kept []store.Document
 	for n := range 2400 { // more than a page or a batch of any target
 		all = append(all, doc(strconv.Itoa(n), int64(n%4)))
@@ -63,18 +63,18 @@ func testDeleteOlder(t *testing.T, f fill) {
 			kept = append(kept, all[n])
 		}
 	}
-	f.write(t, all...)
+	f.writeDocuments(t, all...)
 	f.requireDocuments(t, all...)
-	f.write(t, doc("just written", 1))
+	f.writeDocuments(t, doc("just written", 1))
 	for _, version := range []int64{2, 2, 1} { // repeated, and then an earlier one
 		must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+version))
 	}
 	f.requireDocuments(t, kept...)
-	f.write(t, doc("0", 2))
+	f.writeDocuments(t, doc("0", 2))
 	f.requireDocuments(t, append(kept, doc("0", 2))...)
 }
 
-func testListDuringRewrites(t *testing.T, f fill) {
+func testListMissesNoIDDuringRewrites(t *testing.T, f fill) {
 	if f.Reader == nil {
 		return
 	}
@@ -86,23 +86,23 @@ func testListDuringRewrites(t *testing.T, f fill) {
 			want = append(want, all[n].ID)
 		}
 	}
-	f.write(t, all...)
-	got := f.list(t, base+2, func(ids []string) {
+	f.writeDocuments(t, all...)
+	got := f.listIDsBelowVersion(t, base+2, func(ids []string) {
 		var docs []store.Document
 		for i, id := range ids {
 			docs = append(docs, []store.Document{doc(id, 2), deletion(id, 2)}[i%2])
 		}
-		f.write(t, docs...)
+		f.writeDocuments(t, docs...)
 	})
 	if slices.Sort(want); !slices.Equal(got, want) {
 		t.Errorf("got %d IDs, want exactly the %d with a lower version", len(got), len(want))
 	}
-	if left := f.list(t, base+2, func([]string) {}); len(left) > 0 {
+	if left := f.listIDsBelowVersion(t, base+2, func([]string) {}); len(left) > 0 {
 		t.Errorf("got %d IDs after the sweep, want none", len(left))
 	}
 }
 
-func testConcurrentWriters(t *testing.T, f fill) {
+func testNewestOfConcurrentWritesWins(t *testing.T, f fill) {
 	const writers, versions = 4, 20
 	var group sync.WaitGroup
 	for first := range int64(writers) {
@@ -123,12 +123,12 @@ func testConcurrentWriters(t *testing.T, f fill) {
 }
 
 func testTryWriteLeavesNoData(t *testing.T, f fill) {
-	f.write(t, doc("1", 1))
+	f.writeDocuments(t, doc("1", 1))
 	for _, d := range []store.Document{{}, doc("1", 5), doc("2", 5)} {
 		must(t, f.Writer.TryWrite(t.Context(), d))
 	}
 	f.requireDocuments(t, doc("1", 1))
-	f.write(t, doc("1", 2), doc("2", 2)) // TryWrite must not leave a version behind
+	f.writeDocuments(t, doc("1", 2), doc("2", 2)) // TryWrite must not leave a version behind
 	f.requireDocuments(t, doc("1", 2), doc("2", 2))
 }
 
@@ -140,31 +140,31 @@ func testWatermarkDetectsLoss(t *testing.T, f fill) {
 		t.Helper()
 		must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, least, next))
 	}
-	fill{f.Target, newer}.requireLost(t, 0, "a fill that was never created")
-	f.requireLost(t, 1, "a new fill, asked for the mark 1")
+	fill{f.Target, newer}.requireDataLossError(t, 0, "a fill that was never created")
+	f.requireDataLossError(t, 1, "a new fill, asked for the mark 1")
 	mark(0, base+1)
 	mark(0, base+1)
-	f.requireLost(t, base+2, "a mark that is one too low")
-	f.requireLost(t, base+2, "a mark that is one too low, asked again")
+	f.requireDataLossError(t, base+2, "a mark that is one too low")
+	f.requireDataLossError(t, base+2, "a mark that is one too low, asked again")
 
-	f.write(t, doc("1", 1))
-	mark(0, base)                   // a slow process does not lower the mark
-	createFill(t, f.Target, f.name) // nor does one that creates the fill again
+	f.writeDocuments(t, doc("1", 1))
+	mark(0, base)                              // a slow process does not lower the mark
+	createIndexGeneration(t, f.Target, f.name) // nor does one that creates the fill again
 	mark(base+1, base+2)
 	f.requireDocuments(t, doc("1", 1))
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+10))
 	mark(base+2, base+3)
 }
 
-func testOldFillCannotAffectNew(t *testing.T, old fill) {
+func testOldIndexWritesCannotAffectReindex(t *testing.T, old fill) {
 	if old.Marker == nil {
 		return
 	}
-	old.write(t, doc("1", 1), doc("2", 1))
+	old.writeDocuments(t, doc("1", 1), doc("2", 1))
 	must(t, old.Marker.CheckAndRaiseMark(t.Context(), old.name, 0, 7))
-	f := createFill(t, old.Target, newer)
-	f.requireLost(t, 7, "a newer fill, asked for the mark of the former one")
-	f.write(t, doc("1", 2))
+	f := createIndexGeneration(t, old.Target, newer)
+	f.requireDataLossError(t, 7, "a newer fill, asked for the mark of the former one")
+	f.writeDocuments(t, doc("1", 2))
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+2))
 	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 0, 3))
 
@@ -177,7 +177,7 @@ func testOldFillCannotAffectNew(t *testing.T, old fill) {
 		t.Fatalf("the former fill got %v", err)
 	}
 	f.requireDocuments(t, doc("1", 2))
-	f.requireLost(t, 8, "a newer fill, asked for the mark that the former one has set since")
+	f.requireDataLossError(t, 8, "a newer fill, asked for the mark that the former one has set since")
 	if f.Switch == nil {
 		return
 	}
@@ -192,7 +192,7 @@ func testOldFillCannotAffectNew(t *testing.T, old fill) {
 	if _, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 6)}); !errors.Is(err, store.ErrLost) {
 		t.Errorf("a write to a removed fill: got %v, want ErrLost", err)
 	}
-	old.requireLost(t, 0, "a removed fill")
+	old.requireDataLossError(t, 0, "a removed fill")
 	f.requireDocuments(t, doc("1", 2))
 	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 3, 4))
 }

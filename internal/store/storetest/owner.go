@@ -20,7 +20,7 @@ func (f fill) requireOwner(t *testing.T, name string, owner store.Owner) {
 	}
 }
 
-func (f fill) serve(t *testing.T, name string) {
+func (f fill) makeLive(t *testing.T, name string) {
 	t.Helper()
 	if f.Switch != nil {
 		must(t, f.Switch.Serve(t.Context(), name, false))
@@ -34,7 +34,7 @@ func testFirstOwnerIsKept(t *testing.T, f fill) {
 		return
 	}
 	first, second := store.Owner{Installation: "1", Store: "search"}, store.Owner{Installation: "2", Store: "search"}
-	f.serve(t, f.name)
+	f.makeLive(t, f.name)
 	f.requireOwner(t, f.name, store.Owner{})
 	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 0, 7))
 	must(t, f.Owners.Claim(t.Context(), f.name, first))
@@ -48,7 +48,7 @@ func testFirstOwnerIsKept(t *testing.T, f fill) {
 	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 8, 9))
 }
 
-func testOwnerIsNotInherited(t *testing.T, f fill) {
+func testReindexDoesNotInheritOwner(t *testing.T, f fill) {
 	if f.Owners == nil {
 		return
 	}
@@ -59,10 +59,10 @@ func testOwnerIsNotInherited(t *testing.T, f fill) {
 	if want := (store.Claim{Fill: newer, Owner: owner, Served: f.Switch == nil}); err != nil || !slices.Contains(claims, want) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}
-	f.serve(t, newer)
+	f.makeLive(t, newer)
 	f.requireOwner(t, newer, owner)
-	createFill(t, f.Target, newest) // as an earlier release does
-	f.serve(t, newest)
+	createIndexGeneration(t, f.Target, newest) // as an earlier release does
+	f.makeLive(t, newest)
 	f.requireOwner(t, newest, store.Owner{})
 	must(t, f.Owners.Claim(t.Context(), newest, owner))
 	f.requireOwner(t, newest, owner)

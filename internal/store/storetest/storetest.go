@@ -34,23 +34,23 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 	}{
 		{"the highest version stays", testHighestVersionWins},
 		{"a deleted document does not come back", testDeleteBlocksOlderWrites},
-		{"versions are exact up to their limit", testVersionsAreExact},
-		{"any key and any document is kept", testUnusualKeysAndBodies},
-		{"older documents are deleted, however many", testDeleteOlder},
-		{"a sweep finds all older documents while it replaces them", testListDuringRewrites},
-		{"writers at the same time leave the highest version", testConcurrentWriters},
+		{"versions are exact up to their limit", testLargeVersionsAreNotRounded},
+		{"any key and any document is kept", testUnusualIDsAndBodiesRoundTrip},
+		{"older documents are deleted, however many", testDeleteOlderKeepsNewerVersions},
+		{"a sweep finds all older documents while it replaces them", testListMissesNoIDDuringRewrites},
+		{"writers at the same time leave the highest version", testNewestOfConcurrentWritesWins},
 		{"a try leaves nothing behind", testTryWriteLeavesNoData},
 		{"the mark tells a loss", testWatermarkDetectsLoss},
-		{"a former fill does not disturb a newer one", testOldFillCannotAffectNew},
+		{"a former fill does not disturb a newer one", testOldIndexWritesCannotAffectReindex},
 		{"a fill keeps its first owner", testFirstOwnerIsKept},
-		{"a new fill does not inherit the owner", testOwnerIsNotInherited},
+		{"a new fill does not inherit the owner", testReindexDoesNotInheritOwner},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			target := open(t)
 			if closer, ok := target.Writer.(io.Closer); ok {
 				t.Cleanup(func() { must(t, closer.Close()) })
 			}
-			test.run(t, createFill(t, target, older))
+			test.run(t, createIndexGeneration(t, target, older))
 		})
 	}
 }
@@ -62,7 +62,7 @@ type fill struct {
 	name string
 }
 
-func createFill(t *testing.T, target store.Target, name string) fill {
+func createIndexGeneration(t *testing.T, target store.Target, name string) fill {
 	t.Helper()
 	if target.Marker != nil {
 		must(t, target.Marker.Create(t.Context(), name, store.Owner{}))
@@ -86,7 +86,7 @@ func deletion(id string, version int64) store.Document {
 	return store.Document{ID: id, Version: base + version}
 }
 
-func (f fill) write(t *testing.T, docs ...store.Document) {
+func (f fill) writeDocuments(t *testing.T, docs ...store.Document) {
 	t.Helper()
 	if rejected, err := f.Writer.Write(t.Context(), f.name, docs); err != nil || len(rejected) > 0 {
 		t.Fatalf("writing %d documents: got the error %v and the refusals %v, want none", len(docs), err, rejected)
@@ -105,7 +105,7 @@ func (f fill) requireDocuments(t *testing.T, docs ...store.Document) {
 		want[d.ID] = store.Hash(d.Body)
 	}
 	ids := slices.Sorted(maps.Keys(want))
-	if got := f.list(t, math.MaxInt64, func([]string) {}); !slices.Equal(got, ids) {
+	if got := f.listIDsBelowVersion(t, math.MaxInt64, func([]string) {}); !slices.Equal(got, ids) {
 		t.Fatalf("got %d IDs, beginning with %q, want %d, beginning with %q", len(got), got[:min(len(got), 10)], len(ids), ids[:min(len(ids), 10)])
 	}
 	if got, err := f.Reader.Count(t.Context(), f.name); err != nil || got != int64(len(want)) {
@@ -134,9 +134,9 @@ func (f fill) requireDocuments(t *testing.T, docs ...store.Document) {
 	}
 }
 
-// list returns the sorted, distinct IDs whose version is lower than below. It calls between with
-// each page.
-func (f fill) list(t *testing.T, below int64, between func(ids []string)) []string {
+// listIDsBelowVersion returns the sorted, distinct IDs whose version is lower than below. It calls
+// between with each page.
+func (f fill) listIDsBelowVersion(t *testing.T, below int64, between func(ids []string)) []string {
 	t.Helper()
 	var all []string
 	for after := ""; ; {
@@ -151,8 +151,9 @@ func (f fill) list(t *testing.T, below int64, between func(ids []string)) []stri
 	}
 }
 
-// requireLost checks that CheckAndRaiseMark returns ErrLost for the minimum watermark least.
-func (f fill) requireLost(t *testing.T, least int64, why string) {
+// requireDataLossError checks that CheckAndRaiseMark returns ErrLost for the minimum watermark
+// least.
+func (f fill) requireDataLossError(t *testing.T, least int64, why string) {
 	t.Helper()
 	if err := f.Marker.CheckAndRaiseMark(t.Context(), f.name, least, least+1); !errors.Is(err, store.ErrLost) {
 		t.Fatalf("%s: got %v, want ErrLost", why, err)

@@ -8,14 +8,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// VectorField is the field in which RunVectors stores vectors with three dimensions.
+// VectorField is the field in which RunVectorTests stores vectors with three dimensions.
 const VectorField = "embedding"
 
-// RunVectors tests an empty target whose Reader is a store.VectorReader. document returns a
+// RunVectorTests tests an empty target whose Reader is a store.VectorReader. document returns a
 // document for the IDs "1" to "4".
-func RunVectors(t *testing.T, target store.Target, document func(id string, version int64) store.Document) {
+func RunVectorTests(t *testing.T, target store.Target, document func(id string, version int64) store.Document) {
 	t.Helper()
-	f := createFill(t, target, older)
+	f := createIndexGeneration(t, target, older)
 	with := func(id string, version int64, values string, state store.VectorState) store.Document {
 		d := document(id, base+version)
 		if d.Vectors, d.VectorState = []store.Vector{{Field: VectorField}}, state; values != "" {
@@ -28,14 +28,14 @@ func RunVectors(t *testing.T, target store.Target, document func(id string, vers
 		with("3", 2, "", store.VectorsPending), with("4", 2, "", store.VectorsRefused),
 	}
 	must(t, f.Writer.TryWrite(t.Context(), docs[0]))
-	f.write(t, docs...)
+	f.writeDocuments(t, docs...)
 	f.requireVectors(t, docs, "2", "3")
 
-	f.write(t, with("1", 1, "[1.0,1.0,1.0]", store.VectorsPending), with("2", 1, "[1.0,1.0,1.0]", store.VectorsCurrent))
+	f.writeDocuments(t, with("1", 1, "[1.0,1.0,1.0]", store.VectorsPending), with("2", 1, "[1.0,1.0,1.0]", store.VectorsCurrent))
 	f.requireVectors(t, docs, "2", "3")
 
 	docs = []store.Document{with("1", 3, "", store.VectorsCurrent), with("2", 2, "[1.0,2.0,3.0]", store.VectorsCurrent), with("4", 3, "[3.0,2.0,1.0]", store.VectorsCurrent)}
-	f.write(t, append(docs, deletion("3", 3))...)
+	f.writeDocuments(t, append(docs, deletion("3", 3))...)
 	f.requireVectors(t, docs)
 }
 
@@ -72,5 +72,5 @@ func (f fill) requireVectors(t *testing.T, docs []store.Document, pending ...str
 	}
 }
 
-// NamedDocument returns a test document whose JSON body has a field called "name".
-func NamedDocument(id string, version int64) store.Document { return doc(id, version-base) }
+// DocumentWithNameField returns a test document whose JSON body has a field called "name".
+func DocumentWithNameField(id string, version int64) store.Document { return doc(id, version-base) }

@@ -20,9 +20,9 @@ func All() []Kind {
 	return []Kind{searchEngineKind("opensearch"), searchEngineKind("elasticsearch"), postgresKind(), redisKind(), redstreamKind(), httpKind()}
 }
 
-// urlKey describes the required config key "url", whose value must begin with the plain or the
-// secure scheme.
-func urlKey(example, plain, secure string) Key {
+// requiredURLConfigKey describes the required config key "url", whose value must begin with the
+// plain or the secure scheme.
+func requiredURLConfigKey(example, plain, secure string) Key {
 	fix := "set the target's address, such as url: " + example
 	return Key{Name: "url", Required: true, Fix: fix, Check: func(path, value, _ string) (string, string) {
 		if strings.HasPrefix(value, plain) || strings.HasPrefix(value, secure) {
@@ -36,13 +36,13 @@ func searchEngineKind(name string) Kind {
 	return Kind{
 		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true,
 		Keys: []Key{
-			urlKey("https://search:9200", "http://", "https://"),
+			requiredURLConfigKey("https://search:9200", "http://", "https://"),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
 			{Name: "settings", Type: File},
 			{Name: "username", Type: Secret},
 			{Name: "password", Type: Secret},
 			{Name: "api_key", Type: Secret},
-			{Name: "aws_iam_region", Check: checkRegion},
+			{Name: "aws_iam_region", Check: checkAWSRegion},
 			{Name: "ca", Type: File},
 		},
 		Namespace: []string{"index"},
@@ -55,7 +55,7 @@ func searchEngineKind(name string) Kind {
 			}
 			return opensearch.StarterSettings(columns, fields...)
 		},
-		Rename:      opensearch.UsableName,
+		Rename:      opensearch.NameAvoidingDataStreams,
 		Destination: "as the index {{or .Index .Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			index, err := opensearch.New(opensearch.Config{
@@ -68,7 +68,7 @@ func searchEngineKind(name string) Kind {
 			}
 			// Place is the same for Elasticsearch and OpenSearch, so a move from one to the other
 			// does not change the hash of the store's definition, which would force a reindex.
-			return Opened{Target: index.Target(), Place: "index " + c.Text("index"), Settings: index.Settings(), Booleans: index.Booleans()}, nil
+			return Opened{Target: index.Target(), Place: "index " + c.Text("index"), Settings: index.Settings(), Booleans: index.BooleanFields()}, nil
 		},
 	}
 }
@@ -81,7 +81,7 @@ func checkIndexName(_, name, quoted string) (what, fix string) {
 		`use a lower case name that does not begin with -, _, + or a dot, and contains no spaces and none of the characters \/*?"<>|,#:`
 }
 
-func checkRegion(path, name, quoted string) (what, fix string) {
+func checkAWSRegion(path, name, quoted string) (what, fix string) {
 	if awsiam.IsRegion(name) {
 		return "", ""
 	}
@@ -95,10 +95,10 @@ func postgresKind() Kind {
 	return Kind{
 		Name: "postgres", Purpose: "a table in a Postgres database",
 		Keys: []Key{
-			urlKey("postgres://writer@db/shop", "postgres://", "postgresql://"),
+			requiredURLConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://"),
 			{Name: "table", Required: true, Fix: tableFix, Check: checkTableName},
 			{Name: "password", Type: Secret},
-			{Name: "aws_iam_region", Check: checkRegion},
+			{Name: "aws_iam_region", Check: checkAWSRegion},
 		},
 		Exact:       true,
 		Vectors:     true,
@@ -131,7 +131,7 @@ func redisKind() Kind {
 	return Kind{
 		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true,
 		Keys: []Key{
-			urlKey("redis://cache:6379", "redis://", "rediss://"),
+			requiredURLConfigKey("redis://cache:6379", "redis://", "rediss://"),
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
@@ -150,7 +150,7 @@ func redstreamKind() Kind {
 	return Kind{
 		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
-			urlKey("redis://127.0.0.1:6379", "redis://", "rediss://"),
+			requiredURLConfigKey("redis://127.0.0.1:6379", "redis://", "rediss://"),
 			{Name: "stream", Required: true, Fix: "set the stream_name that the Redstream consumers use, such as stream: products"},
 			{
 				Name: "consumers", Type: List, Required: true,
@@ -184,7 +184,7 @@ func httpKind() Kind {
 	return Kind{
 		Name:        "http",
 		Purpose:     "an HTTP endpoint of your application",
-		Keys:        []Key{urlKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
+		Keys:        []Key{requiredURLConfigKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
 			target, err := webhook.New(webhook.Config{URL: c.Text("url"), Token: c.Text("token"), CA: c.Text("ca")}, storeName)

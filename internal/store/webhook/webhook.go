@@ -91,7 +91,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, r.cfg.URL, bytes.NewReader(body))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", doing, withoutURL(err))
+		return nil, fmt.Errorf("%s: %w", doing, stripURLFromError(err))
 	}
 	request.Header = http.Header{"Content-Type": {"application/json"}, "Accept": {"application/json"}, "User-Agent": {"kafkasync"}}
 	// A nil header is not sent, but lets net/http retry the request if the receiver has just closed
@@ -102,7 +102,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 	}
 	response, err := r.client.Do(request)
 	if err != nil {
-		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: withoutURL(err), Unreachable: true, Fix: "start the receiver, " +
+		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: stripURLFromError(err), Unreachable: true, Fix: "start the receiver, " +
 			"or correct the store's url in the config file"}
 		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 			fault.Unreachable, fault.Fix = false, "set the store's ca to the path of a file with the CA certificate"
@@ -120,7 +120,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]s
 		Refused rejections `json:"refused"`
 	}
 	if len(bytes.TrimSpace(responseBody)) > 0 && json.Unmarshal(responseBody, &parsed) != nil {
-		return nil, r.protocolError(fmt.Sprintf("responds with an unexpected body: %q", oneLinePrefix(string(responseBody), 100)))
+		return nil, r.protocolError(fmt.Sprintf("responds with an unexpected body: %q", truncateToOneLine(string(responseBody), 100)))
 	}
 	return parsed.Refused, nil
 }
@@ -141,7 +141,7 @@ func (r *rejections) UnmarshalJSON(text []byte) error {
 func statusError(status int, responseBody []byte) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the receiver responds with %d %s", status, http.StatusText(status))}
 	// The beginning of an HTML page says nothing useful.
-	if text := oneLinePrefix(string(responseBody), 200); text != "" && text[0] != '<' {
+	if text := truncateToOneLine(string(responseBody), 200); text != "" && text[0] != '<' {
 		fault.What += ": " + text
 	}
 	switch {
@@ -168,14 +168,14 @@ func (r *receiver) protocolError(how string) error {
 	}
 }
 
-func withoutURL(err error) error {
+func stripURLFromError(err error) error {
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		return failed.Err
 	}
 	return err
 }
 
-// oneLinePrefix returns the first characters of text, on one line.
-func oneLinePrefix(text string, maxLength int) string {
+// truncateToOneLine returns the first characters of text, on one line.
+func truncateToOneLine(text string, maxLength int) string {
 	return strings.Join(strings.Fields(fmt.Sprintf("%.*s", maxLength, text)), " ")
 }

@@ -122,7 +122,7 @@ func TestTarget_Conformance(t *testing.T) {
 	})
 }
 
-func TestRequests_MatchManual(t *testing.T) {
+func TestRequests_MatchExamplesInDocs(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/store-http.md")
 	must(t, err)
 	var want []string
@@ -152,7 +152,7 @@ func doc(id string, size int) store.Document {
 	return store.Document{ID: id, Version: 2, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("x", size))}
 }
 
-func TestWrite_InterpretsResponse(t *testing.T) {
+func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
 	for _, test := range []struct {
 		status              int
 		body, rejected, err string
@@ -223,7 +223,7 @@ func TestWrite_SplitsLargeBatches(t *testing.T) {
 	}
 }
 
-func TestPost_TLSAndUnreachableReceiver(t *testing.T) {
+func TestPost_ExplainsUnknownCAAndUnreachableEndpoint(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	ca := filepath.Join(t.TempDir(), "ca.pem")

@@ -39,8 +39,8 @@ type entry struct {
 // size estimates the entry's size in a request, in bytes.
 func (e entry) size() int { return len(e.ID) + len(e.Document) + 50 }
 
-// entryOf converts a document, or returns an error if JSON cannot carry it unchanged.
-func entryOf(doc store.Document) (entry, error) {
+// documentToEntry converts a document, or returns an error if JSON cannot carry it unchanged.
+func documentToEntry(doc store.Document) (entry, error) {
 	if !utf8.ValidString(doc.ID) {
 		return entry{}, errors.New("the document's id is not valid UTF-8, so the id cannot be sent as JSON")
 	}
@@ -52,7 +52,7 @@ func (r *receiver) Write(ctx context.Context, fill string, docs []store.Document
 	rejected := map[string]error{}
 	var entries []entry
 	for _, doc := range docs {
-		if e, err := entryOf(doc); err != nil {
+		if e, err := documentToEntry(doc); err != nil {
 			rejected[doc.ID] = err
 		} else {
 			entries = append(entries, e)
@@ -102,7 +102,7 @@ func (r *receiver) DeleteOlder(ctx context.Context, fill string, version int64) 
 func (r *receiver) TryWrite(ctx context.Context, doc store.Document) error {
 	entries := []entry{}
 	if doc.Body != nil {
-		e, err := entryOf(doc)
+		e, err := documentToEntry(doc)
 		if err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func (r *receiver) TryWrite(ctx context.Context, doc store.Document) error {
 }
 
 func (r *receiver) rejectionError(reason string) error {
-	return fmt.Errorf("%s rejects the document: %s", r.host, oneLinePrefix(reason, 1000))
+	return fmt.Errorf("%s rejects the document: %s", r.host, truncateToOneLine(reason, 1000))
 }
 
 // send encodes and sends a request, and returns the reasons for the documents that the receiver
@@ -135,7 +135,7 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 		// A rejected ID that was not sent means that the receiver formats IDs differently. Fail, or
 		// the document that the receiver meant to reject would count as stored.
 		if !slices.ContainsFunc(sent, func(e entry) bool { return e.ID == id }) {
-			return nil, r.protocolError(fmt.Sprintf("rejects the document %q, but the request contained no document with that id", oneLinePrefix(id, 100)))
+			return nil, r.protocolError(fmt.Sprintf("rejects the document %q, but the request contained no document with that id", truncateToOneLine(id, 100)))
 		}
 	}
 	return reasons, err

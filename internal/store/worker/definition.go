@@ -90,15 +90,16 @@ func (o *Store) CheckEmbedColumns(ctx context.Context) error {
 
 // Columns returns the columns of the store's query.
 func (o *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
-	return o.Loader.Columns(ctx, o.withTargetEncoding(source.Query{Table: o.Table, SQL: o.Query}))
+	return o.Loader.Columns(ctx, o.withTargetValueFormat(source.Query{Table: o.Table, SQL: o.Query}))
 }
 
-// documentsOf returns the documents of a query, with the values that the store's target needs.
-func (o *Store) documentsOf(q source.Query) source.Documents {
-	return o.Loader.Documents(o.withTargetEncoding(q))
+// documentLoaderFor returns the documents of a query, with the values that the store's target
+// needs.
+func (o *Store) documentLoaderFor(q source.Query) source.Documents {
+	return o.Loader.Documents(o.withTargetValueFormat(q))
 }
 
-func (o *Store) withTargetEncoding(q source.Query) source.Query {
+func (o *Store) withTargetValueFormat(q source.Query) source.Query {
 	kind, _ := targets.Find(o.Store.Target.Kind)
 	q.Exact = kind.Exact
 	return q
@@ -108,7 +109,7 @@ func (o *Store) withTargetEncoding(q source.Query) source.Query {
 func topicOf(router *route.Router, table string) (string, error) {
 	topics, err := router.Topics([]string{table})
 	for _, t := range topics {
-		if slices.Contains(t.Tables, table) && !router.HasNoOwnMessages(table) {
+		if slices.Contains(t.Tables, table) && !router.PublishesOnlyRelatedRows(table) {
 			return t.Name, nil
 		}
 	}

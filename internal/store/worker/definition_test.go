@@ -28,7 +28,7 @@ stores:
 
 // A store whose hash changes is reindexed. These hashes are stored in users' clusters: never update
 // them.
-func TestDefinition_HashesAreStable(t *testing.T) {
+func TestStoreDefinition_HashIsStableAcrossReleases(t *testing.T) {
 	settings := filepath.Join(t.TempDir(), "settings.json")
 	const mapping = `{"settings": {"number_of_shards": 2, "x": 1.50}, "mappings": {"properties": {"name": {"type": "text"}, "active": {"type": "boolean"}}}}`
 	if err := os.WriteFile(settings, []byte(mapping), 0o600); err != nil {

@@ -17,10 +17,10 @@ import (
 // pollTimeout bounds a long poll, which the leader answers within record.ReportEvery.
 const pollTimeout = 2*record.ReportEvery + record.ReportEvery/2
 
-// listener long-polls the leader for changes of the stores' state, with one request for all stores
-// of a process. While that request fails, as it does with a node or leader of an earlier release,
-// each store polls by itself and reports every second.
-type listener struct {
+// leaderPoller long-polls the leader for changes of the stores' state, with one request for all
+// stores of a process. While that request fails, as it does with a node or leader of an earlier
+// release, each store polls by itself and reports every second.
+type leaderPoller struct {
 	process string
 	node    *client.Client // a template for copies
 
@@ -31,7 +31,7 @@ type listener struct {
 
 // subscription delivers the results of the process's shared long poll to one store.
 type subscription struct {
-	listener *listener
+	listener *leaderPoller
 	store    *Store
 	node     client.Client // for the store's own polls
 	changed  wait.Signal   // signaled when news changes, or the shared poll fails
@@ -40,12 +40,12 @@ type subscription struct {
 	delivered int64 // the last value of news that ended a call of listen
 }
 
-func newListener(process string, node *client.Client) *listener {
-	return &listener{process: process, node: node, stores: map[string]*subscription{}}
+func newLeaderPoller(process string, node *client.Client) *leaderPoller {
+	return &leaderPoller{process: process, node: node, stores: map[string]*subscription{}}
 }
 
 // subscribe adds a store to the polls, starting with the next poll.
-func (l *listener) subscribe(store *Store) *subscription {
+func (l *leaderPoller) subscribe(store *Store) *subscription {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.stores[store.Name] = &subscription{listener: l, store: store, node: *l.node}
@@ -59,7 +59,7 @@ func (s *subscription) close() {
 }
 
 // run polls until ctx ends.
-func (l *listener) run(ctx context.Context) {
+func (l *leaderPoller) run(ctx context.Context) {
 	for node := *l.node; ctx.Err() == nil; {
 		bulletin, err := l.poll(ctx, &node)
 		if l.deliverPollResult(&bulletin, err != nil); err != nil { // the stores' reports show a lasting error
@@ -68,7 +68,7 @@ func (l *listener) run(ctx context.Context) {
 	}
 }
 
-func (l *listener) poll(ctx context.Context, node *client.Client) (bulletin record.Bulletin, err error) {
+func (l *leaderPoller) poll(ctx context.Context, node *client.Client) (bulletin record.Bulletin, err error) {
 	request := api.ListenStores{Process: l.process, News: map[string]int64{}}
 	l.mu.Lock()
 	for name, s := range l.stores {
@@ -88,7 +88,7 @@ func (l *listener) poll(ctx context.Context, node *client.Client) (bulletin reco
 }
 
 // deliverPollResult passes the result of a poll to the stores.
-func (l *listener) deliverPollResult(bulletin *record.Bulletin, failed bool) {
+func (l *leaderPoller) deliverPollResult(bulletin *record.Bulletin, failed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name, s := range l.stores {
@@ -103,9 +103,9 @@ func (l *listener) deliverPollResult(bulletin *record.Bulletin, failed bool) {
 	l.failed = failed
 }
 
-// listen implements store.Config.Listen.
-func (s *subscription) listen(ctx context.Context, news int64, timeout time.Duration) (renewed bool, err error) {
-	timer := time.NewTimer(wait.Aligned(timeout))
+// awaitLeaderUpdate implements store.Config.Listen.
+func (s *subscription) awaitLeaderUpdate(ctx context.Context, news int64, timeout time.Duration) (renewed bool, err error) {
+	timer := time.NewTimer(wait.ClockAlignedPause(timeout))
 	defer timer.Stop()
 	for timedOut := false; ; {
 		changed := s.changed.Next()

@@ -64,7 +64,7 @@ type Parts struct {
 	Kafka      store.Client
 }
 
-func realParts() Parts {
+func productionDependencies() Parts {
 	return Parts{
 		NewLoader: database.NewLoader, Kafka: store.KafkaClient(),
 		OpenTarget: func(kind targets.Kind, cfg targets.Config, storeName string) (targets.Opened, error) {
@@ -76,10 +76,10 @@ func realParts() Parts {
 // Open builds the stores without connecting to any server. If some stores fail, Open returns the
 // others together with the error.
 func Open(cfg *config.Config, log *slog.Logger) (*Set, error) {
-	o := newSet()
+	o := newStoreSet()
 	var errs []error
 	for _, entry := range cfg.Stores {
-		if one, err := o.build(cfg, entry, realParts(), log); err != nil {
+		if one, err := o.buildStore(cfg, entry, productionDependencies(), log); err != nil {
 			errs = append(errs, fmt.Errorf("setting up store %s: %w", entry.Name, err))
 		} else {
 			o.All = append(o.All, *one)
@@ -88,7 +88,7 @@ func Open(cfg *config.Config, log *slog.Logger) (*Set, error) {
 	return o, errors.Join(errs...)
 }
 
-func newSet() *Set { return &Set{sources: map[string]*Source{}} }
+func newStoreSet() *Set { return &Set{sources: map[string]*Source{}} }
 
 // Close closes the connections of the stores.
 func (o *Set) Close(ctx context.Context) {
@@ -109,12 +109,12 @@ func (o *Store) close() {
 	}
 }
 
-// build builds a store on the set's connections to its database.
-func (o *Set) build(cfg *config.Config, entry config.Store, parts Parts, log *slog.Logger) (*Store, error) {
+// buildStore builds a store on the set's connections to its database.
+func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts Parts, log *slog.Logger) (*Store, error) {
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
 	if o.sources[p.Name] == nil {
 		s := &Source{pipeline: p, Encoding: p.Encoding, budgets: store.NewBudgets(p.BackgroundShare)}
-		s.budgets.LimitRepairs(p.Backfill.Rate)
+		s.budgets.SetRepairRowsPerSecond(p.Backfill.Rate)
 		s.checkpoint.Store(new(source.Position))
 		var err error
 		if s.Router, err = route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {
@@ -128,7 +128,7 @@ func (o *Set) build(cfg *config.Config, entry config.Store, parts Parts, log *sl
 		o.sources[p.Name] = s
 	}
 	one := &Store{Store: entry, Source: o.sources[p.Name], set: o}
-	one.Documents = one.documentsOf(source.Query{Table: one.Table, SQL: one.Query})
+	one.Documents = one.documentLoaderFor(source.Query{Table: one.Table, SQL: one.Query})
 	if err := one.buildDefinition(parts); err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	if err := o.ValidateQuery(ctx); err != nil {
 		return nil, err
 	}
-	found, err := o.Findings(ctx)
+	found, err := o.DiagnoseDependencies(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
 	}
@@ -170,9 +170,9 @@ func (o *Store) ValidateQuery(ctx context.Context) error {
 	return cmp.Or(explained, err)
 }
 
-// Findings analyzes which tables the store's query depends on, and returns the resulting
-// diagnostics.
-func (o *Store) Findings(ctx context.Context) ([]kafkasync.Finding, error) {
+// DiagnoseDependencies analyzes which tables the store's query depends on, and returns the
+// resulting diagnostics.
+func (o *Store) DiagnoseDependencies(ctx context.Context) ([]kafkasync.Finding, error) {
 	q := source.Query{Table: o.Table, SQL: o.Query}
 	trace, err := o.Loader.Trace(ctx, q)
 	if err != nil {

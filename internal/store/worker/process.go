@@ -43,12 +43,12 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 	}
 	host, _ := os.Hostname() // informational only
 	name := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
-	return &Process{Parts: realParts(), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
+	return &Process{Parts: productionDependencies(), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
 }
 
 // Run runs the stores until ctx ends.
 func (p *Process) Run(ctx context.Context) error {
-	r := &runner{Process: p, set: newSet(), running: map[string]*runningStore{}, listener: newListener(p.name, p.node)}
+	r := &storeRunner{Process: p, set: newStoreSet(), running: map[string]*runningStore{}, listener: newLeaderPoller(p.name, p.node)}
 	defer r.set.Close(ctx)
 	defer r.stopExcept(nil)
 	var listening sync.WaitGroup

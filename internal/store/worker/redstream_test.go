@@ -10,7 +10,7 @@ import (
 )
 
 // The gem's consumers would fail forever on the first entry.
-func TestDefinition_RejectsFormattedTableForRedstream(t *testing.T) {
+func TestOpen_RejectsAvroTableForRedisStreamTarget(t *testing.T) {
 	cfg, err := config.Parse("f.yaml", []byte(`
 kafka: {brokers: [127.0.0.1:9092]}
 registry: {url: "http://127.0.0.1:8081"}

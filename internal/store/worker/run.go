@@ -19,12 +19,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// runner keeps the running stores of a process equal to those of its config file.
-type runner struct {
+// storeRunner keeps the running stores of a process equal to those of its config file.
+type storeRunner struct {
 	*Process
 
 	set      *Set // holds only the shared connections
-	listener *listener
+	listener *leaderPoller
 	running  map[string]*runningStore
 }
 
@@ -41,7 +41,7 @@ type settings struct {
 	files []string // the contents of the files that entry names
 }
 
-func settingsOf(entry config.Store) settings {
+func readStoreSettings(entry config.Store) settings {
 	s := settings{entry: entry}
 	s.entry.QueryAt = config.Place{} // an edit of another store moves the query
 	for _, path := range entry.Files() {
@@ -57,11 +57,11 @@ func settingsOf(entry config.Store) settings {
 
 // applyConfig starts, stops and restarts the stores that differ from entries. The others keep
 // running.
-func (r *runner) applyConfig(ctx context.Context, entries []config.Store) {
+func (r *storeRunner) applyConfig(ctx context.Context, entries []config.Store) {
 	var names []string
 	wanted := map[string]settings{}
 	for _, entry := range entries {
-		names, wanted[entry.Name] = append(names, entry.Name), settingsOf(entry)
+		names, wanted[entry.Name] = append(names, entry.Name), readStoreSettings(entry)
 	}
 	r.stopExcept(wanted)
 	for _, entry := range entries {
@@ -75,7 +75,7 @@ func (r *runner) applyConfig(ctx context.Context, entries []config.Store) {
 }
 
 // stopExcept stops all stores but those that run with the wanted settings.
-func (r *runner) stopExcept(wanted map[string]settings) {
+func (r *storeRunner) stopExcept(wanted map[string]settings) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	for name, one := range r.running {
@@ -86,14 +86,14 @@ func (r *runner) stopExcept(wanted map[string]settings) {
 	}
 }
 
-func (r *runner) start(ctx context.Context, entry config.Store, siblings []string) *runningStore {
+func (r *storeRunner) start(ctx context.Context, entry config.Store, siblings []string) *runningStore {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	started := &runningStore{stop: func() {
 		cancel()
 		running.Wait()
 	}}
-	one, err := r.set.build(&r.cfg, entry, r.Parts, r.log)
+	one, err := r.set.buildStore(&r.cfg, entry, r.Parts, r.log)
 	if err != nil {
 		r.log.ErrorContext(ctx, "a store cannot be started", "store", entry.Name, "err", err)
 		failed, node := &Store{Store: entry}, *r.node
@@ -110,16 +110,18 @@ func (r *runner) start(ctx context.Context, entry config.Store, siblings []strin
 	return started
 }
 
-func (r *runner) storeConfig(one *Store, siblings []string, subscription *subscription) store.Config {
+func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *subscription) store.Config {
 	// Copy the client: it remembers which node answered, so goroutines must not share one.
 	cfg, node, waiter := &r.cfg, *r.node, *r.node
 	return store.Config{
 		Cluster: cfg.Name, Name: one.Name, Process: r.name, Definition: one.Definition, Siblings: siblings,
 		Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: r.Parts.Kafka,
-		Documents: one.documentsOf, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
+		Documents: one.documentLoaderFor, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
 		Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare, Budgets: one.budgets,
-		Listen: subscription.listen, Warnings: r.Warnings,
-		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) { return one.report(ctx, &node, r) },
+		Listen: subscription.awaitLeaderUpdate, Warnings: r.Warnings,
+		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
+			return one.sendReportToLeader(ctx, &node, r)
+		},
 		CatchUp: func(ctx context.Context) error {
 			node := waiter // the fills of a store may call concurrently
 			_, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitStore{SkipPass: true})
@@ -135,7 +137,7 @@ func (o *Store) reportSetupError(ctx context.Context, node *client.Client, proce
 	lastError.Fix = strings.TrimPrefix(lastError.Fix+"; then run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process", "; then ")
 	for wait.For(ctx, record.ReportEvery) {
 		// The error is already logged, so a failed report can be ignored.
-		_, _ = o.report(ctx, node, &record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}, LastError: lastError})
+		_, _ = o.sendReportToLeader(ctx, node, &record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}, LastError: lastError})
 	}
 }
 
@@ -145,8 +147,8 @@ func ErrNoToken() error {
 		"file does not set", Fix: "set http.token to a long random string, and restart the nodes"}
 }
 
-// report sends a store's report to a node, which forwards it to the leader.
-func (o *Store) report(ctx context.Context, node *client.Client, r *record.Report) (answer record.Answer, err error) {
+// sendReportToLeader sends a store's report to a node, which forwards it to the leader.
+func (o *Store) sendReportToLeader(ctx context.Context, node *client.Client, r *record.Report) (answer record.Answer, err error) {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return answer, fmt.Errorf("encoding the store's status report: %w", err)

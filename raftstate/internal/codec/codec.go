@@ -41,7 +41,7 @@ type Reader struct {
 	Failed bool
 }
 
-func (r *Reader) take(n int) []byte {
+func (r *Reader) readBytes(n int) []byte {
 	if r.Failed || n > len(r.Rest) {
 		r.Failed = true
 		return nil
@@ -53,7 +53,7 @@ func (r *Reader) take(n int) []byte {
 
 // Byte reads one byte.
 func (r *Reader) Byte() byte {
-	if b := r.take(1); b != nil {
+	if b := r.readBytes(1); b != nil {
 		return b[0]
 	}
 	return 0
@@ -61,7 +61,7 @@ func (r *Reader) Byte() byte {
 
 // Uint reads an unsigned integer.
 func (r *Reader) Uint() uint64 {
-	if b := r.take(8); b != nil {
+	if b := r.readBytes(8); b != nil {
 		return binary.BigEndian.Uint64(b)
 	}
 	return 0
@@ -70,8 +70,8 @@ func (r *Reader) Uint() uint64 {
 // Int reads an integer.
 func (r *Reader) Int() int64 { return int64(r.Uint()) }
 
-func (r *Reader) count() int {
-	b := r.take(4)
+func (r *Reader) readLength() int {
+	b := r.readBytes(4)
 	if b == nil {
 		return 0
 	}
@@ -84,7 +84,7 @@ func (r *Reader) count() int {
 }
 
 // Text reads a string.
-func (r *Reader) Text() string { return string(r.take(r.count())) }
+func (r *Reader) Text() string { return string(r.readBytes(r.readLength())) }
 
 // Bool reads a bool. Any byte other than 0 or 1 is malformed.
 func (r *Reader) Bool() bool {

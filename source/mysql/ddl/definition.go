@@ -169,7 +169,7 @@ func (p *parser) parseAlter() Statement {
 					s.Discard = append(s.Discard, other)
 				}
 			}
-		case p.accept("ADD") && p.targetsColumn():
+		case p.accept("ADD") && p.addOrDropTargetsColumn():
 			named = append(named, p.parseColumnName())
 		case p.accept("CHANGE"), p.accept("RENAME", "COLUMN"):
 			old := p.parseColumnName()
@@ -178,7 +178,7 @@ func (p *parser) parseAlter() Statement {
 				named = append(named, now)
 			}
 		case p.accept("RENAME", "INDEX"), p.accept("RENAME", "KEY"), p.accept("DROP", "PRIMARY", "KEY"):
-		case p.accept("DROP") && p.targetsColumn():
+		case p.accept("DROP") && p.addOrDropTargetsColumn():
 			s.Reduced, s.Lost = name, append(s.Lost, p.parseColumnName())
 		case p.accept("PRIMARY", "KEY"): // in ADD PRIMARY KEY or a column definition
 			s.Rekeyed = name
@@ -206,7 +206,7 @@ func (p *parser) tableIfColumnsChange(table string) string {
 		switch {
 		case ahead.accept("DROP", "PRIMARY"):
 		case ahead.accept("MODIFY"), ahead.accept("CHANGE"), ahead.accept("RENAME", "COLUMN"), ahead.accept("CONVERT", "TO"),
-			(ahead.accept("ADD") || ahead.accept("DROP")) && ahead.targetsColumn(), ahead.accept("PRIMARY", "KEY"):
+			(ahead.accept("ADD") || ahead.accept("DROP")) && ahead.addOrDropTargetsColumn(), ahead.accept("PRIMARY", "KEY"):
 			return table
 		default:
 			ahead.skip()
@@ -238,9 +238,9 @@ func (p *parser) parseColumnName() string {
 	return name
 }
 
-// targetsColumn reports whether ADD or DROP applies to a column, rather than a key, a partition or
-// the like.
-func (p *parser) targetsColumn() bool {
+// addOrDropTargetsColumn reports whether ADD or DROP applies to a column, rather than a key, a
+// partition or the like.
+func (p *parser) addOrDropTargetsColumn() bool {
 	others := []string{"PRIMARY", "CONSTRAINT", "INDEX", "KEY", "UNIQUE", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PARTITION", "PERIOD", "SYSTEM"}
 	return !slices.ContainsFunc(others, p.peek)
 }

@@ -35,7 +35,7 @@ func textDecoder(charset string) (decoder, error) {
 	if high := nonASCIICharacters(charset); high != "" {
 		return singleByteDecoder(charset, high), nil
 	}
-	if d := multiByteOf(charset); d != nil {
+	if d := multiByteCharsetByName(charset); d != nil {
 		return d.decoder(), nil
 	}
 	return nil, fmt.Errorf("the column's charset %s cannot be converted to UTF-8: change the column with ALTER TABLE ... "+
@@ -80,7 +80,7 @@ func singleByteDecoder(charset, high string) decoder {
 		for _, b := range wire {
 			a.bytes = utf8.AppendRune(a.bytes, table[b])
 		}
-		return a.valueSince(source.Text, at)
+		return a.valueFromOffset(source.Text, at)
 	}
 }
 
@@ -111,7 +111,7 @@ func (d *multiByte) decoder() decoder {
 		if err := a.appendConverted(convert, wire[from:]); err != nil {
 			return source.Value{}, err
 		}
-		return a.valueSince(source.Text, at)
+		return a.valueFromOffset(source.Text, at)
 	}
 }
 
@@ -146,7 +146,7 @@ func utf16Decoder(unit func([]byte) uint64) decoder {
 			}
 			a.bytes = utf8.AppendRune(a.bytes, r) // U+FFFD for an unpaired surrogate
 		}
-		return a.valueSince(source.Text, at)
+		return a.valueFromOffset(source.Text, at)
 	}
 }
 
@@ -158,5 +158,5 @@ func decodeUTF32(a *arena, wire []byte) (source.Value, error) {
 	for ; len(wire) > 0; wire = wire[4:] {
 		a.bytes = utf8.AppendRune(a.bytes, rune(bigEndian(wire[:4])))
 	}
-	return a.valueSince(source.Text, at)
+	return a.valueFromOffset(source.Text, at)
 }

@@ -15,20 +15,20 @@ import (
 type multiByte struct {
 	encoding   encoding.Encoding
 	length     func(wire []byte) int // byte length of the first character, which is not ASCII
-	exceptions []block
+	exceptions []codeRange
 }
 
-// block maps a range of two-dimensional character codes (lead byte, trail byte) to consecutive
+// codeRange maps a range of two-dimensional character codes (lead byte, trail byte) to consecutive
 // Unicode characters. first and last are opposite corners: both bytes run from their value in first
 // to their value in last. Trail byte 0x7f is skipped.
-type block struct {
+type codeRange struct {
 	first, last uint32
 	to          rune
 	text        string // replaces to if the characters are not consecutive
 }
 
 // runeForCode returns the character of a code, false if it is not in the block.
-func (b *block) runeForCode(code uint32) (rune, bool) {
+func (b *codeRange) runeForCode(code uint32) (rune, bool) {
 	lead, trail := code>>8, code&0xff
 	if lead < b.first>>8 || lead > b.last>>8 || trail < b.first&0xff || trail > b.last&0xff {
 		return 0, false
@@ -62,20 +62,20 @@ func (d *multiByte) lookupException(code uint32) (rune, bool) {
 	return 0, false
 }
 
-func multiByteOf(charset string) *multiByte {
+func multiByteCharsetByName(charset string) *multiByte {
 	switch charset {
 	case "gbk":
-		return &multiByte{simplifiedchinese.GBK, twoBytes, nil}
+		return &multiByte{simplifiedchinese.GBK, charLengthAlwaysTwo, nil}
 	case "gb2312":
-		return &multiByte{simplifiedchinese.GBK, twoBytes, []block{{first: 0xa1a4, last: 0xa1a4, to: '・'}, {first: 0xa1aa, last: 0xa1aa, to: '―'}}}
+		return &multiByte{simplifiedchinese.GBK, charLengthAlwaysTwo, []codeRange{{first: 0xa1a4, last: 0xa1a4, to: '・'}, {first: 0xa1aa, last: 0xa1aa, to: '―'}}}
 	case "gb18030":
-		return &multiByte{simplifiedchinese.GB18030, lengthGB18030, gb18030Blocks()}
+		return &multiByte{simplifiedchinese.GB18030, charLengthGB18030, gb18030ExceptionRanges()}
 	case "big5":
-		return &multiByte{traditionalchinese.Big5, twoBytes, big5Blocks()}
+		return &multiByte{traditionalchinese.Big5, charLengthAlwaysTwo, big5ExceptionRanges()}
 	case "euckr":
-		return &multiByte{korean.EUCKR, twoBytes, nil}
+		return &multiByte{korean.EUCKR, charLengthAlwaysTwo, nil}
 	case "sjis":
-		return &multiByte{japanese.ShiftJIS, lengthSJIS, []block{
+		return &multiByte{japanese.ShiftJIS, charLengthSJIS, []codeRange{
 			{first: 0x815f, last: 0x815f, to: '\\'},
 			{first: 0x8160, last: 0x8161, text: "〜‖"},
 			{first: 0x817c, last: 0x817c, to: '−'},
@@ -83,43 +83,43 @@ func multiByteOf(charset string) *multiByte {
 			{first: 0x81ca, last: 0x81ca, to: '¬'},
 		}}
 	case "cp932":
-		return &multiByte{japanese.ShiftJIS, lengthSJIS, []block{{first: 0xf040, last: 0xf9fc, to: '\ue000'}}}
+		return &multiByte{japanese.ShiftJIS, charLengthSJIS, []codeRange{{first: 0xf040, last: 0xf9fc, to: '\ue000'}}}
 	case "ujis":
-		return &multiByte{japanese.EUCJP, lengthEUC, append(eucBlocks(),
-			block{first: 0xa1c0, last: 0xa1c2, text: "\\〜‖"},
-			block{first: 0xa1dd, last: 0xa1dd, to: '−'},
-			block{first: 0xa1f1, last: 0xa1f2, to: '¢'},
-			block{first: 0xa2cc, last: 0xa2cc, to: '¬'},
-			block{first: 0x8fa2b7, last: 0x8fa2b7, to: '~'})}
+		return &multiByte{japanese.EUCJP, charLengthEUC, append(eucExceptionRanges(),
+			codeRange{first: 0xa1c0, last: 0xa1c2, text: "\\〜‖"},
+			codeRange{first: 0xa1dd, last: 0xa1dd, to: '−'},
+			codeRange{first: 0xa1f1, last: 0xa1f2, to: '¢'},
+			codeRange{first: 0xa2cc, last: 0xa2cc, to: '¬'},
+			codeRange{first: 0x8fa2b7, last: 0x8fa2b7, to: '~'})}
 	case "eucjpms":
-		return &multiByte{japanese.EUCJP, lengthEUC, append(eucBlocks(),
-			block{first: 0x8fa2c3, last: 0x8fa2c3, to: '￤'},
-			block{first: 0x8ff3f3, last: 0x8ff3fc, to: 'ⅰ'},
-			block{first: 0x8ff3fd, last: 0x8ff3fe, to: 'Ⅰ'},
-			block{first: 0x8ff4a1, last: 0x8ff4a8, to: 'Ⅲ'},
-			block{first: 0x8ff4a9, last: 0x8ff4fe, text: eucjpmsKanji})}
+		return &multiByte{japanese.EUCJP, charLengthEUC, append(eucExceptionRanges(),
+			codeRange{first: 0x8fa2c3, last: 0x8fa2c3, to: '￤'},
+			codeRange{first: 0x8ff3f3, last: 0x8ff3fc, to: 'ⅰ'},
+			codeRange{first: 0x8ff3fd, last: 0x8ff3fe, to: 'Ⅰ'},
+			codeRange{first: 0x8ff4a1, last: 0x8ff4a8, to: 'Ⅲ'},
+			codeRange{first: 0x8ff4a9, last: 0x8ff4fe, text: eucjpmsKanji})}
 	}
 	return nil
 }
 
-func twoBytes([]byte) int { return 2 }
+func charLengthAlwaysTwo([]byte) int { return 2 }
 
-func lengthGB18030(wire []byte) int {
+func charLengthGB18030(wire []byte) int {
 	if len(wire) > 1 && wire[1] >= '0' && wire[1] <= '9' {
 		return 4
 	}
 	return 2
 }
 
-// lengthSJIS returns 1 for half-width katakana, and otherwise 2.
-func lengthSJIS(wire []byte) int {
+// charLengthSJIS returns 1 for half-width katakana, and otherwise 2.
+func charLengthSJIS(wire []byte) int {
 	if c := wire[0]; c == 0x80 || c >= 0xa0 && c < 0xe0 || c > 0xfc {
 		return 1
 	}
 	return 2
 }
 
-func lengthEUC(wire []byte) int {
+func charLengthEUC(wire []byte) int {
 	const threeBytes = 0x8f
 	if wire[0] == threeBytes {
 		return 3
@@ -127,17 +127,17 @@ func lengthEUC(wire []byte) int {
 	return 2
 }
 
-// eucBlocks returns the ranges for user-defined characters.
-func eucBlocks() []block {
-	return []block{{first: 0xf5a1, last: 0xfefe, to: '\ue000'}, {first: 0x8ff5a1, last: 0x8ffefe, to: '\ue3ac'}}
+// eucExceptionRanges returns the ranges for user-defined characters.
+func eucExceptionRanges() []codeRange {
+	return []codeRange{{first: 0xf5a1, last: 0xfefe, to: '\ue000'}, {first: 0x8ff5a1, last: 0x8ffefe, to: '\ue3ac'}}
 }
 
 // eucjpmsKanji are the IBM extension characters.
 const eucjpmsKanji = "＇＂㈱№℡炻仼僴凬匇匤﨎咊坙﨏塚增寬峵嵓﨑德悅愠敎昻晥晴朗栁﨓﨔橫櫢淸淲瀨凞猪甁皂皞益" +
 	"礰礼神祥福竧靖精綠緖羽荢﨟薰蘒﨡蠇諸譿賴赶﨣﨤逸郞都鄕﨧﨨閒隆﨩霻靍靑飯飼館馞髙魲鶴黑"
 
-func big5Blocks() []block {
-	return []block{
+func big5ExceptionRanges() []codeRange {
+	return []codeRange{
 		{first: 0xa145, last: 0xa145, to: '•'},
 		{first: 0xa14e, last: 0xa14e, to: '､'},
 		{first: 0xa15a, last: 0xa15a, to: utf8.RuneError},
@@ -167,10 +167,10 @@ func big5Blocks() []block {
 	}
 }
 
-// gb18030Blocks returns the ranges for user-defined characters, and for characters that Unicode
-// lacked when the standard was published.
-func gb18030Blocks() []block {
-	return []block{
+// gb18030ExceptionRanges returns the ranges for user-defined characters, and for characters that
+// Unicode lacked when the standard was published.
+func gb18030ExceptionRanges() []codeRange {
+	return []codeRange{
 		{first: 0xaaa1, last: 0xaffe, to: '\ue000'},
 		{first: 0xf8a1, last: 0xfefe, to: '\ue234'},
 		{first: 0xa140, last: 0xa7a0, to: '\ue4c6'},

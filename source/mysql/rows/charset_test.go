@@ -22,7 +22,7 @@ func codesOf(charset string) []string {
 	case "ujis", "eucjpms":
 		codes = append(codes, "SELECT CHAR(0x8f0000 + 256 * a.i + b.i USING binary) raw"+from+"a.i > 0xa0 AND b.i > 0xa0")
 	}
-	if multiByteOf(charset) != nil {
+	if multiByteCharsetByName(charset) != nil {
 		codes = append(codes, "SELECT CHAR(256 * a.i + b.i USING binary) raw"+from+"a.i >= 0x80 AND b.i >= 0x30")
 	}
 	return codes
@@ -38,7 +38,7 @@ func TestTextDecoder_MatchesServerForEveryCharacter(t *testing.T) {
 				t.Error(err)
 				continue
 			}
-			if nonASCIICharacters(charset) == "" && multiByteOf(charset) == nil && charset != "ascii" {
+			if nonASCIICharacters(charset) == "" && multiByteCharsetByName(charset) == nil && charset != "ascii" {
 				continue // bytes, or Unicode
 			}
 			compared := 0
@@ -98,7 +98,7 @@ func TestCharsetOf_KnowsServerCollations(t *testing.T) {
 	})
 }
 
-func TestCharset_UnknownIsRejectedBeforeRows(t *testing.T) {
+func TestTextDecoder_RejectsUnknownCharset(t *testing.T) {
 	for charset, want := range map[string]string{
 		"":        "the column's charset is unknown",
 		"klingon": "the column's charset klingon cannot be converted to UTF-8: change the column with ALTER TABLE ... MODIFY ... CHARACTER SET utf8mb4",

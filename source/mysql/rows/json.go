@@ -38,17 +38,17 @@ func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) == 0 {
 		a.bytes = append(a.bytes, "null"...)
-		return a.valueSince(source.Text, at)
+		return a.valueFromOffset(source.Text, at)
 	}
 	d := jsonPrinter{arena: a, budget: len(wire)}
 	err := d.printValue(wire[0], wire[1:], 0)
-	if err == nil && !utf8.Valid(a.bytesSince(at)) {
+	if err == nil && !utf8.Valid(a.bytesFromOffset(at)) {
 		err = errJSON
 	}
 	if err != nil {
 		return source.Value{}, fmt.Errorf("decoding a JSON document of %d bytes: %w", len(wire), err)
 	}
-	return a.valueSince(source.Text, at)
+	return a.valueFromOffset(source.Text, at)
 }
 
 // jsonPrinter prints one document.
@@ -61,8 +61,8 @@ type jsonPrinter struct {
 
 var errJSON = errors.New("the document is damaged")
 
-// consumeBudget fails if more bytes are consumed than the document has.
-func (d *jsonPrinter) consumeBudget(n int) error {
+// consumeByteBudget fails if more bytes are consumed than the document has.
+func (d *jsonPrinter) consumeByteBudget(n int) error {
 	if d.budget -= n; d.budget < 0 {
 		return errJSON
 	}
@@ -185,7 +185,7 @@ func (d *jsonPrinter) printKey(data, entry []byte, size int) error {
 	if at+n > uint64(len(data)) {
 		return errJSON
 	}
-	if err := d.consumeBudget(size + 2 + int(n)); err != nil {
+	if err := d.consumeByteBudget(size + 2 + int(n)); err != nil {
 		return err
 	}
 	d.printString(data[at : at+n])
@@ -195,7 +195,7 @@ func (d *jsonPrinter) printKey(data, entry []byte, size int) error {
 
 // printElement prints a value; entry holds its type, and its offset or the value itself.
 func (d *jsonPrinter) printElement(data, entry []byte, depth int) error {
-	if err := d.consumeBudget(len(entry)); err != nil {
+	if err := d.consumeByteBudget(len(entry)); err != nil {
 		return err
 	}
 	kind, slot := entry[0], entry[1:]
@@ -220,5 +220,5 @@ func (d *jsonPrinter) readLengthPrefixed(data []byte) ([]byte, error) {
 	if length <= 0 || n > uint64(len(data)-length) {
 		return nil, errJSON
 	}
-	return data[length : length+int(n)], d.consumeBudget(int(n))
+	return data[length : length+int(n)], d.consumeByteBudget(int(n))
 }

@@ -35,7 +35,7 @@ type Layout struct {
 	arena    arena
 	inflater inflater
 
-	concealed bool // see HasHiddenChange
+	concealed bool // see UpdateChangedUndecodedData
 }
 
 // column is one column of a table's rows.
@@ -136,7 +136,7 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 			return fmt.Errorf("decoding rows of %s: %w", l.table, err)
 		}
 	}
-	defer l.release()
+	defer l.releaseEventBytes()
 	for {
 		l.arena.reset()
 		left := len(e.rest.rest)
@@ -158,8 +158,8 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 	}
 }
 
-// release drops the layout's references to an event, which may be huge.
-func (l *Layout) release() {
+// releaseEventBytes drops the layout's references to an event, which may be huge.
+func (l *Layout) releaseEventBytes() {
 	l.arena.freeIfOversized()
 	for i := range l.columns {
 		l.columns[i].raw = [2][]byte{}
@@ -187,7 +187,7 @@ func (l *Layout) decodeRow(e *rowsEvent) (old, now []source.Value, err error) {
 	if err := l.decodeImage(&e.rest, e.after, e.afterCount, partial, imageAfter); err != nil {
 		return nil, nil, err
 	}
-	l.concealed = e.before != nil && l.detectHiddenChange()
+	l.concealed = e.before != nil && l.differsBeyondDecodedValues()
 	return old, l.new, nil
 }
 

@@ -15,13 +15,13 @@ func integerDecoder(kind source.Kind, unsigned bool) decoder {
 		return func(a *arena, wire []byte) (source.Value, error) {
 			at := len(a.bytes)
 			a.bytes = strconv.AppendUint(a.bytes, littleEndian(wire), 10)
-			return a.valueSince(kind, at)
+			return a.valueFromOffset(kind, at)
 		}
 	}
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at, unused := len(a.bytes), 64-8*len(wire)
 		a.bytes = strconv.AppendInt(a.bytes, int64(littleEndian(wire)<<unused)>>unused, 10)
-		return a.valueSince(kind, at)
+		return a.valueFromOffset(kind, at)
 	}
 }
 
@@ -32,7 +32,7 @@ func decodeYear(a *arena, wire []byte) (source.Value, error) {
 		year += 1900
 	}
 	a.bytes = strconv.AppendUint(a.bytes, year, 10)
-	return a.valueSince(source.Int, at)
+	return a.valueFromOffset(source.Int, at)
 }
 
 // bitDecoder returns the decoder of BIT(n), a number of width bytes.
@@ -44,32 +44,32 @@ func bitDecoder(width int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at := len(a.bytes)
 		a.bytes = strconv.AppendUint(a.bytes, bigEndian(wire), 10)
-		return a.valueSince(kind, at)
+		return a.valueFromOffset(kind, at)
 	}
 }
 
 func decodeFloat(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = source.AppendFloat(a.bytes, float64(math.Float32frombits(binary.LittleEndian.Uint32(wire))), 32)
-	return a.valueSince(source.Float, at)
+	return a.valueFromOffset(source.Float, at)
 }
 
 func decodeDouble(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = source.AppendFloat(a.bytes, math.Float64frombits(binary.LittleEndian.Uint64(wire)), 64)
-	return a.valueSince(source.Float, at)
+	return a.valueFromOffset(source.Float, at)
 }
 
 // groupDigits is the number of digits in each four-byte group of a DECIMAL. Leftover digits at
 // either end use as few bytes as possible.
 const groupDigits = 9
 
-// partialGroupSize returns the number of bytes for a partial group of digits.
-func partialGroupSize(digits int) int { return (digits + 1) / 2 }
+// partialDecimalGroupSize returns the number of bytes for a partial group of digits.
+func partialDecimalGroupSize(digits int) int { return (digits + 1) / 2 }
 
 // decimalSize returns the number of bytes for the digits on one side of the point.
 func decimalSize(digits int) int {
-	return digits/groupDigits*4 + partialGroupSize(digits%groupDigits)
+	return digits/groupDigits*4 + partialDecimalGroupSize(digits%groupDigits)
 }
 
 func decimalDecoder(precision, scale int) decoder {
@@ -79,7 +79,7 @@ func decimalDecoder(precision, scale int) decoder {
 // decodeDecimal decodes a DECIMAL(precision, scale). All bits of a negative number are inverted,
 // and then the first bit of every number, so that the bytes sort like the numbers.
 func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, error) {
-	first, whole := partialGroupSize((precision-scale)%groupDigits), decimalSize(precision-scale)
+	first, whole := partialDecimalGroupSize((precision-scale)%groupDigits), decimalSize(precision-scale)
 	last := whole + scale/groupDigits*4
 	at := len(a.bytes)
 	if len(wire) == 0 {
@@ -109,7 +109,7 @@ func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, 
 		return source.Value{}, fmt.Errorf("decoding a DECIMAL(%d,%d): the bytes %x are invalid: a digit group is out of range",
 			precision, scale, wire)
 	}
-	return a.valueSince(source.Text, at)
+	return a.valueFromOffset(source.Text, at)
 }
 
 // appendDecimalGroups appends the digits of whole groups. It fails if one has too many digits.

@@ -21,7 +21,7 @@ type Result struct {
 	Ahead time.Duration
 
 	columns    []string // names of the returned columns; further cells belong only to the key
-	cells      []cell
+	cells      []resultColumn
 	keyIndexes []int    // indexes of the key columns in cells
 	rawKey     [][]byte // the raw key of the last row
 }
@@ -46,7 +46,7 @@ func NewResult(columns []string, key []int) *Result {
 // Add adds the next column from the server's column definition and its DATA_TYPE in
 // information_schema.
 func (r *Result) Add(f *mysql.Field, dataType string) error {
-	c, err := newCell(f, dataType)
+	c, err := newResultColumn(f, dataType)
 	if err != nil {
 		return err
 	}

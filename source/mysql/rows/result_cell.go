@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// cell describes a column of a SELECT result in the binary protocol. Text arrives in the column's
-// own charset.
-type cell struct {
+// resultColumn describes a column of a SELECT result in the binary protocol. Text arrives in the
+// column's own charset.
+type resultColumn struct {
 	width     int // in bytes; 0 if the value is length-prefixed
 	decode    decoder
 	blank     []byte  // the encoded value for a sample row; see Result.SampleRow
@@ -25,11 +25,11 @@ type cell struct {
 	timestamp bool    // a TIMESTAMP, which is sent in the session's time zone
 }
 
-// newCell describes a result column with the given DATA_TYPE. The column decodes to the same values
-// as it does from the binlog (see decoderOf).
-func newCell(f *mysql.Field, dataType string) (cell, error) {
-	fixed := func(width int, d decoder) (cell, error) {
-		return cell{width: width, decode: d, blank: make([]byte, width)}, nil
+// newResultColumn describes a result column with the given DATA_TYPE. The column decodes to the
+// same values as it does from the binlog (see decoderOf).
+func newResultColumn(f *mysql.Field, dataType string) (resultColumn, error) {
+	fixed := func(width int, d decoder) (resultColumn, error) {
+		return resultColumn{width: width, decode: d, blank: make([]byte, width)}, nil
 	}
 	unsigned := f.Flag&mysql.UNSIGNED_FLAG != 0
 	switch f.Type {
@@ -47,27 +47,27 @@ func newCell(f *mysql.Field, dataType string) (cell, error) {
 		return fixed(8, decodeDouble)
 	case mysql.MYSQL_TYPE_BIT:
 		width := int(f.ColumnLength+7) / 8
-		return cell{decode: bitDecoder(width), blank: make([]byte, width)}, nil
+		return resultColumn{decode: bitDecoder(width), blank: make([]byte, width)}, nil
 	case mysql.MYSQL_TYPE_NEWDECIMAL:
 		blank := "0"
 		if f.Decimal > 0 {
 			blank += "." + string(bytes.Repeat([]byte{'0'}, int(f.Decimal)))
 		}
-		return cell{decode: decodeUnpaddedNumber, blank: []byte(blank)}, nil
+		return resultColumn{decode: decodeUnpaddedNumber, blank: []byte(blank)}, nil
 	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE:
-		return cell{decode: decodeResultDate, blank: epochDate()}, nil
+		return resultColumn{decode: decodeResultDate, blank: epochDate()}, nil
 	case mysql.MYSQL_TYPE_DATETIME:
-		return cell{decode: resultDatetimeDecoder(int(f.Decimal), ""), blank: epochDate()}, nil
+		return resultColumn{decode: resultDatetimeDecoder(int(f.Decimal), ""), blank: epochDate()}, nil
 	case mysql.MYSQL_TYPE_TIMESTAMP:
-		return cell{decode: resultDatetimeDecoder(int(f.Decimal), "Z"), blank: epochDate(), timestamp: true}, nil
+		return resultColumn{decode: resultDatetimeDecoder(int(f.Decimal), "Z"), blank: epochDate(), timestamp: true}, nil
 	case mysql.MYSQL_TYPE_TIME:
-		return cell{decode: decodeResultTime}, nil
+		return resultColumn{decode: decodeResultTime}, nil
 	}
-	return newTextCell(f, dataType)
+	return newTextResultColumn(f, dataType)
 }
 
-// newTextCell describes a result column that the server sends as a string.
-func newTextCell(f *mysql.Field, dataType string) (c cell, err error) {
+// newTextResultColumn describes a result column that the server sends as a string.
+func newTextResultColumn(f *mysql.Field, dataType string) (c resultColumn, err error) {
 	charset := CharsetOf(uint64(f.Charset))
 	switch dataType {
 	case "char", "varchar", "tinytext", "text", "mediumtext", "longtext":
@@ -98,7 +98,7 @@ func newTextCell(f *mysql.Field, dataType string) (c cell, err error) {
 }
 
 // readRawValue reads this column's undecoded value from a row.
-func (c *cell) readRawValue(r *rowReader) []byte {
+func (c *resultColumn) readRawValue(r *rowReader) []byte {
 	if c.width > 0 {
 		return r.take(c.width)
 	}
@@ -115,7 +115,7 @@ func decodeUnpaddedNumber(a *arena, wire []byte) (source.Value, error) {
 		wire = wire[1:]
 	}
 	a.bytes = append(a.bytes, wire...)
-	return a.valueSince(source.Text, at)
+	return a.valueFromOffset(source.Text, at)
 }
 
 // epochDate returns 1970-01-01 in the binary protocol.
@@ -154,7 +154,7 @@ func decodeResultDate(a *arena, wire []byte) (source.Value, error) {
 	}
 	at := len(a.bytes)
 	a.appendDate(c)
-	return a.valueSince(source.Text, at)
+	return a.valueFromOffset(source.Text, at)
 }
 
 // resultDatetimeDecoder returns the decoder for a date and time with the given fractional digits.
@@ -172,7 +172,7 @@ func resultDatetimeDecoder(digits int, zone string) decoder {
 		if !c.isZeroDate() {
 			a.bytes = append(a.bytes, zone...)
 		}
-		return a.valueSince(source.Text, at)
+		return a.valueFromOffset(source.Text, at)
 	}
 }
 
@@ -213,7 +213,7 @@ func keyDecoder(f *mysql.Field, decode decoder) decoder {
 			return a.appendExactFloat(math.Float64frombits(binary.LittleEndian.Uint64(wire)))
 		}
 	case mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
-		return decodePlainDatetime
+		return decodeDatetimeAsSQLText
 	}
 	return decodeBytes
 }
@@ -222,16 +222,16 @@ func keyDecoder(f *mysql.Field, decode decoder) decoder {
 func (a *arena) appendExactFloat(f float64) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = strconv.AppendFloat(a.bytes, f, 'e', -1, 64)
-	return a.valueSince(source.Text, at)
+	return a.valueFromOffset(source.Text, at)
 }
 
-// decodePlainDatetime writes a date and time in a format that all server versions accept.
-func decodePlainDatetime(a *arena, wire []byte) (source.Value, error) {
+// decodeDatetimeAsSQLText writes a date and time in a format that all server versions accept.
+func decodeDatetimeAsSQLText(a *arena, wire []byte) (source.Value, error) {
 	c, err := parseResultDatetime(wire)
 	at := len(a.bytes)
 	a.appendDate(c)
 	a.bytes = append(a.bytes, ' ')
 	a.appendTimeOfDay(c)
 	a.appendFraction(c.micros, 6)
-	return source.Value{Kind: source.Text, Bytes: a.bytesSince(at)}, err
+	return source.Value{Kind: source.Text, Bytes: a.bytesFromOffset(at)}, err
 }

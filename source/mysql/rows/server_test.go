@@ -137,7 +137,7 @@ func TestRows_SkipsCompressedColumns(t *testing.T) {
 	}
 }
 
-func TestRows_RejectsPartialJSONOnlyIfWanted(t *testing.T) {
+func TestRows_RejectsPartialJSONUpdateOnlyInSelectedColumn(t *testing.T) {
 	r := newBinlogDB(t, devtest.MySQL(t))
 	r.run(t, `CREATE TABLE a (id int PRIMARY KEY, x json, j json, n int, y json);
 		INSERT INTO a VALUES (1, '{}', JSON_OBJECT('a', REPEAT('x', 300), 'b', 1), 5, NULL)`)
@@ -162,7 +162,7 @@ func TestRows_RejectsPartialJSONOnlyIfWanted(t *testing.T) {
 	}
 }
 
-func TestRows_HandlesHiddenColumns(t *testing.T) {
+func TestRows_DecodesTablesWithInvisibleAndGeneratedColumns(t *testing.T) {
 	r := newBinlogDB(t, devtest.MySQL(t))
 	r.run(t, `CREATE TABLE f (id int PRIMARY KEY, j json, v int INVISIBLE DEFAULT 9, g int AS (id + 1), s int AS (id + 2) STORED,
 			KEY ((CAST(j->'$.a' AS UNSIGNED ARRAY))), KEY ((id + 5))); INSERT INTO f (id, j) VALUES (1, '{"a": [1, 2]}');
@@ -221,7 +221,7 @@ func TestTableInfoOf_ReadsKeyOrderAndSignedness(t *testing.T) {
 
 // A table map has separate lists for signedness, charsets and labels, each for some types only. If
 // a type is counted in the wrong list, the following columns get the wrong entries.
-func TestTableInfoOf_AlignsMetadataLists(t *testing.T) {
+func TestTableInfoOf_AssignsCharsetsAndSignednessToRightColumns(t *testing.T) {
 	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		columns := []string{"id int PRIMARY KEY"}
 		charsets := []string{"latin1", "utf16", "cp850", "utf8mb4"}

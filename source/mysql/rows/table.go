@@ -105,8 +105,8 @@ func (t *TableInfo) CompleteFromCatalog(now *TableInfo) {
 	t.PrimaryKey = slices.DeleteFunc(t.PrimaryKey, func(i int) bool { return t.Columns[i].RowEnd })
 }
 
-// mayBeRowEnd reports whether a MariaDB column has a type that ROW END can have.
-func (t *TableInfo) mayBeRowEnd(m *replication.TableMapEvent, i int) bool {
+// mayBeRowEndColumn reports whether a MariaDB column has a type that ROW END can have.
+func (t *TableInfo) mayBeRowEndColumn(m *replication.TableMapEvent, i int) bool {
 	return m.ColumnType[i] == mysql.MYSQL_TYPE_TIMESTAMP2 && m.ColumnMeta[i] == 6 || m.ColumnType[i] == mysql.MYSQL_TYPE_LONGLONG && t.Columns[i].Unsigned
 }
 
@@ -126,7 +126,7 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 		c := &info.Columns[i]
 		c.Name = string(m.ColumnName[i])
 		var err error
-		switch code := realType(m, i); {
+		switch code := realColumnType(m, i); {
 		case isNumeric(code):
 			if numbers/8 < len(m.SignednessBitmap) {
 				c.Unsigned = m.SignednessBitmap[numbers/8]>>(7-numbers%8)&1 != 0
@@ -156,14 +156,14 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 		info.PrimaryKey = append(info.PrimaryKey, int(i))
 	}
 	if n := len(info.PrimaryKey); mariaDB && n > 1 {
-		info.versioned = info.mayBeRowEnd(m, info.PrimaryKey[n-1])
+		info.versioned = info.mayBeRowEndColumn(m, info.PrimaryKey[n-1])
 	}
 	return info, nil
 }
 
-// realType returns the type of a column. A table map lists ENUM and SET as strings, with the real
-// type in the metadata.
-func realType(m *replication.TableMapEvent, i int) byte {
+// realColumnType returns the type of a column. A table map lists ENUM and SET as strings, with the
+// real type in the metadata.
+func realColumnType(m *replication.TableMapEvent, i int) byte {
 	code, kind := m.ColumnType[i], byte(m.ColumnMeta[i]>>8)
 	if code == mysql.MYSQL_TYPE_STRING && (kind == mysql.MYSQL_TYPE_ENUM || kind == mysql.MYSQL_TYPE_SET) {
 		return kind

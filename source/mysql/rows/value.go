@@ -27,11 +27,11 @@ func (a *arena) freeIfOversized() {
 	}
 }
 
-// bytesSince returns the bytes that were written after the arena had the length at.
-func (a *arena) bytesSince(at int) []byte { return a.bytes[at:len(a.bytes):len(a.bytes)] }
+// bytesFromOffset returns the bytes that were written after the arena had the length at.
+func (a *arena) bytesFromOffset(at int) []byte { return a.bytes[at:len(a.bytes):len(a.bytes)] }
 
-func (a *arena) valueSince(kind source.Kind, at int) (source.Value, error) {
-	return source.Value{Kind: kind, Bytes: a.bytesSince(at)}, nil
+func (a *arena) valueFromOffset(kind source.Kind, at int) (source.Value, error) {
+	return source.Value{Kind: kind, Bytes: a.bytesFromOffset(at)}, nil
 }
 
 // decoderOf returns the decoder for a wanted column. Its values follow the table of types in
@@ -117,7 +117,7 @@ func binaryDecoder(width int) decoder {
 		for range width - len(wire) {
 			a.bytes = append(a.bytes, 0)
 		}
-		return a.valueSince(source.Binary, at)
+		return a.valueFromOffset(source.Binary, at)
 	}
 }
 

@@ -295,7 +295,7 @@ func (d *Decoder) readRowRelation(ctx context.Context, r *reader) (*relation, er
 	d.described = d.described[:0]
 	d.row = rel
 	if !rel.resolved && !d.skipsRelation(rel) {
-		if err := d.applyRules(ctx, rel); err != nil {
+		if err := d.applyCaptureRules(ctx, rel); err != nil {
 			return nil, err
 		}
 	}

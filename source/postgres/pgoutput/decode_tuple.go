@@ -43,7 +43,7 @@ func (rel *relation) decodeRow(b *source.Batch, r *reader, whole bool) ([]source
 		value, err := c.decodeValue(b, r)
 		if err != nil && c.optional {
 			if _, raw := before.readTupleColumn(); raw != nil {
-				value, err = source.Value{Kind: source.Undecoded, Bytes: b.Copy(raw)}, nil
+				value, err = source.Value{Kind: source.Undecoded, Bytes: b.CopyToArena(raw)}, nil
 			}
 		}
 		if err != nil {

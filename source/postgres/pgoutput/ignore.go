@@ -12,9 +12,9 @@ import (
 // its parent's. The server never sends this type.
 const ignored = 'i'
 
-// ignoredMask returns, for each column, whether changes to it are ignored. It returns nil if no
-// column is ignored.
-func ignoredMask(s source.Selector, table string, columns, primaryKey []string) []bool {
+// ignoredColumnMask returns, for each column, whether changes to it are ignored. It returns nil if
+// no column is ignored.
+func ignoredColumnMask(s source.Selector, table string, columns, primaryKey []string) []bool {
 	var found []bool
 	for _, name := range source.IgnoredColumns(s, table, primaryKey) {
 		if i := slices.Index(columns, name); i >= 0 {

@@ -20,7 +20,7 @@ func (c lastKeyCatalog) LastKey(uint32, func([]string) bool) []string { return c
 
 // Only the wanted columns of an in-progress transaction are buffered, so the others must be
 // compared before buffering.
-func TestStreamed_SkipsIgnoredUpdates(t *testing.T) {
+func TestStreamed_SkipsUpdatesThatChangeOnlyIgnoredColumns(t *testing.T) {
 	update := func(id, name, price string) []byte {
 		return message('U', uint32(7), 'O', tuple(id, "a", "1"), 'N', tuple(id, name, price))
 	}

@@ -22,7 +22,7 @@ type relation struct {
 	message relationMessage
 	arrived uint64 // its number among the Relation messages of the connection
 	// partitions lists the partitions whose rows were sent under this relation, including detached
-	// ones (see storageRelationOIDs).
+	// ones (see partitionOrOwnOIDs).
 	partitions []uint32
 	// root is the OID under which the server last sent this table's rows: its own, or that of its
 	// partitioned parent.
@@ -36,7 +36,7 @@ type relation struct {
 	table   *source.Table // nil: no rule captures it, and its rows are ignored
 	columns []column      // of a tuple, in its order
 	last    int           // index of the last wanted column; decoding stops after it
-	ignored []bool        // see ignoredMask
+	ignored []bool        // see ignoredColumnMask
 }
 
 // column is one column of a relation's tuples.
@@ -79,9 +79,9 @@ func parseRelation(r *reader) relationMessage {
 	return m
 }
 
-// applyRules applies the configured capture rules to a table: it decides whether the table's rows
-// are captured or skipped, and which columns are decoded.
-func (d *Decoder) applyRules(ctx context.Context, rel *relation) error {
+// applyCaptureRules applies the configured capture rules to a table: it decides whether the table's
+// rows are captured or skipped, and which columns are decoded.
+func (d *Decoder) applyCaptureRules(ctx context.Context, rel *relation) error {
 	name := rel.message.tableName()
 	if !d.Selector.Captures(name) {
 		rel.resolved = true
@@ -112,7 +112,7 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 			continue
 		}
 		rel.partitions, rel.logsKeys = append(rel.partitions, oid), false
-		if rel.table != nil && len(source.ReferenceColumns(d.Selector, rel.table.Name))+len(d.observedColumns(rel)) > 0 {
+		if rel.table != nil && len(source.ReferenceColumns(d.Selector, rel.table.Name))+len(d.columnsReadByStoreQueries(rel)) > 0 {
 			// Resolve the table again: which old values the WAL lacks depends on the replica
 			// identity of each partition.
 			rel.resolved = false
@@ -120,7 +120,7 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 	}
 }
 
-// skipsRelation reports whether applyRules has decided to skip the relation's rows, and that
+// skipsRelation reports whether applyCaptureRules has decided to skip the relation's rows, and that
 // decision is still valid.
 func (d *Decoder) skipsRelation(rel *relation) bool {
 	return rel.skipped && rel.generation == d.Skipped.Generation()
@@ -164,17 +164,17 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 		}
 		rel.last = max(rel.last, i)
 	}
-	rel.ignored = ignoredMask(d.Selector, name, columns, primary)
+	rel.ignored = ignoredColumnMask(d.Selector, name, columns, primary)
 	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOldValues(rel, source.ReferenceColumns(d.Selector, name))}
 	rel.table.Optional = optional
-	rel.table.OldUnknown = slices.DeleteFunc(d.observedColumns(rel), func(column string) bool { return !d.lacksOldValues(rel, []string{column}) })
+	rel.table.OldUnknown = slices.DeleteFunc(d.columnsReadByStoreQueries(rel), func(column string) bool { return !d.lacksOldValues(rel, []string{column}) })
 	rel.resolved = true
 	return nil
 }
 
-// observedColumns returns the table's columns that the SQL queries of stores (synced search indexes
-// or caches) read. The slice belongs to the caller.
-func (d *Decoder) observedColumns(rel *relation) []string {
+// columnsReadByStoreQueries returns the table's columns that the SQL queries of stores (synced
+// search indexes or caches) read. The slice belongs to the caller.
+func (d *Decoder) columnsReadByStoreQueries(rel *relation) []string {
 	return slices.Clone(source.ColumnsReadByStores(d.Selector, rel.table.Name, rel.table.Columns))
 }
 
@@ -199,7 +199,7 @@ func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
 	}
 	t := rel.table
 	columns := IdentifyingColumns(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
-	for _, oid := range d.storageRelationOIDs(rel) {
+	for _, oid := range d.partitionOrOwnOIDs(rel) {
 		if err := d.relations[oid].message.requireInReplicaIdentity(t.Name, columns); err != nil {
 			return err
 		}
@@ -208,10 +208,10 @@ func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
 	return nil
 }
 
-// storageRelationOIDs returns the OIDs of the relation's partitions, or its own OID if it has none.
+// partitionOrOwnOIDs returns the OIDs of the relation's partitions, or its own OID if it has none.
 // Each has its own replica identity. Detached partitions are omitted, because their key may have
 // changed since.
-func (d *Decoder) storageRelationOIDs(rel *relation) []uint32 {
+func (d *Decoder) partitionOrOwnOIDs(rel *relation) []uint32 {
 	present := slices.DeleteFunc(slices.Clone(rel.partitions), func(oid uint32) bool { return d.relations[oid].root != rel.message.oid })
 	if len(present) == 0 {
 		return []uint32{rel.message.oid}
@@ -245,7 +245,7 @@ func (m *relationMessage) hasColumns(names []string) bool {
 
 // lacksOldValues reports whether the WAL lacks the old value of any of the columns.
 func (d *Decoder) lacksOldValues(rel *relation, columns []string) bool {
-	return len(columns) > 0 && slices.ContainsFunc(d.storageRelationOIDs(rel), func(oid uint32) bool {
+	return len(columns) > 0 && slices.ContainsFunc(d.partitionOrOwnOIDs(rel), func(oid uint32) bool {
 		return d.relations[oid].message.requireInReplicaIdentity("", columns) != nil
 	})
 }

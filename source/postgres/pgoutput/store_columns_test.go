@@ -20,7 +20,7 @@ func (observingSelector) Key(string, []string) []string                         
 func (observingSelector) IsCapturedOnlyForStores(string) bool                     { return false }
 func (observingSelector) ColumnsReadByStores(_ string, columns []string) []string { return columns }
 
-func TestDecode_ColumnsReadOnlyByStoreQueriesAreOptional(t *testing.T) {
+func TestDecode_ToleratesBadValueInColumnThatOnlyStoreQueriesRead(t *testing.T) {
 	// The replica identity lacks the primary key, and the price is no float: a wanted column would
 	// stop the pipeline for either.
 	relation := message('R', uint32(7), "public", "products", 'i', uint16(3), byte(0), "id", uint32(pgtype.Int8OID), uint32(0),

@@ -158,7 +158,7 @@ func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 		return err
 	}
 	if d.streams.record = record; len(record) > 0 && t.spool.write(record) {
-		d.limitMemory()
+		d.spillLargestTransactions()
 	}
 	return nil
 }
@@ -198,7 +198,7 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 		return record
 	}
 	table := &streamedTable{
-		layout: d.predictLayout(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
+		layout: d.predictColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
 	}
 	t.tables[m.oid] = table
 	t.table, t.afterRelation = 0, true
@@ -235,8 +235,9 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 	return table.packRow(append(record, kind), kind, r)
 }
 
-// limitMemory moves the largest transactions to files until the total is within the limit.
-func (d *Decoder) limitMemory() {
+// spillLargestTransactions moves the largest transactions to files until the total is within the
+// limit.
+func (d *Decoder) spillLargestTransactions() {
 	limit := cmp.Or(d.streams.limit, maxStreamedBytes)
 	for {
 		held, largest := 0, (*transaction)(nil)

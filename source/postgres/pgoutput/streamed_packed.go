@@ -29,10 +29,12 @@ type layout struct {
 	keep []byte // for each column: 1 if it is kept, else 0
 	last int    // index of the last kept column; -1: none is kept
 
-	ignored []bool // see ignoredMask; only while the transaction runs
+	ignored []bool // see ignoredColumnMask; only while the transaction runs
 }
 
-func newLayout(keep []byte) *layout { return &layout{keep: keep, last: bytes.LastIndexByte(keep, 1)} }
+func newPackedRowLayout(keep []byte) *layout {
+	return &layout{keep: keep, last: bytes.LastIndexByte(keep, 1)}
+}
 
 // appendLengthPrefixed appends data with a length prefix.
 func appendLengthPrefixed(dst, data []byte) []byte {
@@ -132,11 +134,11 @@ func unpackColumn(dst []byte, r *reader) []byte {
 	return append(dst, value...)
 }
 
-// predictLayout chooses which columns of a table to buffer for an uncommitted transaction. It is a
-// prediction: the capture rules and the catalog are evaluated only after the commit, and a wanted
-// column that was omitted is then an error. If neither the WAL nor Catalog.LastKey gives the
+// predictColumnsToBuffer chooses which columns of a table to buffer for an uncommitted transaction.
+// It is a prediction: the capture rules and the catalog are evaluated only after the commit, and a
+// wanted column that was omitted is then an error. If neither the WAL nor Catalog.LastKey gives the
 // primary key, all columns are kept.
-func (d *Decoder) predictLayout(m *relationMessage) *layout {
+func (d *Decoder) predictColumnsToBuffer(m *relationMessage) *layout {
 	columns, identity := make([]string, len(m.columns)), []string(nil)
 	for i, c := range m.columns {
 		columns[i] = c.name
@@ -146,7 +148,7 @@ func (d *Decoder) predictLayout(m *relationMessage) *layout {
 	}
 	keep := make([]byte, len(columns))
 	if !d.Selector.Captures(m.tableName()) {
-		return newLayout(keep)
+		return newPackedRowLayout(keep)
 	}
 	if len(identity) == 0 {
 		identity = d.Catalog.LastKey(m.oid, m.hasColumns)
@@ -158,9 +160,9 @@ func (d *Decoder) predictLayout(m *relationMessage) *layout {
 			keep[i] = 1
 		}
 	}
-	l := newLayout(keep)
+	l := newPackedRowLayout(keep)
 	if len(identity) > 0 { // else all columns are kept, and the replay decides
-		l.ignored = ignoredMask(d.Selector, m.tableName(), columns, identity)
+		l.ignored = ignoredColumnMask(d.Selector, m.tableName(), columns, identity)
 	}
 	return l
 }

@@ -47,7 +47,7 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*layout{}}
 	d.relations, d.described = nil, nil
 	if t.abandoned == nil {
-		t.abandoned = d.checkSavepoints(ctx, t)
+		t.abandoned = d.checkNoRolledBackSavepoints(ctx, t)
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -55,11 +55,11 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	return d.rereadWithoutStreaming(t.abandoned)
 }
 
-// checkSavepoints returns an error if changes of a rolled-back savepoint are still buffered. The
-// server fails to send Stream Abort if it spilled more than 4096 changes of the savepoint to disk
-// before streaming them. It spills what it cannot stream yet: changes from before the connection's
-// start position, and the chunks of a value of several megabytes.
-func (d *Decoder) checkSavepoints(ctx context.Context, t *transaction) error {
+// checkNoRolledBackSavepoints returns an error if changes of a rolled-back savepoint are still
+// buffered. The server fails to send Stream Abort if it spilled more than 4096 changes of the
+// savepoint to disk before streaming them. It spills what it cannot stream yet: changes from before
+// the connection's start position, and the chunks of a value of several megabytes.
+func (d *Decoder) checkNoRolledBackSavepoints(ctx context.Context, t *transaction) error {
 	if d.Transactions == nil || len(t.savepoints) == 0 {
 		return nil
 	}
@@ -140,7 +140,7 @@ func (p *replay) unpackNextMessage() {
 		keep := r.take(int(r.uvarint()))
 		message := r.take(int(r.uvarint()))
 		if len(message) >= 4 {
-			p.layouts[binary.BigEndian.Uint32(message)] = newLayout(bytes.Clone(keep))
+			p.layouts[binary.BigEndian.Uint32(message)] = newPackedRowLayout(bytes.Clone(keep))
 		}
 		p.message = append(p.message, message...)
 	case 'T':

@@ -149,7 +149,7 @@ func (s changingSelector) Columns(string, []string, []string) ([]string, error) 
 	return *s.wanted, nil
 }
 
-func TestStreamed_UnbufferedTransactionIsReadAgain(t *testing.T) {
+func TestStreamed_TransactionIsReadAgainIfBufferingFails(t *testing.T) {
 	wanted := []string{"id"}
 	for _, c := range []struct {
 		name   string
@@ -304,7 +304,7 @@ func TestDecode_FindsRenamedKeyColumn(t *testing.T) {
 
 // After a large transaction has replaced the key, the server has not yet described the first of the
 // two partitions again.
-func TestStreamed_ReplacedKeyAppliesToAllPartitions(t *testing.T) {
+func TestStreamed_NewPrimaryKeyAppliesToAllPartitions(t *testing.T) {
 	table := func(oid uint32, name, at byte) []byte {
 		return message('R', oid, "public", fmt.Sprintf("t%d", oid), 'd', uint16(3), byte(1), "id", uint32(pgtype.Int8OID), uint32(0),
 			name, "name", uint32(pgtype.TextOID), uint32(0), at, "at", uint32(pgtype.TextOID), uint32(0))

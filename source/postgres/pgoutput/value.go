@@ -113,12 +113,12 @@ func textCodec() codec { return codec{text: verbatimDecoder(source.Text)} }
 // verbatimDecoder returns a decoder that copies the bytes unchanged.
 func verbatimDecoder(kind source.Kind) ValueDecoder {
 	return func(b *source.Batch, wire []byte) (source.Value, error) {
-		return source.Value{Kind: kind, Bytes: b.Copy(wire)}, nil
+		return source.Value{Kind: kind, Bytes: b.CopyToArena(wire)}, nil
 	}
 }
 
 func textValue(b *source.Batch, text []byte) source.Value {
-	return source.Value{Kind: source.Text, Bytes: b.Copy(text)}
+	return source.Value{Kind: source.Text, Bytes: b.CopyToArena(text)}
 }
 
 // wrongSizeError returns the error for a binary value whose length does not fit its type.

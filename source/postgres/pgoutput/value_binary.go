@@ -45,12 +45,12 @@ func decodeUint8(b *source.Batch, wire []byte) (source.Value, error) {
 	}
 	var buf [20]byte
 	digits := strconv.AppendUint(buf[:0], binary.BigEndian.Uint64(wire), 10)
-	return source.Value{Kind: source.BigInt, Bytes: b.Copy(digits)}, nil
+	return source.Value{Kind: source.BigInt, Bytes: b.CopyToArena(digits)}, nil
 }
 
 func intValue(b *source.Batch, kind source.Kind, n int64) source.Value {
 	var buf [20]byte
-	return source.Value{Kind: kind, Bytes: b.Copy(strconv.AppendInt(buf[:0], n, 10))}
+	return source.Value{Kind: kind, Bytes: b.CopyToArena(strconv.AppendInt(buf[:0], n, 10))}
 }
 
 func decodeFloat4(b *source.Batch, wire []byte) (source.Value, error) {
@@ -69,7 +69,7 @@ func decodeFloat8(b *source.Batch, wire []byte) (source.Value, error) {
 
 func floatValue(b *source.Batch, f float64, bits int) source.Value {
 	var buf [32]byte
-	return source.Value{Kind: source.Float, Bytes: b.Copy(source.AppendFloat(buf[:0], f, bits))}
+	return source.Value{Kind: source.Float, Bytes: b.CopyToArena(source.AppendFloat(buf[:0], f, bits))}
 }
 
 func decodeBool(b *source.Batch, wire []byte) (source.Value, error) {
@@ -81,7 +81,7 @@ func decodeBool(b *source.Batch, wire []byte) (source.Value, error) {
 
 func boolValue(b *source.Batch, is bool) source.Value {
 	var buf [5]byte
-	return source.Value{Kind: source.Bool, Bytes: b.Copy(strconv.AppendBool(buf[:0], is))}
+	return source.Value{Kind: source.Bool, Bytes: b.CopyToArena(strconv.AppendBool(buf[:0], is))}
 }
 
 func decodeUUID(b *source.Batch, wire []byte) (source.Value, error) {

@@ -24,7 +24,7 @@ func decodeBoolText(b *source.Batch, text []byte) (source.Value, error) {
 // years before Christ) stay as the database prints them. The server already prints the
 // fraction without trailing zeros.
 func decodeTimestampText(b *source.Batch, text []byte) (source.Value, error) {
-	out := b.Copy(text)
+	out := b.CopyToArena(text)
 	at := bytes.IndexByte(out, ' ')
 	if at < 0 || bytes.HasSuffix(out, []byte(" BC")) {
 		return source.Value{Kind: source.Text, Bytes: out}, nil
@@ -55,7 +55,7 @@ func decodeByteaText(b *source.Batch, text []byte) (source.Value, error) {
 	if !isHex {
 		return source.Value{}, fmt.Errorf(`decoding a bytea: the value begins with %.10q, not with the hex prefix \x`, text)
 	}
-	raw := b.Copy(digits[:len(digits)/2])
+	raw := b.CopyToArena(digits[:len(digits)/2])
 	if _, err := hex.Decode(raw, digits); err != nil {
 		return source.Value{}, fmt.Errorf("decoding a bytea: %w", err)
 	}

@@ -56,7 +56,7 @@ type Node struct {
 func NewNode(t *testing.T) *Node {
 	t.Helper()
 	n := &Node{dir: t.TempDir(), Name: "shop", Stop: func() {}}
-	n.Source = &Source{Memory: sourcetest.NewMemory(100, n.failNext)}
+	n.Source = &Source{Memory: sourcetest.NewMemory(100, n.injectReadFault)}
 	n.Captured.Store(true)
 	t.Cleanup(func() { n.Stop() })
 	return n
@@ -141,7 +141,7 @@ func (n *Node) Write(t *testing.T, id int64, runs bool) {
 	t.Helper()
 	n.Source.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(id, "an item")}})
 	if runs {
-		n.Eventually(t, "the position to move", func() bool { return n.State(n.Name).Position == n.Source.End() })
+		n.Eventually(t, "the position to move", func() bool { return n.State(n.Name).Position == n.Source.EndPosition() })
 	}
 }
 
@@ -197,7 +197,7 @@ func (n *Node) Refused(t *testing.T, o api.Command) *api.Refusal {
 // idRouter turns each change into one message, whose key is the row's id.
 type idRouter struct{ pipeline.Router }
 
-func (idRouter) HasTouchesSetting() bool { return false }
+func (idRouter) HasRelatedRowRules() bool { return false }
 
 func (idRouter) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	id, err := strconv.Atoi(string(c.New[0].Bytes))
@@ -210,11 +210,11 @@ func (n *Node) State(name string) raftstate.Pipeline { return cluster.PipelineSt
 // NoStores implements status.Stores for a node without stores.
 type NoStores struct{}
 
-// AddTo adds nothing.
-func (NoStores) AddTo(*api.Status) {}
+// AddStoresToStatus adds nothing.
+func (NoStores) AddStoresToStatus(*api.Status) {}
 
-// Pulses returns nil.
-func (NoStores) Pulses(time.Time) map[string]pipeline.Pulse { return nil }
+// ChartSamples returns nil.
+func (NoStores) ChartSamples(time.Time) map[string]pipeline.MetricsSample { return nil }
 
 // LostMessages stands in for delayers that only count lost delay messages.
 type LostMessages struct{ Unacknowledged uint64 }
@@ -228,8 +228,8 @@ func (l *LostMessages) Acknowledge() (lost uint64) {
 	return lost
 }
 
-// failNext is a hook that makes the source's Next fail with n.NextFault, if that is set.
-func (n *Node) failNext(p sourcetest.HookPoint) error {
+// injectReadFault is a hook that makes the source's Next fail with n.NextFault, if that is set.
+func (n *Node) injectReadFault(p sourcetest.HookPoint) error {
 	if fault := n.NextFault.Load(); fault != nil && p == sourcetest.BeforeNext {
 		return fault
 	}

@@ -56,7 +56,7 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: maxIdleConns}
 	if cfg.TLS.Cert != "" {
 		c.scheme = "https"
-		t, err := newTrust(cfg.TLS.Cert, len(addresses) == 0)
+		t, err := loadCertTrust(cfg.TLS.Cert, len(addresses) == 0)
 		if err != nil {
 			return nil, err
 		}

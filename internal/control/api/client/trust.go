@@ -12,25 +12,25 @@ import (
 	"os"
 )
 
-// trust decides which server certificates are accepted: those signed by a system CA, and the one in
-// http.tls.cert, which may be self-signed.
-type trust struct {
+// certTrust decides which server certificates are accepted: those signed by a system CA, and the
+// one in http.tls.cert, which may be self-signed.
+type certTrust struct {
 	roots *x509.CertPool
 	name  string // the first name in http.tls.cert; "" if it has none
 	own   bool   // the client connects to http.listen, not to an explicit address
 }
 
-func newTrust(file string, own bool) (trust, error) {
+func loadCertTrust(file string, own bool) (certTrust, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return trust{}, fmt.Errorf("reading http.tls.cert: %w", err)
+		return certTrust{}, fmt.Errorf("reading http.tls.cert: %w", err)
 	}
-	t := trust{own: own}
+	t := certTrust{own: own}
 	if t.roots, err = x509.SystemCertPool(); err != nil {
 		t.roots = x509.NewCertPool() // no system CAs
 	}
 	if !t.roots.AppendCertsFromPEM(text) {
-		return trust{}, fmt.Errorf("reading http.tls.cert: %s contains no PEM certificate", file)
+		return certTrust{}, fmt.Errorf("reading http.tls.cert: %s contains no PEM certificate", file)
 	}
 	t.name, err = firstCertificateName(text)
 	return t, err
@@ -39,7 +39,7 @@ func newTrust(file string, own bool) (trust, error) {
 // tlsDialer returns a function that connects to a node over TLS. The address of the local node,
 // such as 127.0.0.1, is rarely in its certificate, so for that node the name in http.tls.cert is
 // accepted as well.
-func (t trust) tlsDialer(dialer *net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
+func (t certTrust) tlsDialer(dialer *net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		as := func(name string) (net.Conn, error) {
 			d := tls.Dialer{NetDialer: dialer, Config: &tls.Config{RootCAs: t.roots, ServerName: name, MinVersion: tls.VersionTLS12}}

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestFixForTLSError_DependsOnCause(t *testing.T) {
+func TestTLSError_SuggestedRemedyDependsOnCause(t *testing.T) {
 	refused := func(err error) error { return &tls.CertificateVerificationError{Err: err} }
 	for want, err := range map[string]error{
 		"":                  errors.New("connection refused"),

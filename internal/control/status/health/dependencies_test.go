@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestStoreActivities_GroupsTables(t *testing.T) {
+func TestStoreStatus_GroupsTablesByHowTheirChangesAreTracked(t *testing.T) {
 	traced := func(name string, delay float64) api.StoreTable {
 		return api.StoreTable{Name: name, Mode: api.TableTraced, DelaySeconds: &delay}
 	}

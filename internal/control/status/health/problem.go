@@ -116,7 +116,7 @@ func appendIfMissing(text, between, more string) string {
 	return strings.TrimPrefix(text+between, between) + more
 }
 
-// UncoveredProblem returns the problem of a table that is not fully published.
-func UncoveredProblem(u api.Uncovered) Problem {
+// UncapturedTableProblem returns the problem of a table that is not fully published.
+func UncapturedTableProblem(u api.Uncovered) Problem {
 	return problemOf(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
 }

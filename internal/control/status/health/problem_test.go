@@ -82,7 +82,7 @@ func TestEvaluate_MissingColumnIsOneProblem(t *testing.T) {
 	}
 }
 
-func TestProblem_MergeKeepsAllFixes(t *testing.T) {
+func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 	warned := func(name, fix string) api.Store {
 		return api.Store{Name: name, Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: fix}}}
 	}
@@ -97,7 +97,7 @@ func TestProblem_MergeKeepsAllFixes(t *testing.T) {
 	}
 }
 
-func TestEvaluate_ReportsOnlyUnacknowledgedLosses(t *testing.T) {
+func TestEvaluate_ReportsLostDelayMessagesOnlyUntilAcknowledged(t *testing.T) {
 	for acknowledged, want := range map[int64]string{
 		0:  "12 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
 		9:  "3 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",

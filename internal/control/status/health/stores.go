@@ -47,7 +47,7 @@ func StoreActivities(s *api.Store) (all []Activity) {
 			human.Count(int(e.Embedded), "text"), human.Count(int(e.Tokens), "token"), human.WithCommas(int64(e.Cut)),
 			human.Count(int(e.Reused), "vector"), human.WithCommas(e.Pending))})
 	}
-	return slices.Concat(all, tableActivities(s.Tables), reconciliationActivities(s.Reconciliation))
+	return slices.Concat(all, tableStatusLines(s.Tables), reconciliationActivities(s.Reconciliation))
 }
 
 // ProblemsOf returns the problems of a store.
@@ -57,7 +57,7 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	case s.Name == "":
 		found = append(found, problemOf(s.LastError, "the stores", "No store is running: "))
 	case s.Error != "":
-		found = append(found, WaitingProblem(s))
+		found = append(found, StoreErrorProblem(s))
 	case s.BehindSeconds >= maxLag && s.Filling == nil:
 		found = append(found, Problem{
 			What: about + " is " + human.Seconds(s.BehindSeconds) + " behind its topic",
@@ -77,8 +77,8 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	return found
 }
 
-// WaitingProblem returns the problem of a store that has an error.
-func WaitingProblem(s *api.Store) Problem {
+// StoreErrorProblem returns the problem of a store that has an error.
+func StoreErrorProblem(s *api.Store) Problem {
 	p := problemOf(s.LastError, "store "+s.Name, "Store "+s.Name+" is waiting: ")
 	p.Fix = cmp.Or(p.Fix, fixWait)
 	return p

@@ -71,18 +71,18 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 		v.Text = "New changes are being published, but stores " + human.ListUpTo(loadingStoreNames(s), 3) + " are still loading"
 	case len(loadingStoreNames(s)) > 0:
 		v.Text = "New changes are being published, but store " + human.ListUpTo(loadingStoreNames(s), 3) + " is still loading"
-	case pendingBackfillsClause(s) != "":
-		v.Text = "New changes are being published, but " + pendingBackfillsClause(s)
+	case pendingBackfillsText(s) != "":
+		v.Text = "New changes are being published, but " + pendingBackfillsText(s)
 	case len(s.Pipelines) == 1:
-		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + storesInSyncClause(s.Stores)
+		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + storesInSyncText(s.Stores)
 	default:
-		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Count(len(s.Pipelines), "pipeline")) + storesInSyncClause(s.Stores)
+		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Count(len(s.Pipelines), "pipeline")) + storesInSyncText(s.Stores)
 	}
 	return v
 }
 
-// storesInSyncClause returns the clause about stores that ends a healthy verdict.
-func storesInSyncClause(stores []api.Store) string {
+// storesInSyncText returns the clause about stores that ends a healthy verdict.
+func storesInSyncText(stores []api.Store) string {
 	switch len(stores) {
 	case 0:
 		return ""
@@ -92,9 +92,9 @@ func storesInSyncClause(stores []api.Store) string {
 	return ", and " + human.Count(len(stores), "store") + " are in sync"
 }
 
-// pendingBackfillsClause describes the backfills that are still closing gaps, or returns "" if
+// pendingBackfillsText describes the backfills that are still closing gaps, or returns "" if
 // there are none. Consumers lack rows until those backfills finish.
-func pendingBackfillsClause(s *api.Status) string {
+func pendingBackfillsText(s *api.Status) string {
 	text := ""
 	for _, g := range s.Gaps {
 		switch {

@@ -28,7 +28,7 @@ func missingTableProblems(s *api.Status) (found []Problem) {
 		}
 		all := make([]Problem, len(p.Uncovered))
 		for i, u := range p.Uncovered {
-			all[i] = UncoveredProblem(u)
+			all[i] = UncapturedTableProblem(u)
 			all[i].Detail = appendIfMissing(all[i].What, ": ", all[i].Detail)
 			if len(all) > 1 && !strings.Contains(all[i].Detail, u.Table) {
 				all[i].Detail = u.Table + ": " + all[i].Detail
@@ -137,15 +137,15 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 		} else {
 			one = problemOf(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
-		one.Fix = appendIfMissing(one.Fix, "\n", acknowledgeFailuresFix(of))
+		one.Fix = appendIfMissing(one.Fix, "\n", acknowledgeFailureCommands(of))
 		found = append(found, one)
 	}
 	return found
 }
 
-// acknowledgeFailuresFix returns the commands that acknowledge failed backfills, or "" if all are
-// only waiting.
-func acknowledgeFailuresFix(all []*api.Backfill) string {
+// acknowledgeFailureCommands returns the commands that acknowledge failed backfills, or "" if all
+// are only waiting.
+func acknowledgeFailureCommands(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {
 		if b.State == "failed" && b.Table != "" { // a backfill without a table was stored by a later release

@@ -53,7 +53,7 @@ func roundTripValues(t *testing.T, rules []route.Rule, format string, changes []
 		t.Fatal(err)
 	}
 	read := func(value []byte, _ route.Encoding) ([]byte, error) { return value, nil }
-	router.UseSchemas(func(p route.Payload) (route.Encoder, error) {
+	router.SetSchemaEncoderFactory(func(p route.Payload) (route.Encoder, error) {
 		made, err := schema.FromPayload(&p)
 		if err != nil {
 			return nil, err
@@ -62,7 +62,7 @@ func roundTripValues(t *testing.T, rules []route.Rule, format string, changes []
 		if !ok {
 			t.Fatalf("%s: its schema does not parse: %s", p.Table, made.Text())
 		}
-		read = parsed.JSON
+		read = parsed.DecodeToJSON
 		return made.Writer(&p, 0), nil
 	})
 	var buf route.Buffer

@@ -1,5 +1,6 @@
 // Package devaws provides local stand-ins for AWS: an endpoint that issues temporary credentials,
-// and authentication for MSK, RDS and OpenSearch Service that verifies signature and expiry.
+// and authentication for MSK, RDS and RequireOpenSearchSignature Service that verifies signature
+// and expiry.
 //
 // It implements Signature Version 4 itself, so that the SDK does not check its own work.
 package devaws
@@ -111,8 +112,8 @@ func (a *Account) SetDown(down bool) {
 	a.down = down
 }
 
-// Expire expires all credentials issued so far.
-func (a *Account) Expire() {
+// ExpireCredentials expires all credentials issued so far.
+func (a *Account) ExpireCredentials() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, k := range a.keys {
@@ -132,15 +133,15 @@ func (a *Account) KeysUsed() (n int) {
 	return n
 }
 
-// Sessions returns the role session name of each request to STS.
-func (a *Account) Sessions() []string {
+// RoleSessionNames returns the role session name of each request to STS.
+func (a *Account) RoleSessionNames() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return append([]string(nil), a.sessions...)
 }
 
-// Refusals returns why signatures were refused.
-func (a *Account) Refusals() []error {
+// SignatureErrors returns why signatures were refused.
+func (a *Account) SignatureErrors() []error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return append([]error(nil), a.refusals...)

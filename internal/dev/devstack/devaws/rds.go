@@ -16,15 +16,16 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 )
 
-// Postgres returns the address of an RDS stand-in that proxies a server without passwords. The
-// stand-in requires TLS, and an IAM token as the password.
-func (a *Account) Postgres(t testing.TB, server string) string {
+// StartRDSPostgresProxy returns the address of an RDS stand-in that proxies a server without
+// passwords. The stand-in requires TLS, and an IAM token as the password.
+func (a *Account) StartRDSPostgresProxy(t testing.TB, server string) string {
 	t.Helper()
 	return a.proxy(t, server, (*handshake).authenticatePostgres)
 }
 
-// MySQL is like Postgres, for a MySQL or MariaDB server whose user has no password.
-func (a *Account) MySQL(t testing.TB, server string) string {
+// StartRDSMySQLProxy is like Postgres, for a StartRDSMySQLProxy or MariaDB server whose user has no
+// password.
+func (a *Account) StartRDSMySQLProxy(t testing.TB, server string) string {
 	t.Helper()
 	return a.proxy(t, server, (*handshake).authenticateMySQL)
 }
@@ -143,7 +144,7 @@ const (
 // authenticateMySQL forwards the server's greeting, makes the client switch to mysql_clear_password
 // as RDS does, and authenticates to the server without a password.
 func (l *handshake) authenticateMySQL() error {
-	client, server := &packets{conn: l.client}, &packets{conn: l.server}
+	client, server := &mysqlPacketConn{conn: l.client}, &mysqlPacketConn{conn: l.server}
 	greeting := server.read()
 	if server.err != nil {
 		return server.err
@@ -180,14 +181,14 @@ func (l *handshake) authenticateMySQL() error {
 	return errors.Join(client.err, server.err)
 }
 
-// packets reads and writes MySQL packets. After an error it does nothing.
-type packets struct {
+// mysqlPacketConn reads and writes StartRDSMySQLProxy packets. After an error it does nothing.
+type mysqlPacketConn struct {
 	conn     net.Conn
 	sequence byte
 	err      error
 }
 
-func (p *packets) read() []byte {
+func (p *mysqlPacketConn) read() []byte {
 	var header [4]byte
 	if p.err == nil {
 		_, p.err = io.ReadFull(p.conn, header[:])
@@ -201,7 +202,7 @@ func (p *packets) read() []byte {
 	return payload
 }
 
-func (p *packets) write(payload []byte) {
+func (p *mysqlPacketConn) write(payload []byte) {
 	if p.err == nil {
 		_, p.err = p.conn.Write(append(binary.LittleEndian.AppendUint32(nil, uint32(len(payload))|uint32(p.sequence)<<24), payload...))
 		p.sequence++

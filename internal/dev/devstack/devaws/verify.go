@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// signed is a request with its Signature Version 4.
-type signed struct {
+// signedRequest is a request with its Signature Version 4.
+type signedRequest struct {
 	method, host, path string
 	query              url.Values
 	header             http.Header
@@ -31,7 +31,7 @@ type signed struct {
 
 // verify checks a signature for a service, and returns when the signature or its credentials
 // expire.
-func (a *Account) verify(service string, s *signed) (expires time.Time, err error) {
+func (a *Account) verify(service string, s *signedRequest) (expires time.Time, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	defer func() {
@@ -64,7 +64,7 @@ func (a *Account) verify(service string, s *signed) (expires time.Time, err erro
 	return expires, nil
 }
 
-func (s *signed) expectedSignature(secret, scope string) string {
+func (s *signedRequest) expectedSignature(secret, scope string) string {
 	var headers strings.Builder
 	for name := range strings.SplitSeq(s.headers, ";") {
 		value := strings.Join(s.header.Values(name), ",")
@@ -95,7 +95,7 @@ func (a *Account) verifyURL(service, presigned, host string, want map[string]str
 	_, raw, _ := strings.Cut(presigned, "?")
 	query, _ := url.ParseQuery(raw) // an unparsable query fails the signature check
 	seconds, _ := strconv.Atoi(query.Get("X-Amz-Expires"))
-	s := &signed{
+	s := &signedRequest{
 		method: http.MethodGet, host: host, query: query, validFor: min(time.Duration(seconds)*time.Second, 15*time.Minute),
 		credential: query.Get("X-Amz-Credential"), date: query.Get("X-Amz-Date"), session: query.Get("X-Amz-Security-Token"),
 		headers: query.Get("X-Amz-SignedHeaders"), signature: query.Get("X-Amz-Signature"),
@@ -121,9 +121,9 @@ func (a *Account) VerifyDatabaseToken(token, address, user string) error {
 	return err
 }
 
-// OpenSearch returns a handler that forwards correctly signed requests to next, and rejects others
-// as OpenSearch Service does.
-func (a *Account) OpenSearch(next http.Handler) http.Handler {
+// RequireOpenSearchSignature returns a handler that forwards correctly signed requests to next, and
+// rejects others as RequireOpenSearchSignature Service does.
+func (a *Account) RequireOpenSearchSignature(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body) // a truncated body fails the signature check
 		fields := map[string]string{}
@@ -131,7 +131,7 @@ func (a *Account) OpenSearch(next http.Handler) http.Handler {
 			name, value, _ := strings.Cut(field, "=")
 			fields[name] = value
 		}
-		_, err := a.verify("es", &signed{
+		_, err := a.verify("es", &signedRequest{
 			method: r.Method, host: r.Host, path: r.URL.EscapedPath(), query: r.URL.Query(), header: r.Header, body: body,
 			credential: fields["Credential"], date: r.Header.Get("X-Amz-Date"), session: r.Header.Get("X-Amz-Security-Token"),
 			headers: fields["SignedHeaders"], signature: fields["Signature"], validFor: 5 * time.Minute,

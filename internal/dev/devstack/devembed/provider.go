@@ -36,8 +36,8 @@ const (
 	// Poison is a marker: a request with a text that contains it fails with status 500, as one with
 	// a long text does in llama.cpp.
 	Poison = "POISON"
-	// probe is the text with which kafkasync tests a provider (embedding.Probe). TakeCounts does
-	// not count it as a text.
+	// probe is the text with which kafkasync tests a provider (embedding.Probe).
+	// ReadAndResetRequestCounts does not count it as a text.
 	probe = "kafkasync probe"
 )
 
@@ -58,9 +58,9 @@ func (p *Provider) Fail(fault Fault) {
 	p.fault = fault
 }
 
-// TakeCounts returns the number of texts, other than the probe, that were answered since the last
-// call, and the number of requests.
-func (p *Provider) TakeCounts() (texts, requests int) {
+// ReadAndResetRequestCounts returns the number of texts, other than the probe, that were answered
+// since the last call, and the number of requests.
+func (p *Provider) ReadAndResetRequestCounts() (texts, requests int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	texts, requests, p.texts, p.requests = p.texts, p.requests, 0, 0

@@ -24,16 +24,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// shared is a server that the tests of this process share. A failed start is not retried, because
-// every test would wait for it again.
-type shared[S interface{ Close() error }] struct {
+// sharedServer is a server that the tests of this process share. A failed start is not retried,
+// because every test would wait for it again.
+type sharedServer[S interface{ Close() error }] struct {
 	once   sync.Once
 	server S
 	err    error
 	up     bool
 }
 
-func (s *shared[S]) get(t testing.TB, start func(context.Context) (S, error), need ...devstack.Component) S {
+func (s *sharedServer[S]) getOrStart(t testing.TB, start func(context.Context) (S, error), need ...devstack.Component) S {
 	t.Helper()
 	tier.Default(t, tier.Integration)
 	s.once.Do(func() {
@@ -52,7 +52,7 @@ func (s *shared[S]) get(t testing.TB, start func(context.Context) (S, error), ne
 	return s.server
 }
 
-func (s *shared[S]) close() error {
+func (s *sharedServer[S]) close() error {
 	if !s.up {
 		return nil
 	}
@@ -62,12 +62,12 @@ func (s *shared[S]) close() error {
 //nolint:gochecknoglobals // one server per test process is what this package is for
 var (
 	postgres sync.Map // version: *shared[*devstack.Postgres]
-	mysql    shared[*devstack.MySQL]
-	mariadb  shared[*devstack.MySQL]
-	kafka    shared[*devstack.Kafka]
-	search   shared[*devstack.OpenSearch]
-	redis    shared[*devstack.Redis]
-	registry shared[*devstack.Registry]
+	mysql    sharedServer[*devstack.MySQL]
+	mariadb  sharedServer[*devstack.MySQL]
+	kafka    sharedServer[*devstack.Kafka]
+	search   sharedServer[*devstack.OpenSearch]
+	redis    sharedServer[*devstack.Redis]
+	registry sharedServer[*devstack.Registry]
 	serial   atomic.Int64
 )
 
@@ -163,8 +163,8 @@ func Postgres(t testing.TB) *devstack.Postgres {
 // devstack.PostgresConfig names it.
 func PostgresVersion(t testing.TB, version string) *devstack.Postgres {
 	t.Helper()
-	one, _ := postgres.LoadOrStore(version, new(shared[*devstack.Postgres]))
-	return one.(*shared[*devstack.Postgres]).get(t, func(ctx context.Context) (*devstack.Postgres, error) {
+	one, _ := postgres.LoadOrStore(version, new(sharedServer[*devstack.Postgres]))
+	return one.(*sharedServer[*devstack.Postgres]).getOrStart(t, func(ctx context.Context) (*devstack.Postgres, error) {
 		// Without fsync, tests are faster, and data is lost only if the machine itself crashes.
 		return devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: version, Settings: map[string]string{
 			"fsync": "off",
@@ -178,7 +178,7 @@ func PostgresVersion(t testing.TB, version string) *devstack.Postgres {
 func closePostgres() error {
 	var errs []error
 	postgres.Range(func(_, one any) bool {
-		errs = append(errs, one.(*shared[*devstack.Postgres]).close())
+		errs = append(errs, one.(*sharedServer[*devstack.Postgres]).close())
 		return true
 	})
 	return errors.Join(errs...)
@@ -188,7 +188,7 @@ func closePostgres() error {
 // binlog, must start its own with devstack.StartMySQL.
 func MySQL(t testing.TB) *devstack.MySQL {
 	t.Helper()
-	return mysql.get(t, func(ctx context.Context) (*devstack.MySQL, error) {
+	return mysql.getOrStart(t, func(ctx context.Context) (*devstack.MySQL, error) {
 		return devstack.StartMySQL(ctx, devstack.MySQLConfig{})
 	}, devstack.ComponentMySQL)
 }
@@ -196,7 +196,7 @@ func MySQL(t testing.TB) *devstack.MySQL {
 // MariaDB returns the process's MariaDB, under the same conditions as MySQL.
 func MariaDB(t testing.TB) *devstack.MySQL {
 	t.Helper()
-	return mariadb.get(t, func(ctx context.Context) (*devstack.MySQL, error) {
+	return mariadb.getOrStart(t, func(ctx context.Context) (*devstack.MySQL, error) {
 		return devstack.StartMariaDB(ctx, devstack.MySQLConfig{})
 	}, devstack.ComponentMariaDB)
 }
@@ -205,7 +205,7 @@ func MariaDB(t testing.TB) *devstack.MySQL {
 // that stops its broker must start its own one with devstack.StartKafka.
 func Kafka(t testing.TB) *devstack.Kafka {
 	t.Helper()
-	return kafka.get(t, devstack.SharedKafka, devstack.ComponentKafka)
+	return kafka.getOrStart(t, devstack.SharedKafka, devstack.ComponentKafka)
 }
 
 // elasticsearchVariable is the environment variable that replaces OpenSearch with a version of
@@ -217,25 +217,25 @@ const elasticsearchVariable = "DEVTEST_ELASTICSEARCH"
 func OpenSearch(t testing.TB) *devstack.OpenSearch {
 	t.Helper()
 	if version := os.Getenv(elasticsearchVariable); version != "" {
-		return search.get(t, func(ctx context.Context) (*devstack.OpenSearch, error) {
+		return search.getOrStart(t, func(ctx context.Context) (*devstack.OpenSearch, error) {
 			return devstack.StartElasticsearch(ctx, version)
 		}, devstack.ElasticsearchVersion(version))
 	}
-	return search.get(t, devstack.SharedOpenSearch, devstack.ComponentOpenSearch)
+	return search.getOrStart(t, devstack.SharedOpenSearch, devstack.ComponentOpenSearch)
 }
 
 // Registry returns the process's schema registry. Each test must use its own subjects, for example
 // by prefixing them with Topic.
 func Registry(t testing.TB) *devstack.Registry {
 	t.Helper()
-	return registry.get(t, devstack.SharedRegistry, devstack.ComponentRegistry)
+	return registry.getOrStart(t, devstack.SharedRegistry, devstack.ComponentRegistry)
 }
 
 // Redis returns the process's Redis. Each test must use its own keys, for example by prefixing them
 // with Topic. A test that stops, configures or flushes its server must use OwnRedis.
 func Redis(t testing.TB) *devstack.Redis {
 	t.Helper()
-	return redis.get(t, func(ctx context.Context) (*devstack.Redis, error) {
+	return redis.getOrStart(t, func(ctx context.Context) (*devstack.Redis, error) {
 		return devstack.StartRedis(ctx, devstack.RedisConfig{})
 	}, devstack.ComponentRedis)
 }
@@ -243,13 +243,13 @@ func Redis(t testing.TB) *devstack.Redis {
 // OwnRedis starts a Redis that ends with the test.
 func OwnRedis(t testing.TB, cfg devstack.RedisConfig) *devstack.Redis {
 	t.Helper()
-	var own shared[*devstack.Redis]
+	var own sharedServer[*devstack.Redis]
 	t.Cleanup(func() {
 		if err := own.close(); err != nil {
 			t.Error(err)
 		}
 	})
-	return own.get(t, func(ctx context.Context) (*devstack.Redis, error) { return devstack.StartRedis(ctx, cfg) }, devstack.ComponentRedis)
+	return own.getOrStart(t, func(ctx context.Context) (*devstack.Redis, error) { return devstack.StartRedis(ctx, cfg) }, devstack.ComponentRedis)
 }
 
 // Database creates a database for the test on the process's Postgres and returns its

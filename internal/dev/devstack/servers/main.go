@@ -48,7 +48,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		return installForTests(ctx, out)
 	}
 	if *share != "" {
-		return runShared(ctx, *share, flags.Args(), out)
+		return runWithSharedServers(ctx, *share, flags.Args(), out)
 	}
 	kind, err := databaseKindByName(*source)
 	if err != nil {

@@ -122,7 +122,7 @@ func TestRun_RejectsUnknownDatabase(t *testing.T) {
 	}
 }
 
-func TestRun_KeepsForeignConfigFile(t *testing.T) {
+func TestRun_DoesNotOverwriteConfigFileItDidNotWrite(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "kafkasync.yaml")
 	if err := os.WriteFile(file, []byte("name: mine\n"), 0o644); err != nil {

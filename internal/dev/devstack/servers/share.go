@@ -18,8 +18,8 @@ func installForTests(ctx context.Context, out io.Writer) error {
 		devstack.ComponentRedis, devstack.ComponentOpenSearch)
 }
 
-// runShared runs a command, such as go test, whose processes share the listed servers.
-func runShared(ctx context.Context, list string, line []string, out io.Writer) (err error) {
+// runWithSharedServers runs a command, such as go test, whose processes share the listed servers.
+func runWithSharedServers(ctx context.Context, list string, line []string, out io.Writer) (err error) {
 	if len(line) == 0 {
 		return errors.New("-share needs a command, as in: servers -share kafka,opensearch go test ./e2e")
 	}

@@ -33,7 +33,7 @@ func (f *Feed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*gr
 	if err := f.x.pass("Take, before"); err != nil {
 		return err
 	}
-	records, err := f.read(buffer, maxRecords, size)
+	records, err := f.readNextRecords(buffer, maxRecords, size)
 	if err != nil {
 		return err
 	}
@@ -43,8 +43,8 @@ func (f *Feed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*gr
 	return f.x.pass("Take, after")
 }
 
-// read copies the next records that fit into buffer, and advances past them.
-func (f *Feed) read(buffer *rdkafka.Records, maxRecords, size int) ([]group.Record, error) {
+// readNextRecords copies the next records that fit into buffer, and advances past them.
+func (f *Feed) readNextRecords(buffer *rdkafka.Records, maxRecords, size int) ([]group.Record, error) {
 	k := f.x.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -81,12 +81,12 @@ func (f *Feed) read(buffer *rdkafka.Records, maxRecords, size int) ([]group.Reco
 	}
 	first := f.Offset - p.Begin
 	f.Offset += int64(n)
-	return f.x.copyInto(buffer, p.Records[first:first+int64(n)], size), nil
+	return f.x.copyRecordsToBuffer(buffer, p.Records[first:first+int64(n)], size), nil
 }
 
-// copyInto returns copies of records that are backed by buffer's memory. It overwrites the previous
-// contents with garbage. k.mu is held.
-func (x *Member) copyInto(buffer *rdkafka.Records, records []Record, size int) []group.Record {
+// copyRecordsToBuffer returns copies of records that are backed by buffer's memory. It overwrites
+// the previous contents with garbage. k.mu is held.
+func (x *Member) copyRecordsToBuffer(buffer *rdkafka.Records, records []Record, size int) []group.Record {
 	b := x.buffers[buffer]
 	for i := range b {
 		b[i] = 0xff

@@ -45,7 +45,7 @@ func (g *Group) Join(size int, pass func(point string) error) *Member {
 		k: g.k, group: g, pass: pass, size: size,
 		Feeds: map[rdkafka.PartitionKey]*Feed{}, signal: make(chan struct{}, 1), buffers: map[*rdkafka.Records][]byte{},
 	}
-	x.alive = time.AfterFunc(g.k.Session, x.expire)
+	x.alive = time.AfterFunc(g.k.Session, x.expireSession)
 	return x
 }
 
@@ -54,7 +54,7 @@ func (x *Member) WithLock(do func()) {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	do()
-	x.notify()
+	x.wakePoll()
 }
 
 // PeakBufferedBytes returns the peak number of record bytes that the member has held.
@@ -97,8 +97,8 @@ func (x *Member) leave() {
 	g.balance()
 }
 
-// expire ends the membership of a silent member.
-func (x *Member) expire() {
+// expireSession ends the membership of a silent member.
+func (x *Member) expireSession() {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	x.expelled = x.in
@@ -111,10 +111,10 @@ func (x *Member) heartbeat() { x.alive.Reset(x.k.Session) }
 // queueEvent queues an event. k.mu is held.
 func (x *Member) queueEvent(event any) {
 	x.Events = append(x.Events, event)
-	x.notify()
+	x.wakePoll()
 }
 
-func (x *Member) notify() {
+func (x *Member) wakePoll() {
 	select {
 	case x.signal <- struct{}{}:
 	default:

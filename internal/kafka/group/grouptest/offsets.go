@@ -82,8 +82,8 @@ func (x *Member) FetchedEndOffset(topic string, partition int32) int64 {
 // ExtendFetchWait implements group.Client. There is no tiered storage.
 func (x *Member) ExtendFetchWait() {}
 
-// Unclaimed implements group.Claims.
-func (x *Member) Unclaimed(_ context.Context, positions []rdkafka.Position) (left []rdkafka.Position, err error) {
+// UnassignedPartitions implements group.Claims.
+func (x *Member) UnassignedPartitions(_ context.Context, positions []rdkafka.Position) (left []rdkafka.Position, err error) {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	for _, p := range positions {

@@ -17,7 +17,7 @@ func (k *Kafka) wakeReaders(topic string) {
 	for _, x := range k.waking {
 		if x.in && slices.Contains(x.topics, topic) {
 			x.woken = true
-			x.notify()
+			x.wakePoll()
 		}
 	}
 }

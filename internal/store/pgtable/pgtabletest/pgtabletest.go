@@ -48,7 +48,7 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 	must(t, err)
 	must(t, target.Marker.Create(ctx, fill, store.Owner{}))
 
-	docs, want := load(t, loader.Documents(q)), map[string]uint64{}
+	docs, want := loadAllDocuments(t, loader.Documents(q)), map[string]uint64{}
 	rejected, err := target.Writer.Write(ctx, fill, docs)
 	must(t, err)
 	inspect(rejected)
@@ -61,19 +61,19 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 	if got, err := target.Reader.Hashes(ctx, fill, ids); err != nil || !maps.Equal(got, want) {
 		t.Errorf("%s: got the hashes %v and %v, want %v", table, got, err, want)
 	}
-	if got := list(t, target.Reader); !slices.Equal(got, ids) {
+	if got := listDocumentIDs(t, target.Reader); !slices.Equal(got, ids) {
 		t.Errorf("%s: got the IDs %.100q, want %.100q", table, got, ids)
 	}
 	// Without versions, the rows look like those of another program, and their keys give the IDs.
 	_, err = conn.Exec(ctx, "TRUNCATE "+route.StoreStateTablePrefix("copy", name)+"_versions")
 	must(t, err)
 	must(t, target.Writer.DeleteOlder(ctx, fill, 2))
-	if got := list(t, target.Reader); len(got) > 0 {
+	if got := listDocumentIDs(t, target.Reader); len(got) > 0 {
 		t.Errorf("%s: got the IDs %.100q after deleting all rows", table, got)
 	}
 }
 
-func load(t *testing.T, documents source.Documents) []store.Document {
+func loadAllDocuments(t *testing.T, documents source.Documents) []store.Document {
 	t.Helper()
 	const maxRows = 10_000
 	ids, _, err := documents.Keys(t.Context(), "", maxRows)
@@ -91,7 +91,7 @@ func load(t *testing.T, documents source.Documents) []store.Document {
 	return docs
 }
 
-func list(t *testing.T, reader store.Reader) (all []string) {
+func listDocumentIDs(t *testing.T, reader store.Reader) (all []string) {
 	t.Helper()
 	for after := ""; ; {
 		ids, next, err := reader.List(t.Context(), fill, math.MaxInt64, after)
