@@ -183,8 +183,8 @@ func TestTrace_OmitsIDFilterFromLookupAndWarnsIfItChangesResults(t *testing.T) {
 		if !db.onlyLookup(t, tr, "p").Direct || len(tr.Warnings) > 0 {
 			t.Errorf("got the warnings %v%s", tr.Warnings, describe(tr))
 		}
-		tr = db.trace(t, "SELECT id, rank() OVER (PARTITION BY x ORDER BY at) AS n FROM r WHERE id IN (42 /*ids*/)")
-		if len(tr.Warnings) != 1 || tr.Warnings[0].Kind != source.AdviceIDs || strings.Contains(db.onlyLookup(t, tr, "r").SQL, "42") {
+		tr = db.trace(t, "SELECT id, rank() OVER (PARTITION BY x ORDER BY at) AS n FROM r WHERE id IN (987654 /*ids*/)")
+		if len(tr.Warnings) != 1 || tr.Warnings[0].Kind != source.AdviceIDs || strings.Contains(db.onlyLookup(t, tr, "r").SQL, "987654") {
 			t.Errorf("got the warnings %v%s", tr.Warnings, describe(tr))
 		}
 	})
