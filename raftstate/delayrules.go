@@ -31,10 +31,10 @@ func (n *Node) DelayedTopics() (pairs []kafkasync.Pair, changed <-chan struct{})
 	return n.machine.delayedTopics()
 }
 
-// Name registers this node's delay rules (which topics get delayed redelivery, and after how long),
-// replacing those registered before. It returns once a quorum has stored them. A follower forwards
-// the call to the leader.
-func (n *Node) Name(ctx context.Context, delayRules []DelayRule) error {
+// RegisterDelayRules replaces this node's delay rules: which topics get delayed redelivery, and
+// after how long. It returns once a quorum has stored the rules. A follower forwards the call to
+// the leader.
+func (n *Node) RegisterDelayRules(ctx context.Context, delayRules []DelayRule) error {
 	delayRules = slices.Clone(delayRules)
 	slices.SortFunc(delayRules, func(a, b DelayRule) int {
 		return cmp.Or(strings.Compare(a.Topics, b.Topics), cmp.Compare(a.Delay, b.Delay))

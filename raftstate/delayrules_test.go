@@ -44,7 +44,7 @@ func TestDelayedTopics_CanBeWatchedBeforeRun(t *testing.T) {
 	if got, changed := n.DelayedTopics(); len(got) > 0 || changed == nil {
 		t.Errorf("got %v, want no pairs, and something to wait for", got)
 	}
-	if err := n.Name(t.Context(), nil); !errors.Is(err, raftstate.ErrStopped) {
+	if err := n.RegisterDelayRules(t.Context(), nil); !errors.Is(err, raftstate.ErrStopped) {
 		t.Errorf("got %v from Name, want ErrStopped", err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
@@ -83,7 +83,7 @@ func TestDelayedTopics_CanBeUnregisteredOnceNoDelayRuleMatches(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(
-			n.Name(ctx, []raftstate.DelayRule{{Topics: "shop.pro*", Delay: 5 * time.Minute}, {Topics: "shop.p?????", Delay: 5 * time.Minute}}),
+			n.RegisterDelayRules(ctx, []raftstate.DelayRule{{Topics: "shop.pro*", Delay: 5 * time.Minute}, {Topics: "shop.p?????", Delay: 5 * time.Minute}}),
 			l.RegisterDelayedTopic(ctx, products), l.RegisterDelayedTopic(ctx, prices), l.RegisterDelayedTopic(ctx, soon),
 		)
 	})
@@ -91,7 +91,7 @@ func TestDelayedTopics_CanBeUnregisteredOnceNoDelayRuleMatches(t *testing.T) {
 	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{soon}) {
 		t.Fatalf("got %v, want the pair with a delay that no rule has", unnamed)
 	}
-	if err := n.Name(t.Context(), []raftstate.DelayRule{{Topics: "*", Delay: time.Second}}); err != nil {
+	if err := n.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "*", Delay: time.Second}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Release(t.Context(), soon.Topic, soon.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
@@ -120,7 +120,7 @@ func TestRegisterDelayRules_IgnoresOrder(t *testing.T) {
 	given := []raftstate.DelayRule{{Topics: "b", Delay: time.Second}, {Topics: "a", Delay: time.Minute}, {Topics: "a", Delay: time.Second}}
 	turned := []raftstate.DelayRule{given[2], given[1], given[0], given[2]}
 	for _, delayRules := range [][]raftstate.DelayRule{given, turned} {
-		if err := n.Name(t.Context(), delayRules); err != nil {
+		if err := n.RegisterDelayRules(t.Context(), delayRules); err != nil {
 			t.Fatal(err)
 		}
 		if _, revision := n.UnmatchedDelayedTopics(); revision != 1 {
@@ -131,7 +131,7 @@ func TestRegisterDelayRules_IgnoresOrder(t *testing.T) {
 		t.Errorf("got %v, want the caller's list as it was", given)
 	}
 	for _, none := range [][]raftstate.DelayRule{nil, {}} {
-		if err := n.Name(t.Context(), none); err != nil {
+		if err := n.RegisterDelayRules(t.Context(), none); err != nil {
 			t.Fatal(err)
 		}
 		if _, revision := n.UnmatchedDelayedTopics(); revision != 2 {
@@ -147,7 +147,7 @@ func TestRegisterDelayRules_WritesOnlyIfStoredRulesDiffer(t *testing.T) {
 	before, between := []raftstate.DelayRule{{Topics: "a", Delay: time.Second}}, []raftstate.DelayRule{{Topics: "b", Delay: time.Second}}
 	for i, delayRules := range [][]raftstate.DelayRule{nil, before, between, nil, before} {
 		n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
-		eventually(t, "the node to name its pairs", func() bool { return n.Name(t.Context(), delayRules) == nil })
+		eventually(t, "the node to name its pairs", func() bool { return n.RegisterDelayRules(t.Context(), delayRules) == nil })
 		if _, revision := n.UnmatchedDelayedTopics(); revision != uint64(i) {
 			t.Errorf("got revision %d at start %d, want %d", revision, i, i)
 		}
@@ -175,7 +175,7 @@ func TestRegisterDelayRules_SucceedsOnFollowersToo(t *testing.T) {
 			}
 		}
 		for id, n := range c.nodes {
-			if err := n.Name(t.Context(), []raftstate.DelayRule{{Topics: "of-" + id, Delay: time.Second}}); err != nil {
+			if err := n.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "of-" + id, Delay: time.Second}}); err != nil {
 				t.Errorf("naming what node %s names: %v", id, err)
 			}
 		}
@@ -186,7 +186,7 @@ func TestRegisterDelayRules_SucceedsOnFollowersToo(t *testing.T) {
 			})
 		}
 		follower := c.nodes[c.follower()]
-		if err := follower.Name(t.Context(), []raftstate.DelayRule{{Topics: products.Topic, Delay: products.Delay}}); err != nil {
+		if err := follower.RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: products.Topic, Delay: products.Delay}}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the pair to be named", func() bool {

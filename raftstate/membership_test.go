@@ -46,7 +46,7 @@ func TestMembership_NodeCanBeAddedToAndRemovedFromRunningCluster(t *testing.T) {
 		if gone == "d" {
 			gone = first.node
 		}
-		if err := c.nodes[gone].Name(t.Context(), []raftstate.DelayRule{{Topics: "x", Delay: time.Second}}); err != nil {
+		if err := c.nodes[gone].RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "x", Delay: time.Second}}); err != nil {
 			t.Fatal(err)
 		}
 		_, revision := c.nodes[first.node].UnmatchedDelayedTopics()

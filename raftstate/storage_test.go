@@ -169,7 +169,7 @@ func fill(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	lead(t, n, func(ctx context.Context, l *Lease, n *Node) error {
-		err := errors.Join(n.Name(ctx, []DelayRule{{Topics: "t", Delay: time.Second}}), l.RegisterDelayedTopic(ctx, testPair("t", time.Second)))
+		err := errors.Join(n.RegisterDelayRules(ctx, []DelayRule{{Topics: "t", Delay: time.Second}}), l.RegisterDelayedTopic(ctx, testPair("t", time.Second)))
 		if err != nil {
 			return err
 		}

@@ -48,7 +48,7 @@ func (n *Node) registerDelayRules(ctx context.Context) {
 	wait.Poll(ctx, registerEvery, func() bool {
 		asking, cancel := context.WithTimeout(ctx, registerTimeout)
 		defer cancel()
-		err := n.raft.Name(asking, n.delayRules)
+		err := n.raft.RegisterDelayRules(asking, n.delayRules)
 		if err != nil {
 			n.log.DebugContext(ctx, "could not register the topics that use delay messages; retrying", "err", err)
 		}

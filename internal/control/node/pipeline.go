@@ -111,7 +111,7 @@ func (n *Node) withPreviousProcessCleanup(
 // it, so that cannot happen while the run is publishing.
 func (n *Node) withDelayRulesRegistered(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		if err := n.raft.Name(ctx, n.delayRules); err != nil {
+		if err := n.raft.RegisterDelayRules(ctx, n.delayRules); err != nil {
 			return fmt.Errorf("registering the topics that use delay messages: %w", err)
 		}
 		return run(ctx, lease)

@@ -180,7 +180,7 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 	}
 }
 
-// MetricsSample returns the message count and the lag at the time now.
+// SampleMetrics returns the message count and the lag at the time now.
 func (s *Status) SampleMetrics(now time.Time) MetricsSample {
 	s.mu.Lock()
 	defer s.mu.Unlock()

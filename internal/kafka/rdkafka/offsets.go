@@ -166,7 +166,7 @@ func (o *Offsets) FetchStartAndEnd(ctx context.Context, partitions []PartitionOf
 	return nil
 }
 
-// ErrNoCommits is the error of RefreshCommitted and FetchOffsets if the member's own client fails
+// ErrNoCommits is the error of Refresh and FetchOffsets if the member's own client fails
 // to fetch the committed offsets.
 var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
 
