@@ -71,7 +71,7 @@ func TestChooseStart_ReturnsStartOffset(t *testing.T) {
 		{"and the pair has left", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, nil, startPoint{offset: 50}},
 		{"the pair is known again after its release", group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: released}, again, startPoint{offset: 80}},
 		{"a node that has not heard of the release", group.Partition{ID: "a", End: 100, Committed: 50, Note: released}, pair, startPoint{offset: 50}},
-		{"the pair is new in a cluster that was made anew", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, again, startPoint{offset: 50}},
+		{"the pair is new in a recreated cluster", group.Partition{ID: "a", End: 100, Committed: 50, Note: noted}, again, startPoint{offset: 50}},
 		{"records were deleted", group.Partition{ID: "a", Begin: 70, End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 70, lost: 20, cause: deleted}},
 		{"all records were deleted", group.Partition{ID: "a", Begin: 100, End: 100, Committed: 50, Note: noted}, pair, startPoint{offset: 100, lost: 50, cause: deleted}},
 		{"another topic of the name", group.Partition{ID: "b", End: 100, Committed: 50, Note: noted}, pair, startPoint{lost: 40, cause: recreated}},
@@ -111,7 +111,7 @@ func TestStart_ResolvesTimeToOffset(t *testing.T) {
 		offset int64
 		cause  cause
 	}{
-		{"a log that is cut back goes on at the time", startPoint{offset: 10, cause: logTruncated}, 30, 30, logTruncated},
+		{"a truncated log resumes at the timestamp", startPoint{offset: 10, cause: logTruncated}, 30, 30, logTruncated},
 		{"but not before its beginning", startPoint{offset: 10, cause: logTruncated}, 5, 10, logTruncated},
 		{"nothing has waited for long", startPoint{offset: 10, cause: expired}, 10, 10, resumed},
 		{"something has waited for long", startPoint{offset: 10, cause: expired}, 11, 10, expired},

@@ -126,7 +126,7 @@ func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at w
 	if err != nil {
 		return nil, err
 	}
-	// A pipeline without table rules captures tables only for stores (sinks), so it has none once
+	// A pipeline without table rules captures tables only for stores, so it has none once
 	// its last store is dropped. It keeps reading, or its slot would retain WAL.
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.source.selector)) {
 		return nil, ct.noPublishableTablesError()

@@ -10,17 +10,17 @@ import (
 )
 
 // tableReleaser is implemented by a table selector that also captures tables without a config rule,
-// because the SQL query of a store (a sink) reads them.
+// because the SQL query of a store reads them.
 type tableReleaser interface {
 	// IsNoLongerNeededByStores reports whether a table was captured only because the query of a
-	// store (a sink) read it, and no such query does any more.
+	// store read it, and no such query does any more.
 	IsNoLongerNeededByStores(table string) bool
 }
 
-// unpublishUnneededTables removes tables that were published only for the queries of stores
-// (sinks), once no store needs them. The user never asked to publish them, and so would not remove
-// them. A table stays if another program may use the publication, or if the statement fails; the
-// only cost is that the server decodes its rows.
+// unpublishUnneededTables removes tables that were published only for the queries of stores, once
+// no store needs them. The user never asked to publish them, and so would not remove them. A table
+// stays if another program may use the publication, or if the statement fails; the only cost
+// is that the server decodes its rows.
 func (ct *coverageTracker) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage) {
 	rules, ok := ct.source.selector.(tableReleaser)
 	if !ok {
