@@ -55,7 +55,7 @@ package: build ## dist/: a tarball, a .deb and an .rpm for amd64 and arm64; ARCH
 try-packages: ## Unpacks what is in dist/ and runs it, also the packages for other architectures
 	deploy/package/try.sh
 
-demo: build ## The whole system on this machine, in a minute or two
+demo: build ## The whole system on this machine; a minute or two with Redis, several with OpenSearch
 	bin/kafkasync demo
 
 test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
