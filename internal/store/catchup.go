@@ -13,7 +13,7 @@ import (
 // catchUpForStoreWait serves the command 'store wait': it handles all messages that Kafka has,
 // makes the documents searchable, and tells the leader. For the protocol, see
 // record.Answer.CatchUp.
-func (f *fill) catchUpForStoreWait(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *generation) catchUpForStoreWait(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == f.store.caughtUp.Load() {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (f *fill) catchUpForStoreWait(ctx context.Context, answer *record.Answer, k
 
 // awaitMessagesHandled waits until the messages now in the topic are handled. Unlike
 // consumer.Barrier, it does not wait for the next offset commit of this process's own partitions.
-func (f *fill) awaitMessagesHandled(ctx context.Context) error {
+func (f *generation) awaitMessagesHandled(ctx context.Context) error {
 	endOffsets, err := f.store.cfg.Client.Ends(ctx, f.group)
 	if err != nil || len(endOffsets) == 0 {
 		return f.awaitConsumerBarrier(ctx) // the barrier retries, or returns a better error

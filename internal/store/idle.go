@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// fillReportInterval replaces record.ReportEvery during an initial load or reindex, because the
+	// loadReportInterval replaces record.ReportEvery during an initial load or reindex, because the
 	// leader moves the load to its next stage only when it receives a report.
-	fillReportInterval = 200 * time.Millisecond
-	// fillReportCost is added to fillReportInterval for each store of the process, because all may
+	loadReportInterval = 200 * time.Millisecond
+	// loadReportCost is added to loadReportInterval for each store of the process, because all may
 	// be loading.
-	fillReportCost = 10 * time.Millisecond
+	loadReportCost = 10 * time.Millisecond
 )
 
 // loadedConfig describes the process's latest config file.
@@ -35,8 +35,8 @@ func (s *Store) NoteConfigReload(siblings []string) {
 func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (alive time.Time) {
 	pause, alive := record.ReportEvery, time.Now()
 	if r := &last.Record; r.Served == nil || r.Next != nil || r.Served.Stage == record.Created {
-		perStore := time.Duration(len(s.loaded.Load().siblings)) * fillReportCost
-		pause = min(max(fillReportInterval, perStore), record.ReportEvery)
+		perStore := time.Duration(len(s.loaded.Load().siblings)) * loadReportCost
+		pause = min(max(loadReportInterval, perStore), record.ReportEvery)
 	}
 	due := alive.Add(record.IdleReportEvery - record.ReportEvery/2) // pauses end on whole seconds
 	if analysis := time.Unix(0, s.analysisDue.Load()); analysis.After(alive) && analysis.Before(due.Add(pause)) {

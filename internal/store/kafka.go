@@ -38,9 +38,9 @@ func KafkaClient() Client {
 	}
 }
 
-// awaitConsumerBarrier returns once the fill's consumer group has handled every message that its
-// topic contains now.
-func (f *fill) awaitConsumerBarrier(ctx context.Context) error {
+// awaitConsumerBarrier returns once the generation's consumer group has handled every message that
+// its topic contains now.
+func (f *generation) awaitConsumerBarrier(ctx context.Context) error {
 	return f.store.cfg.Client.Barrier(ctx, f.group)
 }
 

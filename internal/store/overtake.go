@@ -111,7 +111,7 @@ func (e *priorityChanges) hasRecentBacklog() bool {
 
 // tailTopicDuringBacklog reads the newest messages while the consumer lags, so that small
 // transactions can be written ahead of the backlog.
-func (f *fill) tailTopicDuringBacklog(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
+func (f *generation) tailTopicDuringBacklog(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
 	if !f.edits.hasRecentBacklog() {
 		return nil
 	}
@@ -140,8 +140,8 @@ func (f *fill) tailTopicDuringBacklog(ctx context.Context, _ *record.Answer, _ *
 	return nil
 }
 
-// isReadByApplications reports whether applications read the fill's documents.
-func (f *fill) isReadByApplications() bool {
+// isReadByApplications reports whether applications read the generation's documents.
+func (f *generation) isReadByApplications() bool {
 	served := f.store.answer.Load().Record.Served
 	return f.def.InPlace || served != nil && served.Name == f.name
 }
@@ -150,7 +150,7 @@ func (f *fill) isReadByApplications() bool {
 // backlog, except for the documents in busy, until stop is called. The partition's worker calls
 // this, and stop waits for the last write, so each ID still has one writer at a time. A second
 // writer could load a row, stall, and write the row back after the worker has applied a truncate.
-func (f *fill) writeSmallChangesFirst(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
+func (f *generation) writeSmallChangesFirst(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
 	// The last batch of a backlog may be smaller than backlogBatch, and still queues behind the
 	// batches of all other partitions.
 	behind := isBacklog(batch) || len(batch) > editMessages && f.edits.hasRecentBacklog()
@@ -191,7 +191,7 @@ func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBat
 
 // writePriorityChanges writes the documents of changes that skip the backlog. The caller holds a
 // slot of the writer semaphore.
-func (f *fill) writePriorityChanges(ctx context.Context, taken []kafkasync.Message) error {
+func (f *generation) writePriorityChanges(ctx context.Context, taken []kafkasync.Message) error {
 	w := f.planBatch(taken)
 	if len(w.docs) == 0 {
 		return nil

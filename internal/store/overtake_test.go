@@ -15,7 +15,7 @@ import (
 
 func TestBacklog_SmallTransactionIsWrittenFirst(t *testing.T) {
 	withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
-		s, topicEnd, reading := r.fill.store, make(chan kafkasync.Message), true
+		s, topicEnd, reading := r.generation.store, make(chan kafkasync.Message), true
 		s.cfg.Client.Tail = func(ctx context.Context, _ tail.Options, each func(kafkasync.Message) error) error {
 			for {
 				select {
@@ -44,7 +44,7 @@ func TestBacklog_SmallTransactionIsWrittenFirst(t *testing.T) {
 		var tasks sync.WaitGroup
 		tasks.Go(func() { r.handle(backlog...) })
 		synctest.Wait()
-		tasks.Go(func() { _ = r.run(t.Context(), r.fill.tailTopicDuringBacklog) }) // never fails
+		tasks.Go(func() { _ = r.run(t.Context(), r.generation.tailTopicDuringBacklog) }) // never fails
 
 		foreign := at(903, 'u', "d")
 		foreign.For = "another group"
@@ -95,15 +95,15 @@ func TestBacklog_SmallTransactionsAreWrittenWhileBatchIsQueued(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
 				r.nextReport()
-				writers := r.fill.store.writers
+				writers := r.generation.store.writers
 				for range maxWriters { // other partitions are writing their backlogs
 					writers <- struct{}{}
 				}
-				r.fill.edits.recordPartitionBacklog()
+				r.generation.edits.recordPartitionBacklog()
 				r.setRows(0, 1000, "new")
 				var worker sync.WaitGroup
 				worker.Go(func() { r.handle(tt.batch...) })
-				r.fill.edits.add(&tt.edit)
+				r.generation.edits.add(&tt.edit)
 				synctest.Wait()
 				if got := r.docs[string(tt.edit.Key)]; string(got.Body) != string(body("new")) || r.writes != 1 {
 					t.Errorf("got %+v and %d writes, want only the edit while the batch queues", got, r.writes)
@@ -122,14 +122,14 @@ func TestBacklog_PriorityWritesNeverLoadOneDocumentConcurrently(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
 				r.nextReport()
-				writers := r.fill.store.writers
+				writers := r.generation.store.writers
 				for range maxWriters {
 					writers <- struct{}{}
 				}
 				var loaded []time.Time
 				r.loading, r.afterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
 				time.AfterFunc(time.Second, func() { <-writers })
-				time.AfterFunc(editAfter, func() { r.fill.edits.add(new(singleRowMessage(7, 5000))) })
+				time.AfterFunc(editAfter, func() { r.generation.edits.add(new(singleRowMessage(7, 5000))) })
 				r.handle(bulkMessages(backlogBatch)...)
 				r.handle(singleRowMessage(7, 5000))
 				for i := range len(loaded) - 1 {
@@ -157,7 +157,7 @@ func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
 	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
 		r.nextReport()
 		for range maxWriters {
-			r.fill.store.writers <- struct{}{}
+			r.generation.store.writers <- struct{}{}
 		}
 		r.setRows(0, 1, "new")
 		if r.handle(message(key(0), 'u', 10)); r.countDifferences() > 0 {

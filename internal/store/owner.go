@@ -28,8 +28,9 @@ func (s *Store) ownerIdentity(answer *record.Answer) Owner {
 	return Owner{Installation: answer.Installation, Store: s.cfg.Name, Ephemeral: answer.Ephemeral}
 }
 
-// indexesOfOtherOwners returns the fills (indexes or key spaces) in the target that are not this
-// store's. A fill without an owner counts as this store's if the store's Raft state lists it.
+// indexesOfOtherOwners returns the generations (indexes or key spaces) in the target that are not
+// this store's. A generation without an owner counts as this store's if the store's Raft state
+// lists it.
 func (s *Store) indexesOfOtherOwners(ctx context.Context, answer *record.Answer) ([]Claim, error) {
 	own, known := s.ownerIdentity(answer), &answer.Record
 	if s.cfg.Target.Owners == nil || own == (Owner{}) {
@@ -41,11 +42,11 @@ func (s *Store) indexesOfOtherOwners(ctx context.Context, answer *record.Answer)
 	// reindex.
 	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c Claim) bool {
-		if c.Fill == "" { // once served: the store's own rows, whose state tables were lost
+		if c.Generation == "" { // once served: the store's own rows, whose state tables were lost
 			return known.Served != nil
 		}
 		if c.Owner == (Owner{}) {
-			return !c.Served || known.Fill(c.Fill) != nil || slices.Contains(known.Retired, c.Fill)
+			return !c.Served || known.Generation(c.Generation) != nil || slices.Contains(known.Retired, c.Generation)
 		}
 		return c.Owner == own || !c.Served && established && !c.Owner.Ephemeral
 	}), err
@@ -76,12 +77,12 @@ func (c Claim) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	}
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the target (%s) belongs to %s (fill %s), so this store does not write to the target", place, whose, c.Fill),
+		What:  fmt.Sprintf("the target (%s) belongs to %s (fill %s), so this store does not write to the target", place, whose, c.Generation),
 		Risk:  "applications get the other owner's documents",
 		Fix: "give the store its own index, table, prefix or stream in the config file\n" +
 			"only if this store should replace the other owner, as after losing data_dir: kafkasync store adopt " + to.Store,
 	}
-	if c.Fill == "" {
+	if c.Generation == "" {
 		fault.What = fmt.Sprintf("the target (%s) has rows that kafkasync has not written, so this store does not write to the target", place)
 		fault.Risk = "the store would overwrite or delete all of these rows"
 		fault.Fix = "empty the table, or set the store's postgres.table to another table\n" +
@@ -93,10 +94,11 @@ func (c Claim) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	return fault
 }
 
-// createIndexIfTargetIsOurs creates the fill in the target, unless the target has another owner.
-func (f *fill) createIndexIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
-	// The error persists after the other owner's fill is gone. Otherwise a waiting store would
-	// seize the target when the target is flushed, and then block the first owner's repair.
+// createIndexIfTargetIsOurs creates the generation in the target, unless the target has another
+// owner.
+func (f *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
+	// The error persists after the other owner's generation is gone. Otherwise a waiting store
+	// would seize the target when the target is flushed, and then block the first owner's repair.
 	if f.ownerConflict != nil && !answer.TakeOver {
 		return f.ownerConflict
 	}
@@ -107,8 +109,8 @@ func (f *fill) createIndexIfTargetIsOurs(ctx context.Context, answer *record.Ans
 	if f.ownerConflict = f.store.checkMayReplaceOtherOwner(answer, foreign); f.ownerConflict != nil {
 		return f.ownerConflict
 	}
-	if f.def.InPlace && len(foreign) > 0 && foreign[0].Fill > f.name {
-		// Index generations (fills) are named after their start time, and the target accepts only a
+	if f.def.InPlace && len(foreign) > 0 && foreign[0].Generation > f.name {
+		// Index generations are named after their start time, and the target accepts only a
 		// later one than it has. ErrLost makes the leader start such a generation.
 		return ErrLost
 	}
@@ -116,9 +118,9 @@ func (f *fill) createIndexIfTargetIsOurs(ctx context.Context, answer *record.Ans
 	return f.target.Marker.Create(ctx, f.name, f.store.ownerIdentity(answer))
 }
 
-// moveAliasIfTargetIsOurs moves the alias, unless another owner has taken the alias since the fill
-// began.
-func (f *fill) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
+// moveAliasIfTargetIsOurs moves the alias, unless another owner has taken the alias since the
+// generation began.
+func (f *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
 	foreign, err := f.store.indexesOfOtherOwners(ctx, answer)
 	if err != nil {
 		return err
@@ -135,20 +137,21 @@ func (f *fill) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answe
 }
 
 // removeEphemeralIndexes deletes the indexes of ephemeral runs, which no record lists.
-func (f *fill) removeEphemeralIndexes(ctx context.Context, foreign []Claim) {
+func (f *generation) removeEphemeralIndexes(ctx context.Context, foreign []Claim) {
 	for _, c := range foreign {
 		if !c.Owner.Ephemeral || f.target.Switch == nil {
 			continue
 		}
-		if err := f.target.Switch.Remove(ctx, c.Fill); err != nil { // the next fill tries again
-			f.store.cfg.Logger.WarnContext(ctx, "the index of an ephemeral run could not be deleted", "fill", c.Fill, "err", err)
+		if err := f.target.Switch.Remove(ctx, c.Generation); err != nil { // the next generation tries again
+			f.store.cfg.Logger.WarnContext(ctx, "the index of an ephemeral run could not be deleted", "fill", c.Generation, "err", err)
 		}
 	}
 }
 
-// setMissingOwner sets the owner of a fill that an earlier release created. It does so whenever
-// this process takes charge, because a process of an earlier release may have erased the owner.
-func (f *fill) setMissingOwner(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// setMissingOwner sets the owner of a generation that an earlier release created. It does so
+// whenever this process takes charge, because a process of an earlier release may have erased the
+// owner.
+func (f *generation) setMissingOwner(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	owner := f.store.ownerIdentity(answer)
 	if !answer.InCharge || f.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
 		f.claimed = false
@@ -164,12 +167,12 @@ func (f *fill) setMissingOwner(ctx context.Context, answer *record.Answer, known
 
 // removeOwnIndex deletes an index that a reindex has replaced, unless another owner has an index of
 // that name.
-func (s *Store) removeOwnIndex(ctx context.Context, answer *record.Answer, fill string) error {
+func (s *Store) removeOwnIndex(ctx context.Context, answer *record.Answer, generation string) error {
 	if owners := s.cfg.Target.Owners; owners != nil {
 		claims, err := owners.Claims(ctx)
-		if err != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Fill == fill && c.Owner.Conflicts(s.ownerIdentity(answer)) }) {
+		if err != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Generation == generation && c.Owner.Conflicts(s.ownerIdentity(answer)) }) {
 			return err
 		}
 	}
-	return s.cfg.Target.Switch.Remove(ctx, fill)
+	return s.cfg.Target.Switch.Remove(ctx, generation)
 }

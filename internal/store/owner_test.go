@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// claimedTarget has fixed claims, and records which fills are created, served and removed.
+// claimedTarget has fixed claims, and records which generations are created, served and removed.
 type claimedTarget struct {
 	Marker
 	Switch
@@ -21,22 +21,23 @@ type claimedTarget struct {
 
 func (c *claimedTarget) Claims(context.Context) ([]Claim, error) { return slices.Clone(c.claims), nil }
 
-func (c *claimedTarget) Create(_ context.Context, fill string, _ Owner) error {
-	c.did = append(c.did, "create "+fill)
+func (c *claimedTarget) Create(_ context.Context, generation string, _ Owner) error {
+	c.did = append(c.did, "create "+generation)
 	return nil
 }
 
-func (c *claimedTarget) Remove(_ context.Context, fill string) error {
-	c.did = append(c.did, "remove "+fill)
+func (c *claimedTarget) Remove(_ context.Context, generation string) error {
+	c.did = append(c.did, "remove "+generation)
 	return nil
 }
 
-// plannedFill returns the fill 5 of the store search, whose config file also has the store archive.
-func plannedFill(claims ...Claim) (*fill, *claimedTarget, *record.Answer) {
+// plannedGeneration returns generation 5 of the store search, whose config file also has the store
+// archive.
+func plannedGeneration(claims ...Claim) (*generation, *claimedTarget, *record.Answer) {
 	c := &claimedTarget{claims: claims}
 	s := New(Config{Name: "search", Siblings: []string{"search", "archive"}, Target: Target{Marker: c, Switch: c, Owners: c}})
-	answer := &record.Answer{Installation: "ours", Record: record.Record{Next: &record.Fill{Name: "5"}, Retired: []string{"4"}}}
-	return &fill{store: s, name: "5", target: s.cfg.Target}, c, answer
+	answer := &record.Answer{Installation: "ours", Record: record.Record{Next: &record.Generation{Name: "5"}, Retired: []string{"4"}}}
+	return &generation{store: s, name: "5", target: s.cfg.Target}, c, answer
 }
 
 func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
@@ -56,12 +57,12 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 		"its initial load":          {claim: Claim{"1", other, false}},
 		"adopted":                   {Claim{"1", other, true}, func(a *record.Answer) { a.TakeOver = true }, created},
 		"rebuilt, not adopted":      {Claim{"1", other, true}, func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
-		"left behind by a takeover": {Claim{"1", other, false}, func(a *record.Answer) { a.Record.Served = &record.Fill{} }, created},
+		"left behind by a takeover": {Claim{"1", other, false}, func(a *record.Answer) { a.Record.Served = &record.Generation{} }, created},
 		"under an old leader":       {Claim{"1", other, true}, func(a *record.Answer) { a.Installation = "" }, created},
 		"an ephemeral run":          {claim: Claim{"1", ephemeral, true}, want: created},
 		"a killed ephemeral run":    {claim: Claim{"1", ephemeral, false}, want: []string{"remove 1", "create 5"}},
 	} {
-		f, target, answer := plannedFill(c.claim)
+		f, target, answer := plannedGeneration(c.claim)
 		if c.answer != nil {
 			c.answer(answer)
 		}
@@ -73,7 +74,7 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 }
 
 func TestCreateIndex_StaysBlockedAfterOtherOwnersDataIsFlushed(t *testing.T) {
-	f, target, answer := plannedFill(Claim{"1", Owner{Installation: "theirs"}, true})
+	f, target, answer := plannedGeneration(Claim{"1", Owner{Installation: "theirs"}, true})
 	first := f.createIndexIfTargetIsOurs(t.Context(), answer)
 	target.claims = nil
 	if err := f.createIndexIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
@@ -82,7 +83,7 @@ func TestCreateIndex_StaysBlockedAfterOtherOwnersDataIsFlushed(t *testing.T) {
 }
 
 func TestTakeover_NewIndexNameMustSortAfterPreviousOwnersIndex(t *testing.T) {
-	f, _, answer := plannedFill(Claim{"6", Owner{Installation: "theirs"}, true})
+	f, _, answer := plannedGeneration(Claim{"6", Owner{Installation: "theirs"}, true})
 	f.def.InPlace, answer.TakeOver = true, true
 	if err := f.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrLost) {
 		t.Errorf("got %v, want ErrLost", err)
@@ -90,7 +91,7 @@ func TestTakeover_NewIndexNameMustSortAfterPreviousOwnersIndex(t *testing.T) {
 }
 
 func TestReindex_KeepsIndexThatAnotherOwnerCreatedMeanwhile(t *testing.T) {
-	f, target, answer := plannedFill(Claim{"4", Owner{Installation: "theirs"}, true})
+	f, target, answer := plannedGeneration(Claim{"4", Owner{Installation: "theirs"}, true})
 	if _, waits := errors.AsType[foreignError](f.moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
 		t.Error("got the alias moved, want the store to wait")
 	}

@@ -24,7 +24,7 @@ const (
 // writes every document that differs.
 //
 //	kind        starts                              pace
-//	requested   after Fill.RequestPass              the store's reconcile_share
+//	requested   after Generation.RequestPass              the store's reconcile_share
 //	regular     while Passes.Regular is set         the store's reconcile_share
 //	background  otherwise, every 1 to 10 minutes    the pipeline's background_share
 //	            for an hour after drift             the store's reconcile_share
@@ -50,7 +50,7 @@ type reconcilePass struct {
 
 // reconcile starts the reconciliation pass that is due, or resumes the current one. For a target
 // that cannot be read back, the leader runs the passes instead.
-func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *generation) reconcile(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	mayRun := f.store.whyQueryBlocked(f.def.Query) == nil // checkQuery reports why not
 	if known != answer.Record.Served || f.target.Reader == nil || known.Lost() || known.Resending || !mayRun {
 		return nil
@@ -76,7 +76,7 @@ func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *reco
 
 // awaitBackgroundPassTurn reports whether a background pass is due and within the budget, and waits
 // for the store's turn.
-func (f *fill) awaitBackgroundPassTurn(ctx context.Context, answer *record.Answer) bool {
+func (f *generation) awaitBackgroundPassTurn(ctx context.Context, answer *record.Answer) bool {
 	pace := f.store.backgroundPacer
 	if pace == nil || !answer.Background || !answer.Record.BackgroundPassDue(answer.Now) {
 		return false
@@ -84,7 +84,7 @@ func (f *fill) awaitBackgroundPassTurn(ctx context.Context, answer *record.Answe
 	return answer.Record.Served.RepairedDriftRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.awaitTurnToStartScan(ctx)
 }
 
-func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
+func (f *generation) runPass(ctx context.Context, passes *record.Passes) error {
 	began := time.Now()
 	count, err := f.target.Reader.Count(ctx, f.name)
 	if err != nil {
@@ -92,7 +92,7 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 	}
 	counting := time.Since(began)
 	if passes.Current == nil {
-		if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Pass: &record.PassEvent{ID: passes.NextID(), Documents: count}}); err != nil {
+		if err := f.store.sendEvent(ctx, record.Event{Generation: f.name, Pass: &record.PassEvent{ID: passes.NextID(), Documents: count}}); err != nil {
 			return err
 		}
 		if passes = &f.stateFromLeader().Passes; passes.Current == nil { // the leader runs an earlier release
@@ -106,7 +106,7 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 		// restarted after each deployment, a large store would never get another table scan.
 		if current.Walked || current.IsBackground() && f.store.backgroundPacer == nil {
 			end := &record.PassEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
-			return f.store.sendEvent(ctx, record.Event{Fill: f.name, Pass: end, RequestPass: current.Why})
+			return f.store.sendEvent(ctx, record.Event{Generation: f.name, Pass: end, RequestPass: current.Why})
 		}
 		f.pass = newPass(f, passes, count)
 	}
@@ -126,10 +126,10 @@ func (b *Budgets) SetRepairRowsPerSecond(rows int) {
 	}
 }
 
-func newPass(f *fill, passes *record.Passes, count int64) *reconcilePass {
+func newPass(f *generation, passes *record.Passes, count int64) *reconcilePass {
 	current, now := passes.Current, time.Now()
 	p := &reconcilePass{
-		scan: scan{fill: f, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
+		scan: scan{generation: f, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
 		suspects: map[string]comparison{}, held: map[string]bool{}, flushed: now, saved: now, unthrottled: newPacer(1),
 	}
 	p.pacer, p.guard.Peak = p.currentThrottle, max(p.guard.Peak, count)
@@ -139,8 +139,8 @@ func newPass(f *fill, passes *record.Passes, count int64) *reconcilePass {
 }
 
 func (p *reconcilePass) currentThrottle() *pacer {
-	s := p.fill.store
-	switch answer, known := s.answer.Load(), p.fill.stateFromLeader(); {
+	s := p.generation.store
+	switch answer, known := s.answer.Load(), p.generation.stateFromLeader(); {
 	case known.Passes.Repair:
 		return cmp.Or(s.cfg.Budgets.repairs, p.unthrottled)
 	case answer.Hurry >= p.stored.ID:
@@ -154,8 +154,8 @@ func (p *reconcilePass) currentThrottle() *pacer {
 // isSuperseded reports whether the leader has aborted the pass, or has put another process in
 // charge.
 func (p *reconcilePass) isSuperseded() bool {
-	current := p.fill.stateFromLeader().Passes.Current
-	return !p.fill.store.answer.Load().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
+	current := p.generation.stateFromLeader().Passes.Current
+	return !p.generation.store.answer.Load().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
 }
 
 // runUntilReplaced runs the pass, and cancels it as soon as it is replaced, even during a pause,
@@ -166,7 +166,7 @@ func (p *reconcilePass) runUntilReplaced(ctx context.Context) error {
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watcher.Go(func() {
-		for next := p.fill.store.wakeTasks.Next(); !p.isSuperseded(); next = p.fill.store.wakeTasks.Next() {
+		for next := p.generation.store.wakeTasks.Next(); !p.isSuperseded(); next = p.generation.store.wakeTasks.Next() {
 			select {
 			case <-next:
 			case <-running.Done():
@@ -186,16 +186,16 @@ func (p *reconcilePass) run(ctx context.Context) error {
 	// A retried background pass can pause for hours, and status must not show the last attempt's
 	// error meanwhile.
 	if p.stored.IsBackground() {
-		p.fill.store.setLastError("reconcile "+p.fill.name, nil)
+		p.generation.store.setLastError("reconcile "+p.generation.name, nil)
 	}
-	if err := p.fill.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
+	if err := p.generation.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
 		return err
 	}
 	// A consumer may have loaded a document before the change that requested this pass, and not
 	// written it yet. The table scan would see no difference, and the stale write would land after
 	// the pass. Regular and background passes are followed by another pass anyway.
-	if !p.stored.IsBackground() && p.stored.Why != p.fill.stateFromLeader().Passes.Regular {
-		if err := p.fill.awaitMessagesHandled(ctx); err != nil {
+	if !p.stored.IsBackground() && p.stored.Why != p.generation.stateFromLeader().Passes.Regular {
+		if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 			return err
 		}
 	}
@@ -219,7 +219,7 @@ func (p *reconcilePass) run(ctx context.Context) error {
 		return err
 	}
 	if r := &p.progress; r.Written+r.Deleted > 0 {
-		p.fill.store.cfg.Logger.DebugContext(ctx, "a reconciliation pass has ended", "checked", r.Checked, "written", r.Written, "deleted", r.Deleted)
+		p.generation.store.cfg.Logger.DebugContext(ctx, "a reconciliation pass has ended", "checked", r.Checked, "written", r.Written, "deleted", r.Deleted)
 	}
 	return p.saveProgress(ctx, true)
 }
@@ -240,14 +240,14 @@ func (p *reconcilePass) collectMismatches(ctx context.Context, pairs map[string]
 			}
 		}
 	}
-	listed := rejectionReasons(p.fill.stateFromLeader()) // retryRejected handles these
+	listed := rejectionReasons(p.generation.stateFromLeader()) // retryRejected handles these
 	for id, one := range pairs {
 		if one.want.exists && !p.walked {
 			p.progress.Checked++
 		}
 		// If other programs may write to the target, their documents are left to the weekly
 		// verification.
-		leave := one.changedByOtherProgram() && p.stored.IsBackground() && p.fill.target.Watcher == nil
+		leave := one.changedByOtherProgram() && p.stored.IsBackground() && p.generation.target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && !leave {
 			p.suspects[id] = one
 		}
@@ -259,7 +259,7 @@ func (p *reconcilePass) saveProgress(ctx context.Context, ended bool) error {
 	progress := p.progress
 	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.walked, time.Duration(p.work.Load())
 	event := &record.PassEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
-	err := p.fill.store.sendEvent(ctx, record.Event{Fill: p.fill.name, Pass: event, Drift: p.drift})
+	err := p.generation.store.sendEvent(ctx, record.Event{Generation: p.generation.name, Pass: event, Drift: p.drift})
 	if err == nil {
 		p.saved = time.Now()
 	}

@@ -34,7 +34,7 @@ func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found dr
 	for id, one := range found.documents {
 		if p.suspects[id] = one; one.want == one.got || one.changedByOtherProgram() {
 			delete(found.documents, id)
-			if one.want == one.got || p.fill.target.Watcher == nil {
+			if one.want == one.got || p.generation.target.Watcher == nil {
 				delete(p.suspects, id)
 			}
 		}
@@ -44,7 +44,7 @@ func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found dr
 		if versions != nil { // gives every process time to detect data loss in the target
 			wait.For(ctx, checkInterval+time.Second)
 		}
-		if p.differencesExpected() || p.fill.store.cfg.CatchUp(ctx) != nil || p.differencesExpected() {
+		if p.differencesExpected() || p.generation.store.cfg.CatchUp(ctx) != nil || p.differencesExpected() {
 			// Leave the deletes to a later pass. While the pipeline lags, they could trip the
 			// delete guard; while the table has a gap (missed changes), they would bypass the guard
 			// on the purge that follows the backfill.
@@ -71,9 +71,9 @@ func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found dr
 // differencesExpected reports whether a stale document has a known cause now, so that it must not
 // be reported as unexplained (drift).
 func (p *reconcilePass) differencesExpected() bool {
-	known := p.fill.stateFromLeader()
+	known := p.generation.stateFromLeader()
 	passes := &known.Passes
-	return p.fill.store.answer.Load().Record.Next != nil || known.Lost() || known.Resending || known.MoreRefused ||
+	return p.generation.store.answer.Load().Record.Next != nil || known.Lost() || known.Resending || known.MoreRefused ||
 		known.HasUntrackedSchemaChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
 }
 
@@ -83,7 +83,7 @@ func (p *reconcilePass) readVersions(ctx context.Context, documents map[string]c
 	versions := map[string]int64{}
 	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
 		if versions[d.ID] = d.Version; d.Body == nil {
-			if delete(documents, d.ID); p.fill.target.Watcher == nil {
+			if delete(documents, d.ID); p.generation.target.Watcher == nil {
 				delete(p.suspects, d.ID)
 			}
 		}
@@ -91,13 +91,13 @@ func (p *reconcilePass) readVersions(ctx context.Context, documents map[string]c
 }
 
 func (p *reconcilePass) readDocuments(ctx context.Context, ids []string, each func(Document)) error {
-	getter, ok := p.fill.target.Reader.(Getter)
+	getter, ok := p.generation.target.Reader.(Getter)
 	if !ok {
 		return nil
 	}
 	defer p.addTargetRequestTime(time.Now())
 	for some := range slices.Chunk(ids, getBatchSize) {
-		docs, err := getter.Get(ctx, p.fill.name, some)
+		docs, err := getter.Get(ctx, p.generation.name, some)
 		if err != nil {
 			return err
 		}
@@ -114,7 +114,7 @@ func (p *reconcilePass) differingFields(ctx context.Context, ids []string) (fiel
 	if err := p.readDocuments(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
 		return nil, err
 	}
-	err = p.fill.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
+	err = p.generation.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
 		for _, d := range loaded {
 			fields = append(fields, differingFields(stored[d.ID], d.Body)...)
 		}
@@ -144,7 +144,7 @@ func exampleIDs(documents map[string]comparison) []string {
 // recordDrift checks that the unexplained stale documents (drift) were repaired, and prepares the
 // report to the leader.
 func (p *reconcilePass) recordDrift(ctx context.Context, found drift) error {
-	known := p.fill.stateFromLeader()
+	known := p.generation.stateFromLeader()
 	rejected := rejectionReasons(known)
 	maps.DeleteFunc(found.documents, func(id string, _ comparison) bool { return rejected[id] != "" })
 	if len(found.documents) == 0 || p.differencesExpected() {
@@ -161,13 +161,13 @@ func (p *reconcilePass) recordDrift(ctx context.Context, found drift) error {
 		}
 	}
 	total := cmp.Or(p.drift, &record.Drift{Documents: known.Drift.Documents, Repaired: known.Drift.Repaired})
-	total.Documents, total.Unrepaired, total.Found = total.Documents+n, total.Unrepaired+unrepaired, p.fill.store.answer.Load().Now
+	total.Documents, total.Unrepaired, total.Found = total.Documents+n, total.Unrepaired+unrepaired, p.generation.store.answer.Load().Now
 	if unrepaired < n {
 		total.Repaired = total.Found
 	}
 	examples := exampleIDs(found.documents)
 	total.Examples, total.Fields, p.drift = distinctExamples(total.Examples, examples), distinctExamples(total.Fields, found.fields), total
-	p.fill.store.cfg.Logger.WarnContext(ctx, "a background pass has found stale documents that no change explains (drift)",
+	p.generation.store.cfg.Logger.WarnContext(ctx, "a background pass has found stale documents that no change explains (drift)",
 		"documents", n, "unrepaired", unrepaired, "ids", distinctExamples(examples), "fields", distinctExamples(found.fields))
 	p.saved = time.Time{}
 	return nil

@@ -28,7 +28,7 @@ func (r *passFixture) awaitNextPass() record.Pass {
 	r.t.Helper()
 	passes := &r.record.Served.Passes
 	for id, began := passes.NextID(), time.Now(); passes.NextID() == id; wait.For(r.t.Context(), time.Second) {
-		if err := r.run(r.t.Context(), r.fill.reconcile); err != nil || time.Since(began) > 24*time.Hour {
+		if err := r.run(r.t.Context(), r.generation.reconcile); err != nil || time.Since(began) > 24*time.Hour {
 			r.t.Fatalf("got %v and %+v, want a pass", err, passes)
 		}
 	}
@@ -38,7 +38,7 @@ func (r *passFixture) awaitNextPass() record.Pass {
 // deliverMessage handles the message of a row.
 func (r *passFixture) deliverMessage(i int) {
 	r.seq++
-	if err := r.fill.Handle(r.t.Context(), []kafkasync.Message{message(key(i), 'u', r.seq)}); err != nil {
+	if err := r.generation.Handle(r.t.Context(), []kafkasync.Message{message(key(i), 'u', r.seq)}); err != nil {
 		r.t.Error(err)
 	}
 }
@@ -143,7 +143,7 @@ func TestBackgroundReconcile_SkipsExternalAndNondeterministicDocuments(t *testin
 
 func TestBackgroundPass_RepairsManualTableEditsWithoutReportingDrift(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
-		r.fill.target.Watcher = struct{ Watcher }{} // a pass does not call it
+		r.generation.target.Watcher = struct{ Watcher }{} // a pass does not call it
 		for _, id := range []string{key(0), "added"} {
 			r.docs[id] = Document{ID: id, Version: 3, Body: []byte(foreignBody)}
 		}
@@ -172,10 +172,10 @@ func TestBackgroundReconcile_IsAbortedWhenReconciliationIsRequested(t *testing.T
 		defer cancel()
 		time.AfterFunc(30*time.Second, func() {
 			// Never fails.
-			_ = r.fill.store.sendEvent(ctx, record.Event{Fill: r.fill.name, RequestPass: "DDL"})
-			r.fill.store.wakeTasks.Broadcast()
+			_ = r.generation.store.sendEvent(ctx, record.Event{Generation: r.generation.name, RequestPass: "DDL"})
+			r.generation.store.wakeTasks.Broadcast()
 		})
-		if err := r.run(ctx, r.fill.reconcile); err != nil || r.loads != maxKeys {
+		if err := r.run(ctx, r.generation.reconcile); err != nil || r.loads != maxKeys {
 			t.Fatalf("got %v after %d loads, want the pass ended in its first pause", err, r.loads)
 		}
 		if got := r.awaitNextPass(); got.Why != "DDL" || got.Checked != 10*maxKeys || got.Ended.Sub(got.Began) > 7*time.Minute {
@@ -200,13 +200,13 @@ func TestBackgroundPass_DeletesNothingWhilePipelineLags(t *testing.T) {
 
 func TestBackgroundPass_ShowsNoErrorOfAnEarlierAttempt(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
-		s := r.fill.store
+		s := r.generation.store
 		r.record.Served.Passes.Current, s.queryErr = &record.Pass{ID: 1}, errNotAnalyzed
-		if err := r.run(t.Context(), r.fill.reconcile); err != nil {
+		if err := r.run(t.Context(), r.generation.reconcile); err != nil {
 			t.Errorf("got %v right after a restart, want that the pass waits for the analysis", err)
 		}
 		s.queryErr = nil
-		s.setLastError("reconcile "+r.fill.name, errors.New("the database was down"))
+		s.setLastError("reconcile "+r.generation.name, errors.New("the database was down"))
 		r.afterLoad = func() {
 			if len(s.lastErrors) > 0 {
 				t.Errorf("got %v during the retry, want no error", s.lastErrors)

@@ -18,10 +18,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// passFixture is an in-memory table, versioned target with a Reader, and leader with a served fill.
+// passFixture is an in-memory table, versioned target with a Reader, and leader with a served
+// generation.
 type passFixture struct {
-	t    *testing.T
-	fill *fill
+	t          *testing.T
+	generation *generation
 
 	mu sync.Mutex
 	// The row "hidden" has no document, and the document of "random" differs on every load.
@@ -48,7 +49,7 @@ func newPassFixture(t *testing.T, n int) *passFixture {
 		r.rows[key(i)], r.docs[key(i)] = "old", Document{ID: key(i), Version: 2, Body: body("old")}
 	}
 	r.record.StartReindexIfNeeded(record.Definition{Pipeline: "shop", Table: "public.t"}, time.Now())
-	r.record.Apply(&record.Event{Fill: r.record.Next.Name, Served: true}, time.Now())
+	r.record.Apply(&record.Event{Generation: r.record.Next.Name, Served: true}, time.Now())
 	r.restart()
 	return r
 }
@@ -67,8 +68,8 @@ func (r *passFixture) restart() {
 		CatchUp: func(context.Context) error { return r.catchUp() }, Logger: slog.New(slog.DiscardHandler),
 	})
 	s.queryErr, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
-	r.fill = newFill(s, r.record.Served, func() {})
-	// Without partitions, a fill falls back to the barrier.
+	r.generation = newGeneration(s, r.record.Served, func() {})
+	// Without partitions, a generation falls back to the barrier.
 	s.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error) { return nil, nil }
 }
 
@@ -86,9 +87,9 @@ func (r *passFixture) report(_ context.Context, report *record.Report) (answer r
 	return answer, json.Unmarshal(data, &answer)
 }
 
-// run calls a task of the fill once, with the leader's response to a new report.
+// run calls a task of the generation once, with the leader's response to a new report.
 func (r *passFixture) run(ctx context.Context, do step) error {
-	answer, err := r.fill.store.report(ctx, record.Report{})
+	answer, err := r.generation.store.report(ctx, record.Report{})
 	if err != nil {
 		return err
 	}
@@ -200,8 +201,8 @@ func (r *passFixture) Versions(_ context.Context, _ string, ids []string) (map[s
 	return stored, nil
 }
 
-func (r *passFixture) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
-	stored, err := r.Versions(ctx, fill, ids)
+func (r *passFixture) Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+	stored, err := r.Versions(ctx, generation, ids)
 	hashes := map[string]uint64{}
 	for id, one := range stored {
 		hashes[id] = one.Hash

@@ -34,14 +34,14 @@ func (p *reconcilePass) recheckAndRepairMismatches(ctx context.Context) (err err
 }
 
 func (p *reconcilePass) repairMismatches(ctx context.Context) error {
-	version, err := p.fill.reserveVersion(ctx)
+	version, err := p.generation.reserveVersion(ctx)
 	if err != nil {
 		return err
 	}
 	// A commit can be published before it is visible, as while a synchronous standby is down. Its
 	// message has a lower version than this repair, so an old row written now would never be
 	// replaced. The consumers wait for that commit, and the pass waits for the consumers.
-	if err := p.fill.awaitMessagesHandled(ctx); err != nil {
+	if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
 	if err := p.recountTarget(ctx); err != nil {
@@ -66,10 +66,10 @@ func (p *reconcilePass) repairMismatches(ctx context.Context) error {
 // pass.
 func (p *reconcilePass) recountTarget(ctx context.Context) error {
 	defer p.addTargetRequestTime(time.Now())
-	if err := p.fill.refreshTarget(ctx); err != nil {
+	if err := p.generation.refreshTarget(ctx); err != nil {
 		return err
 	}
-	count, err := p.fill.target.Reader.Count(ctx, p.fill.name)
+	count, err := p.generation.target.Reader.Count(ctx, p.generation.name)
 	if err == nil {
 		p.targetCount = count
 	}
@@ -82,8 +82,8 @@ func (p *reconcilePass) recountTarget(ctx context.Context) error {
 func (p *reconcilePass) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
-	err := p.fill.load(ctx, docs, func(loaded []Document, rejected map[string]error) error {
-		stored, err := p.fill.readTargetStates(ctx, idsOf(loaded))
+	err := p.generation.load(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+		stored, err := p.generation.readTargetStates(ctx, idsOf(loaded))
 		if err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (p *reconcilePass) repairChanged(ctx context.Context, changed []Document) e
 		d := &changed[i]
 		bodies[d.ID], stored[d.ID], d.Body = d.Body, documentState{exists: true}, nil
 	}
-	return p.fill.load(ctx, changed, func(loaded []Document, rejected map[string]error) error {
+	return p.generation.load(ctx, changed, func(loaded []Document, rejected map[string]error) error {
 		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool {
 			if want := stateOfLoadedDocument(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
 				return false
@@ -151,7 +151,7 @@ func (p *reconcilePass) writeWithDeleteGuard(ctx context.Context, docs []Documen
 		}
 		docs, p.progress.Held, deletes = slices.DeleteFunc(docs, isDelete), p.progress.Held+deletes, 0
 	}
-	if err := p.fill.writeLoaded(ctx, docs, rejected); err != nil {
+	if err := p.generation.writeLoaded(ctx, docs, rejected); err != nil {
 		return err
 	}
 	for _, d := range docs {
@@ -166,7 +166,7 @@ func (p *reconcilePass) writeWithDeleteGuard(ctx context.Context, docs []Documen
 // mayDelete asks the mass-delete guard whether the deletes are allowed. After the table scan, the
 // final number of documents is known, so an emptied table causes no deletes at all.
 func (p *reconcilePass) mayDelete(deletes, inserts int64) bool {
-	if p.fill.store.isEphemeral() {
+	if p.generation.store.isEphemeral() {
 		return true
 	}
 	if p.walked {

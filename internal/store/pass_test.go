@@ -25,7 +25,7 @@ func withPassFixture(t *testing.T, rows int, test func(*testing.T, *passFixture)
 func (r *passFixture) reconcile() record.Pass {
 	r.t.Helper()
 	wait.For(r.t.Context(), record.PassGap)
-	if err := r.run(r.t.Context(), r.fill.reconcile); err != nil {
+	if err := r.run(r.t.Context(), r.generation.reconcile); err != nil {
 		r.t.Fatal(err)
 	}
 	if last := r.record.Served.Passes.Last; last != nil {
@@ -37,7 +37,7 @@ func (r *passFixture) reconcile() record.Pass {
 func (r *passFixture) verify(repair bool) record.Counts {
 	r.t.Helper()
 	r.record.StartVerification(repair, time.Now())
-	if err := r.run(r.t.Context(), r.fill.verify); err != nil {
+	if err := r.run(r.t.Context(), r.generation.verify); err != nil {
 		r.t.Fatal(err)
 	}
 	return r.record.Verification.Counts
@@ -57,27 +57,27 @@ func newLister(r *passFixture, n int) *lister {
 		r.rows[key(i)], r.docs[key(i)] = key(i), Document{ID: key(i), Version: 2, Body: body(key(i))}
 	}
 	l := &lister{passFixture: r}
-	r.fill.target.Reader = l
+	r.generation.target.Reader = l
 	return l
 }
 
-func (l *lister) ListHashes(ctx context.Context, fill string, ids []string) ([]Stored, error) {
+func (l *lister) ListHashes(ctx context.Context, generation string, ids []string) ([]Stored, error) {
 	searchable := l.passFixture
 	if l.refreshed != nil {
 		searchable = &passFixture{docs: l.refreshed}
 	}
-	stored, err := searchable.Versions(ctx, fill, ids)
+	stored, err := searchable.Versions(ctx, generation, ids)
 	return slices.Collect(maps.Values(stored)), err
 }
 
-func (l *lister) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
+func (l *lister) Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
 	l.detailed += len(ids)
-	return l.passFixture.Hashes(ctx, fill, ids)
+	return l.passFixture.Hashes(ctx, generation, ids)
 }
 
-func (l *lister) Versions(ctx context.Context, fill string, ids []string) (map[string]Stored, error) {
+func (l *lister) Versions(ctx context.Context, generation string, ids []string) (map[string]Stored, error) {
 	l.detailed += len(ids)
-	return l.passFixture.Versions(ctx, fill, ids)
+	return l.passFixture.Versions(ctx, generation, ids)
 }
 
 func TestReconcile_ReadsOnlyDifferingDocumentsByID(t *testing.T) {
@@ -157,7 +157,7 @@ func TestReconcile_DoesNotOverwriteNewerOrNotYetVisibleCommit(t *testing.T) {
 				r.afterLoad = func() {}
 				r.setRows(1, 2, "changed after the load")
 				r.seq++
-				if err := r.fill.Handle(t.Context(), []kafkasync.Message{message(key(1), 'u', r.seq)}); err != nil {
+				if err := r.generation.Handle(t.Context(), []kafkasync.Message{message(key(1), 'u', r.seq)}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -176,7 +176,7 @@ func TestReconcile_IsThrottledAndResumesAfterRestart(t *testing.T) {
 		r.record.Served.Passes.Regular = "now()"
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()
-		if err := r.run(ctx, r.fill.reconcile); err == nil || r.loads > 8*maxKeys+1 || r.loads < 6*maxKeys {
+		if err := r.run(ctx, r.generation.reconcile); err == nil || r.loads > 8*maxKeys+1 || r.loads < 6*maxKeys {
 			t.Fatalf("got %v and %d loads in 150 s, want 5%% of that time spent on them", err, r.loads)
 		}
 		r.restart()
@@ -242,7 +242,7 @@ func TestDeleteGuard_DoesNotCountDeletesFromKafkaMessages(t *testing.T) {
 				r.seq++
 				deletes = append(deletes, message(key(i), 'd', r.seq))
 			}
-			if err := r.fill.Handle(t.Context(), deletes); err != nil {
+			if err := r.generation.Handle(t.Context(), deletes); err != nil {
 				t.Error(err)
 			}
 		})

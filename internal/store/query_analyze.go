@@ -22,7 +22,7 @@ var errNotAnalyzed = errors.New("the query has not been analyzed yet")
 // checkQuery decides whether the query may run, and updates the warnings about it.
 func (s *Store) checkQuery(ctx context.Context) error {
 	found, err := s.cfg.CheckQuery(ctx)
-	defer s.wakeTasks.Broadcast() // the fills wait for the result
+	defer s.wakeTasks.Broadcast() // the generations wait for the result
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -53,8 +53,8 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	return s.queryErr
 }
 
-// whyQueryBlocked returns why a query must not run, or nil if it may. The query of an older fill
-// was already checked by the processes that started that fill.
+// whyQueryBlocked returns why a query must not run, or nil if it may. The query of an older
+// generation was already checked by the processes that started that generation.
 func (s *Store) whyQueryBlocked(query string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +72,7 @@ func (s *Store) whyQueryBlocked(query string) error {
 }
 
 const (
-	// deriveInterval is the time between two analyses of a fill's query. It bounds how late a
+	// deriveInterval is the time between two analyses of a generation's query. It bounds how late a
 	// replaced view is noticed.
 	deriveInterval = 30 * time.Second
 	// deriveRetryInterval applies instead while the leader does not store dependencies, as during a
@@ -83,7 +83,7 @@ const (
 // refreshDependencies determines which tables the query reads and reports them to the leader,
 // periodically and for each 'store wait' command. The leader makes the pipeline track them: see
 // leader/dependencies.go.
-func (f *fill) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *generation) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, age := f.store, time.Since(f.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
 	if s.cfg.Trace == nil || !awaited && (age < deriveRetryInterval || age < deriveInterval && known.Trace != nil) {
@@ -106,7 +106,7 @@ func (f *fill) refreshDependencies(ctx context.Context, answer *record.Answer, k
 		return nil // the stored dependencies stay; checkQuery warns about the error
 	}
 	if !record.SameQueryDependencies(known.Trace, trace) {
-		if err := s.sendEvent(ctx, record.Event{Fill: f.name, Trace: trace}); err != nil {
+		if err := s.sendEvent(ctx, record.Event{Generation: f.name, Trace: trace}); err != nil {
 			f.analyzedAt = time.Time{}
 			return err
 		}

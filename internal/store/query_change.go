@@ -14,15 +14,15 @@ import (
 // queryTrial is the result of comparing a new query with the existing documents that it would
 // overwrite.
 type queryTrial struct {
-	against string // the hash of that fill's definition
+	against string // the hash of that generation's definition
 	at      time.Time
 	hold    error // nil if the new query has passed
 }
 
-// fillToOverwrite returns the fill whose documents the configured query would overwrite without an
-// operator's consent, or nil.
-func (s *Store) fillToOverwrite(known *record.Record) *record.Fill {
-	own, newest := &s.cfg.Definition, known.NewestFill()
+// generationToOverwrite returns the generation whose documents the configured query would overwrite
+// without an operator's consent, or nil.
+func (s *Store) generationToOverwrite(known *record.Record) *record.Generation {
+	own, newest := &s.cfg.Definition, known.NewestGeneration()
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (s *Store) mayStartNewQuery() (may, held bool) {
 	if s.checkModelChange(&answer.Record) != nil {
 		return false, false
 	}
-	former := s.fillToOverwrite(&answer.Record)
+	former := s.generationToOverwrite(&answer.Record)
 	if former == nil {
 		return true, false
 	}
@@ -58,7 +58,7 @@ func (s *Store) guardQueryChange(ctx context.Context) error {
 	if err := s.checkModelChange(known); err != nil {
 		return err
 	}
-	former := s.fillToOverwrite(known)
+	former := s.generationToOverwrite(known)
 	// If the query is blocked, checkQuery reports why.
 	if mayRun := s.whyQueryBlocked(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
 		return nil
@@ -81,7 +81,7 @@ func (s *Store) guardQueryChange(ctx context.Context) error {
 
 // checkNewQueryCount checks that the new query would not delete most of the documents. rows is the
 // table's last known size.
-func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Fill, rows int64) (hold, err error) {
+func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Generation, rows int64) (hold, err error) {
 	had, reader := rows, s.cfg.Target.Reader
 	if reader != nil {
 		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, ErrLost) {
@@ -107,7 +107,7 @@ func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Fill, row
 // reaches enough, and at least 1.
 func (s *Store) countDocuments(ctx context.Context, d record.Definition, enough int64) (n int64, err error) {
 	pace := newRatePacer(requestedRate)
-	counter := scan{fill: newFill(s, &record.Fill{Definition: d}, nil), pacer: func() *pacer { return pace }}
+	counter := scan{generation: newGeneration(s, &record.Generation{Definition: d}, nil), pacer: func() *pacer { return pace }}
 	for cursor := ""; ; {
 		page := counter.loadPage(ctx, cursor)
 		for _, p := range page.pairs {
@@ -133,9 +133,9 @@ func (s *Store) fieldNames(ctx context.Context, d *record.Definition) ([]string,
 }
 
 // replaceBrokenQuery keeps the served index up to date after a migration has broken its query, such
-// as by renaming a column. If the next fill's query has the same fields, the served fill switches
-// to that query. The fields are recorded while the previous query still works.
-func (f *fill) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// as by renaming a column. If the next generation's query has the same fields, the served
+// generation switches to that query. The fields are recorded while the previous query still works.
+func (f *generation) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, next := f.store, answer.Record.Next
 	own := &s.cfg.Definition
 	replaced := next != nil && next != known && next.Definition.Hash == own.Hash && f.def.Query != own.Query && f.def.Table == own.Table
@@ -146,7 +146,7 @@ func (f *fill) replaceBrokenQuery(ctx context.Context, answer *record.Answer, kn
 	var queryError *source.QueryError
 	switch {
 	case err == nil && known.Fields == nil:
-		return s.sendEvent(ctx, record.Event{Fill: f.name, Fields: fields})
+		return s.sendEvent(ctx, record.Event{Generation: f.name, Fields: fields})
 	case !errors.As(err, &queryError):
 		return err
 	case !replaced || s.whyQueryBlocked(own.Query) != nil:
@@ -157,5 +157,5 @@ func (f *fill) replaceBrokenQuery(ctx context.Context, answer *record.Answer, kn
 	}
 	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",
 		"fill", f.name)
-	return s.sendEvent(ctx, record.Event{Fill: f.name, TakeOver: own.Hash})
+	return s.sendEvent(ctx, record.Event{Generation: f.name, TakeOver: own.Hash})
 }

@@ -15,10 +15,10 @@ import (
 // nextReport sends a report, and returns the report that would follow.
 func (r *passFixture) nextReport() (report record.Report) {
 	r.t.Helper()
-	if _, err := r.fill.store.report(r.t.Context(), record.Report{}); err != nil {
+	if _, err := r.generation.store.report(r.t.Context(), record.Report{}); err != nil {
 		r.t.Fatal(err)
 	}
-	r.fill.store.addStatus(&report)
+	r.generation.store.addStatus(&report)
 	return report
 }
 
@@ -37,7 +37,7 @@ func TestGuardQueryChange_BlocksQueryThatWouldEmptyTarget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 3000, func(t *testing.T, r *passFixture) {
-				changed, s := newPassFixture(t, 3000), r.fill.store
+				changed, s := newPassFixture(t, 3000), r.generation.store
 				r.setRows(0, 3000-test.before, "hidden")
 				// The documents are at the end of the table, where sampling would miss them.
 				changed.setRows(0, 3000-test.after, "hidden")
@@ -71,7 +71,7 @@ func TestGuardQueryChange_BlocksQueryThatWouldEmptyTarget(t *testing.T) {
 func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 	for fields, want := range map[string]string{"name id": "new", "id title": ""} {
 		r, migrated := newPassFixture(t, 0), false
-		s := r.fill.store
+		s := r.generation.store
 		s.cfg.Columns = func(_ context.Context, q source.Query) ([]source.ResultColumn, error) {
 			switch {
 			case q.SQL == "new":
@@ -84,7 +84,7 @@ func TestReindex_LiveIndexUsesNewQueryWhenOldQueryFails(t *testing.T) {
 		}
 		step := func(want string) {
 			t.Helper()
-			if err := r.run(t.Context(), r.fill.replaceBrokenQuery); err != nil || r.record.Served.Definition.Query != want {
+			if err := r.run(t.Context(), r.generation.replaceBrokenQuery); err != nil || r.record.Served.Definition.Query != want {
 				t.Errorf("%s: got %v and %+v, want the query %q", fields, err, r.record.Served, want)
 			}
 		}

@@ -16,13 +16,13 @@ import (
 // and lists the target for documents without a row, so the two need no common order. After an
 // error, a scan resumes at its cursor.
 type scan struct {
-	fill   *fill
-	pacer  func() *pacer // a function, because a pass speeds up when it finds drift
-	work   atomic.Int64  // see record.PassProgress.Work
-	cursor string
-	walked bool
-	seen   idChecksums  // of the documents that both the query and the target have
-	listed *idChecksums // of the documents in the target, once they are listed
+	generation *generation
+	pacer      func() *pacer // a function, because a pass speeds up when it finds drift
+	work       atomic.Int64  // see record.PassProgress.Work
+	cursor     string
+	walked     bool
+	seen       idChecksums  // of the documents that both the query and the target have
+	listed     *idChecksums // of the documents in the target, once they are listed
 
 	replica replicaScan
 }
@@ -87,7 +87,7 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 		return nil
 	}
 	began := time.Now()
-	err := s.fill.refreshTarget(ctx) // Reader.Hashes may see only refreshed writes
+	err := s.generation.refreshTarget(ctx) // Reader.Hashes may see only refreshed writes
 	if s.addTargetRequestTime(began); err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 			return page.err
 		}
 		began := time.Now()
-		err := s.fill.readTargetHashes(ctx, page.pairs)
+		err := s.generation.readTargetHashes(ctx, page.pairs)
 		if s.addTargetRequestTime(began); err != nil {
 			return err
 		}
@@ -148,12 +148,12 @@ func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tableP
 }
 
 func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
-	page.err = s.queryPreferringReplica(ctx, func(from *fill) (int, error) { return page.load(ctx, from, cursor) })
+	page.err = s.queryPreferringReplica(ctx, func(from *generation) (int, error) { return page.load(ctx, from, cursor) })
 	return page
 }
 
 // load reads the page after the cursor, and returns its number of rows.
-func (page *tablePage) load(ctx context.Context, from *fill, cursor string) (rows int, err error) {
+func (page *tablePage) load(ctx context.Context, from *generation, cursor string) (rows int, err error) {
 	var keys []string
 	if keys, page.next, err = from.documents.Keys(ctx, cursor, maxKeys); err == nil {
 		page.pairs, err = from.loadQueryHashes(ctx, keys)
@@ -164,7 +164,7 @@ func (page *tablePage) load(ctx context.Context, from *fill, cursor string) (row
 // listTargetIDs calls each for all IDs in the target.
 func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
-	return s.fill.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
+	return s.generation.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
 		s.addTargetRequestTime(began)
 		err := each(ids)
 		if err == nil && s.pacer().background {
@@ -208,7 +208,7 @@ func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]com
 			return nil
 		}
 		var pairs map[string]comparison
-		err := s.queryPreferringReplica(ctx, func(from *fill) (_ int, err error) {
+		err := s.queryPreferringReplica(ctx, func(from *generation) (_ int, err error) {
 			pairs, err = from.loadQueryHashes(ctx, ids)
 			return len(ids), err
 		})
@@ -216,7 +216,7 @@ func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]com
 			return err
 		}
 		began := time.Now()
-		stored, err := s.fill.readTargetStates(ctx, ids)
+		stored, err := s.generation.readTargetStates(ctx, ids)
 		if s.addTargetRequestTime(began); err != nil {
 			return err
 		}
@@ -229,7 +229,7 @@ func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]com
 
 // listIDsBelowVersion calls each with pages of the IDs of all documents whose version is lower than
 // below.
-func (f *fill) listIDsBelowVersion(ctx context.Context, below int64, each func(ids []string) error) error {
+func (f *generation) listIDsBelowVersion(ctx context.Context, below int64, each func(ids []string) error) error {
 	for after := ""; ; {
 		ids, next, err := f.target.Reader.List(ctx, f.name, below, after)
 		if err != nil {
@@ -271,7 +271,7 @@ func (s *scan) compareAgain(ctx context.Context, suspects map[string]comparison)
 	now := make(map[string]comparison, len(suspects))
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(suspects)), maxKeys) {
 		err := s.queryMismatchedRows(ctx, func() (int, error) {
-			pairs, err := s.fill.loadQueryAndTargetHashes(ctx, ids)
+			pairs, err := s.generation.loadQueryAndTargetHashes(ctx, ids)
 			maps.Copy(now, pairs)
 			return len(ids), err
 		})

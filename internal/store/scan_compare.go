@@ -32,7 +32,7 @@ func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState
 }
 
 // loadQueryHashes returns the state of each document as the query returns it.
-func (f *fill) loadQueryHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
+func (f *generation) loadQueryHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		for i := range loaded {
@@ -43,7 +43,7 @@ func (f *fill) loadQueryHashes(ctx context.Context, ids []string) (map[string]co
 }
 
 // readTargetHashes adds the target's state of each document to its comparison in pairs.
-func (f *fill) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
+func (f *generation) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
 	want := make(map[string]uint64, len(pairs))
 	for id, p := range pairs {
 		if p.want.exists {
@@ -75,7 +75,7 @@ func (f *fill) readTargetHashes(ctx context.Context, pairs map[string]comparison
 // findByHash returns, by ID, documents that had the wanted hash at the target's last refresh. It
 // may omit any of them. A document contains its key, so a hash identifies the document, unless two
 // keys have the same JSON.
-func (f *fill) findByHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
+func (f *generation) findByHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
 	equal := make(map[string]Stored, len(want))
 	lister, ok := f.target.Reader.(HashLister)
 	if !ok {
@@ -99,7 +99,7 @@ func (f *fill) findByHash(ctx context.Context, want map[string]uint64) (map[stri
 
 // loadQueryAndTargetHashes returns each document's hash according to the query and in the target,
 // and sees every acknowledged write.
-func (f *fill) loadQueryAndTargetHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
+func (f *generation) loadQueryAndTargetHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		stored, err := f.readTargetStates(ctx, idsOf(loaded))
@@ -111,7 +111,7 @@ func (f *fill) loadQueryAndTargetHashes(ctx context.Context, ids []string) (map[
 }
 
 // readTargetStates returns the state of documents in the target, and sees every acknowledged write.
-func (f *fill) readTargetStates(ctx context.Context, ids []string) (map[string]documentState, error) {
+func (f *generation) readTargetStates(ctx context.Context, ids []string) (map[string]documentState, error) {
 	states := make(map[string]documentState, len(ids))
 	if reader, ok := f.target.Reader.(VersionReader); ok {
 		versions, err := reader.Versions(ctx, f.name, ids)
@@ -128,7 +128,7 @@ func (f *fill) readTargetStates(ctx context.Context, ids []string) (map[string]d
 }
 
 // refreshTarget makes all acknowledged writes searchable.
-func (f *fill) refreshTarget(ctx context.Context) error {
+func (f *generation) refreshTarget(ctx context.Context) error {
 	if target, ok := f.target.Reader.(Refresher); ok {
 		return target.Refresh(ctx, f.name)
 	}

@@ -29,12 +29,12 @@ type replicaScan struct {
 	// mayWait reports whether the scan waits for an unusable replica, instead of reading the
 	// primary. It is nil if the scan reads only the primary.
 	mayWait func() bool
-	reader  *fill // a copy of the fill that loads from the replica; nil after a failure
+	reader  *generation // a copy of the generation that loads from the replica; nil after a failure
 	renewAt time.Time
 	used    bool // the scan's count of documents comes partly from the replica
 }
 
-// replicaFailure is the latest failure of a fill's read replica.
+// replicaFailure is the latest failure of a generation's read replica.
 type replicaFailure struct {
 	err error
 	at  time.Time
@@ -42,9 +42,9 @@ type replicaFailure struct {
 
 // queryPreferringReplica runs a step of the comparison at the scan's pace, on the replica if
 // possible. The step may run several times, and must not write.
-func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *fill) (rows int, err error)) error {
+func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *generation) (rows int, err error)) error {
 	r := &s.replica
-	for replicated, ok := s.fill.documents.(source.Replicated); ok && r.mayWait != nil; {
+	for replicated, ok := s.generation.documents.(source.Replicated); ok && r.mayWait != nil; {
 		waits := r.mayWait()
 		if r.reader == nil && !waits && time.Now().Before(r.renewAt) {
 			break
@@ -58,25 +58,25 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *fill)
 			return context.Cause(ctx)
 		case err == nil:
 			r.used = true
-			s.fill.replicaFailure.Store(nil)
+			s.generation.replicaFailure.Store(nil)
 			return nil
 		}
 		r.reader, r.renewAt = nil, time.Now().Add(replicaRenewal)
-		if s.fill.replicaFailure.Swap(&replicaFailure{err, time.Now()}) == nil {
-			s.fill.store.cfg.Logger.WarnContext(ctx, "the read replica cannot be used", "err", err)
+		if s.generation.replicaFailure.Swap(&replicaFailure{err, time.Now()}) == nil {
+			s.generation.store.cfg.Logger.WarnContext(ctx, "the read replica cannot be used", "err", err)
 		}
 		if waits && !wait.For(ctx, replicaRetry) {
 			return context.Cause(ctx)
 		}
 	}
-	return s.runThrottledQuery(ctx, func() (int, error) { return step(s.fill) })
+	return s.runThrottledQuery(ctx, func() (int, error) { return step(s.generation) })
 }
 
 // awaitReplicaCatchUp waits until the replica has replayed the primary's current position, unless
 // the scan has a recent one. A scan's first position is read after the scan began, so the replica
 // cannot hide a change that the scan has to find.
 func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replicated, waits bool) error {
-	r, f := &s.replica, s.fill
+	r, f := &s.replica, s.generation
 	if r.reader != nil && time.Now().Before(r.renewAt) {
 		return nil
 	}
@@ -88,14 +88,14 @@ func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replic
 	if err != nil {
 		return err
 	}
-	r.reader, r.renewAt = newFill(f.store, &record.Fill{Name: f.name, Definition: f.def}, f.cancelFill), time.Now().Add(replicaRenewal)
+	r.reader, r.renewAt = newGeneration(f.store, &record.Generation{Name: f.name, Definition: f.def}, f.cancel), time.Now().Add(replicaRenewal)
 	r.reader.documents = documents
 	r.reader.docsPerLoad.Store(f.docsPerLoad.Load())
 	return nil
 }
 
 // replicaWarnings returns the warning for status while the read replica cannot be used.
-func (f *fill) replicaWarnings() []kafkasync.Fault {
+func (f *generation) replicaWarnings() []kafkasync.Fault {
 	failure := f.replicaFailure.Load()
 	if failure == nil || time.Since(failure.at) > replicaWarningTTL {
 		return nil
@@ -108,7 +108,7 @@ func (f *fill) replicaWarnings() []kafkasync.Fault {
 // mayWaitForReplica reports whether the pass may wait for an unusable replica: it is a background
 // pass that neither the store nor a 'store wait' depends on.
 func (p *reconcilePass) mayWaitForReplica() bool {
-	return p.stored.IsBackground() && p.fill.stateFromLeader().Passes.Regular == "" && p.fill.store.answer.Load().Hurry < p.stored.ID
+	return p.stored.IsBackground() && p.generation.stateFromLeader().Passes.Regular == "" && p.generation.store.answer.Load().Hurry < p.stored.ID
 }
 
 // recountOnPrimary counts the documents on the primary before the delete guard withholds a delete.
@@ -129,7 +129,7 @@ func (p *reconcilePass) recountOnPrimary(ctx context.Context) error {
 	}
 	for page, first := (tablePage{}), true; first || page.next != ""; first = false {
 		cursor := page.next
-		if err := p.runThrottledQuery(ctx, func() (int, error) { return page.load(ctx, p.fill, cursor) }); err != nil {
+		if err := p.runThrottledQuery(ctx, func() (int, error) { return page.load(ctx, p.generation, cursor) }); err != nil {
 			return err
 		}
 		for _, one := range page.pairs {

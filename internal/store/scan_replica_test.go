@@ -27,8 +27,8 @@ func withReplica(t *testing.T, rows int, test func(*testing.T, *replicaFixture))
 	t.Helper()
 	withBackgroundPasses(t, rows, func(t *testing.T, primary *passFixture) {
 		r := &replicaFixture{passFixture: primary, replica: &passFixture{afterLoad: func() {}}, afterReplay: func() {}}
-		r.fill.documents = r
-		r.fill.store.fills[r.fill.name] = r.fill
+		r.generation.documents = r
+		r.generation.store.generations[r.generation.name] = r.generation
 		test(t, r)
 	})
 }
@@ -64,7 +64,7 @@ func (r *replicaFixture) runRequestedPass() record.Pass {
 
 func (r *replicaFixture) warnings() (all string) {
 	var report record.Report
-	r.fill.store.addStatus(&report)
+	r.generation.store.addStatus(&report)
 	for _, w := range report.Warnings {
 		all += w.What
 	}
@@ -176,8 +176,8 @@ func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
 // The count decides whether a new query may delete documents.
 func TestReplica_RowsOfChangedQueryAreCountedOnPrimary(t *testing.T) {
 	withReplica(t, 30, func(t *testing.T, r *replicaFixture) {
-		r.fill.store.cfg.Documents = func(source.Query) source.Documents { return r }
-		n, err := r.fill.store.countDocuments(t.Context(), r.fill.def, 100)
+		r.generation.store.cfg.Documents = func(source.Query) source.Documents { return r }
+		n, err := r.generation.store.countDocuments(t.Context(), r.generation.def, 100)
 		if n != 30 || err != nil || r.replica.loads != 0 {
 			t.Errorf("got %d documents, %v, and %d loads from the replica, want 30 from the primary", n, err, r.replica.loads)
 		}

@@ -80,13 +80,13 @@ type Store struct {
 	wakeTasks   wait.Signal                   // wakes the tasks that run afterReport
 
 	mu            sync.Mutex
-	fills         map[string]*fill  // the running fills, by name
-	lastErrors    map[string]error  // by task, if its last run failed
-	warnings      []kafkasync.Fault // about the query
-	queueWarnings []kafkasync.Fault // from Queue.Trim
-	queryErr      error             // why the configured query must not run; nil if it may
-	queryTrial    queryTrial        // set if the configured query would overwrite documents
-	targetOK      bool              // the target has passed Writer.TryWrite
+	generations   map[string]*generation // the running generations, by name
+	lastErrors    map[string]error       // by task, if its last run failed
+	warnings      []kafkasync.Fault      // about the query
+	queueWarnings []kafkasync.Fault      // from Queue.Trim
+	queryErr      error                  // why the configured query must not run; nil if it may
+	queryTrial    queryTrial             // set if the configured query would overwrite documents
+	targetOK      bool                   // the target has passed Writer.TryWrite
 }
 
 const (
@@ -105,7 +105,7 @@ const (
 
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, writers: make(chan struct{}, maxWriters), fills: map[string]*fill{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
+	s := &Store{cfg: cfg, writers: make(chan struct{}, maxWriters), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
 	s.pacer = newPacer(cmp.Or(cfg.PassShare, record.DefaultShare))
 	if cfg.Budgets != nil && cfg.Budgets.background != nil {
 		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
@@ -123,7 +123,7 @@ func (s *Store) Run(ctx context.Context) error {
 	defer tasks.Wait()
 	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
 	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
-	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeRetiredFills) })
+	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeRetiredGenerations) })
 	tasks.Go(func() { s.repeatTask(ctx, "count new query", afterReport, s.guardQueryChange) })
 	var reported time.Time // when the leader last counted this process as alive
 	s.repeatTask(ctx, "report", time.Millisecond, func(ctx context.Context) error {
@@ -134,7 +134,7 @@ func (s *Store) Run(ctx context.Context) error {
 			// both queries, so stop writing.
 			s.answer.Store(&record.Answer{})
 		}
-		s.startAndStopFills(ctx, &tasks) // also after an error: sendEvent may have updated the answer
+		s.startAndStopGenerations(ctx, &tasks) // also after an error: sendEvent may have updated the answer
 		if s.wakeTasks.Broadcast(); err == nil {
 			reported = s.awaitNextReport(ctx, answer)
 		}
@@ -220,7 +220,7 @@ func (s *Store) addStatus(r *record.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
-	r.Ready, r.Warnings, r.Fills = s.targetOK && s.queryErr == nil, slices.Concat(s.warnings, s.queueWarnings), map[string]record.Progress{}
+	r.Ready, r.Warnings, r.Generations = s.targetOK && s.queryErr == nil, slices.Concat(s.warnings, s.queueWarnings), map[string]record.Progress{}
 	may, held := s.mayStartNewQuery()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
@@ -229,11 +229,11 @@ func (s *Store) addStatus(r *record.Report) {
 		r.Embedded = embedder.Counts()
 	}
 	var lastError error
-	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
-		progress, err := s.fills[name].progress()
-		r.Fills[name] = progress
-		r.Warnings = append(r.Warnings, s.fills[name].replicaWarnings()...)
-		if check := s.fills[name].mapping.Load(); check != nil {
+	for _, name := range slices.Sorted(maps.Keys(s.generations)) {
+		progress, err := s.generations[name].progress()
+		r.Generations[name] = progress
+		r.Warnings = append(r.Warnings, s.generations[name].replicaWarnings()...)
+		if check := s.generations[name].mapping.Load(); check != nil {
 			r.Warnings = append(r.Warnings, check.warnings...)
 		}
 		var queryError *source.QueryError
@@ -241,7 +241,7 @@ func (s *Store) addStatus(r *record.Report) {
 		case err == nil:
 		case errors.Is(err, ErrLost) || errors.Is(err, errNotAnalyzed):
 			// The leader and checkQuery report these errors in more detail.
-		case errors.As(err, &queryError) && s.fills[name].def.Query != s.cfg.Definition.Query:
+		case errors.As(err, &queryError) && s.generations[name].def.Query != s.cfg.Definition.Query:
 			// The config file already has a new query, so the user has nothing to fix.
 			lastError = &kafkasync.Fault{What: "the previous query fails, so the documents are stale until the reindex with the " +
 				"new query is complete", Fix: record.FixReindexing}
@@ -268,34 +268,34 @@ func (s *Store) addStatus(r *record.Report) {
 // maxErrorBytes limits the length of a reported error.
 const maxErrorBytes = 2000
 
-// startAndStopFills starts the index generations (fills) in the leader's latest answer that match
-// this process's target and pipeline, and stops the fills that were replaced or whose query
+// startAndStopGenerations starts the index generations in the leader's latest answer that match
+// this process's target and pipeline, and stops the generations that were replaced or whose query
 // changed.
-func (s *Store) startAndStopFills(ctx context.Context, tasks *sync.WaitGroup) {
+func (s *Store) startAndStopGenerations(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := &s.answer.Load().Record
-	for name, f := range s.fills {
+	for name, f := range s.generations {
 		// See replaceBrokenQuery.
-		if one := known.Fill(name); one == nil || one.Definition.Query != f.def.Query {
-			f.cancelFill()
-			delete(s.fills, name)
+		if one := known.Generation(name); one == nil || one.Definition.Query != f.def.Query {
+			f.cancel()
+			delete(s.generations, name)
 		}
 	}
-	for _, one := range known.Fills() {
+	for _, one := range known.Generations() {
 		d, own := &one.Definition, &s.cfg.Definition
-		if s.fills[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline {
+		if s.generations[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline {
 			continue
 		}
 		running, end := context.WithCancel(ctx)
-		f := newFill(s, one, end)
-		s.fills[one.Name] = f
+		f := newGeneration(s, one, end)
+		s.generations[one.Name] = f
 		tasks.Go(func() { f.run(running) })
 	}
 }
 
-// consumerConfig returns the settings of a fill's consumer.
-func (s *Store) consumerConfig(f *record.Fill) consumer.Config {
+// consumerConfig returns the settings of a generation's consumer.
+func (s *Store) consumerConfig(f *record.Generation) consumer.Config {
 	// The partitions of a killed process are reassigned only after its session times out, which
 	// takes 45 s by default.
 	properties := map[string]string{"session.timeout.ms": "10000"}
@@ -316,8 +316,8 @@ func (s *Store) probeTarget(ctx context.Context) error {
 	return err
 }
 
-// removeRetiredFills deletes the index generations that a reindex has replaced.
-func (s *Store) removeRetiredFills(ctx context.Context) error {
+// removeRetiredGenerations deletes the index generations that a reindex has replaced.
+func (s *Store) removeRetiredGenerations(ctx context.Context) error {
 	answer := s.answer.Load()
 	// Keep the old generation's name until an in-place reindex has overwritten it in the target:
 	// the name proves that this store owns the target.
@@ -330,7 +330,7 @@ func (s *Store) removeRetiredFills(ctx context.Context) error {
 				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
 			}
 		}
-		if err := s.sendEvent(ctx, record.Event{Fill: name, Removed: true}); err != nil {
+		if err := s.sendEvent(ctx, record.Event{Generation: name, Removed: true}); err != nil {
 			return err
 		}
 	}

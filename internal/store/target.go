@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Target holds the documents of a store. Its methods take the name of a fill (an initial load or a
-// reindex), such as "20261121-103000". They must be idempotent, and safe for concurrent use by
+// Target holds the documents of a store. Its methods take the name of a generation (an initial load
+// or a reindex), such as "20261121-103000". They must be idempotent, and safe for concurrent use by
 // several goroutines and processes. If the target is down or overloaded, they return an error, and
 // the store retries.
 type Target struct {
@@ -44,28 +44,28 @@ type Writer interface {
 	// Write stores and deletes documents. It skips a document if the target has, or has recently
 	// deleted, a higher version. An equal version is written again. The map holds, by ID, the
 	// reason for each document that the target rejects; all other documents were applied.
-	Write(ctx context.Context, fill string, docs []Document) (refused map[string]error, err error)
+	Write(ctx context.Context, generation string, docs []Document) (refused map[string]error, err error)
 	// DeleteOlder deletes all documents with a lower version.
-	DeleteOlder(ctx context.Context, fill string, version int64) error
+	DeleteOlder(ctx context.Context, generation string, version int64) error
 	// TryWrite returns an error if the target is unreachable or would reject doc. It leaves no data
 	// behind. If doc has no body, TryWrite tests only the address and the credentials.
 	TryWrite(ctx context.Context, doc Document) error
 }
 
-// Marker stores a watermark (the mark) beside the documents of an index generation (fill). Raft
+// Marker stores a watermark (the mark) beside the documents of an index generation. Raft
 // holds the same number, so a mismatch reveals that the target was emptied or restored from a
 // backup.
 type Marker interface {
-	// Create creates a fill's index or key space, with mark 0. It does nothing if the fill exists,
-	// and returns ErrLost if the existing fill has another owner.
-	Create(ctx context.Context, fill string, owner Owner) error
-	// CheckAndRaiseMark returns ErrLost if the fill's mark is missing or below least. Otherwise it
-	// raises the mark to next.
-	CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error
+	// Create creates a generation's index or key space, with mark 0. It does nothing if the
+	// generation exists, and returns ErrLost if the existing generation has another owner.
+	Create(ctx context.Context, generation string, owner Owner) error
+	// CheckAndRaiseMark returns ErrLost if the generation's mark is missing or below least.
+	// Otherwise it raises the mark to next.
+	CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error
 }
 
-// Owner identifies the store that an index generation (fill) belongs to. Targets keep it as JSON.
-// It is zero for the fills of earlier releases.
+// Owner identifies the store that an index generation belongs to. Targets keep it as JSON.
+// It is zero for the generations of earlier releases.
 type Owner struct {
 	Installation string `json:"installation"` // random, and kept in the Raft state
 	Store        string `json:"store"`
@@ -75,32 +75,32 @@ type Owner struct {
 // Conflicts reports whether both owners are known, and differ.
 func (o Owner) Conflicts(other Owner) bool { return o != other && o != Owner{} && other != Owner{} }
 
-// Claim names an index generation (fill) in a target, and the kafkasync installation that owns it.
+// Claim names an index generation in a target, and the kafkasync installation that owns it.
 type Claim struct {
-	Fill   string // "" for the rows of another program, which a fill would delete
-	Owner  Owner
-	Served bool // applications see the fill
+	Generation string // "" for the rows of another program, which the initial load would delete
+	Owner      Owner
+	Served     bool // applications see the generation
 }
 
-// Owners records who owns the index generations (fills) in a target.
+// Owners records who owns the index generations in a target.
 type Owners interface {
-	// Claims returns the fills of all installations, but no index or key of another program.
+	// Claims returns the generations of all installations, but no index or key of another program.
 	Claims(ctx context.Context) ([]Claim, error)
-	// Claim sets the owner of a fill that has none.
-	Claim(ctx context.Context, fill string, owner Owner) error
+	// Claim sets the owner of a generation that has none.
+	Claim(ctx context.Context, generation string, owner Owner) error
 }
 
 // Reader reads back what a target holds.
 type Reader interface {
 	// Hashes returns the Hash of each listed document that exists. The hash is 0 if another program
 	// wrote or changed the document.
-	Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error)
+	Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error)
 	// List returns one page of the IDs of documents whose version is missing or lower than below.
 	// after is "" for the first page, and then the previous call's next; next is "" on the last
 	// page. A document that is not written during the listing is returned at least once.
-	List(ctx context.Context, fill string, below int64, after string) (ids []string, next string, err error)
+	List(ctx context.Context, generation string, below int64, after string) (ids []string, next string, err error)
 	// Count returns the number of documents.
-	Count(ctx context.Context, fill string) (int64, error)
+	Count(ctx context.Context, generation string) (int64, error)
 }
 
 // Stored is the metadata of a document in the target.
@@ -113,14 +113,14 @@ type Stored struct {
 type VersionReader interface {
 	// Versions returns the documents that exist. Unlike Reader.Hashes, it sees every acknowledged
 	// write.
-	Versions(ctx context.Context, fill string, ids []string) (map[string]Stored, error)
+	Versions(ctx context.Context, generation string, ids []string) (map[string]Stored, error)
 }
 
 // HashLister is a Reader that returns versions and hashes at less cost without their IDs.
 type HashLister interface {
 	// ListHashes returns the documents that exist, in any order and as of the last refresh. It
-	// returns none if the target cannot list the fill.
-	ListHashes(ctx context.Context, fill string, ids []string) ([]Stored, error)
+	// returns none if the target cannot list the generation.
+	ListHashes(ctx context.Context, generation string, ids []string) ([]Stored, error)
 }
 
 // Getter is a Reader that returns whole documents, to inspect the few that seem to be stale.
@@ -128,13 +128,13 @@ type Getter interface {
 	// Get returns the documents that exist, and sees every acknowledged write. A body may have
 	// fields of the target's own. Body is nil if the target can tell that another program has
 	// deleted the document.
-	Get(ctx context.Context, fill string, ids []string) ([]Document, error)
+	Get(ctx context.Context, generation string, ids []string) ([]Document, error)
 }
 
 // Refresher is a Reader whose writes become searchable only after a while.
 type Refresher interface {
 	// Refresh makes all acknowledged writes searchable.
-	Refresh(ctx context.Context, fill string) error
+	Refresh(ctx context.Context, generation string) error
 }
 
 // ListEnder is a Reader whose listings hold resources in the target.
@@ -154,19 +154,19 @@ type Mapper interface {
 // Watcher detects changes to many documents that leave the watermark intact, such as a TRUNCATE.
 type Watcher interface {
 	// Watch calls requestPass if there was such a change since the last successful call.
-	Watch(ctx context.Context, fill string, requestPass func(why string) error) error
+	Watch(ctx context.Context, generation string, requestPass func(why string) error) error
 }
 
-// Switch selects the index generation (fill) that applications see, as an index alias does.
+// Switch selects the index generation that applications see, as an index alias does.
 type Switch interface {
-	// Serve atomically makes this fill the only one that applications see. It replaces another
-	// program's index or alias only if adopt is set.
-	Serve(ctx context.Context, fill string, adopt bool) error
-	// Watch ensures that applications still see the live index generation (fill), or returns an
-	// error. next is the fill that will replace it, or "".
-	Watch(ctx context.Context, fill, next string) error
-	// Remove deletes a fill with its documents.
-	Remove(ctx context.Context, fill string) error
+	// Serve atomically makes this generation the only one that applications see. It replaces
+	// another program's index or alias only if adopt is set.
+	Serve(ctx context.Context, generation string, adopt bool) error
+	// Watch ensures that applications still see the live index generation, or returns an
+	// error. next is the generation that will replace it, or "".
+	Watch(ctx context.Context, generation, next string) error
+	// Remove deletes a generation with its documents.
+	Remove(ctx context.Context, generation string) error
 }
 
 // ErrLost means that a target has lost data that was written to it. The store then starts a

@@ -26,7 +26,7 @@ const (
 // document that differs is only a suspect, because its message may be in flight. It is wrong if it
 // still differs after the store has caught up, and its row has not changed meanwhile.
 type verifier struct {
-	*fill
+	*generation
 	result   record.Verification
 	scan     scan
 	had      int64 // documents in the target after the walk
@@ -42,18 +42,18 @@ type verifier struct {
 var errReplaced = errors.New("a newer verification or reconciliation pass has replaced this scan")
 
 // verify runs the verification that the record asks for.
-func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *generation) verify(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || f.target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
 	}
 	// Resume after an error; otherwise a large table might never finish.
 	if wanted := answer.Record.Verification; f.verifier == nil || f.verifier.result.ID != wanted.ID {
-		f.verifier = &verifier{fill: f, result: *wanted, suspects: map[string]comparison{}, wrong: map[string]bool{}}
+		f.verifier = &verifier{generation: f, result: *wanted, suspects: map[string]comparison{}, wrong: map[string]bool{}}
 		pace := newRatePacer(requestedRate)
 		if wanted.Automatic {
 			pace.rate = automaticRate
 		}
-		f.verifier.scan.fill, f.verifier.scan.pacer = f, func() *pacer { return pace }
+		f.verifier.scan.generation, f.verifier.scan.pacer = f, func() *pacer { return pace }
 		f.verifier.scan.replica.mayWait = f.verifier.mayWaitForReplica
 		f.checked.Store(0)
 	}
@@ -66,7 +66,7 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	}
 	r := &v.result
 	f.store.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
-	event := record.Event{Fill: f.name, Verified: r}
+	event := record.Event{Generation: f.name, Verified: r}
 	if v.withheld { // a pass reports the withheld deletes, and clears them if the rows return
 		event.RequestPass = "the weekly verification has found documents that the query does not return"
 	}
@@ -174,7 +174,7 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 	return err
 }
 
-// awaitAllChangesApplied waits until the fill has applied all changes committed so far: the
+// awaitAllChangesApplied waits until the generation has applied all changes committed so far: the
 // pipeline has published them and the related rows that they affect (touches), and the consumers
 // have handled those messages.
 func (v *verifier) awaitAllChangesApplied(ctx context.Context) error {

@@ -12,7 +12,7 @@ func (r *passFixture) verifyWeekly() record.Counts {
 	r.t.Helper()
 	wait.For(r.t.Context(), 8*24*time.Hour)
 	r.record.VerifyIfDue(time.Now())
-	if err := r.run(r.t.Context(), r.fill.verify); err != nil {
+	if err := r.run(r.t.Context(), r.generation.verify); err != nil {
 		r.t.Fatal(err)
 	}
 	return r.record.Verification.Counts

@@ -32,7 +32,7 @@ const (
 
 // Handle implements consumer.Handler. The row's current state, not the message's operation, decides
 // whether a document is written or deleted.
-func (f *fill) Handle(ctx context.Context, batch []kafkasync.Message) error {
+func (f *generation) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	partition := batch[0].Partition
 	f.inFlight.Store(partition, batch[0].Committed.Add(batch[0].Delayed))
 	if err := f.applyBatch(ctx, batch); err != nil {
@@ -48,10 +48,10 @@ type batchWork struct {
 	commits  []source.Commit // the transactions that must be visible before loading
 	truncate int64           // the version of the last truncate; 0 if there is none
 	sweep    int64           // the highest sweep; 0 if there is none
-	pass     string          // why the fill needs a pass; "" if it needs none
+	pass     string          // why the generation needs a pass; "" if it needs none
 }
 
-func (f *fill) planBatch(batch []kafkasync.Message) batchWork {
+func (f *generation) planBatch(batch []kafkasync.Message) batchWork {
 	w, at := batchWork{docs: make([]Document, 0, len(batch))}, make(map[string]int, len(batch))
 	for i := range batch {
 		m := &batch[i]
@@ -88,7 +88,7 @@ func (f *fill) planBatch(batch []kafkasync.Message) batchWork {
 	return w
 }
 
-func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error {
+func (f *generation) applyBatch(ctx context.Context, batch []kafkasync.Message) error {
 	if f.target.Queue != nil {
 		return f.forwardToQueue(ctx, batch)
 	}
@@ -113,7 +113,7 @@ func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error 
 		}
 	}
 	if w.sweep > f.stateFromLeader().Sweep || w.pass != "" {
-		return f.store.sendEvent(ctx, record.Event{Fill: f.name, Sweep: w.sweep, RequestPass: w.pass})
+		return f.store.sendEvent(ctx, record.Event{Generation: f.name, Sweep: w.sweep, RequestPass: w.pass})
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error 
 // writeBatch loads and writes the documents of a batch. A large batch spends most of its time
 // queued for a writer token, and any small transaction (edit) may be written ahead of it meanwhile.
 // Once the batch is being written, only edits of other documents may.
-func (f *fill) writeBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
+func (f *generation) writeBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
 	}
@@ -162,19 +162,19 @@ func documentsAtVersion(ids []string, version int64) []Document {
 
 // write loads and writes documents, and deletes those that the query does not return. A rejected
 // document is recorded in Raft, and does not block the others.
-func (f *fill) write(ctx context.Context, docs []Document) error {
+func (f *generation) write(ctx context.Context, docs []Document) error {
 	return f.load(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
 }
 
 // writeHoldingSemaphore is like write, for a caller that already holds a slot of the writer
 // semaphore.
-func (f *fill) writeHoldingSemaphore(ctx context.Context, docs []Document) error {
+func (f *generation) writeHoldingSemaphore(ctx context.Context, docs []Document) error {
 	return f.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
 }
 
 // writeLoaded writes the documents that loaded successfully, and adds those that the target rejects
 // to rejected.
-func (f *fill) writeLoaded(ctx context.Context, loaded []Document, rejected map[string]error) error {
+func (f *generation) writeLoaded(ctx context.Context, loaded []Document, rejected map[string]error) error {
 	toWrite := loaded
 	if len(rejected) > 0 {
 		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return rejected[d.ID] != nil })
@@ -197,7 +197,7 @@ func (f *fill) writeLoaded(ctx context.Context, loaded []Document, rejected map[
 // load loads docs in parts, and calls use for each part. A body is nil if the query does not return
 // the document. rejected holds the errors of documents that could not be built. The bodies are
 // valid only during the call.
-func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+func (f *generation) load(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
 	if len(docs) == 0 {
 		return nil
 	}
@@ -211,7 +211,7 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 
 // loadHoldingSemaphore is like load, for a caller that already holds a slot of the writer
 // semaphore.
-func (f *fill) loadHoldingSemaphore(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+func (f *generation) loadHoldingSemaphore(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
 	if err := f.store.whyQueryBlocked(f.def.Query); err != nil {
 		return err
 	}
@@ -258,8 +258,8 @@ func nextLoadChunk(docs []Document, maxDocs int, listed map[string]string) []Doc
 	return slices.Clone(docs)
 }
 
-// rejectionReasons returns the reasons for a fill's rejected documents, by ID.
-func rejectionReasons(known *record.Fill) map[string]string {
+// rejectionReasons returns the reasons for a generation's rejected documents, by ID.
+func rejectionReasons(known *record.Generation) map[string]string {
 	reasons := make(map[string]string, len(known.Refused))
 	for _, r := range known.Refused {
 		reasons[r.ID] = r.Why
@@ -271,7 +271,7 @@ func rejectionReasons(known *record.Fill) map[string]string {
 var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
 
 // loadDocumentBodies sets the bodies of docs, and returns their size.
-func (f *fill) loadDocumentBodies(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
+func (f *generation) loadDocumentBodies(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
 	rejected = map[string]error{}
 	// A panic would crash this process, and then every process that receives the same messages.
 	// Halving the part isolates the document that causes the panic.
@@ -306,13 +306,13 @@ func (f *fill) loadDocumentBodies(ctx context.Context, docs []Document) (rejecte
 
 // reportRejections tells the leader which documents are newly rejected, and which are no longer
 // rejected.
-func (f *fill) reportRejections(ctx context.Context, docs []Document, rejected map[string]error) error {
+func (f *generation) reportRejections(ctx context.Context, docs []Document, rejected map[string]error) error {
 	known := f.stateFromLeader()
 	if len(rejected) == 0 && len(known.Refused) == 0 {
 		return nil
 	}
 	before := rejectionReasons(known)
-	e, room := record.Event{Fill: f.name}, record.MaxRefused-len(known.Refused)
+	e, room := record.Event{Generation: f.name}, record.MaxRefused-len(known.Refused)
 	for i := range docs {
 		id := docs[i].ID
 		was, listed := before[id]

@@ -21,7 +21,7 @@ func redundant(d *Document, stored Stored) bool {
 //
 // The target's last refresh is recent enough to skip a write: a write that has landed since then
 // could just as well land after this check.
-func (f *fill) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
+func (f *generation) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
 	reader, ok := f.target.Reader.(VersionReader)
 	if !ok {
 		return docs, nil

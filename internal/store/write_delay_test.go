@@ -12,7 +12,7 @@ import (
 
 func (r *passFixture) handle(batch ...kafkasync.Message) {
 	r.t.Helper()
-	if err := r.fill.Handle(r.t.Context(), batch); err != nil {
+	if err := r.generation.Handle(r.t.Context(), batch); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -29,7 +29,7 @@ func TestRedelivery_SkipsWriteIfDocumentIsUpToDate(t *testing.T) {
 	r.handle(batch...)
 	r.setRows(1, 2, "visible only later")
 	r.record.Served.Refused = []record.Refusal{{ID: key(2), Why: "a timeout"}}
-	r.fill.store.answer.Store(&record.Answer{Record: r.record})
+	r.generation.store.answer.Store(&record.Answer{Record: r.record})
 	r.handle(asDelayMessage(batch[0]), asDelayMessage(batch[1]), asDelayMessage(batch[2]))
 	if refused := r.record.Served.Refused; r.writes != 4 || r.countDifferences() != 0 || len(refused) > 0 {
 		t.Errorf("got %d writes, %d differences and the refused %v, want one write for three delay messages", r.writes, r.countDifferences(), refused)

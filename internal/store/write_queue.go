@@ -16,11 +16,11 @@ import (
 type Queue interface {
 	// Trim deletes the entries that all consumers have read, and returns warnings about the
 	// consumers. Every process calls Trim every second. Like a write, it may return ErrLost.
-	Trim(ctx context.Context, fill string) ([]kafkasync.Fault, error)
+	Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error)
 }
 
 // forwardToQueue forwards messages to a Queue.
-func (f *fill) forwardToQueue(ctx context.Context, batch []kafkasync.Message) error {
+func (f *generation) forwardToQueue(ctx context.Context, batch []kafkasync.Message) error {
 	docs, truncate := make([]Document, 0, len(batch)), int64(0)
 	for i := range batch {
 		switch m := &batch[i]; {
@@ -49,7 +49,7 @@ func (f *fill) forwardToQueue(ctx context.Context, batch []kafkasync.Message) er
 }
 
 // trimQueue deletes the consumed entries of a Queue, and logs new warnings.
-func (f *fill) trimQueue(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+func (f *generation) trimQueue(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	if f.target.Queue == nil || known.Stage == record.Planned {
 		return nil
 	}

@@ -25,15 +25,15 @@ import (
 // writeFixture is an in-memory table, target and leader. Special row values inject failures: see
 // Load and Write.
 type writeFixture struct {
-	rows      map[string]string
-	docs      map[string]Document
-	record    record.Record
-	fill      *fill
-	awaited   []source.Commit
-	largest   int // bytes in one Write
-	leaderErr error
-	failing   error // the target's error
-	loading   time.Duration
+	rows       map[string]string
+	docs       map[string]Document
+	record     record.Record
+	generation *generation
+	awaited    []source.Commit
+	largest    int // bytes in one Write
+	leaderErr  error
+	failing    error // the target's error
+	loading    time.Duration
 }
 
 func newWriteFixture(rows map[string]string) *writeFixture {
@@ -52,7 +52,7 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 	})
 	store.answer.Store(&record.Answer{Record: s.record})
 	store.queryErr = nil
-	s.fill = newFill(store, s.record.Next, func() {})
+	s.generation = newGeneration(store, s.record.Next, func() {})
 	return s
 }
 
@@ -129,7 +129,7 @@ func (s *writeFixture) TryWrite(context.Context, Document) error { return nil }
 
 func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 	t.Helper()
-	if err := s.fill.Handle(t.Context(), batch); err != nil {
+	if err := s.generation.Handle(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -202,7 +202,7 @@ func TestHandleMessages_FailsUntilRejectionOrPurgeRequestIsStoredInRaft(t *testi
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
 		s := newWriteFixture(map[string]string{"1": "one", "2": "ugly"})
 		s.leaderErr = errors.New("no node answers")
-		if err := s.fill.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
+		if err := s.generation.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
 			t.Errorf("%s: got %v, want %v", name, err, s.leaderErr)
 		}
 		s.leaderErr = nil
@@ -235,7 +235,7 @@ func TestLoad_DiscardsDocumentsOlderThanMaxAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newWriteFixture(map[string]string{"1": "one"})
 		s.loading = maxAge + time.Second
-		if err := s.fill.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
+		if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
 			t.Error("got no error, want that the batch comes again")
 		}
 		s.requireDocuments(t, "")
@@ -256,8 +256,8 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 			t.Fatalf("got %d documents and the refused %v, want all but seven slow ones and an ugly one", len(s.docs), rejected)
 		}
 		s.rows["999"] = "row"
-		s.fill.docsPerLoad.Store(maxKeys)
-		if err := s.fill.retryRejected(t.Context(), &record.Answer{Now: time.Now().Add(retryInterval)}, s.record.Next); err != nil || len(s.docs) != 993 {
+		s.generation.docsPerLoad.Store(maxKeys)
+		if err := s.generation.retryRejected(t.Context(), &record.Answer{Now: time.Now().Add(retryInterval)}, s.record.Next); err != nil || len(s.docs) != 993 {
 			t.Errorf("got %v and %d documents, want the one that is ugly no more", err, len(s.docs))
 		}
 	})
@@ -273,16 +273,16 @@ func TestPurgeStale_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 		batch = append(batch, message(id, 'r', 10))
 	}
 	s.handle(t, batch...)
-	if err := s.fill.purgeStaleDocuments(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
+	if err := s.generation.purgeStaleDocuments(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that the sweep waits and all stay", err, len(s.docs))
 	}
 	// The leader does this when it resends the rows.
 	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10
-	if err := s.fill.purgeStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
+	if err := s.generation.purgeStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that all stay until they have been sent again", err, len(s.docs))
 	}
 	s.record.Next.MoreRefused, s.record.Next.Swept, s.record.Next.Adopt = true, 0, true
-	if err := s.fill.purgeStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != 0 {
+	if err := s.generation.purgeStaleDocuments(t.Context(), 20); err != nil || len(s.docs) != 0 {
 		t.Errorf("got %v and %d documents in a fill that an operator has ordered, want none", err, len(s.docs))
 	}
 }
@@ -290,7 +290,7 @@ func TestPurgeStale_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 func TestRun_StopsWritingToUnfencedTargetWhenLeaderIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cut := newWriteFixture(nil), atomic.Bool{}
-		store := s.fill.store
+		store := s.generation.store
 		store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return nil, nil }
 		store.cfg.Report = func(context.Context, *record.Report) (record.Answer, error) {
 			if cut.Load() {
@@ -299,17 +299,17 @@ func TestRun_StopsWritingToUnfencedTargetWhenLeaderIsUnreachable(t *testing.T) {
 			return record.Answer{Record: s.record}, nil
 		}
 		go func() { _ = store.Run(t.Context()) }()
-		fillsAfter := func(d time.Duration) int {
+		generationsAfter := func(d time.Duration) int {
 			wait.For(t.Context(), d)
 			var r record.Report
 			store.addStatus(&r)
-			return len(r.Fills)
+			return len(r.Generations)
 		}
-		got := []int{fillsAfter(time.Minute)}
+		got := []int{generationsAfter(time.Minute)}
 		cut.Store(true)
-		got = append(got, fillsAfter(record.ProcessTimeout/2), fillsAfter(record.ProcessTimeout))
+		got = append(got, generationsAfter(record.ProcessTimeout/2), generationsAfter(record.ProcessTimeout))
 		cut.Store(false)
-		if got = append(got, fillsAfter(time.Minute)); !slices.Equal(got, []int{1, 1, 0, 1}) {
+		if got = append(got, generationsAfter(time.Minute)); !slices.Equal(got, []int{1, 1, 0, 1}) {
 			t.Errorf("got %v fills, want one but while the nodes have not answered for long", got)
 		}
 	})
@@ -318,7 +318,7 @@ func TestRun_StopsWritingToUnfencedTargetWhenLeaderIsUnreachable(t *testing.T) {
 func TestHandleMessages_RequestsReindexAfterDataLoss(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
 	s.failing = fmt.Errorf("writing: %w", ErrLost)
-	if err := s.fill.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
+	if err := s.generation.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
 		t.Errorf("got %v and %+v, want an error and an outdated fill", err, s.record.Next)
 	}
 }
@@ -326,16 +326,16 @@ func TestHandleMessages_RequestsReindexAfterDataLoss(t *testing.T) {
 func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
 	found := []kafkasync.Finding{{Severity: kafkasync.SeverityError, What: "it reads public.reviews as a whole"}, {Severity: kafkasync.SeverityWarning, What: "now()"}}
-	store := s.fill.store
+	store := s.generation.store
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found, nil }
 	batch := []kafkasync.Message{message("1", 'u', 10)}
-	if err := errors.Join(store.checkQuery(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.generation.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v, want the reason from both", err)
 	}
 	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) {
 		return nil, fmt.Errorf("%w: timeout", ErrUnknownTables)
 	}
-	if err := errors.Join(store.checkQuery(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.generation.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v while the database does not answer, want the reason from before", err)
 	}
 	s.requireDocuments(t, "")
@@ -359,11 +359,11 @@ func TestReconcileByBackfill_LoadsRowsOnlyAfterCommitIsVisible(t *testing.T) {
 func TestPurgeOfStaleDocuments_IsNotBlockedByInterruptedReconciliation(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newWriteFixture(nil)
-		s.fill.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
-		s.record.Apply(&record.Event{Fill: s.record.Next.Name, Served: true}, time.Now())
+		s.generation.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
+		s.record.Apply(&record.Event{Generation: s.record.Next.Name, Served: true}, time.Now())
 		f := s.record.Served
 		f.Stage, f.Sweep, f.Resending, f.Passes.Current = record.Sent, 5, resending, &record.Pass{ID: 1}
-		if err := s.fill.purgeAndSwitchAfterLoad(t.Context(), &record.Answer{Record: s.record}, f); err != nil || f.Swept != want {
+		if err := s.generation.purgeAndSwitchAfterLoad(t.Context(), &record.Answer{Record: s.record}, f); err != nil || f.Swept != want {
 			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, f.Swept, want)
 		}
 	}

@@ -68,10 +68,10 @@ func (d *Document) AppendVectorSources(dst []byte) []byte {
 type VectorReader interface {
 	// Vectors returns, by ID, the vectors that documents have in the given fields. It sees every
 	// acknowledged write.
-	Vectors(ctx context.Context, fill string, ids, fields []string) (map[string][]Vector, error)
+	Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]Vector, error)
 	// ListPending returns up to limit IDs of documents with VectorsPending, and their total number,
 	// as of the last refresh. It may include deleted documents, until they are deleted again.
-	ListPending(ctx context.Context, fill string, limit int) (ids []string, total int64, err error)
+	ListPending(ctx context.Context, generation string, limit int) (ids []string, total int64, err error)
 }
 
 // Leader gives an Embedder access to the store's replicated state.
@@ -86,7 +86,7 @@ type Leader interface {
 type Embedder interface {
 	// Write adds vectors to documents, and passes them to the target's Writer. A failure of the
 	// provider is no error: the documents are written with VectorsPending.
-	Write(ctx context.Context, leader Leader, fill string, embeds []record.Embed, docs []Document) (refused map[string]error, err error)
+	Write(ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document) (refused map[string]error, err error)
 	// Maintain is called every few seconds. It reports spent tokens and retries a failed provider.
 	// It returns why a provider is unavailable, or nil.
 	Maintain(ctx context.Context, leader Leader) error
@@ -103,8 +103,8 @@ func (s storeLeader) Answer() *record.Answer { return s.answer.Load() }
 
 func (s storeLeader) Send(ctx context.Context, e record.Event) error { return s.sendEvent(ctx, e) }
 
-// embedSettings returns the vectors that this process writes to the fill.
-func (f *fill) embedSettings() []record.Embed {
+// embedSettings returns the vectors that this process writes to the generation.
+func (f *generation) embedSettings() []record.Embed {
 	switch own := &f.store.cfg.Definition; {
 	case f.target.Embedder == nil:
 		return nil
@@ -114,16 +114,16 @@ func (f *fill) embedSettings() []record.Embed {
 	return f.def.Embeds
 }
 
-// writeToTarget writes loaded documents, with vectors if the fill has any.
-func (f *fill) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
+// writeToTarget writes loaded documents, with vectors if the generation has any.
+func (f *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
 	if embeds := f.embedSettings(); len(embeds) > 0 {
 		return f.target.Embedder.Write(ctx, storeLeader{f.store}, f.name, embeds, docs)
 	}
 	return f.target.Writer.Write(ctx, f.name, docs)
 }
 
-// vectorTasks returns the tasks that only a fill with vectors needs.
-func (f *fill) vectorTasks() []task {
+// vectorTasks returns the tasks that only a generation with vectors needs.
+func (f *generation) vectorTasks() []task {
 	if f.target.Embedder == nil {
 		return nil
 	}
@@ -134,8 +134,8 @@ func (f *fill) vectorTasks() []task {
 	}
 }
 
-func (f *fill) maintainEmbedder(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	if known != answer.Record.NewestFill() {
+func (f *generation) maintainEmbedder(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known != answer.Record.NewestGeneration() {
 		return nil
 	}
 	return f.target.Embedder.Maintain(ctx, storeLeader{f.store})
@@ -143,7 +143,7 @@ func (f *fill) maintainEmbedder(ctx context.Context, answer *record.Answer, know
 
 // listPendingVectors returns up to limit documents whose embeddings are not computed yet, and
 // counts them all.
-func (f *fill) listPendingVectors(ctx context.Context, limit int) ([]string, error) {
+func (f *generation) listPendingVectors(ctx context.Context, limit int) ([]string, error) {
 	reader, ok := f.target.Reader.(VectorReader)
 	if !ok || len(f.embedSettings()) == 0 {
 		return nil, nil
@@ -158,7 +158,7 @@ func (f *fill) listPendingVectors(ctx context.Context, limit int) ([]string, err
 	return ids, nil
 }
 
-func (f *fill) countPendingVectors(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+func (f *generation) countPendingVectors(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
@@ -167,7 +167,7 @@ func (f *fill) countPendingVectors(ctx context.Context, _ *record.Answer, known 
 }
 
 // recountPendingVectors updates the count, so that it includes every acknowledged write.
-func (f *fill) recountPendingVectors(ctx context.Context) error {
+func (f *generation) recountPendingVectors(ctx context.Context) error {
 	if err := f.refreshTarget(ctx); err != nil {
 		return err
 	}
@@ -178,7 +178,7 @@ func (f *fill) recountPendingVectors(ctx context.Context) error {
 // hasPendingVectors reports whether a document that is not rejected still lacks an up-to-date
 // embedding. Its callers run several times a second, so it does not recount while the last count,
 // which may be too high, says yes.
-func (f *fill) hasPendingVectors(ctx context.Context) (bool, error) {
+func (f *generation) hasPendingVectors(ctx context.Context) (bool, error) {
 	known := f.stateFromLeader()
 	if len(f.embedSettings()) == 0 {
 		return false, nil
@@ -194,14 +194,14 @@ func (f *fill) hasPendingVectors(ctx context.Context) (bool, error) {
 	return slices.ContainsFunc(ids, func(id string) bool { return rejected[id] == "" }), err
 }
 
-func (f *fill) canEmbed() bool {
+func (f *generation) canEmbed() bool {
 	embeds := f.embedSettings()
 	return len(embeds) > 0 && f.target.Embedder.Available(storeLeader{f.store}, embeds)
 }
 
 // embedPendingDocuments rewrites the documents whose embeddings are not computed yet. The target is
 // the only record of them, so the backlog has no size limit and survives any crash.
-func (f *fill) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+func (f *generation) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	for known.Stage == record.Sent && f.pendingVectors.Load() > 0 && f.canEmbed() && f.store.answer.Load().InCharge {
 		version, err := f.reserveVersion(ctx)
 		if err != nil {

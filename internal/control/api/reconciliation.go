@@ -27,7 +27,7 @@ type Reconciliation struct {
 	HeldDeletes int64 `json:"held_deletes"` // wait for an operator
 }
 
-// ReconciliationOf returns nil for an index generation (fill) that needs no reconciliation pass and
+// ReconciliationOf returns nil for an index generation that needs no reconciliation pass and
 // has completed none.
 func ReconciliationOf(p *record.Passes, now time.Time) *Reconciliation {
 	if p.Regular == "" && p.ReasonForPendingPass() == "" && p.Last == nil {
@@ -56,8 +56,8 @@ type Drift struct {
 	Fields     []string `json:"fields"`
 }
 
-// DriftOf returns nil for an index generation (fill) without drift.
-func DriftOf(f *record.Fill, now time.Time) *Drift {
+// DriftOf returns nil for an index generation without drift.
+func DriftOf(f *record.Generation, now time.Time) *Drift {
 	d := &f.Drift
 	if d.Documents == 0 {
 		return nil

@@ -22,10 +22,10 @@ type Store struct {
 	Processes int    `json:"processes"` // number of processes that run the store
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
 	// Kind is the type of the target, as named in the config file. Target is its index name or key
-	// prefix, and Fill is the index generation that applications read.
-	Kind   string `json:"kind,omitempty"`
-	Target string `json:"target,omitempty"`
-	Fill   string `json:"fill,omitempty"`
+	// prefix, and Generation is the index generation that applications read.
+	Kind       string `json:"kind,omitempty"`
+	Target     string `json:"target,omitempty"`
+	Generation string `json:"fill,omitempty"`
 	// WritesPerSecond is the rate of written and deleted documents in the last 30 seconds; absent
 	// while it is not known.
 	WritesPerSecond *float64 `json:"writes_per_second,omitempty"`

@@ -27,17 +27,19 @@ type storeRecords struct {
 	pipeline string
 }
 
-func (r storeRecords) Fills() []dependency.Fill { return r.node.stores.Fills(r.pipeline) }
+func (r storeRecords) Generations() []dependency.Generation {
+	return r.node.stores.Generations(r.pipeline)
+}
 
-// readsChildTables reports whether a consumer group belongs to an index generation (fill) that has
+// readsChildTables reports whether a consumer group belongs to an index generation that has
 // documents for the rows of inheriting tables.
 func (r storeRecords) readsChildTables(group string) bool {
-	return slices.ContainsFunc(r.Fills(), func(f dependency.Fill) bool { return f.Group == group && f.Trace != nil && f.Trace.Children })
+	return slices.ContainsFunc(r.Generations(), func(f dependency.Generation) bool { return f.Group == group && f.Trace != nil && f.Trace.Children })
 }
 
 func (r storeRecords) Changed() <-chan struct{} { return r.node.stores.Changed() }
 
-func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {
+func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Generation, why string, after source.Commit) error {
 	return r.node.stores.RequestPass(ctx, f, why, after)
 }
 

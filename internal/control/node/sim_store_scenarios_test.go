@@ -44,10 +44,10 @@ func TestStore_InitialLoadReusesInitialSnapshot(t *testing.T) {
 
 func TestReindex_ServesOldIndexUntilComplete(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
-		former := s.servedFill()
+		former := s.servedGeneration()
 		s.reindexes()
 		s.change(6) // rows that the new index has already
-		if s.equals(time.Second, allItems); s.servedFill() != former {
+		if s.equals(time.Second, allItems); s.servedGeneration() != former {
 			s.t.Fatal("got the new index served, want the former one while the new one is loading")
 		}
 		s.switchesFrom(former)
@@ -57,7 +57,7 @@ func TestReindex_ServesOldIndexUntilComplete(t *testing.T) {
 
 func TestReindex_SurvivesKilledProcessAndFailover(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20, latency: 100 * time.Millisecond}, func(s *simStoreCluster) {
-		former := s.servedFill()
+		former := s.servedGeneration()
 		s.reindexes()
 		s.change(6)
 		sleep(50 * time.Millisecond) // the writes are on their way
@@ -83,7 +83,7 @@ func TestStore_ReindexesWipedTarget(t *testing.T) {
 
 func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
-		fill := s.servedFill()
+		generation := s.servedGeneration()
 		s.target.down.Store(true)
 		for minute := range int64(3) {
 			s.change(6 + minute)
@@ -91,7 +91,7 @@ func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
 			s.waitsWith(0, errTargetDown.Error())
 		}
 		s.target.down.Store(false)
-		if s.follows(10*time.Second, allItems); s.servedFill() != fill {
+		if s.follows(10*time.Second, allItems); s.servedGeneration() != generation {
 			s.t.Error("got a reindex, want that the store resumes at its offsets")
 		}
 	})
@@ -179,7 +179,7 @@ func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
 
 func TestStore_ReindexesOnceChangedQueryIsValid(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
-		former := s.servedFill()
+		former := s.servedGeneration()
 		s.deploy(fewTitles) // there is no such column
 		s.waitsWith(time.Minute, "the query fails")
 		s.change(6)

@@ -238,7 +238,7 @@ func (s *simStoreCluster) equals(timeout time.Duration, query string) {
 	s.until(timeout, fmt.Sprintf("the %d documents of %s", len(want), query), func() bool { return maps.Equal(s.target.visible(true), want) })
 }
 
-// follows waits until the target equals a query, and no fill is loading.
+// follows waits until the target equals a query, and no generation is loading.
 func (s *simStoreCluster) follows(timeout time.Duration, query string) {
 	s.t.Helper()
 	s.equals(timeout, query)
@@ -294,16 +294,16 @@ func (s *simStoreCluster) reindexes() {
 	})
 }
 
-// switchesFrom waits until another fill is served, and the index and the consumer group of the
-// former fill are deleted.
+// switchesFrom waits until another generation is served, and the index and the consumer group of
+// the former generation are deleted.
 func (s *simStoreCluster) switchesFrom(former string) {
 	s.t.Helper()
 	s.shows(2*time.Minute, "another fill, and nothing left of the former one", func(one api.Store) bool {
 		if found := len(s.target.visible(true)); found < storeRows {
 			s.t.Fatalf("got %d documents during the reindex, want at least %d", found, storeRows)
 		}
-		return one.Fill != former && one.State == api.StoreFollowing && len(s.target.hidden()) == 0 && len(s.kafka.groupNames()) == 1
+		return one.Generation != former && one.State == api.StoreFollowing && len(s.target.hidden()) == 0 && len(s.kafka.groupNames()) == 1
 	})
 }
 
-func (s *simStoreCluster) servedFill() string { return s.status().Stores[0].Fill }
+func (s *simStoreCluster) servedGeneration() string { return s.status().Stores[0].Generation }

@@ -96,9 +96,9 @@ func TestStoreWait_RetryResumesSlowReconciliation(t *testing.T) {
 
 func TestStoreWait_WaitsForRunningReindex(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
-		former := s.servedFill()
+		former := s.servedGeneration()
 		s.order("stores/search/rebuild", api.SteerStore{})
-		if s.waits(api.WaitStore{}); s.servedFill() == former {
+		if s.waits(api.WaitStore{}); s.servedGeneration() == former {
 			s.t.Error("got the former index, want the new one")
 		}
 	})

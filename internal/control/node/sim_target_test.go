@@ -18,7 +18,7 @@ import (
 type targetKind struct{ name, settings string }
 
 var (
-	// has an index for each fill, and switches between them
+	// has an index for each generation, and switches between them
 	index = targetKind{"opensearch", `{url: "http://search", index: items}`}
 	// has a single index
 	cache = targetKind{"redis", `{url: "redis://cache", prefix: "items:"}`}
@@ -33,8 +33,8 @@ type simTarget struct {
 	latency time.Duration // of a write
 
 	mu      sync.Mutex
-	indexes map[string]*simIndex // by fill; the other kinds of target have only the key ""
-	marks   map[string]int64     // by fill
+	indexes map[string]*simIndex // by generation; the other kinds of target have only the key ""
+	marks   map[string]int64     // by generation
 	served  string
 }
 
@@ -139,15 +139,15 @@ func (c *targetClient) request(do func() error) error {
 	return do()
 }
 
-func (c *targetClient) in(fill string, do func(*simIndex)) error {
+func (c *targetClient) in(generation string, do func(*simIndex)) error {
 	if c.kind != index {
-		fill = ""
+		generation = ""
 	}
 	return c.request(func() error {
-		if c.indexes[fill] == nil {
+		if c.indexes[generation] == nil {
 			return store.ErrLost
 		}
-		do(c.indexes[fill])
+		do(c.indexes[generation])
 		return nil
 	})
 }
@@ -156,11 +156,11 @@ func (c *targetClient) TryWrite(context.Context, store.Document) error {
 	return c.request(func() error { return nil })
 }
 
-func (c *targetClient) Write(ctx context.Context, fill string, docs []store.Document) (refused map[string]error, err error) {
+func (c *targetClient) Write(ctx context.Context, generation string, docs []store.Document) (refused map[string]error, err error) {
 	if !wait.For(ctx, c.latency) {
 		return nil, context.Cause(ctx)
 	}
-	return map[string]error{}, c.in(fill, func(p *simIndex) {
+	return map[string]error{}, c.in(generation, func(p *simIndex) {
 		for _, d := range docs {
 			if d.Version >= p.docs[d.ID].Version {
 				p.docs[d.ID] = d
@@ -169,36 +169,36 @@ func (c *targetClient) Write(ctx context.Context, fill string, docs []store.Docu
 	})
 }
 
-func (c *targetClient) DeleteOlder(_ context.Context, fill string, version int64) error {
-	return c.in(fill, func(p *simIndex) {
+func (c *targetClient) DeleteOlder(_ context.Context, generation string, version int64) error {
+	return c.in(generation, func(p *simIndex) {
 		maps.DeleteFunc(p.docs, func(_ string, d store.Document) bool { return d.Version < version })
 	})
 }
 
-func (c *targetClient) Create(_ context.Context, fill string, _ store.Owner) error {
+func (c *targetClient) Create(_ context.Context, generation string, _ store.Owner) error {
 	return c.request(func() error {
-		if _, exists := c.marks[fill]; !exists {
-			if c.marks[fill] = 0; c.kind == index {
-				c.indexes[fill] = &simIndex{docs: map[string]store.Document{}}
+		if _, exists := c.marks[generation]; !exists {
+			if c.marks[generation] = 0; c.kind == index {
+				c.indexes[generation] = &simIndex{docs: map[string]store.Document{}}
 			}
 		}
 		return nil
 	})
 }
 
-func (c *targetClient) CheckAndRaiseMark(_ context.Context, fill string, least, next int64) error {
+func (c *targetClient) CheckAndRaiseMark(_ context.Context, generation string, least, next int64) error {
 	return c.request(func() error {
-		if mark, exists := c.marks[fill]; !exists || mark < least {
+		if mark, exists := c.marks[generation]; !exists || mark < least {
 			return store.ErrLost
 		}
-		c.marks[fill] = max(c.marks[fill], next)
+		c.marks[generation] = max(c.marks[generation], next)
 		return nil
 	})
 }
 
-func (c *targetClient) Hashes(_ context.Context, fill string, ids []string) (map[string]uint64, error) {
+func (c *targetClient) Hashes(_ context.Context, generation string, ids []string) (map[string]uint64, error) {
 	hashes := map[string]uint64{}
-	return hashes, c.in(fill, func(p *simIndex) {
+	return hashes, c.in(generation, func(p *simIndex) {
 		for _, id := range ids {
 			if body := p.docs[id].Body; body != nil {
 				hashes[id] = store.Hash(body)
@@ -207,8 +207,8 @@ func (c *targetClient) Hashes(_ context.Context, fill string, ids []string) (map
 	})
 }
 
-func (c *targetClient) List(_ context.Context, fill string, below int64, after string) (ids []string, next string, err error) {
-	err = c.in(fill, func(p *simIndex) {
+func (c *targetClient) List(_ context.Context, generation string, below int64, after string) (ids []string, next string, err error) {
+	err = c.in(generation, func(p *simIndex) {
 		for id, d := range p.docs {
 			if d.Body != nil && d.Version < below {
 				ids = append(ids, id)
@@ -219,25 +219,25 @@ func (c *targetClient) List(_ context.Context, fill string, below int64, after s
 	return ids, next, err
 }
 
-func (c *targetClient) Count(_ context.Context, fill string) (n int64, err error) {
-	err = c.in(fill, func(p *simIndex) { n = int64(len(bodiesOf(p.docs))) })
+func (c *targetClient) Count(_ context.Context, generation string) (n int64, err error) {
+	err = c.in(generation, func(p *simIndex) { n = int64(len(bodiesOf(p.docs))) })
 	return n, err
 }
 
-func (c *targetClient) Refresh(_ context.Context, fill string) error {
-	return c.in(fill, func(p *simIndex) { p.refreshed = maps.Clone(p.docs) })
+func (c *targetClient) Refresh(_ context.Context, generation string) error {
+	return c.in(generation, func(p *simIndex) { p.refreshed = maps.Clone(p.docs) })
 }
 
-func (c *targetClient) Serve(_ context.Context, fill string, _ bool) error {
-	return c.in(fill, func(p *simIndex) { c.served, p.refreshed = fill, maps.Clone(p.docs) })
+func (c *targetClient) Serve(_ context.Context, generation string, _ bool) error {
+	return c.in(generation, func(p *simIndex) { c.served, p.refreshed = generation, maps.Clone(p.docs) })
 }
 
 func (*targetClient) Watch(context.Context, string, string) error { return nil }
 
-func (c *targetClient) Remove(_ context.Context, fill string) error {
+func (c *targetClient) Remove(_ context.Context, generation string) error {
 	return c.request(func() error {
-		delete(c.indexes, fill)
-		delete(c.marks, fill)
+		delete(c.indexes, generation)
+		delete(c.marks, generation)
 		return nil
 	})
 }

@@ -26,7 +26,7 @@ func checkTargetOwner(ctx context.Context, cfg *config.Config, one *worker.Store
 	nodes, err := nodeDirs(cfg.DataDir)
 	isNew := err == nil && len(nodes) == 0 && len(cfg.Cluster.Nodes) < 2 && running.Cluster.Leader == ""
 	waits := slices.ContainsFunc(running.Stores, func(s api.Store) bool {
-		return s.Name == one.Name && s.State == api.StoreWaiting && s.Filling != nil && s.Fill != claims[at].Fill
+		return s.Name == one.Name && s.State == api.StoreWaiting && s.Filling != nil && s.Generation != claims[at].Generation
 	})
 	if !isNew && !waits {
 		return nil

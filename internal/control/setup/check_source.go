@@ -18,9 +18,9 @@ import (
 // those that its stores need. A problem with a table that is only a dependency is a warning,
 // because reconciliation passes can cover that table.
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
-	fills := plannedStoreLoads(ctx, cfg, p)
-	needs := dependency.TablesNeededByStores(cfg.Name, seen.Router, fills)
-	needs.Targets = dependency.TablesOnlyWrittenByStores(seen.Router, cfg.TargetTablesIn(p.Name), fills)
+	generations := plannedStoreLoads(ctx, cfg, p)
+	needs := dependency.TablesNeededByStores(cfg.Name, seen.Router, generations)
+	needs.Targets = dependency.TablesOnlyWrittenByStores(seen.Router, cfg.TargetTablesIn(p.Name), generations)
 	seen.SetTablesNeededByStores(needs)
 	found := database.Check(ctx, cfg, p, seen, opts)
 	failed := func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }
@@ -40,16 +40,16 @@ func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, see
 	return found
 }
 
-// plannedStoreLoads returns the index generations (fills) that the stores of a pipeline would have.
+// plannedStoreLoads returns the index generations that the stores of a pipeline would have.
 // It ignores tracing errors, which the store checks report.
-func plannedStoreLoads(ctx context.Context, cfg *config.Config, p config.Pipeline) (fills []dependency.Fill) {
+func plannedStoreLoads(ctx context.Context, cfg *config.Config, p config.Pipeline) (generations []dependency.Generation) {
 	for _, s := range cfg.Stores {
 		if s.Pipeline == p.Name {
 			trace, _, _ := traceQuery(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
-			fills = append(fills, dependency.Fill{Table: s.Table, Trace: trace})
+			generations = append(generations, dependency.Generation{Table: s.Table, Trace: trace})
 		}
 	}
-	return fills
+	return generations
 }
 
 // traceQuery derives the dependencies of a query. It also returns the rules of the pipeline, as its

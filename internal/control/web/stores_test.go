@@ -78,7 +78,7 @@ func TestVerdict_NotHealthyWhileStoreLoads(t *testing.T) {
 func TestPage_ShowsStoresFirstWithCharts(t *testing.T) {
 	search := api.Store{
 		Name: "search", Table: "public.products", State: api.StoreFollowing, Documents: 7, BehindSeconds: 2,
-		Kind: "opensearch", Target: "index products", Fill: "20261121-103000", WritesPerSecond: new(40.0),
+		Kind: "opensearch", Target: "index products", Generation: "20261121-103000", WritesPerSecond: new(40.0),
 	}
 	r := &reporter{
 		status: api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{search}},

@@ -46,17 +46,17 @@ type trackerFixture struct {
 	ended   chan error
 	changed wait.Signal
 
-	mu       sync.Mutex
-	fills    []dependency.Fill
-	covered  []source.Coverage
-	captured []string
-	gaveUp   bool
-	passes   []string // the reason and the commit of each request
-	sent     []string // the key and the consumer of each message of a lookup
-	batches  []int    // the rows of each lookup
-	visible  time.Time
-	takes    time.Duration // the duration of a lookup
-	fails    error
+	mu          sync.Mutex
+	generations []dependency.Generation
+	covered     []source.Coverage
+	captured    []string
+	gaveUp      bool
+	passes      []string // the reason and the commit of each request
+	sent        []string // the key and the consumer of each message of a lookup
+	batches     []int    // the rows of each lookup
+	visible     time.Time
+	takes       time.Duration // the duration of a lookup
+	fails       error
 
 	described       int // calls of Describe
 	describedTables []string
@@ -71,7 +71,7 @@ func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
 		t.Fatal(err)
 	}
 	r := &trackerFixture{t: t, router: router}
-	r.fills = []dependency.Fill{{Store: "search", Name: "a", Group: "a", Table: products, Started: true, Trace: shopTrace()}}
+	r.generations = []dependency.Generation{{Store: "search", Name: "a", Group: "a", Table: products, Started: true, Trace: shopTrace()}}
 	r.Tracker = dependency.New(dependency.Config{Cluster: "ks", Router: router, Records: r, Database: r, Logger: slog.New(slog.DiscardHandler)})
 	return r
 }
@@ -96,7 +96,7 @@ func (r *trackerFixture) with(do func()) {
 }
 
 func (r *trackerFixture) pass(d time.Duration) {
-	r.changed.Broadcast() // the test may have edited the fills
+	r.changed.Broadcast() // the test may have edited the generations
 	wait.For(r.t.Context(), d)
 	synctest.Wait()
 }
@@ -126,12 +126,12 @@ func (r *trackerFixture) change(table *source.Table, op kafkasync.Op, old, now, 
 	return direct
 }
 
-func (r *trackerFixture) Fills() (fills []dependency.Fill) {
-	r.with(func() { fills = slices.Clone(r.fills) })
-	return fills
+func (r *trackerFixture) Generations() (generations []dependency.Generation) {
+	r.with(func() { generations = slices.Clone(r.generations) })
+	return generations
 }
 
-func (r *trackerFixture) RequestPass(_ context.Context, _ *dependency.Fill, why string, after source.Commit) error {
+func (r *trackerFixture) RequestPass(_ context.Context, _ *dependency.Generation, why string, after source.Commit) error {
 	r.with(func() { r.passes = append(r.passes, why+" @"+after.Pos) })
 	return nil
 }

@@ -12,24 +12,24 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// storeFollowers is the set of fills (index generations of stores) whose dependencies a pipeline
+// storeFollowers is the set of index generations whose dependencies a pipeline
 // run tracks. It is immutable once published.
 type storeFollowers struct {
-	fills     []Fill
-	byGroup   map[string]*storeFollower
-	byTable   map[string][]*dependencyEdge
-	made      time.Time
-	described map[string]source.Description // the root tables
+	generations []Generation
+	byGroup     map[string]*storeFollower
+	byTable     map[string][]*dependencyEdge
+	made        time.Time
+	described   map[string]source.Description // the root tables
 	// describeFailed is set if a root table could not be described. Until that succeeds, every
 	// change requests a reconciliation pass.
 	describeFailed bool
-	partial        bool // the run has ended, or lacks a table or column that the fills need
+	partial        bool // the run has ended, or lacks a table or column that the generations need
 }
 
-// storeFollower is one tracked fill (index generation), with the state that its dependency edges
+// storeFollower is one tracked generation, with the state that its dependency edges
 // share.
 type storeFollower struct {
-	Fill
+	Generation
 
 	passes lane
 	// Each goroutine has its own writer: the publisher uses direct for direct lookups, and the
@@ -37,8 +37,7 @@ type storeFollower struct {
 	direct, found *route.KeyWriter
 }
 
-// dependencyEdge maps the changes of one table to the affected documents of one fill (index
-// generation).
+// dependencyEdge maps the changes of one table to the affected documents of one generation.
 type dependencyEdge struct {
 	table  string
 	reads  source.Reads
@@ -58,10 +57,10 @@ func (e *dependencyEdge) lookupInputColumns() []string {
 	return e.lookup.Inputs
 }
 
-// dependencyEdges returns the edges that map table changes to the documents of an index generation
-// (fill), with their field "to" unset. A table that cannot be captured has no edge; it gets regular
+// dependencyEdges returns the edges that map table changes to the documents of an index generation,
+// with their field "to" unset. A table that cannot be captured has no edge; it gets regular
 // reconciliation passes instead.
-func dependencyEdges(rules *route.Router, f *Fill) (all []*dependencyEdge) {
+func dependencyEdges(rules *route.Router, f *Generation) (all []*dependencyEdge) {
 	if f.Trace == nil {
 		return nil
 	}
@@ -88,13 +87,13 @@ func dependencyEdges(rules *route.Router, f *Fill) (all []*dependencyEdge) {
 	return all
 }
 
-// newStoreFollowers builds a follower for each fill (index generation of a store). before holds the
+// newStoreFollowers builds a follower for each index generation. before holds the
 // run's previous followers, or is nil.
-func (t *Tracker) newStoreFollowers(ctx context.Context, fills []Fill, before *storeFollowers) *storeFollowers {
-	made := &storeFollowers{fills: fills, byGroup: map[string]*storeFollower{}, byTable: map[string][]*dependencyEdge{}}
-	made.described = t.describeRootTables(ctx, fills, before)
-	for i := range fills {
-		f, edges := &storeFollower{Fill: fills[i]}, dependencyEdges(t.cfg.Router, &fills[i])
+func (t *Tracker) newStoreFollowers(ctx context.Context, generations []Generation, before *storeFollowers) *storeFollowers {
+	made := &storeFollowers{generations: generations, byGroup: map[string]*storeFollower{}, byTable: map[string][]*dependencyEdge{}}
+	made.described = t.describeRootTables(ctx, generations, before)
+	for i := range generations {
+		f, edges := &storeFollower{Generation: generations[i]}, dependencyEdges(t.cfg.Router, &generations[i])
 		f.passes, made.byGroup[f.Group] = lane{to: f}, f
 		if hasLookup(edges) {
 			if err := t.createKeyWriters(ctx, f, made.described); err != nil && ctx.Err() == nil {
@@ -120,16 +119,16 @@ func hasLookup(edges []*dependencyEdge) bool {
 // describeRootTables reads the definitions of the root tables (those with one document per row) of
 // new and changed index generations. It uses one call, because each call costs a connection. The
 // other tables keep their definitions from before.
-func (t *Tracker) describeRootTables(ctx context.Context, fills []Fill, before *storeFollowers) map[string]source.Description {
+func (t *Tracker) describeRootTables(ctx context.Context, generations []Generation, before *storeFollowers) map[string]source.Description {
 	described := map[string]source.Description{}
 	var changed []string
-	for i := range fills {
-		f := &fills[i]
+	for i := range generations {
+		f := &generations[i]
 		if !hasLookup(dependencyEdges(t.cfg.Router, f)) {
 			continue
 		}
 		if before != nil {
-			if same := before.byGroup[f.Group]; same != nil && same.direct != nil && sameIndexGeneration(same.Fill, *f) {
+			if same := before.byGroup[f.Group]; same != nil && same.direct != nil && sameIndexGeneration(same.Generation, *f) {
 				described[f.Table] = before.described[f.Table]
 				continue
 			}
@@ -173,7 +172,7 @@ func (t *Tracker) createKeyWriters(ctx context.Context, f *storeFollower, descri
 // table until its DDL is visible.
 func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	followed := t.followed.Load()
-	for _, f := range t.cfg.Records.Fills() { // not followed.fills, whose Started may be stale
+	for _, f := range t.cfg.Records.Generations() { // not followed.generations, whose Started may be stale
 		to := followed.byGroup[f.Group]
 		if to == nil || !f.Started {
 			continue
@@ -187,7 +186,7 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 }
 
 // readsTable reports whether the query of this index generation is known to read a table.
-func (f *Fill) readsTable(table string) bool {
+func (f *Generation) readsTable(table string) bool {
 	named := func(d source.Dependency) bool { return d.Table == table }
 	return table == f.Table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, named)
 }

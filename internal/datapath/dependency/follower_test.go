@@ -13,13 +13,13 @@ import (
 func TestHandleDDL_RequestsReconciliationOnceLoadHasStarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.fills[0].Started = false
+		r.generations[0].Started = false
 		r.start()
 		alter := func(table, commit string) {
 			r.HandleDDL([]source.Alteration{{Table: table, Commit: source.Commit{Pos: commit}}})
 		}
 		alter(products, "before the start")
-		r.with(func() { r.fills[0].Started = true })
+		r.with(func() { r.generations[0].Started = true })
 		alter("public.other", "unread")
 		r.pass(0)
 		alter(products, "x")
@@ -64,8 +64,8 @@ func TestTracker_PropagatesUpdateOnlyIfQueryMentionsColumn(t *testing.T) {
 	for want, mentioned := range [][]string{nil, {"counter"}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newTrackerFixture(t)
-			for i := range r.fills[0].Trace.Tables {
-				r.fills[0].Trace.Tables[i].Mentioned = mentioned
+			for i := range r.generations[0].Trace.Tables {
+				r.generations[0].Trace.Tables[i].Mentioned = mentioned
 			}
 			r.start()
 			if got := r.change(tableOf(variants), kafkasync.Updated, "1 7 0 0", "1 7 0 1", "x"); len(got) != want {

@@ -11,12 +11,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
 )
 
-// addFills adds traced fills, each with its own root table.
-func (r *trackerFixture) addFills(n int) {
+// addGenerations adds traced generations, each with its own root table.
+func (r *trackerFixture) addGenerations(n int) {
 	r.with(func() {
 		for range n {
-			name := fmt.Sprint("t", len(r.fills))
-			r.fills = append(r.fills, dependency.Fill{Store: name, Group: name, Table: "public." + name, Trace: shopTrace()})
+			name := fmt.Sprint("t", len(r.generations))
+			r.generations = append(r.generations, dependency.Generation{Store: name, Group: name, Table: "public." + name, Trace: shopTrace()})
 		}
 	})
 }
@@ -24,9 +24,11 @@ func (r *trackerFixture) addFills(n int) {
 func TestTracker_DescribesOnlyNewRootTablesInOneCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.addFills(2)
+		r.addGenerations(2)
 		r.start()
-		r.with(func() { r.fills = append(r.fills, dependency.Fill{Group: "b", Table: "public.t1", Trace: shopTrace()}) })
+		r.with(func() {
+			r.generations = append(r.generations, dependency.Generation{Group: "b", Table: "public.t1", Trace: shopTrace()})
+		})
 		r.pass(time.Second)
 		r.has("described tables", &r.describedTables, products, "public.t1", "public.t2", "public.t1")
 		if r.described != 2 {
@@ -46,14 +48,14 @@ func TestTracker_RestartsOnceForStoresAddedTogether(t *testing.T) {
 				r.start()
 				r.with(func() {
 					for i := range 5 {
-						r.fills = append(r.fills, dependency.Fill{Group: fmt.Sprint(i), Table: fmt.Sprint("public.t", i)})
+						r.generations = append(r.generations, dependency.Generation{Group: fmt.Sprint(i), Table: fmt.Sprint("public.t", i)})
 					}
 				})
 				for i := range test.traced {
 					if r.pass(time.Second); len(r.ended) > 0 {
 						t.Fatalf("got a restart with %d of 5 traces, want none while traces arrive", i)
 					}
-					r.with(func() { r.fills[1+i].Trace = shopTrace() })
+					r.with(func() { r.generations[1+i].Trace = shopTrace() })
 				}
 				if r.pass(time.Duration(test.seconds-test.traced)*time.Second + 100*time.Millisecond); len(r.ended) == 0 {
 					t.Errorf("got no restart after %d s", test.seconds)
@@ -74,7 +76,7 @@ func TestLookup_ResultsOfSeveralStoresArePublishedTogether(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTrackerFixture(t)
-				r.addFills(39)
+				r.addGenerations(39)
 				r.sendTakes, r.rejected = 10*time.Millisecond, test.rejected
 				r.start()
 				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")

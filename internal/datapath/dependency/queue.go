@@ -24,7 +24,7 @@ const (
 	maxWait = time.Minute
 )
 
-// lane is the state shared by jobs of one kind for one fill (index generation): the jobs of one
+// lane is the state shared by jobs of one kind for one generation: the jobs of one
 // lookup, or the requests for reconciliation passes. queue.mu guards open and the fields below it.
 type lane struct {
 	to     *storeFollower

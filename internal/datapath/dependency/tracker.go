@@ -1,17 +1,17 @@
 // Package dependency propagates changes in the tables that a store's query reads to the store's
 // documents. It runs inside a pipeline:
 //
-//	tracker.go   decides which tables a run captures for the active fills, and when it restarts
+//	tracker.go   decides which tables a run captures for the active generations, and when it restarts
 //	follower.go  turns a changed row or DDL into messages, lookups and pass requests
 //	queue.go     holds the pending lookups and pass requests
 //	worker.go    runs the queued jobs
 //	sender.go    publishes the results of several lookups together
 //	tables.go    reports whether each table is traced or reconciled, for check and status
 //
-// Messages are private to a fill and never cause further lookups, so dependencies may form cycles.
-// The queue is in memory: the pipeline's checkpoint waits until the queue is drained. A lookup that
-// cannot finish in time becomes a stored request for a reconciliation pass, so no dependency stops
-// a pipeline.
+// Messages are private to a generation and never cause further lookups, so dependencies may form
+// cycles. The queue is in memory: the pipeline's checkpoint waits until the queue is drained. A
+// lookup that cannot finish in time becomes a stored request for a reconciliation pass, so no
+// dependency stops a pipeline.
 package dependency
 
 import (
@@ -30,9 +30,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Fill is an active index generation of a store: one initial load or reindex, and the updates that
-// follow it.
-type Fill struct {
+// Generation is an active index generation of a store: one initial load or reindex, and the updates
+// that follow it.
+type Generation struct {
 	Store, Name string
 	Group       string        // the consumer group that its private messages address
 	Table       string        // the root table
@@ -42,13 +42,13 @@ type Fill struct {
 
 // Records gives access to the stores' Raft state.
 type Records interface {
-	// Fills returns the active index generations of the pipeline's stores, in a fixed order.
-	Fills() []Fill
+	// Generations returns the active index generations of the pipeline's stores, in a fixed order.
+	Generations() []Generation
 	// Changed returns a channel that is closed at the next change of a store's record.
 	Changed() <-chan struct{}
 	// RequestPass requests a reconciliation pass for an index generation after the commit, and
 	// returns once the request is stored in Raft. A generation that has ended is not an error.
-	RequestPass(ctx context.Context, f *Fill, why string, after source.Commit) error
+	RequestPass(ctx context.Context, f *Generation, why string, after source.Commit) error
 }
 
 // Database describes the root tables, and runs the lookups.
@@ -94,16 +94,16 @@ func New(cfg Config) *Tracker { return &Tracker{cfg: cfg, queue: newQueue()} }
 
 // Prepare implements pipeline.Dependents.
 func (t *Tracker) Prepare(ctx context.Context, run pipeline.StoreCaptureState) error {
-	fills := t.cfg.Records.Fills()
+	generations := t.cfg.Records.Generations()
 	// Without rules there is nothing to capture yet, and an unread replication slot would retain
 	// WAL.
-	for run.Position() == "" && !t.cfg.Router.HasRules() && !slices.ContainsFunc(fills, func(f Fill) bool { return f.Trace != nil }) {
+	for run.Position() == "" && !t.cfg.Router.HasRules() && !slices.ContainsFunc(generations, func(f Generation) bool { return f.Trace != nil }) {
 		if !wait.For(ctx, pollInterval) {
 			return context.Cause(ctx)
 		}
-		fills = t.awaitDependencyAnalysis(ctx, t.cfg.Records.Fills())
+		generations = t.awaitDependencyAnalysis(ctx, t.cfg.Records.Generations())
 	}
-	needs := t.tablesNeededByStores(fills)
+	needs := t.tablesNeededByStores(generations)
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
 	implied = slices.DeleteFunc(implied, t.hasRule)
 	for _, table := range run.CapturedForStores() {
@@ -122,8 +122,8 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.StoreCaptureState) e
 	}
 	// Changes were skipped, so request reconciliation here. The Raft state machine records such
 	// losses directly, and Tracker.Gaps, which would otherwise request it, never sees them.
-	for i := range fills {
-		if f := &fills[i]; len(dependencyEdges(t.cfg.Router, f)) > 0 {
+	for i := range generations {
+		if f := &generations[i]; len(dependencyEdges(t.cfg.Router, f)) > 0 {
 			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
 				return err
 			}
@@ -144,10 +144,10 @@ func isCaptured(covered []source.Coverage, table string) bool {
 
 // TablesNeededByStores returns the tables and columns that the stores' index generations need
 // besides those of the configured rules. cluster is the name in the config file.
-func TablesNeededByStores(cluster string, rules *route.Router, fills []Fill) route.Needs {
+func TablesNeededByStores(cluster string, rules *route.Router, generations []Generation) route.Needs {
 	needs := route.Needs{Rule: route.StoreRule(cluster), Reads: map[string]source.Reads{}}
-	for i := range fills {
-		f := &fills[i]
+	for i := range generations {
+		f := &generations[i]
 		if _, hasRule := rules.Rule(f.Table); !hasRule && !slices.Contains(needs.Roots, f.Table) {
 			needs.Roots = append(needs.Roots, f.Table)
 		}
@@ -161,26 +161,26 @@ func TablesNeededByStores(cluster string, rules *route.Router, fills []Fill) rou
 	return needs
 }
 
-func (t *Tracker) tablesNeededByStores(fills []Fill) route.Needs {
-	needs := TablesNeededByStores(t.cfg.Cluster, t.cfg.Router, fills)
+func (t *Tracker) tablesNeededByStores(generations []Generation) route.Needs {
+	needs := TablesNeededByStores(t.cfg.Cluster, t.cfg.Router, generations)
 	if t.cfg.Targets != nil {
-		needs.Targets = TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), fills)
+		needs.Targets = TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), generations)
 	}
 	return needs
 }
 
 // tablesWrittenByStoresChanged reports whether the run must restart because a store of any pipeline
 // has started or stopped writing to this database.
-func (t *Tracker) tablesWrittenByStoresChanged(fills []Fill) bool {
-	return t.cfg.Targets != nil && !slices.Equal(TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), fills), t.captured.Targets) && t.needsRestart(fills)
+func (t *Tracker) tablesWrittenByStoresChanged(generations []Generation) bool {
+	return t.cfg.Targets != nil && !slices.Equal(TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.needsRestart(generations)
 }
 
 // TablesOnlyWrittenByStores returns the tables that stores write to (targets) and that a rule
 // matches, but that no store's query reads. See route.Needs.Targets.
-func TablesOnlyWrittenByStores(rules *route.Router, targets []string, fills []Fill) []string {
+func TablesOnlyWrittenByStores(rules *route.Router, targets []string, generations []Generation) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)
-		return !hasRule || slices.ContainsFunc(fills, func(f Fill) bool {
+		return !hasRule || slices.ContainsFunc(generations, func(f Generation) bool {
 			return f.Table == table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return d.Table == table })
 		})
 	})
@@ -189,8 +189,8 @@ func TablesOnlyWrittenByStores(rules *route.Router, targets []string, fills []Fi
 // needsRestart reports whether the run must restart to capture the tables that these index
 // generations read. It stops capturing a table only once the dependencies of all generations are
 // known, because a new generation usually needs the tables of the one that it replaces.
-func (t *Tracker) needsRestart(fills []Fill) bool {
-	has, wants := &t.captured, t.tablesNeededByStores(fills)
+func (t *Tracker) needsRestart(generations []Generation) bool {
+	has, wants := &t.captured, t.tablesNeededByStores(generations)
 	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
 		return true
 	}
@@ -199,7 +199,7 @@ func (t *Tracker) needsRestart(fills []Fill) bool {
 			return true
 		}
 	}
-	if slices.ContainsFunc(fills, func(f Fill) bool { return f.Trace == nil }) {
+	if slices.ContainsFunc(generations, func(f Generation) bool { return f.Trace == nil }) {
 		return false
 	}
 	for table := range has.Reads {
@@ -217,14 +217,14 @@ func isSubset(some, all []string) bool {
 // Gaps implements pipeline.Dependents. It drops the gaps (missed changes) that a reconciliation
 // pass repairs without a backfill.
 func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) (kept []source.Gap, err error) {
-	fills := t.cfg.Records.Fills()
+	generations := t.cfg.Records.Generations()
 	requested := map[string]bool{} // by group
 	for _, g := range gaps {
 		// Rows from before the table was first captured matter only to an index generation whose
 		// load has started; one that starts later reads them anyway.
 		first, keep := g.Cause == source.Existing || !isCaptured(before, g.Table), t.hasRule(g.Table)
-		for i := range fills {
-			f := &fills[i]
+		for i := range generations {
+			f := &generations[i]
 			if first && !f.Started {
 				continue
 			}
@@ -247,9 +247,9 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 // BeginTracking implements pipeline.Dependents. If the run no longer captures everything that the
 // stores need, it restarts at once, but until then it must track the tables that it has.
 func (t *Tracker) BeginTracking(ctx context.Context) {
-	fills := t.cfg.Records.Fills()
-	next := t.newStoreFollowers(ctx, fills, nil)
-	next.partial = t.needsRestart(fills)
+	generations := t.cfg.Records.Generations()
+	next := t.newStoreFollowers(ctx, generations, nil)
+	next.partial = t.needsRestart(generations)
 	t.followed.Store(next)
 }
 
@@ -276,47 +276,47 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 // generations change, until the run must restart or ctx ends.
 func (t *Tracker) watchIndexGenerations(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {
-		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
-		fills, current := t.cfg.Records.Fills(), t.followed.Load()
+		changed := t.cfg.Records.Changed() // before the generations are read, so that no change is missed
+		generations, current := t.cfg.Records.Generations(), t.followed.Load()
 		switch {
-		case !current.partial && slices.EqualFunc(fills, current.fills, sameIndexGeneration) && !t.tablesWrittenByStoresChanged(fills) &&
+		case !current.partial && slices.EqualFunc(generations, current.generations, sameIndexGeneration) && !t.tablesWrittenByStoresChanged(generations) &&
 			(!current.describeFailed || time.Since(current.made) < describeInterval):
 			select {
 			case <-changed:
 			case <-time.After(describeInterval):
 			case <-ctx.Done():
 			}
-		case t.needsRestart(fills):
-			if !t.needsRestart(t.awaitDependencyAnalysis(ctx, fills)) || ctx.Err() != nil {
+		case t.needsRestart(generations):
+			if !t.needsRestart(t.awaitDependencyAnalysis(ctx, generations)) || ctx.Err() != nil {
 				continue
 			}
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
 			return pipeline.ErrRestart
 		default:
-			t.followed.Store(t.newStoreFollowers(ctx, fills, current))
+			t.followed.Store(t.newStoreFollowers(ctx, generations, current))
 		}
 	}
 	return context.Cause(ctx)
 }
 
-func sameIndexGeneration(a, b Fill) bool {
+func sameIndexGeneration(a, b Generation) bool {
 	return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace)
 }
 
 // awaitDependencyAnalysis waits while the dependencies of new index generations keep arriving, so
 // that one start of the pipeline covers them all. It returns the active generations.
-func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, fills []Fill) []Fill {
-	untraced := func(f Fill) bool { return f.Trace == nil && !f.Started }
+func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Generation) []Generation {
+	untraced := func(f Generation) bool { return f.Trace == nil && !f.Started }
 	began := time.Now()
-	for changed := began; slices.ContainsFunc(fills, untraced) && time.Since(changed) < traceGap && time.Since(began) < maxTraceWait; {
+	for changed := began; slices.ContainsFunc(generations, untraced) && time.Since(changed) < traceGap && time.Since(began) < maxTraceWait; {
 		if !wait.For(ctx, pollInterval/4) {
 			break
 		}
-		if now := t.cfg.Records.Fills(); !slices.EqualFunc(now, fills, sameIndexGeneration) {
-			fills, changed = now, time.Now()
+		if now := t.cfg.Records.Generations(); !slices.EqualFunc(now, generations, sameIndexGeneration) {
+			generations, changed = now, time.Now()
 		}
 	}
-	return fills
+	return generations
 }
 
 // TrackedDependencies returns the dependencies that the running pipeline tracks for the index
@@ -326,8 +326,8 @@ func (t *Tracker) TrackedDependencies(group string) (*source.Trace, time.Time) {
 	if current == nil || current.partial {
 		return nil, time.Time{}
 	}
-	for i := range current.fills {
-		if f := &current.fills[i]; f.Group == group {
+	for i := range current.generations {
+		if f := &current.generations[i]; f.Group == group {
 			return f.Trace, current.made
 		}
 	}

@@ -77,7 +77,9 @@ func TestTracker_AddsIndexGenerationWithoutRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.start()
-		r.with(func() { r.fills = append(r.fills, dependency.Fill{Group: "b", Table: products, Trace: shopTrace()}) })
+		r.with(func() {
+			r.generations = append(r.generations, dependency.Generation{Group: "b", Table: products, Trace: shopTrace()})
+		})
 		if trace, _ := r.TrackedDependencies("b"); trace != nil {
 			t.Error("the new fill is followed before the tracker has seen it")
 		}
@@ -181,7 +183,7 @@ func TestLookup_IsSuspendedAfterFailure(t *testing.T) {
 func TestLookup_IsThrottledIfItNeedsTableScan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.fills[0].Trace.Tables[0].Lookups[0].Scans, r.takes = true, 100*time.Millisecond
+		r.generations[0].Trace.Tables[0].Lookups[0].Scans, r.takes = true, 100*time.Millisecond
 		r.start()
 		for n := range 100 {
 			r.change(tableOf(categories), kafkasync.Created, "", fmt.Sprint(n, " 0 0 0"), "x")
@@ -220,7 +222,7 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 		without.Tables = without.Tables[1:]
 		step := func(trace *source.Trace, restarts bool) {
 			t.Helper()
-			r.with(func() { r.fills[0].Trace = trace })
+			r.with(func() { r.generations[0].Trace = trace })
 			r.pass(time.Second)
 			if got := len(r.ended) > 0; got != restarts || got && !errors.Is(<-r.ended, pipeline.ErrRestart) {
 				t.Fatalf("got an ended run: %t, want a restart: %t", got, restarts)
@@ -232,7 +234,7 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 				r.start()
 			}
 		}
-		r.fills[0].Trace = without
+		r.generations[0].Trace = without
 		r.start()
 		topics, _ := r.router.Topics([]string{products, variants, categories, settings})
 		if len(topics) != 1 || topics[0].Name != "ks.store.public.products" || r.router.Captures(settings) || r.router.Captures(categories) {
@@ -242,7 +244,7 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 		observed := r.router.ColumnsReadByStores(categories, tableOf(categories).Columns)
 		r.has("observed columns", &observed, "id", "name")
 		r.covered = []source.Coverage{{Table: products}, {Table: variants}, {Table: categories}}
-		step(nil, false) // a new fill is about to need the same tables
+		step(nil, false) // a new generation is about to need the same tables
 		step(without, true)
 		if r.router.Captures(categories) || !r.router.AnyRuleMatches(categories) || !r.router.IsNoLongerNeededByStores(categories) {
 			t.Error("the table that the query has lost is not released")
@@ -270,7 +272,7 @@ func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) 
 		{"its existing rows, which the fill orders itself", source.Gap{Table: products, Cause: source.Existing}, false, false, false},
 	} {
 		r := newTrackerFixture(t, route.Rule{Match: categories})
-		r.fills[0].Started = tt.started
+		r.generations[0].Started = tt.started
 		kept, err := r.Gaps(t.Context(), before, []source.Gap{tt.gap})
 		if err != nil || len(kept) > 0 != tt.kept || len(r.passes) > 0 != tt.pass {
 			t.Errorf("%s: got the gaps %v, the passes %q and %v, want a gap: %t, and a pass: %t", tt.name, kept, r.passes, err, tt.kept, tt.pass)
@@ -287,7 +289,7 @@ func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) 
 func TestTracker_ReadsDefinitionOfTableSharedByStoresOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
-		r.fills = append(r.fills, dependency.Fill{Store: "cache", Name: "b", Group: "b", Table: products, Trace: shopTrace()})
+		r.generations = append(r.generations, dependency.Generation{Store: "cache", Name: "b", Group: "b", Table: products, Trace: shopTrace()})
 		r.start()
 		got := r.change(tableOf(variants), kafkasync.Created, "", "1 7 0 0", "1")
 		if want := []string{"7 for a", "7 for b"}; !slices.Equal(got, want) || r.described != 1 {

@@ -86,7 +86,7 @@ func (w *worker) awaitJob(ctx context.Context, until time.Time) {
 // requestReconciliation stores a request for a reconciliation pass, which replaces the job and the
 // earlier jobs of the same kind and index generation.
 func (w *worker) requestReconciliation(ctx context.Context, j *job, why string) error {
-	f := &j.lane.to.Fill
+	f := &j.lane.to.Generation
 	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {
 		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", f.Store, err)
 	}

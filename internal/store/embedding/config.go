@@ -2,8 +2,8 @@
 // speaks OpenAI's /embeddings protocol.
 //
 // Each vector is stored with its source, a hash of the model and the text. A text reaches the
-// provider only if no vector with its source is in the memory cache, in the fill's document, or in
-// the served fill's document.
+// provider only if no vector with its source is in the memory cache, in the generation's document,
+// or in the served generation's document.
 //
 // A write waits for the provider only briefly. A document whose text is not embedded by then is
 // written with its previous vector, and marked as pending; the store rewrites it later.

@@ -34,17 +34,17 @@ type fixture struct {
 	provider *devembed.Provider
 	latency  func(texts int) time.Duration
 
-	mu        sync.Mutex
-	record    record.Record
-	processes int
-	fills     map[string]map[string]store.Document
-	writeErr  error
-	largest   int // bytes of vectors in one write
+	mu          sync.Mutex
+	record      record.Record
+	processes   int
+	generations map[string]map[string]store.Document
+	writeErr    error
+	largest     int // bytes of vectors in one write
 }
 
 func newFixture(t *testing.T, cfg Config) *fixture {
 	cfg.From, cfg.To, cfg.URL, cfg.APIKey, cfg.Model = "text", "embedding", "http://provider/v1", apiKey, "small"
-	f := &fixture{t: t, cfg: cfg, provider: &devembed.Provider{Dimensions: dimensions, APIKey: apiKey}, fills: map[string]map[string]store.Document{}}
+	f := &fixture{t: t, cfg: cfg, provider: &devembed.Provider{Dimensions: dimensions, APIKey: apiKey}, generations: map[string]map[string]store.Document{}}
 	f.latency = func(int) time.Duration { return 0 }
 	f.record.StartReindexIfNeeded(record.Definition{Embeds: []record.Embed{cfg.Embed()}}, time.Now())
 	f.restart()
@@ -60,9 +60,9 @@ func (f *fixture) restart() {
 	f.step.providers[0].client.http.Transport = f
 }
 
-// reindex serves the newest fill, and starts another with the current config.
-func (f *fixture) reindex() (served *record.Fill) {
-	f.record.Apply(&record.Event{Fill: f.record.Next.Name, Served: true}, time.Now())
+// reindex serves the newest generation, and starts another with the current config.
+func (f *fixture) reindex() (served *record.Generation) {
+	f.record.Apply(&record.Event{Generation: f.record.Next.Name, Served: true}, time.Now())
 	f.record.StartReindexIfNeeded(record.Definition{Hash: "new", Embeds: []record.Embed{f.cfg.Embed()}}, time.Now())
 	f.restart()
 	return f.record.Served
@@ -101,37 +101,37 @@ func (f *fixture) Send(_ context.Context, e record.Event) error {
 	return nil
 }
 
-func (f *fixture) Write(_ context.Context, fill string, docs []store.Document) (map[string]error, error) {
+func (f *fixture) Write(_ context.Context, generation string, docs []store.Document) (map[string]error, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.writeErr != nil {
 		return nil, f.writeErr
 	}
-	if f.fills[fill] == nil {
-		f.fills[fill] = map[string]store.Document{}
+	if f.generations[generation] == nil {
+		f.generations[generation] = map[string]store.Document{}
 	}
 	size := 0
 	for _, d := range docs {
-		f.fills[fill][d.ID], size = d, size+len(d.AppendVectors(nil))
+		f.generations[generation][d.ID], size = d, size+len(d.AppendVectors(nil))
 	}
 	f.largest = max(f.largest, size)
 	return nil, nil
 }
 
-func (f *fixture) Vectors(_ context.Context, fill string, ids, _ []string) (map[string][]store.Vector, error) {
+func (f *fixture) Vectors(_ context.Context, generation string, ids, _ []string) (map[string][]store.Vector, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	found := map[string][]store.Vector{}
 	for _, id := range ids {
-		found[id] = slices.DeleteFunc(slices.Clone(f.fills[fill][id].Vectors), func(v store.Vector) bool { return v.Values == nil })
+		found[id] = slices.DeleteFunc(slices.Clone(f.generations[generation][id].Vectors), func(v store.Vector) bool { return v.Values == nil })
 	}
 	return found, nil
 }
 
-func (f *fixture) ListPending(_ context.Context, fill string, _ int) (ids []string, total int64, err error) {
+func (f *fixture) ListPending(_ context.Context, generation string, _ int) (ids []string, total int64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for id, d := range f.fills[fill] {
+	for id, d := range f.generations[generation] {
 		if d.VectorState == store.VectorsPending {
 			ids = append(ids, id)
 		}
@@ -152,9 +152,9 @@ func documents(n int, name string, price int) (docs []store.Document) {
 	return docs
 }
 
-func (f *fixture) writeTo(fill *record.Fill, docs ...store.Document) map[string]error {
+func (f *fixture) writeTo(generation *record.Generation, docs ...store.Document) map[string]error {
 	f.t.Helper()
-	refused, err := f.step.Write(f.t.Context(), f, fill.Name, fill.Definition.Embeds, docs)
+	refused, err := f.step.Write(f.t.Context(), f, generation.Name, generation.Definition.Embeds, docs)
 	if err != nil {
 		f.t.Error(err)
 	}
@@ -163,17 +163,17 @@ func (f *fixture) writeTo(fill *record.Fill, docs ...store.Document) map[string]
 
 func (f *fixture) write(docs ...store.Document) map[string]error {
 	f.t.Helper()
-	return f.writeTo(f.Answer().Record.NewestFill(), docs...)
+	return f.writeTo(f.Answer().Record.NewestGeneration(), docs...)
 }
 
 func (f *fixture) stored(id int) store.Document {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.fills[f.record.NewestFill().Name][strconv.Itoa(id)]
+	return f.generations[f.record.NewestGeneration().Name][strconv.Itoa(id)]
 }
 
 func (f *fixture) countPending() int {
-	ids, _, _ := f.ListPending(f.t.Context(), f.Answer().Record.NewestFill().Name, 0)
+	ids, _, _ := f.ListPending(f.t.Context(), f.Answer().Record.NewestGeneration().Name, 0)
 	return len(ids)
 }
 

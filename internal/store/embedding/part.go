@@ -19,12 +19,12 @@ import (
 
 // documentChunk is a chunk of one write's documents, whose vectors are in memory together.
 type documentChunk struct {
-	step    *Step
-	call    writeContext
-	fill    string
-	embeds  []record.Embed
-	docs    []store.Document
-	refused map[string]error
+	step       *Step
+	call       writeContext
+	generation string
+	embeds     []record.Embed
+	docs       []store.Document
+	refused    map[string]error
 
 	missing []missingVector
 }
@@ -46,11 +46,11 @@ func (g missingVector) setValues(values []byte) {
 // write adds the vectors, and writes the documents, which were loaded at the time loaded.
 func (p *documentChunk) write(ctx context.Context, loaded time.Time) error {
 	p.findMissingVectors()
-	if err := p.reuseStoredVectors(ctx, p.fill); err != nil {
+	if err := p.reuseStoredVectors(ctx, p.generation); err != nil {
 		return err
 	}
 	known := &p.call.leader.Answer().Record
-	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == p.fill && !served.Lost() &&
+	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == p.generation && !served.Lost() &&
 		served.Definition.Place == next.Definition.Place {
 		if err := p.reuseStoredVectors(ctx, served.Name); err != nil && !errors.Is(err, store.ErrLost) {
 			return err
@@ -66,7 +66,7 @@ func (p *documentChunk) write(ctx context.Context, loaded time.Time) error {
 	if age := time.Now().Round(0).Sub(loaded); age > maxAge {
 		return fmt.Errorf("documents have waited %s for their vectors and may be stale, so they will be reloaded", age.Round(time.Second))
 	}
-	refused, err := p.step.writer.Write(ctx, p.fill, p.docs)
+	refused, err := p.step.writer.Write(ctx, p.generation, p.docs)
 	maps.Copy(p.refused, refused)
 	return err
 }
@@ -95,8 +95,8 @@ func (p *documentChunk) findMissingVectors() {
 }
 
 // reuseStoredVectors copies the missing vectors that the target already stores under the given
-// fill.
-func (p *documentChunk) reuseStoredVectors(ctx context.Context, fill string) error {
+// generation.
+func (p *documentChunk) reuseStoredVectors(ctx context.Context, generation string) error {
 	if len(p.missing) == 0 {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (p *documentChunk) reuseStoredVectors(ctx context.Context, fill string) err
 	for _, e := range p.embeds {
 		fields = append(fields, e.To)
 	}
-	stored, err := p.step.reader.Vectors(ctx, fill, slices.Compact(ids), fields)
+	stored, err := p.step.reader.Vectors(ctx, generation, slices.Compact(ids), fields)
 	if err != nil {
 		return fmt.Errorf("reading the stored vectors: %w", err)
 	}

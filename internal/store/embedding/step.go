@@ -85,7 +85,7 @@ func (s *Step) Available(leader store.Leader, embeds []record.Embed) bool {
 
 // Maintain implements store.Embedder.
 func (s *Step) Maintain(ctx context.Context, leader store.Leader) (err error) {
-	if !s.maintaining.CompareAndSwap(false, true) { // the task of a replaced fill is still running
+	if !s.maintaining.CompareAndSwap(false, true) { // the task of a replaced generation is still running
 		return nil
 	}
 	defer s.maintaining.Store(false)
@@ -104,7 +104,7 @@ func (s *Step) Counts() record.EmbedCounts {
 // Write implements store.Embedder. It writes chunks of documents (parts) concurrently, each as soon
 // as it has its vectors. After an error, the parts in flight still complete, because the provider
 // has already billed their texts.
-func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
+func (s *Step) Write(ctx context.Context, leader store.Leader, generation string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
 	began := time.Now()
 	c := writeContext{leader: leader, edit: len(docs) <= editDocuments, deadline: began.Add(requestWindow)}
 	var (
@@ -123,7 +123,7 @@ func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embe
 			break
 		}
 		n := min(len(docs), s.documentsPerChunk(embeds))
-		p := &documentChunk{step: s, call: c, fill: fill, embeds: embeds, docs: slices.Clone(docs[:n]), refused: map[string]error{}}
+		p := &documentChunk{step: s, call: c, generation: generation, embeds: embeds, docs: slices.Clone(docs[:n]), refused: map[string]error{}}
 		docs = docs[n:]
 		running.Go(func() {
 			defer release()

@@ -208,8 +208,8 @@ func TestWrite_NeverMixesVectorsOfDifferentModels(t *testing.T) {
 		f.writeTo(served, docs...)
 		f.wantEmbeddedCount("a new model", 4)
 		f.cfg.Model = "small"
-		f.wantVector(f.fills[served.Name]["1"], "cup")
-		f.wantVector(f.fills[served.Name]["2"], "pot")
+		f.wantVector(f.generations[served.Name]["1"], "cup")
+		f.wantVector(f.generations[served.Name]["2"], "pot")
 		if f.step.Available(f, served.Definition.Embeds) {
 			t.Error("the previous model counts as available")
 		}
@@ -237,8 +237,8 @@ func TestWrite_FailsIfDocumentsWereLoadedTooLongAgo(t *testing.T) {
 	withFixture(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
 		f.step.parts <- struct{}{}
 		time.AfterFunc(2*maxAge, func() { <-f.step.parts })
-		if _, err := f.step.Write(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(20, "cup", 1)); err == nil || len(f.fills) > 0 {
-			t.Errorf("got %v and %d fills, want an error and no write", err, len(f.fills))
+		if _, err := f.step.Write(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(20, "cup", 1)); err == nil || len(f.generations) > 0 {
+			t.Errorf("got %v and %d fills, want an error and no write", err, len(f.generations))
 		}
 	})
 }

@@ -40,7 +40,7 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.SteerStore) (api
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	known, err := decodeRecord(s.records.Store(o.Store))
-	if err != nil || known.NewestFill() == nil {
+	if err != nil || known.NewestGeneration() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
 	command := &storeCommand{o, s, known, live}
@@ -68,13 +68,13 @@ func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 
 func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	text := "Store %s is being reindexed into a new index. Until the new index is complete, searches use the current index, which stays up to date."
-	if d := &o.known.NewestFill().Definition; d.Queue {
+	if d := &o.known.NewestGeneration().Definition; d.Queue {
 		text = "The ids of all rows will be resent to the consumers of store %s."
 	} else if d.InPlace {
 		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
 	}
 	return o.applyUnlessDryRun(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
-		newest := r.NewestFill()
+		newest := r.NewestGeneration()
 		newest.Outdated = record.Ordered
 		r.StartReindexIfNeeded(newest.Definition, time.Now())
 	})
@@ -103,7 +103,7 @@ func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
 // rows.
 func (o *storeCommand) retryRejected(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
-	for _, f := range o.known.Fills() {
+	for _, f := range o.known.Generations() {
 		switch {
 		case f.MoreRefused:
 			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are resent.",
@@ -113,7 +113,7 @@ func (o *storeCommand) retryRejected(ctx context.Context) (api.Result, error) {
 		}
 	}
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
-		for _, f := range r.Fills() {
+		for _, f := range r.Generations() {
 			if f.Retried = (time.Time{}); f.MoreRefused {
 				f.Refused = nil
 			}
@@ -132,11 +132,11 @@ func (o *storeCommand) confirmBlockedAction(ctx context.Context) (api.Result, er
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Adopted = o.live[at].Definition.Hash })
 	}
 	text := fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
-	f, served, held := o.known.NewestFill(), o.known.Served, o.leader.pendingConfirmation(o.Store, &o.known) != nil
+	f, served, held := o.known.NewestGeneration(), o.known.Served, o.leader.pendingConfirmation(o.Store, &o.known) != nil
 	switch {
 	case !held && served != nil && served.Passes.WithheldDeletes() > 0:
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveWithheldDeletes(time.Now().UTC().Truncate(time.Millisecond)) })
-	case served != nil && served.Resending && (f == served || held && !served.Adopt && served.Stage == record.Filling):
+	case served != nil && served.Resending && (f == served || held && !served.Adopt && served.Stage == record.Backfilling):
 		f = served
 	case f == served || f.Definition.InPlace && !held:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is not waiting for a confirmation", "",
@@ -146,7 +146,7 @@ func (o *storeCommand) confirmBlockedAction(ctx context.Context) (api.Result, er
 			"If an existing index has the same name as the store's alias (the index setting), that index is deleted.", o.Store)
 	}
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
-		if same := r.Fill(f.Name); same != nil {
+		if same := r.Generation(f.Name); same != nil {
 			same.Adopt = true
 		}
 	})
@@ -160,7 +160,7 @@ func (s *Leader) pendingConfirmation(name string, known *record.Record) *kafkasy
 	defer s.mu.Unlock()
 	// The error of a blocked action remains until the first report after 'store adopt'.
 	foreign := known.Next != nil && !s.mayTakeOver(name, known)
-	adopted := known.NewestFill() != nil && known.NewestFill().Adopt
+	adopted := known.NewestGeneration() != nil && known.NewestGeneration().Adopt
 	if hold, ok := errors.AsType[record.HoldError](h.lastError); ok && !adopted {
 		return hold.Fault
 	}
@@ -179,30 +179,30 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running store process", "",
 			"remove the store from the config file, and run 'kafkasync reload'; in a cluster, also send SIGHUP to each 'kafkasync stores' process")
 	}
-	fills := o.known.Retired
-	for _, f := range o.known.Fills() {
-		fills = append(fills, f.Name)
+	generations := o.known.Retired
+	for _, f := range o.known.Generations() {
+		generations = append(generations, f.Name)
 	}
 	if !o.DryRun {
 		if err := o.leader.allowTakeover(ctx, o.Store, ""); err != nil {
 			return api.Result{}, err
 		}
-		o.cleanUpFills(ctx, fills)
+		o.cleanUpGenerations(ctx, generations)
 	}
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
-		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestFill().Definition.Place)
+		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestGeneration().Definition.Place)
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { *r = record.Record{} })
 }
 
-// cleanUpFills cancels the backfills of fills and deletes their consumer groups. Failures are only
-// logged, because backfills finish and groups expire eventually.
-func (o *storeCommand) cleanUpFills(ctx context.Context, fills []string) {
+// cleanUpGenerations cancels the backfills of generations and deletes their consumer groups.
+// Failures are only logged, because backfills finish and groups expire eventually.
+func (o *storeCommand) cleanUpGenerations(ctx context.Context, generations []string) {
 	var errs []error
 	for i := range o.leader.pipelines {
-		errs = append(errs, o.leader.cancelBackfills(ctx, o.Store, fills, &o.leader.pipelines[i]))
+		errs = append(errs, o.leader.cancelBackfills(ctx, o.Store, generations, &o.leader.pipelines[i]))
 	}
-	for _, fill := range fills {
-		errs = append(errs, o.leader.deleteGroup(ctx, o.Store, fill))
+	for _, generation := range generations {
+		errs = append(errs, o.leader.deleteGroup(ctx, o.Store, generation))
 	}
 	if err := errors.Join(errs...); err != nil {
 		o.leader.log.WarnContext(ctx, "a backfill or a consumer group of a dropped store could not be removed yet", "store", o.Store, "err", err)

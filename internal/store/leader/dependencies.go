@@ -48,15 +48,15 @@ func (d *decodedRecords) decodeAll(texts map[string]string) map[string]*record.R
 	return byName
 }
 
-// Fills returns the active index generations (fills) of a pipeline's stores, sorted by store. Their
+// Generations returns the active index generations of a pipeline's stores, sorted by store. Their
 // query dependencies (traces) are read-only.
-func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
+func (s *Leader) Generations(pipeline string) (all []dependency.Generation) {
 	records := s.decoded.decodeAll(s.records.Stores())
 	for _, name := range slices.Sorted(maps.Keys(records)) {
 		known := records[name]
-		for _, f := range known.Fills() {
+		for _, f := range known.Generations() {
 			if f.Definition.Pipeline == pipeline {
-				all = append(all, dependency.Fill{
+				all = append(all, dependency.Generation{
 					Store: name, Name: f.Name, Group: record.GroupName(s.cfg.Name, name, f.Name), Table: f.Definition.Table, Started: f.HasStartedLoading(), Trace: f.Trace,
 				})
 			}
@@ -74,14 +74,14 @@ func (s *Leader) Targets(pipeline string) []string {
 // Changed returns a channel that is closed when this node has changed the record of a store.
 func (s *Leader) Changed() <-chan struct{} { return s.changed.Next() }
 
-// RequestPass requests a reconciliation pass for a fill after a commit, and returns once the
+// RequestPass requests a reconciliation pass for a generation after a commit, and returns once the
 // request is stored in Raft.
-func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {
+func (s *Leader) RequestPass(ctx context.Context, f *dependency.Generation, why string, after source.Commit) error {
 	h, _ := s.stateOf(f.Store, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	_, err := s.updateRecord(ctx, f.Store, func(known *record.Record) {
-		if same := known.Fill(f.Name); same != nil {
+		if same := known.Generation(f.Name); same != nil {
 			same.RequestPass(why, after)
 		}
 	})
@@ -96,7 +96,7 @@ func (s *Leader) dropDependenciesIfNodeTooOld(ctx context.Context, name string, 
 		return
 	}
 	known, _ := decodeRecord(s.records.Store(name))
-	f := known.Fill(e.Fill)
+	f := known.Generation(e.Generation)
 	if f == nil || f.Trace != nil {
 		return
 	}
@@ -111,7 +111,7 @@ func (s *Leader) dropDependenciesIfNodeTooOld(ctx context.Context, name string, 
 // recordTrackedDependencies records which of the tables that the store's query reads are tracked by
 // the running pipeline.
 func (s *Leader) recordTrackedDependencies(name string, known *record.Record) {
-	for _, f := range known.Fills() {
+	for _, f := range known.Generations() {
 		if m := s.pipelines.Find(f.Definition.Pipeline); m != nil && f.Trace != nil {
 			if followed, _ := m.Dependencies.TrackedDependencies(record.GroupName(s.cfg.Name, name, f.Name)); record.SameQueryDependencies(followed, f.Trace) {
 				f.MarkDependenciesTracked(dependency.WhyReconcileContinuously(f.Trace, s.classifyQueryTables(f, m)))
@@ -120,10 +120,10 @@ func (s *Leader) recordTrackedDependencies(name string, known *record.Record) {
 	}
 }
 
-// mustWaitForTableTracking reports whether it is too early for a fill to load documents: a change
-// that the pipeline reads before it tracks the fill's dependencies would never reach the documents.
-// r is the report of the process in charge.
-func (s *Leader) mustWaitForTableTracking(name string, f *record.Fill, r *record.Report, m *supervisor.Pipeline) bool {
+// mustWaitForTableTracking reports whether it is too early for a generation to load documents: a
+// change that the pipeline reads before it tracks the generation's dependencies would never reach
+// the documents. r is the report of the process in charge.
+func (s *Leader) mustWaitForTableTracking(name string, f *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
 	if f.Trace == nil {
 		return r.Derives && f.Passes.Regular == ""
 	}
@@ -134,15 +134,15 @@ func (s *Leader) mustWaitForTableTracking(name string, f *record.Fill, r *record
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(f.Definition.Table) || slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
-	// The record must show that a table is captured before the fill starts, or
+	// The record must show that a table is captured before the generation starts, or
 	// MarkDependenciesTracked would request a reconciliation pass for the table.
 	outdated := f.Passes.Regular != dependency.WhyReconcileContinuously(f.Trace, s.classifyQueryTables(f, m))
 	return (joining || outdated) && time.Since(since) < coverTimeout
 }
 
-// classifyQueryTables returns, for each table that the fill's analyzed query reads, how its changes
-// reach the documents.
-func (s *Leader) classifyQueryTables(f *record.Fill, m *supervisor.Pipeline) []dependency.Table {
+// classifyQueryTables returns, for each table that the generation's analyzed query reads, how its
+// changes reach the documents.
+func (s *Leader) classifyQueryTables(f *record.Generation, m *supervisor.Pipeline) []dependency.Table {
 	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.CaptureProblems()
 	return dependency.ClassifyTables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
 		switch {

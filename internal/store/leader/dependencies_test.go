@@ -42,7 +42,7 @@ func TestInitialLoad_WaitsUntilQueryTablesAreTrackedUnlessNodeIsTooOld(t *testin
 		t.Error("want that a fill waits for dependencies only if its process derives them")
 	}
 
-	r.Event = &record.Event{Fill: f.Name, Trace: &source.Trace{Fingerprint: "a"}}
+	r.Event = &record.Event{Generation: f.Name, Trace: &source.Trace{Fingerprint: "a"}}
 	if f = w.sendReport(r).Record.Next; f.Trace != nil || !strings.Contains(f.Passes.Regular, "node b") || w.mustWaitForTableTracking("search", f, &r, shop) {
 		t.Errorf("got %+v, want a fill that starts with regular passes in place of dependencies", f)
 	}
@@ -51,10 +51,10 @@ func TestInitialLoad_WaitsUntilQueryTablesAreTrackedUnlessNodeIsTooOld(t *testin
 	if f = w.sendReport(r).Record.Next; f.Trace == nil || f.Followed != "" || !w.mustWaitForTableTracking("search", f, &r, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", f)
 	}
-	if fills := w.Fills("shop"); len(fills) != 1 || fills[0].Group != record.GroupName("k", "search", f.Name) || len(w.Fills("other")) > 0 {
-		t.Fatalf("got the fills %+v, want that of the store, for its pipeline alone", fills)
+	if generations := w.Generations("shop"); len(generations) != 1 || generations[0].Group != record.GroupName("k", "search", f.Name) || len(w.Generations("other")) > 0 {
+		t.Fatalf("got the fills %+v, want that of the store, for its pipeline alone", generations)
 	}
-	if err := w.RequestPass(t.Context(), &w.Fills("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
+	if err := w.RequestPass(t.Context(), &w.Generations("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
 		t.Errorf("got %v, want a stored request that waits for the commit", err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// Groups manages the consumer groups of the stores, one for each index generation (fill).
+// Groups manages the consumer groups of the stores, one for each index generation.
 type Groups interface {
 	// Reset sets the offsets of a group in a topic, as consumer.Reset does.
 	Reset(ctx context.Context, group, topic string, to consumer.Start) ([]consumer.PartitionLag, error)
@@ -43,16 +43,16 @@ func (k KafkaGroups) Delete(ctx context.Context, name string) error {
 	return nil
 }
 
-// tryDeleteRetiredGroup deletes the consumer group of a replaced index generation (fill), and
+// tryDeleteRetiredGroup deletes the consumer group of a replaced index generation, and
 // reports whether it has succeeded or given up. Kafka rejects the deletion while the group has
 // members, and always if the ACL is missing.
-func (s *Leader) tryDeleteRetiredGroup(ctx context.Context, h *storeState, name, fill string) bool {
+func (s *Leader) tryDeleteRetiredGroup(ctx context.Context, h *storeState, name, generation string) bool {
 	const tries = 60
-	err := s.deleteGroup(ctx, name, fill)
-	if h.groupDeleteAttempts[fill]++; err != nil && h.groupDeleteAttempts[fill] < tries {
+	err := s.deleteGroup(ctx, name, generation)
+	if h.groupDeleteAttempts[generation]++; err != nil && h.groupDeleteAttempts[generation] < tries {
 		return false
 	}
-	delete(h.groupDeleteAttempts, fill)
+	delete(h.groupDeleteAttempts, generation)
 	if err != nil {
 		s.log.WarnContext(ctx, "the consumer group of a previous reindex could not be deleted, and stays until Kafka expires the group",
 			"store", name, "err", err)
@@ -60,8 +60,8 @@ func (s *Leader) tryDeleteRetiredGroup(ctx context.Context, h *storeState, name,
 	return true
 }
 
-func (s *Leader) deleteGroup(ctx context.Context, name, fill string) error {
+func (s *Leader) deleteGroup(ctx context.Context, name, generation string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return s.groups.Delete(ctx, record.GroupName(s.cfg.Name, name, fill))
+	return s.groups.Delete(ctx, record.GroupName(s.cfg.Name, name, generation))
 }

@@ -1,6 +1,6 @@
 // Package leader coordinates the stores on the Raft leader. It maintains their records, responds to
-// the reports of their processes, and starts the consumer group and the backfill of each fill (an
-// initial load or a reindex).
+// the reports of their processes, and starts the consumer group and the backfill of each generation
+// (an initial load or a reindex).
 package leader
 
 import (
@@ -37,7 +37,7 @@ type Records interface {
 }
 
 // Leader coordinates the stores. It answers the reports of their processes, maintains their
-// records, and performs the two steps of a fill that must not run twice: setting the consumer
+// records, and performs the two steps of a generation that must not run twice: setting the consumer
 // group's initial offsets, and starting the backfill. It never contacts a target.
 type Leader struct {
 	cfg *config.Config
@@ -82,7 +82,7 @@ type storeState struct {
 
 	// recordMu is held while the record is changed. It also guards groupDeleteAttempts.
 	recordMu            wait.Mutex
-	groupDeleteAttempts map[string]int // by retired fill
+	groupDeleteAttempts map[string]int // by retired generation
 }
 
 type receivedReport struct {
@@ -167,7 +167,7 @@ func (s *Leader) updateRecord(ctx context.Context, name string, edit func(*recor
 			return "", err
 		}
 		edit(&r)
-		if r.NewestFill() == nil {
+		if r.NewestGeneration() == nil {
 			return "", nil
 		}
 		data, err := json.Marshal(r)
@@ -217,12 +217,12 @@ func (s *Leader) answerReport(ctx context.Context, name string, r *record.Report
 	defer h.recordMu.Unlock()
 	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true, Processes: len(live)}
 	if e := r.Event; e != nil && e.Removed {
-		e.Removed = s.tryDeleteRetiredGroup(ctx, h, name, e.Fill)
+		e.Removed = s.tryDeleteRetiredGroup(ctx, h, name, e.Generation)
 	}
 	s.dropDependenciesIfNodeTooOld(ctx, name, r.Event)
 	// During a deployment, processes with the old and the new config file would keep starting
-	// reindexes that replace each other's index generations (fills). A new leader therefore waits
-	// for reports from all processes, unless there is no fill to replace.
+	// reindexes that replace each other's index generations. A new leader therefore waits
+	// for reports from all processes, unless there is no generation to replace.
 	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Store(name) == "")
 	var err error
 	answer.Record, err = s.updateRecord(ctx, name, func(known *record.Record) {
@@ -230,12 +230,12 @@ func (s *Leader) answerReport(ctx context.Context, name string, r *record.Report
 		if r.Event != nil {
 			known.Apply(r.Event, answer.Now)
 		}
-		if newest := known.NewestFill(); s.cfg.Ephemeral && newest != nil && newest.Lost() {
+		if newest := known.NewestGeneration(); s.cfg.Ephemeral && newest != nil && newest.Lost() {
 			newest.Losses = 0 // no backoff: tests empty their targets repeatedly
 		}
 		if agreed && r.Ready {
 			known.StartReindexIfNeeded(r.Definition, answer.Now)
-		} else if newest := known.NewestFill(); newest != nil {
+		} else if newest := known.NewestGeneration(); newest != nil {
 			known.StartReindexIfNeeded(newest.Definition, answer.Now)
 		}
 		if r.Verifiable {
@@ -269,10 +269,11 @@ func configsDiffer(live []record.Report) bool {
 }
 
 // chooseSingletonTaskProcess selects the process that runs the singleton tasks. It prefers a
-// process that has the newest fill's definition, then one that is ready, then the first by name.
+// process that has the newest generation's definition, then one that is ready, then the first by
+// name.
 func chooseSingletonTaskProcess(live []record.Report, known *record.Record) string {
 	rank := func(r record.Report) (n int) {
-		if newest := known.NewestFill(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
+		if newest := known.NewestGeneration(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
 			n += 2
 		}
 		if r.Ready {

@@ -25,8 +25,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// leaderFixture is a leader with the store "search". It has no Kafka, so a test advances a fill
-// past the stage Created by hand.
+// leaderFixture is a leader with the store "search". It has no Kafka, so a test advances a
+// generation past the stage Created by hand.
 type leaderFixture struct {
 	*Leader
 
@@ -87,11 +87,11 @@ func (w *leaderFixture) sendReport(r record.Report) record.Answer {
 	return answer
 }
 
-// reportQuery returns the query of the newest fill after a report of a process that is ready.
+// reportQuery returns the query of the newest generation after a report of a process that is ready.
 func (w *leaderFixture) reportQuery(process, query string) string {
 	w.t.Helper()
 	answer := w.sendReport(record.Report{Process: process, Definition: definitionWith(query), Ready: true})
-	return answer.Record.NewestFill().Definition.Hash
+	return answer.Record.NewestGeneration().Definition.Hash
 }
 
 func (w *leaderFixture) editRecord(change func(*record.Record)) {
@@ -117,7 +117,7 @@ func (w *leaderFixture) expectFault(want string) {
 func TestNewQuery_IsAppliedOnceAllProcessesReportIt(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.expectFault("no process is running the store")
-	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.NewestFill() != nil {
+	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.NewestGeneration() != nil {
 		t.Errorf("got %+v, want no fill of a query that does not work", got.Record)
 	}
 	steps := []string{w.reportQuery("1", "old"), w.reportQuery("2", "new"), w.reportQuery("1", "old")}
@@ -184,11 +184,11 @@ func TestReport_SkipsRaftWriteIfUnchanged(t *testing.T) {
 	}
 }
 
-// startFill starts a new fill, and returns its backfill.
-func (w *leaderFixture) startFill(query string) backfill.Backfill {
+// startGeneration starts a new generation, and returns its backfill.
+func (w *leaderFixture) startGeneration(query string) backfill.Backfill {
 	w.t.Helper()
 	w.reportQuery("1", query)
-	w.editRecord(func(r *record.Record) { r.Next.Stage, r.Next.Backfill = record.Filling, 999 })
+	w.editRecord(func(r *record.Record) { r.Next.Stage, r.Next.Backfill = record.Backfilling, 999 })
 	next := w.sendReport(record.Report{Process: "1", Definition: definitionWith(query)}).Record.Next
 	all := w.pipelines[0].Backfills.View().Backfills
 	if last := all[len(all)-1]; last.ID == next.Backfill && last.For == "k-store-search-"+next.Name {
@@ -198,8 +198,8 @@ func (w *leaderFixture) startFill(query string) backfill.Backfill {
 	return backfill.Backfill{}
 }
 
-// setBackfillState changes a backfill as its worker or an operator would, and returns the fill's
-// resulting stage.
+// setBackfillState changes a backfill as its worker or an operator would, and returns the
+// generation's resulting stage.
 func (w *leaderFixture) setBackfillState(b *backfill.Backfill, query string, state backfill.State, rows int64, fault *kafkasync.Fault) record.Stage {
 	w.t.Helper()
 	b.State, b.Rows = state, rows
@@ -213,7 +213,7 @@ func (w *leaderFixture) setBackfillState(b *backfill.Backfill, query string, sta
 
 func TestStatus_ExplainsStalledBackfill(t *testing.T) {
 	w := newLeaderFixture(t)
-	b := w.startFill("old")
+	b := w.startGeneration("old")
 	w.expectFault("filling[]")
 	w.setBackfillState(&b, "old", backfill.Running, 0, &kafkasync.Fault{What: "no right to read", Fix: "GRANT SELECT"})
 	w.expectFault("GRANT SELECT")
@@ -229,7 +229,7 @@ func TestStatus_ExplainsStalledBackfill(t *testing.T) {
 
 func TestCancelBackfills_CancelsBackfillOfSupersededReindex(t *testing.T) {
 	w := newLeaderFixture(t)
-	w.startFill("old")
+	w.startGeneration("old")
 	w.reportQuery("1", "new")
 	if got := w.pipelines[0].Backfills.View().Backfills[0].State; got != backfill.Canceled {
 		t.Errorf("got a backfill that is %s, want it canceled", got)
@@ -240,23 +240,23 @@ func TestCancelBackfills_CancelsBackfillOfSupersededReindex(t *testing.T) {
 // lost documents.
 func (w *leaderFixture) startReloadAfterLoss() backfill.Backfill {
 	w.t.Helper()
-	b := w.startFill("redis")
+	b := w.startGeneration("redis")
 	w.setBackfillState(&b, "redis", backfill.Done, 1000, nil)
 	w.editRecord(func(r *record.Record) { r.Next.Outdated = "it was away for too long" })
-	return w.startFill("redis")
+	return w.startGeneration("redis")
 }
 
 func TestDeleteGuard_BlocksReloadFromEmptiedTable(t *testing.T) {
 	w := newLeaderFixture(t)
 	b := w.startReloadAfterLoss()
-	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Filling {
+	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Backfilling {
 		t.Errorf("got the stage %s, want that the sweep waits", got)
 	}
 	w.expectFault("public.t has shrunk from 1,000 to 3 rows")
 	if _, err := w.ExecuteStoreCommand(t.Context(), api.SteerStore{Store: "search", Do: "rebuild"}); err != nil {
 		t.Fatal(err)
 	}
-	b = w.startFill("redis")
+	b = w.startGeneration("redis")
 	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Sent {
 		t.Errorf("got the stage %s after an order, want sent", got)
 	}
@@ -287,8 +287,8 @@ func TestDeleteGuard_AllowsReloadOfAlreadyShrunkCache(t *testing.T) {
 		documents int64
 		want      record.Stage
 		rows      int64
-	}{{-1, record.Filling, 1000}, {601, record.Filling, 1000}, {600, record.Sent, 300}} {
-		got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("redis"), Fills: map[string]record.Progress{next: {Documents: c.documents}}}).Record
+	}{{-1, record.Backfilling, 1000}, {601, record.Backfilling, 1000}, {600, record.Sent, 300}} {
+		got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("redis"), Generations: map[string]record.Progress{next: {Documents: c.documents}}}).Record
 		if got.Next.Stage != c.want || got.Rows != c.rows {
 			t.Errorf("with %d documents for 300 rows: got the stage %s and %d rows, want %s and %d", c.documents, got.Next.Stage, got.Rows, c.want, c.rows)
 		}
@@ -301,14 +301,14 @@ func TestStatus_ReportsStaleStore(t *testing.T) {
 	served := ""
 	w.editRecord(func(r *record.Record) {
 		served = r.Next.Name
-		r.Apply(&record.Event{Fill: served, Served: true}, time.Now())
+		r.Apply(&record.Event{Generation: served, Served: true}, time.Now())
 	})
 	w.expectFault("following[]")
 	if got := w.storeStatus(api.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300}); got.BehindSeconds != 300 {
 		t.Errorf("got %v seconds behind, want those for which its group has stood still", got.BehindSeconds)
 	}
 	w.reportQuery("2", "new") // differing config files do not block a repair
-	answer := w.sendReport(record.Report{Process: "1", Definition: definitionWith("old"), Event: &record.Event{Fill: served, Outdated: "it was deleted"}})
+	answer := w.sendReport(record.Report{Process: "1", Definition: definitionWith("old"), Event: &record.Event{Generation: served, Outdated: "it was deleted"}})
 	if next := answer.Record.Next; next == nil || next.Definition.Hash != "old" {
 		t.Errorf("got the next fill %+v, want one of the same query", next)
 	}
@@ -321,7 +321,7 @@ func TestChartSamples_SumWritesOfAllProcesses(t *testing.T) {
 		{Process: "1", Written: 500}, // written before this node became leader
 		{Process: "2"},
 		{Process: "1", Written: 530},
-		{Process: "2", Written: 12, Fills: map[string]record.Progress{"f": {Behind: 3 * time.Second}}},
+		{Process: "2", Written: 12, Generations: map[string]record.Progress{"f": {Behind: 3 * time.Second}}},
 	} {
 		r.Definition = definitionWith("query")
 		w.sendReport(r)

@@ -41,7 +41,7 @@ func TestIndexTakeover_PermissionIsSingleUseAndAllowsNoMassDelete(t *testing.T) 
 		if !answer.TakeOver || answer.Record.Next.Adopt {
 			t.Errorf("%s: got %+v, want the takeover allowed, and the delete guard in force", name, answer)
 		}
-		report.Event = &record.Event{Fill: answer.Record.Next.Name, Served: true}
+		report.Event = &record.Event{Generation: answer.Record.Next.Name, Served: true}
 		w.sendReport(report)
 		w.editRecord(func(r *record.Record) { r.Served.Outdated = record.Ordered })
 		if answer = w.sendReport(report); answer.TakeOver || answer.Record.Next == nil {

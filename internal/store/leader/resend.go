@@ -15,10 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// resendAllRows sends all rows to one fill, using a backfill addressed to the fill's consumer
-// group. A reindex, too many rejected documents, and the pass or repair of an HTTP store all use
-// this function. recordBackfill stores the backfill's ID in the fill.
-func (d *storeCoordinator) resendAllRows(ctx context.Context, f *record.Fill, recordBackfill func(*record.Fill, uint64)) error {
+// resendAllRows sends all rows to one generation, using a backfill addressed to the generation's
+// consumer group. A reindex, too many rejected documents, and the pass or repair of an HTTP store
+// all use this function. recordBackfill stores the backfill's ID in the generation.
+func (d *storeCoordinator) resendAllRows(ctx context.Context, f *record.Generation, recordBackfill func(*record.Generation, uint64)) error {
 	if err := d.pipeline.Backfills.RequireReady(ctx); err != nil {
 		return err
 	}
@@ -27,13 +27,13 @@ func (d *storeCoordinator) resendAllRows(ctx context.Context, f *record.Fill, re
 	if err != nil {
 		return err
 	}
-	return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { recordBackfill(f, started[0].ID) })
+	return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { recordBackfill(f, started[0].ID) })
 }
 
 // awaitResend returns the backfill if it is done, an error if it is stuck, and nil while it runs.
 // It calls resendAllRows if the backfill was never started, or its record expired while no process
 // was reporting.
-func (d *storeCoordinator) awaitResend(ctx context.Context, f *record.Fill, id uint64, recordBackfill func(*record.Fill, uint64)) (*backfill.Backfill, error) {
+func (d *storeCoordinator) awaitResend(ctx context.Context, f *record.Generation, id uint64, recordBackfill func(*record.Generation, uint64)) (*backfill.Backfill, error) {
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
 	if at < 0 {
@@ -57,25 +57,25 @@ func (d *storeCoordinator) awaitResend(ctx context.Context, f *record.Fill, id u
 // resendAfterMassRejection resends all rows if the target has rejected more documents than the Raft
 // state can list. It waits until the listed documents are accepted, which shows that the cause is
 // fixed.
-func (d *storeCoordinator) resendAfterMassRejection(ctx context.Context, f *record.Fill) error {
+func (d *storeCoordinator) resendAfterMassRejection(ctx context.Context, f *record.Generation) error {
 	if !f.MoreRefused || len(f.Refused) > 0 {
 		return nil
 	}
 	loading := f == d.known.Next
-	return d.resendAllRows(ctx, f, func(f *record.Fill, id uint64) {
+	return d.resendAllRows(ctx, f, func(f *record.Generation, id uint64) {
 		f.MoreRefused, f.Backfill = false, id
 		f.Swept = f.Sweep // the sweep after these rows replaces a postponed sweep
 		if loading {
-			f.Stage = record.Filling
+			f.Stage = record.Backfilling
 		}
 	})
 }
 
-// cancelBackfills cancels the backfills of replaced index generations (fills). Nobody consumes
-// them, and they would slow down the current fill's backfill.
-func (s *Leader) cancelBackfills(ctx context.Context, name string, fills []string, m *supervisor.Pipeline) error {
+// cancelBackfills cancels the backfills of replaced index generations. Nobody consumes
+// them, and they would slow down the current generation's backfill.
+func (s *Leader) cancelBackfills(ctx context.Context, name string, generations []string, m *supervisor.Pipeline) error {
 	for _, b := range m.Backfills.View().Backfills {
-		obsolete := slices.ContainsFunc(fills, func(fill string) bool { return b.For == record.GroupName(s.cfg.Name, name, fill) })
+		obsolete := slices.ContainsFunc(generations, func(generation string) bool { return b.For == record.GroupName(s.cfg.Name, name, generation) })
 		if !obsolete || b.State != backfill.Running && b.State != backfill.Paused {
 			continue
 		}
@@ -83,7 +83,7 @@ func (s *Leader) cancelBackfills(ctx context.Context, name string, fills []strin
 		b.SetFault(nil)
 		switch _, err := m.Backfills.Save(ctx, b, nil); {
 		case errors.Is(err, backfill.ErrChanged): // the backfill has just saved its progress
-			return s.cancelBackfills(ctx, name, fills, m)
+			return s.cancelBackfills(ctx, name, generations, m)
 		case err != nil:
 			return err
 		}
@@ -116,9 +116,9 @@ func (d *storeCoordinator) reconcileByResending(ctx context.Context) error {
 		}
 		// Store the pass first, because a stored pass postpones the purge (sweep) that follows its
 		// backfill.
-		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Passes.Apply(event, now) })
+		return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { f.Passes.Apply(event, now) })
 	}
-	b, err := d.awaitResend(ctx, f, f.Passes.Current.Backfill, func(f *record.Fill, id uint64) {
+	b, err := d.awaitResend(ctx, f, f.Passes.Current.Backfill, func(f *record.Generation, id uint64) {
 		if f.Passes.Current != nil {
 			f.Passes.Current.Backfill = id
 		}
@@ -130,7 +130,7 @@ func (d *storeCoordinator) reconcileByResending(ctx context.Context) error {
 	if !d.cfg.Ephemeral && record.WouldDeleteMost(d.known.Rows, b.Rows, record.MinGuarded) {
 		event.Progress.Held = d.known.Rows - b.Rows
 	}
-	return d.updateFill(ctx, f.Name, func(stored *record.Record, f *record.Fill) {
+	return d.updateGeneration(ctx, f.Name, func(stored *record.Record, f *record.Generation) {
 		if f.Passes.Apply(event, now); event.Progress.Held == 0 {
 			stored.Rows = b.Rows
 		}
@@ -139,13 +139,13 @@ func (d *storeCoordinator) reconcileByResending(ctx context.Context) error {
 
 // isFullResendDue reports whether the next reconciliation by backfill may start. A backfill cannot
 // be slowed to the store's share of time, so the pause after it enforces that share.
-func isFullResendDue(f *record.Fill, runShared float64, now time.Time) bool {
+func isFullResendDue(f *record.Generation, runShared float64, now time.Time) bool {
 	p := &f.Passes
 	// A new pass would postpone the purge (sweep) that the last pass has left pending.
 	if !p.Due(now) || f.Sweep > f.Swept && p.WithheldDeletes() == 0 {
 		return false
 	}
-	ended, pause := f.Began(), time.Duration(0) // the fill itself has sent every document
+	ended, pause := f.Began(), time.Duration(0) // the generation itself has sent every document
 	if p.Last != nil {
 		// A pass's duration includes outages of the receiver, which are not work and must not
 		// lengthen the pause.

@@ -12,9 +12,9 @@ import (
 
 func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 	w := newLeaderFixture(t)
-	report := func(behind time.Duration) *record.Fill {
-		r := record.Report{Process: "1", Definition: definitionWith("http"), Fills: map[string]record.Progress{}}
-		r.Fills[w.sendReport(r).Record.Served.Name] = record.Progress{Behind: behind, Documents: -1}
+	report := func(behind time.Duration) *record.Generation {
+		r := record.Report{Process: "1", Definition: definitionWith("http"), Generations: map[string]record.Progress{}}
+		r.Generations[w.sendReport(r).Record.Served.Name] = record.Progress{Behind: behind, Documents: -1}
 		return w.sendReport(r).Record.Served
 	}
 	w.reportQuery("1", "http")
@@ -49,7 +49,7 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 
 func TestFullResend_PausesToStayWithinConfiguredShareOfTime(t *testing.T) {
 	ended := time.Now()
-	f := &record.Fill{Passes: record.Passes{Requested: &record.Request{}, Last: &record.Pass{Began: ended.Add(-time.Minute), Ended: ended}}}
+	f := &record.Generation{Passes: record.Passes{Requested: &record.Request{}, Last: &record.Pass{Began: ended.Add(-time.Minute), Ended: ended}}}
 	f.Passes.Last.Checked = 1000
 	if !isFullResendDue(f, 0.05, ended.Add(time.Minute)) {
 		t.Error("want no long pause after a pass of few rows that has waited for its receiver")

@@ -11,21 +11,21 @@ import (
 
 func TestNewEmbeddedBroker_RestartsIndexLoadFromOffsetReset(t *testing.T) {
 	known := record.Record{
-		Served: &record.Fill{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
-		Next:   &record.Fill{Name: "2", Stage: record.Filling, Backfill: 5},
+		Served: &record.Generation{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
+		Next:   &record.Generation{Name: "2", Stage: record.Backfilling, Backfill: 5},
 	}
 	if known.UseBroker("", time.Now(), nil); known.Served.Stage != record.Sent || !known.BrokerSince.IsZero() {
 		t.Fatalf("got %+v, want no change while a real Kafka stays", known)
 	}
 	for _, id := range []string{"first", "second", ""} {
 		known.UseBroker(id, time.Now(), nil)
-		for _, f := range known.Fills() {
+		for _, f := range known.Generations() {
 			if f.Stage != record.Created || f.Backfill != 0 || f.Adopt || f.Resending != (f == known.Served) {
 				t.Fatalf("broker %q: got %+v, want its rows ordered again", id, f)
 			}
 			f.Stage = record.Sent
 		}
-		known.Apply(&record.Event{Fill: "1", Swept: 1}, time.Now())
+		known.Apply(&record.Event{Generation: "1", Swept: 1}, time.Now())
 		if known.UseBroker(id, time.Now(), nil); known.Served.Resending || known.Served.Stage != record.Sent {
 			t.Fatalf("broker %q: got %+v, want one resend, which ends with its sweep", id, known.Served)
 		}
@@ -40,7 +40,7 @@ func TestDeleteGuard_AppliesToResendAfterRestart(t *testing.T) {
 		"less than half of the last fill": {499, false, true},
 		"half of the rows":                {500, true, false},
 	} {
-		known, report := &record.Record{Rows: 1000, Served: &record.Fill{Name: "1", Resending: true}}, &record.Report{}
+		known, report := &record.Record{Rows: 1000, Served: &record.Generation{Name: "1", Resending: true}}, &record.Report{}
 		if sweeps, err := (&storeCoordinator{Leader: &Leader{cfg: &config.Config{}}, known: known, report: report}).mayPurgeStaleDocuments(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
 			t.Errorf("%s: got %t, %v, want %t, and an operator: %t", name, sweeps, err, tt.sweeps, tt.asks)
 		}

@@ -62,8 +62,8 @@ func (s *Leader) lockAndUpdateRecord(ctx context.Context, name string, edit func
 
 // resumeOnNewBroker sets the offsets of the live index's consumer group on a new broker. The store
 // then resumes, or repairs what the lost messages would have changed.
-func (d *storeCoordinator) resumeOnNewBroker(ctx context.Context, f *record.Fill) error {
-	// Only a process that runs the fill can tell whether its target can be read back.
+func (d *storeCoordinator) resumeOnNewBroker(ctx context.Context, f *record.Generation) error {
+	// Only a process that runs the generation can tell whether its target can be read back.
 	if d.report.Definition.Place != f.Definition.Place {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (d *storeCoordinator) resumeOnNewBroker(ctx context.Context, f *record.Fill
 		replays = !firstMessagesExpired(lags)
 	}
 	if replays && f.Resuming {
-		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.ResumeWithoutResend() })
+		return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { f.ResumeWithoutResend() })
 	}
 	if !replays {
 		if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
@@ -90,9 +90,9 @@ func (d *storeCoordinator) resumeOnNewBroker(ctx context.Context, f *record.Fill
 		return err
 	}
 	if d.report.Verifiable {
-		return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.ReconcileLostMessages() })
+		return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { f.ReconcileLostMessages() })
 	}
-	return d.resendAllRows(ctx, f, (*record.Fill).RecordResendBackfill)
+	return d.resendAllRows(ctx, f, (*record.Generation).RecordResendBackfill)
 }
 
 // firstMessagesExpired reports whether a topic has lost its first messages.
@@ -154,10 +154,10 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	})
 }
 
-// mayLoadBeforeCommitVisible reports whether a fill may load a row before its change is visible, so
-// that only the delay message repairs the document. The query that finds related rows (touches)
-// does not wait for the commit to become visible.
-func (s *Leader) mayLoadBeforeCommitVisible(f *record.Fill) bool {
+// mayLoadBeforeCommitVisible reports whether a generation may load a row before its change is
+// visible, so that only the delay message repairs the document. The query that finds related rows
+// (touches) does not wait for the commit to become visible.
+func (s *Leader) mayLoadBeforeCommitVisible(f *record.Generation) bool {
 	m := s.pipelines.Find(f.Definition.Pipeline)
 	if m == nil || m.Router.HasRelatedRowRules() && m.Router.RepublishesRows(f.Definition.Table) {
 		return true

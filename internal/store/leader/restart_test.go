@@ -19,9 +19,9 @@ func TestNewEmbeddedBroker_StoreResumesOnlyIfLastRunStoppedCleanly(t *testing.T)
 		"a move to Kafka":        {"", &record.CleanStop{Epoch: 7}, false, false},
 		"a kill before resuming": {"new", nil, false, false},
 	} {
-		f := &record.Fill{Stage: record.Sent, CleanStop: tt.stop, Resuming: tt.stop == nil}
+		f := &record.Generation{Stage: record.Sent, CleanStop: tt.stop, Resuming: tt.stop == nil}
 		(&record.Record{Broker: "old", Served: f}).UseBroker(tt.broker, time.Now(), func(string) uint64 { return 7 })
-		// DDL of the downtime requests a pass only for a started fill.
+		// DDL of the downtime requests a pass only for a started generation.
 		if f.Resuming != tt.resumes || f.HasStartedLoading() != tt.resumes || (f.Passes.Requested != nil) != tt.pass || f.CleanStop != nil {
 			t.Errorf("%s: got %+v, want resuming %t, a pass %t, and no mark", name, f, tt.resumes, tt.pass)
 		}
@@ -30,7 +30,7 @@ func TestNewEmbeddedBroker_StoreResumesOnlyIfLastRunStoppedCleanly(t *testing.T)
 
 func TestRepairAfterLostMessages_RestartsRunningReconciliation(t *testing.T) {
 	now := time.Now()
-	f := &record.Fill{Resending: true, Retried: now, Passes: record.Passes{Last: &record.Pass{ID: 1, Ended: now}}}
+	f := &record.Generation{Resending: true, Retried: now, Passes: record.Passes{Last: &record.Pass{ID: 1, Ended: now}}}
 	f.Passes.Apply(&record.PassEvent{ID: 2}, now)
 	end := &record.PassEvent{ID: 2, Began: now, Progress: &record.PassProgress{}, Ended: true}
 	f.ReconcileLostMessages()

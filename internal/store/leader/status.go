@@ -47,7 +47,7 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 		one := shown[name]
 		known, err := decodeRecord(records[name])
 		s.addStoreStatus(&one, &known, err)
-		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestFill(), status.Repairs, time.Now()))
+		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestGeneration(), status.Repairs, time.Now()))
 		addPipelineStatus(&one, status.Pipelines)
 		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
 			// A process knows only the age of the messages that it is handling, and a process that
@@ -86,7 +86,7 @@ func addPipelineStatus(one *api.Store, pipelines []api.Pipeline) {
 }
 
 // estimateTotalRows estimates the number of rows of an initial load or reindex; -1 if unknown.
-func estimateTotalRows(all []api.Backfill, f *record.Fill) int64 {
+func estimateTotalRows(all []api.Backfill, f *record.Generation) int64 {
 	for i := range all {
 		b := &all[i]
 		if b.ID == f.Backfill || f.Backfill == 0 && b.Why == "gap" && b.Pipeline == f.Definition.Pipeline && b.Table == f.Definition.Table {
@@ -109,7 +109,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	s.mu.Unlock()
 	one.Embeddings = embeddingStatus(embedded, known, live)
 	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
-	addFillStatus(one, known, live)
+	addGenerationStatus(one, known, live)
 	for i := range live {
 		if r := &live[i]; r.LastError != nil {
 			lastError = cmp.Or(lastError, error(r.LastError))
@@ -146,7 +146,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 
 // whyStale returns why the documents that applications see are stale, or nil.
 func whyStale(name string, known *record.Record) error {
-	newest, served := known.NewestFill(), known.Served
+	newest, served := known.NewestGeneration(), known.Served
 	switch {
 	case newest != nil && newest.Lost():
 		return &kafkasync.Fault{
@@ -167,17 +167,17 @@ func whyStale(name string, known *record.Record) error {
 	return nil
 }
 
-// addFillStatus adds the state of the fills, from the record and the reports.
-func addFillStatus(one *api.Store, known *record.Record, live []record.Report) {
+// addGenerationStatus adds the state of the generations, from the record and the reports.
+func addGenerationStatus(one *api.Store, known *record.Record, live []record.Report) {
 	one.State = api.StoreStarting
-	if newest := known.NewestFill(); newest != nil {
+	if newest := known.NewestGeneration(); newest != nil {
 		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
 	}
-	for _, f := range known.Fills() {
+	for _, f := range known.Generations() {
 		p := mergeProgress(f.Name, known, live)
 		// What the applications see, or will see first.
 		if f == known.Served || known.Served == nil {
-			one.Documents, one.Target, one.Fill = p.Documents, f.Definition.Place, f.Name
+			one.Documents, one.Target, one.Generation = p.Documents, f.Definition.Place, f.Name
 			if len(live) > 0 {
 				one.BehindSeconds = p.Behind.Seconds()
 			}
@@ -203,11 +203,11 @@ func addFillStatus(one *api.Store, known *record.Record, live []record.Report) {
 	}
 }
 
-// mergeProgress merges the processes' reports about a fill.
-func mergeProgress(fill string, known *record.Record, live []record.Report) record.Progress {
+// mergeProgress merges the processes' reports about a generation.
+func mergeProgress(generation string, known *record.Record, live []record.Report) record.Progress {
 	all := record.Progress{Documents: -1}
 	for i := range live {
-		p, has := live[i].Fills[fill]
+		p, has := live[i].Generations[generation]
 		all.Behind = max(all.Behind, p.Behind)
 		// A process that is no longer in charge reports stale counts.
 		if has && live[i].Process == chooseSingletonTaskProcess(live, known) {
@@ -219,8 +219,8 @@ func mergeProgress(fill string, known *record.Record, live []record.Report) reco
 
 // missedDeletesWarning returns a warning, for a day, if the consumers of a queue may have missed
 // deletes. A resend covers all existing rows, but cannot name the deleted rows. f is the store's
-// newest fill, or nil.
-func missedDeletesWarning(f *record.Fill, repairs []api.Repair, now time.Time) []kafkasync.Fault {
+// newest generation, or nil.
+func missedDeletesWarning(f *record.Generation, repairs []api.Repair, now time.Time) []kafkasync.Fault {
 	if f == nil || !f.Definition.Queue {
 		return nil
 	}
@@ -253,7 +253,7 @@ func (s *Leader) ChartSamples(now time.Time) map[string]pipeline.MetricsSample {
 			if now.Sub(r.at) > record.ProcessTimeout {
 				continue
 			}
-			for _, progress := range r.Fills {
+			for _, progress := range r.Generations {
 				pulse.LagSeconds = max(pulse.LagSeconds, progress.Behind.Seconds())
 			}
 			if p := s.pipelines.Find(r.Definition.Pipeline); p != nil {

@@ -8,11 +8,11 @@ import (
 
 // embeddingStatus returns the status of a store's vectors; nil if it has none.
 func embeddingStatus(counts record.EmbedCounts, known *record.Record, live []record.Report) *api.Embeddings {
-	if newest := known.NewestFill(); newest == nil || len(newest.Definition.Embeds) == 0 {
+	if newest := known.NewestGeneration(); newest == nil || len(newest.Definition.Embeds) == 0 {
 		return nil
 	}
 	status := &api.Embeddings{EmbedCounts: counts}
-	for _, f := range known.Fills() {
+	for _, f := range known.Generations() {
 		status.Pending += mergeProgress(f.Name, known, live).PendingVectors
 	}
 	return status

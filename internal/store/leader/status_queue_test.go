@@ -26,7 +26,7 @@ func TestStatus_WarnsThatQueueTargetMayHaveMissedDeletes(t *testing.T) {
 		"a day after it":      {queue: true, why: "of a loss", after: 25 * time.Hour},
 		"a store that sweeps": {why: "of a loss", repairs: gap},
 	} {
-		f := &record.Fill{Name: "20261121-103000", Why: test.why, Definition: record.Definition{Pipeline: "shop", Table: "public.t", Queue: test.queue}}
+		f := &record.Generation{Name: "20261121-103000", Why: test.why, Definition: record.Definition{Pipeline: "shop", Table: "public.t", Queue: test.queue}}
 		got := missedDeletesWarning(f, test.repairs, began.Add(test.after))
 		if (len(got) == 0) != (test.want == "") || !strings.Contains(fmt.Sprint(got), test.want) {
 			t.Errorf("%s: got %v, want %q", name, got, test.want)

@@ -10,10 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// addTableStatus adds the tables of the newest fill's query to a store's status, whose lag is
+// addTableStatus adds the tables of the newest generation's query to a store's status, whose lag is
 // already set.
 func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
-	f := known.NewestFill()
+	f := known.NewestGeneration()
 	if f == nil || f.Trace == nil || f.Followed == "" {
 		return
 	}
@@ -21,7 +21,7 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 	if m == nil {
 		return
 	}
-	d := delays{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.Behind(), fill: f, now: time.Now()}
+	d := delays{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.Behind(), generation: f, now: time.Now()}
 	for i, t := range s.classifyQueryTables(f, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		if t.Reason != "" {
@@ -37,10 +37,10 @@ func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 // delays holds the measurements that make up the time that a table's change takes to reach the
 // documents.
 type delays struct {
-	lag    time.Duration // of the store
-	queued time.Duration // the age of the pipeline's oldest pending lookup or pass request
-	fill   *record.Fill
-	now    time.Time
+	lag        time.Duration // of the store
+	queued     time.Duration // the age of the pipeline's oldest pending lookup or pass request
+	generation *record.Generation
+	now        time.Time
 }
 
 // replicationLagOfTable returns how long a change to a table may have been waiting.
@@ -48,12 +48,12 @@ func (d *delays) replicationLagOfTable(t *dependency.Table, lookups []source.Loo
 	if t.Reason == "" && !slices.ContainsFunc(lookups, func(l source.Lookup) bool { return !l.Direct }) {
 		return d.lag
 	}
-	delay, passes := d.lag+d.queued, api.ReconciliationOf(&d.fill.Passes, d.now)
+	delay, passes := d.lag+d.queued, api.ReconciliationOf(&d.generation.Passes, d.now)
 	if awaitsPass := t.Unseen || t.Reason != "" && passes != nil && passes.Pending != ""; !awaitsPass {
 		return delay
 	}
-	compared := d.fill.Began()
-	if last := d.fill.Passes.Last; last != nil {
+	compared := d.generation.Began()
+	if last := d.generation.Passes.Last; last != nil {
 		compared = last.Began
 	}
 	return max(delay, d.now.Sub(compared))

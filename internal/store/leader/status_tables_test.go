@@ -31,9 +31,9 @@ func TestTableLag_IncludesLookupAndReconcileDelayOnlyIfTableNeedsThem(t *testing
 		{name: "regular passes", table: unseen, passes: record.Passes{Regular: "a view", Last: last}, want: 30},
 		{name: "no pass since the fill", table: unseen, passes: record.Passes{Regular: "a view"}, want: 3600},
 	} {
-		f := known.NewestFill()
+		f := known.NewestGeneration()
 		f.Passes = test.passes
-		d := delays{lag: time.Second, queued: 2 * time.Second, fill: f, now: now}
+		d := delays{lag: time.Second, queued: 2 * time.Second, generation: f, now: now}
 		if got := d.replicationLagOfTable(&test.table, test.lookups).Seconds(); got != test.want {
 			t.Errorf("%s: got a delay of %g s, want %g s", test.name, got, test.want)
 		}

@@ -74,7 +74,7 @@ type catchUpWaiter struct {
 	state   *waits
 	called  time.Time // the time of the client's first attempt
 
-	served  *record.Fill
+	served  *record.Generation
 	step    string // what the call is waiting for; "" while another call runs a phase
 	skipped string // why a pass was needed, if the call did not wait for it
 }
@@ -150,7 +150,7 @@ func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*r
 	})
 }
 
-func isFullyLoaded(f *record.Fill) bool {
+func isFullyLoaded(f *record.Generation) bool {
 	return f != nil && f.Stage == record.Sent && !f.Lost() && !f.Resending && !f.Passes.Repair
 }
 
@@ -170,7 +170,7 @@ func (w *catchUpWaiter) checkNeedsOperator(known *record.Record) error {
 
 // pipelineOf returns nil if the store's pipeline is not known yet.
 func (w *catchUpWaiter) pipelineOf(known *record.Record) *supervisor.Pipeline {
-	if f := known.NewestFill(); f != nil {
+	if f := known.NewestGeneration(); f != nil {
 		return w.pipelines.Find(f.Definition.Pipeline)
 	}
 	for _, one := range w.currentConfig().Stores {

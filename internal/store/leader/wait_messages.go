@@ -90,7 +90,7 @@ func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, token int64) err
 		if !known.Served.HasUntrackedSchemaChange() {
 			return true, nil
 		}
-		return false, w.updateLiveIndexRecord(ctx, func(*record.Fill) {})
+		return false, w.updateLiveIndexRecord(ctx, func(*record.Generation) {})
 	})
 }
 
@@ -106,13 +106,13 @@ func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Re
 
 // updateLiveIndexRecord changes the Raft state of the live index, after bringing its dependencies
 // up to date as a report does.
-func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Fill)) error {
+func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Generation)) error {
 	h, _ := w.stateOf(w.name, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	_, err := w.updateRecord(ctx, w.name, func(known *record.Record) {
 		w.recordTrackedDependencies(w.name, known)
-		if f := known.Fill(w.served.Name); f != nil {
+		if f := known.Generation(w.served.Name); f != nil {
 			edit(f)
 		}
 	})

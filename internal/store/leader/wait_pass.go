@@ -26,15 +26,15 @@ const (
 
 // neededPass is a reconciliation pass that one or more 'store wait' calls depend on.
 type neededPass struct {
-	fill   string
-	pass   int
-	covers time.Time // the pass applies everything that was committed before this time
+	generation string
+	pass       int
+	covers     time.Time // the pass applies everything that was committed before this time
 }
 
 // urgentReconciliationID returns the ID of the last pass that must run unthrottled: see
 // record.Answer.Hurry. The caller holds Leader.mu.
-func (w *waits) urgentReconciliationID(served *record.Fill) int {
-	if last := len(w.neededPasses) - 1; last >= 0 && served != nil && w.neededPasses[last].fill == served.Name {
+func (w *waits) urgentReconciliationID(served *record.Generation) int {
+	if last := len(w.neededPasses) - 1; last >= 0 && served != nil && w.neededPasses[last].generation == served.Name {
 		return w.neededPasses[last].pass
 	}
 	return 0
@@ -75,7 +75,7 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 
 // whyReconciliationNeeded returns why messages alone may leave documents stale, or "". always is
 // set if such changes do not request a pass themselves, so that a new pass is required.
-func (w *catchUpWaiter) whyReconciliationNeeded(f *record.Fill, m *supervisor.Pipeline) (why string, always bool) {
+func (w *catchUpWaiter) whyReconciliationNeeded(f *record.Generation, m *supervisor.Pipeline) (why string, always bool) {
 	w.mu.Lock()
 	traced := w.state.traced
 	w.mu.Unlock()
@@ -115,7 +115,7 @@ func (w *catchUpWaiter) requestedReconciliationID() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, g := range w.state.neededPasses {
-		if g.fill == w.served.Name && g.covers.After(w.called) {
+		if g.generation == w.served.Name && g.covers.After(w.called) {
 			return g.pass
 		}
 	}
@@ -127,7 +127,7 @@ func (w *catchUpWaiter) requestedReconciliationID() int {
 func (w *catchUpWaiter) requestReconciliation(ctx context.Context, always bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
-	err = w.updateLiveIndexRecord(ctx, func(f *record.Fill) {
+	err = w.updateLiveIndexRecord(ctx, func(f *record.Generation) {
 		w.mu.Lock()
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
 			hurried = w.state.urgentReconciliationID(f)
@@ -147,12 +147,12 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, always bool) 
 		}
 		// The process must receive Answer.Hurry together with the request, or it would start a
 		// throttled pass.
-		w.trackAwaitedReconciliation(neededPass{fill: f.Name, pass: id})
+		w.trackAwaitedReconciliation(neededPass{generation: f.Name, pass: id})
 	})
 	if err != nil {
 		return 0, err
 	}
-	w.trackAwaitedReconciliation(neededPass{fill: w.served.Name, pass: id, covers: covers})
+	w.trackAwaitedReconciliation(neededPass{generation: w.served.Name, pass: id, covers: covers})
 	w.wakeLongPolls(w.name)
 	return id, nil
 }
@@ -161,7 +161,7 @@ func (w *catchUpWaiter) trackAwaitedReconciliation(g neededPass) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	neededPasses := w.state.neededPasses
-	if last := len(neededPasses) - 1; last >= 0 && neededPasses[last].fill == g.fill && neededPasses[last].pass == g.pass {
+	if last := len(neededPasses) - 1; last >= 0 && neededPasses[last].generation == g.generation && neededPasses[last].pass == g.pass {
 		if g.covers.After(neededPasses[last].covers) {
 			neededPasses[last] = g
 		}

@@ -87,7 +87,7 @@ func TestWaitCommand_AwaitsReconciliationOnlyIfItIsQuick(t *testing.T) {
 		"a large store never measured": {1e6, 0, 0, false},
 	} {
 		last := &record.Pass{PassProgress: record.PassProgress{Work: tt.pass}}
-		known := &record.Record{Rows: tt.rows, Served: &record.Fill{LoadWork: tt.load, Passes: record.Passes{Last: last}}}
+		known := &record.Record{Rows: tt.rows, Served: &record.Generation{LoadWork: tt.load, Passes: record.Passes{Last: last}}}
 		if got := (&catchUpWaiter{Leader: w.Leader, name: "search"}).isReconciliationQuick(known); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}

@@ -61,8 +61,8 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 
 // deferTemplateAliases moves the aliases that index templates have put on a new index into its
 // aliasPlan, so that they take effect only when the index goes live.
-func (x *Index) deferTemplateAliases(ctx context.Context, fill string) error {
-	index, err := x.describeGenerationIndex(ctx, fill)
+func (x *Index) deferTemplateAliases(ctx context.Context, generation string) error {
+	index, err := x.describeGenerationIndex(ctx, generation)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (x *Index) deferTemplateAliases(ctx context.Context, fill string) error {
 	}
 	var actions []aliasAction
 	for name, definition := range index.Aliases {
-		if name == x.writeAlias(fill) {
+		if name == x.writeAlias(generation) {
 			continue
 		}
 		actions = append(actions, removeAlias(index.name, name))
@@ -103,10 +103,10 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 
 // Serve implements store.Switch. All aliases of the indexes that it replaces move to the new index
 // in the same request.
-func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
+func (x *Index) Serve(ctx context.Context, generation string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
-	own, err := x.describeGenerationIndex(ctx, fill)
+	own, err := x.describeGenerationIndex(ctx, generation)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
 		}
 		actions = append(actions, x.detachAliases(previous, wanted)...)
 	}
-	if err := x.Refresh(ctx, fill); err != nil {
+	if err := x.Refresh(ctx, generation); err != nil {
 		return err
 	}
 	return x.updateAliases(ctx, append(x.addAliasActions(own, wanted), actions...))
@@ -192,7 +192,7 @@ func (x *Index) addAliasActions(index *indexInfo, wanted aliases) (actions []ali
 
 // Watch implements store.Switch. It restores deleted aliases. It does not move the store's alias
 // back from another index, because an operator may have moved it on purpose, as a rollback.
-func (x *Index) Watch(ctx context.Context, fill, next string) error {
+func (x *Index) Watch(ctx context.Context, generation, next string) error {
 	// Without the lock, Serve could move the alias between the read and the restore, which would
 	// put the alias on two indexes.
 	x.aliasMu.Lock()
@@ -204,16 +204,16 @@ func (x *Index) Watch(ctx context.Context, fill, next string) error {
 	var own *indexInfo
 	for _, index := range served {
 		switch index.name {
-		case x.indexName(fill):
+		case x.indexName(generation):
 			own = index
 		case x.indexName(next): // Serve has run, but the record does not show it yet
 			return nil
 		default:
-			return x.aliasMovedError(index.name, x.indexName(fill))
+			return x.aliasMovedError(index.name, x.indexName(generation))
 		}
 	}
 	if own == nil {
-		if own, err = x.describeGenerationIndex(ctx, fill); err != nil {
+		if own, err = x.describeGenerationIndex(ctx, generation); err != nil {
 			return err
 		}
 	}
@@ -239,13 +239,13 @@ func (x *Index) aliasMovedError(other, own string) error {
 }
 
 // Remove implements store.Switch. It refuses to delete the live index.
-func (x *Index) Remove(ctx context.Context, fill string) error {
+func (x *Index) Remove(ctx context.Context, generation string) error {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == x.indexName(fill) }) {
-		return fmt.Errorf("the index %s cannot be deleted: the alias still points to it", x.indexName(fill))
+	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == x.indexName(generation) }) {
+		return fmt.Errorf("the index %s cannot be deleted: the alias still points to it", x.indexName(generation))
 	}
-	return x.deleteIndex(ctx, fill)
+	return x.deleteIndex(ctx, generation)
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// requireAliases checks the aliases of a fill's index, without the store's name and without the
-// write alias.
-func (e indexFixture) requireAliases(t *testing.T, fill string, want ...string) {
+// requireAliases checks the aliases of a generation's index, without the store's name and without
+// the write alias.
+func (e indexFixture) requireAliases(t *testing.T, generation string, want ...string) {
 	t.Helper()
 	var got []string
 	for line := range strings.Lines(strings.ReplaceAll(e.rawRequest(t, "GET", "_cat/aliases/ALIAS*?h=index,alias&s=alias", ""), e.alias, "ALIAS")) {
-		if pair := strings.Fields(line); pair[0] == "ALIAS-"+fill && !strings.HasSuffix(pair[1], "-write") {
+		if pair := strings.Fields(line); pair[0] == "ALIAS-"+generation && !strings.HasSuffix(pair[1], "-write") {
 			got = append(got, pair[1])
 		}
 	}
 	if !slices.Equal(got, want) {
-		t.Fatalf("fill %s: got the aliases %q, want %q", fill, got, want)
+		t.Fatalf("fill %s: got the aliases %q, want %q", generation, got, want)
 	}
 }
 
@@ -30,7 +30,7 @@ func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
 	}
 	e.rawRequest(t, "PUT", "_index_template/ALIAS", `{"index_patterns": ["ALIAS-*"], "template": {"aliases": {"ALIAS": {}, "ALIAS_template": {}}}}`)
 	e = settings(`{"aliases": {"ALIAS_file": {"is_write_index": true}, "ALIAS_dropped": {}}}`)
-	e.createFill(t, "1")
+	e.createGeneration(t, "1")
 	e.requireAliases(t, "1")
 	must(t, e.Serve(t.Context(), "1", false))
 	must(t, e.Create(t.Context(), "1", store.Owner{})) // by a process that was frozen
@@ -39,7 +39,7 @@ func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
 	e.rawRequest(t, "PUT", "ALIAS_other/_doc/1?refresh=true", `{}`)
 
 	e = settings(`{"aliases": {"ALIAS_file": {"is_write_index": true}}}`)
-	e.createFill(t, "2")
+	e.createGeneration(t, "2")
 	e.rawRequest(t, "PUT", "ALIAS-2/_doc/filtered", `{}`)
 	must(t, e.CheckAndRaiseMark(t.Context(), "2", 0, 1))
 	e.requireAliases(t, "1", "ALIAS", "ALIAS_dropped", "ALIAS_file", "ALIAS_manual", "ALIAS_template")
@@ -55,7 +55,7 @@ func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
 func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	e := open(t, "")
 	e = e.withTypedColumns(t, `{"aliases": {"`+e.alias+`_all": {}}}`)
-	e.createFill(t, "1")
+	e.createGeneration(t, "1")
 	must(t, e.Serve(t.Context(), "1", false))
 	for _, alias := range []string{"ALIAS", "ALIAS_all"} {
 		e.rawRequest(t, "DELETE", "ALIAS-1/_alias/"+alias, "")
@@ -72,7 +72,7 @@ func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	must(t, e.Watch(t.Context(), "1", ""))
 	e.requireHits(t, "1")
 
-	e.createFill(t, "2")
+	e.createGeneration(t, "2")
 	must(t, e.Serve(t.Context(), "2", false))
 	must(t, e.Watch(t.Context(), "1", "2"))
 	e.requireAliases(t, "1")

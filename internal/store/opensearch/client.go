@@ -1,8 +1,8 @@
 // Package opensearch keeps the documents of a store in OpenSearch or Elasticsearch. It uses only
 // requests that both engines support.
 //
-// Each fill (an initial load or a reindex) has its own index. The index name begins with the name
-// of the alias that applications search.
+// Each generation (an initial load or a reindex) has its own index. The index name begins with the
+// name of the alias that applications search.
 package opensearch
 
 import (

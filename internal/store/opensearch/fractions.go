@@ -129,13 +129,13 @@ func (x *Index) probeMapping(ctx context.Context, fields map[string]numberSample
 	if err != nil {
 		return nil, fmt.Errorf("encoding a sample document: %w", err)
 	}
-	fill := "trial-" + strings.ToLower(rand.Text()[:8])
-	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), fill)) }()
-	if err := x.Create(ctx, fill, store.Owner{}); err != nil {
+	generation := "trial-" + strings.ToLower(rand.Text()[:8])
+	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), generation)) }()
+	if err := x.Create(ctx, generation, store.Owner{}); err != nil {
 		return nil, err
 	}
-	if _, err := x.Write(ctx, fill, []store.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
+	if _, err := x.Write(ctx, generation, []store.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
 		return nil, err
 	}
-	return x.describeGenerationIndex(ctx, fill)
+	return x.describeGenerationIndex(ctx, generation)
 }

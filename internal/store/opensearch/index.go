@@ -18,7 +18,7 @@ import (
 )
 
 // Index is the alias that applications search, with its indexes: one for each initial load or
-// reindex (fill).
+// reindex.
 type Index struct {
 	client   *client
 	alias    string
@@ -26,7 +26,7 @@ type Index struct {
 	settings []byte // see Settings
 
 	bulkSize  atomic.Int64              // the current limit of documents per bulk request
-	docValues atomic.Pointer[docValues] // of the fill that was read last
+	docValues atomic.Pointer[docValues] // of the generation that was read last
 	anyShard  atomic.Bool               // the engine rejects preference=_primary
 	metaMu    sync.Mutex                // serializes _meta updates, or Claim could lower the mark
 	aliasMu   sync.Mutex                // serializes alias updates
@@ -51,14 +51,14 @@ func (x *Index) Target() store.Target {
 	return store.Target{Writer: x, Marker: x, Owners: x, Reader: x, Switch: x, Mapper: x}
 }
 
-// indexName returns the name of a fill's index.
-func (x *Index) indexName(fill string) string { return x.alias + "-" + fill }
+// indexName returns the name of a generation's index.
+func (x *Index) indexName(generation string) string { return x.alias + "-" + generation }
 
 const writeSuffix = "-write"
 
-// writeAlias returns the alias through which an index generation (fill) is written. After the index
+// writeAlias returns the alias through which an index generation is written. After the index
 // was deleted, a write to the index name would silently recreate the index with guessed settings.
-func (x *Index) writeAlias(fill string) string { return x.indexName(fill) + writeSuffix }
+func (x *Index) writeAlias(generation string) string { return x.indexName(generation) + writeSuffix }
 
 func indexPath(name, rest string) string { return "/" + url.PathEscape(name) + rest }
 
@@ -73,7 +73,7 @@ type meta struct {
 }
 
 // Create implements store.Marker.
-func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) error {
+func (x *Index) Create(ctx context.Context, generation string, owner store.Owner) error {
 	columns, err := x.columns(ctx)
 	if err != nil {
 		return err
@@ -89,15 +89,15 @@ func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) erro
 		plan.Aliases[name] = childObject(childObject(body, "aliases"), name)
 	}
 	childObject(mappings, "_meta")[aliasesKey] = plan
-	body["aliases"] = aliases{x.writeAlias(fill): {}}
-	switch err := x.createIndex(ctx, fill, body); {
+	body["aliases"] = aliases{x.writeAlias(generation): {}}
+	switch err := x.createIndex(ctx, generation, body); {
 	case hasErrorType(err, "resource_already_exists_exception"):
-		if err := x.requireOwner(ctx, fill, owner); err != nil {
+		if err := x.requireOwner(ctx, generation, owner); err != nil {
 			return err
 		}
 		fallthrough
 	case err == nil:
-		return x.deferTemplateAliases(ctx, fill)
+		return x.deferTemplateAliases(ctx, generation)
 	case statusOf(err) == http.StatusBadRequest:
 		return x.indexCreationError(err)
 	default:
@@ -108,9 +108,9 @@ func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) erro
 // createIndex adds gc_deletes, unless the user sets it or the engine forbids it, as Elastic
 // Serverless does. gc_deletes is how long the version of a deleted document keeps an older write
 // from resurrecting the document. The engine's default is a minute.
-func (x *Index) createIndex(ctx context.Context, fill string, body map[string]any) error {
+func (x *Index) createIndex(ctx context.Context, generation string, body map[string]any) error {
 	const gcDeletes = "index.gc_deletes"
-	path := indexPath(x.indexName(fill), "")
+	path := indexPath(x.indexName(generation), "")
 	if !strings.Contains(string(x.settings), "gc_deletes") {
 		childObject(body, "settings")[gcDeletes] = "1h"
 		err := x.client.send(ctx, http.MethodPut, path, body, nil)
@@ -179,13 +179,13 @@ func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo,
 	return all, nil
 }
 
-// describeGenerationIndex returns the index of a fill, or store.ErrLost.
-func (x *Index) describeGenerationIndex(ctx context.Context, fill string) (*indexInfo, error) {
-	all, err := x.describeIndexes(ctx, x.indexName(fill))
+// describeGenerationIndex returns the index of a generation, or store.ErrLost.
+func (x *Index) describeGenerationIndex(ctx context.Context, generation string) (*indexInfo, error) {
+	all, err := x.describeIndexes(ctx, x.indexName(generation))
 	if err != nil {
 		return nil, err
 	}
-	if len(all) != 1 || all[0].name != x.indexName(fill) {
+	if len(all) != 1 || all[0].name != x.indexName(generation) {
 		return nil, store.ErrLost
 	}
 	return all[0], nil
@@ -203,10 +203,10 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 }
 
 // CheckAndRaiseMark implements store.Marker.
-func (x *Index) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
+func (x *Index) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
-	index, err := x.describeGenerationIndex(ctx, fill)
+	index, err := x.describeGenerationIndex(ctx, generation)
 	if err != nil {
 		return err
 	}
@@ -220,8 +220,8 @@ func (x *Index) CheckAndRaiseMark(ctx context.Context, fill string, least, next 
 	return x.putMeta(ctx, index, "kafkasync", meta{next})
 }
 
-func (x *Index) deleteIndex(ctx context.Context, fill string) error {
-	err := x.client.send(ctx, http.MethodDelete, indexPath(x.indexName(fill), ""), nil, nil)
+func (x *Index) deleteIndex(ctx context.Context, generation string) error {
+	err := x.client.send(ctx, http.MethodDelete, indexPath(x.indexName(generation), ""), nil, nil)
 	if errors.Is(err, store.ErrLost) {
 		return nil
 	}
@@ -239,12 +239,12 @@ func (x *Index) TryWrite(ctx context.Context, doc store.Document) (err error) {
 	if _, err := x.indexesBehindAlias(ctx); err != nil || doc.Body == nil {
 		return err
 	}
-	fill := "trial-" + strings.ToLower(rand.Text()[:8])
-	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), fill)) }()
-	if err := x.Create(ctx, fill, store.Owner{}); err != nil {
+	generation := "trial-" + strings.ToLower(rand.Text()[:8])
+	defer func() { err = errors.Join(err, x.deleteIndex(context.WithoutCancel(ctx), generation)) }()
+	if err := x.Create(ctx, generation, store.Owner{}); err != nil {
 		return err
 	}
-	rejections, err := x.Write(ctx, fill, []store.Document{doc})
+	rejections, err := x.Write(ctx, generation, []store.Document{doc})
 	if why := rejections[doc.ID]; why != nil {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the search engine rejects the document " + doc.ID, Err: why,
@@ -254,5 +254,5 @@ func (x *Index) TryWrite(ctx context.Context, doc store.Document) (err error) {
 	if err != nil {
 		return err
 	}
-	return x.checkVectorsReadable(ctx, fill, &doc)
+	return x.checkVectorsReadable(ctx, generation, &doc)
 }

@@ -81,8 +81,8 @@ func (e indexFixture) rawRequest(t *testing.T, method, path, body string) string
 	return string(answer)
 }
 
-// createFill creates a fill with one document, whose ID is the name of the fill.
-func (e indexFixture) createFill(t *testing.T, name string) {
+// createGeneration creates a generation with one document, whose ID is the name of the generation.
+func (e indexFixture) createGeneration(t *testing.T, name string) {
 	t.Helper()
 	must(t, e.Create(t.Context(), name, store.Owner{}))
 	refused, err := e.Write(t.Context(), name, []store.Document{doc(name)})
@@ -152,8 +152,8 @@ func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
 
 func TestSwitchToNewIndex_NeverMovesAliasToOlderIndex(t *testing.T) {
 	e := open(t, "")
-	e.createFill(t, "1")
-	e.createFill(t, "2")
+	e.createGeneration(t, "1")
+	e.createGeneration(t, "2")
 	must(t, e.Serve(t.Context(), "1", false))
 	e.requireHits(t, "1")
 	requireContains(t, e.Remove(t.Context(), "1"), "the alias still points to")
@@ -174,7 +174,7 @@ func TestSwitchToNewIndex_ReplacesOtherProgramsIndexOnlyWithConsent(t *testing.T
 			e := open(t, "")
 			e.rawRequest(t, "PUT", c.index, c.settings)
 			e.rawRequest(t, "PUT", c.index+"/_doc/theirs?refresh=true", "{}")
-			e.createFill(t, "1")
+			e.createGeneration(t, "1")
 			requireContains(t, e.Serve(t.Context(), "1", false), "kafkasync did not create", "kafkasync store adopt search")
 			e.requireHits(t, "theirs")
 			must(t, e.Serve(t.Context(), "1", true))
@@ -188,7 +188,7 @@ func TestSwitchToNewIndex_ReplacesOtherProgramsIndexOnlyWithConsent(t *testing.T
 
 func TestHashes_AreZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 	e := open(t, `{"mappings": {"_meta": {"owner": "shop"}}}`)
-	e.createFill(t, "1")
+	e.createGeneration(t, "1")
 	_, err := e.Write(t.Context(), "1", []store.Document{doc("edited")})
 	must(t, err)
 	e.rawRequest(t, "POST", "ALIAS-1/_update/edited", `{"doc": {"name": "kettle"}}`)
@@ -229,7 +229,7 @@ func TestHashes_WorkWithAnyIndexSettings(t *testing.T) {
 		if c.existing != "" {
 			e.rawRequest(t, "PUT", "ALIAS-1", c.existing)
 		}
-		e.createFill(t, "1")
+		e.createGeneration(t, "1")
 		must(t, e.Serve(t.Context(), "1", false))
 		if got, err := e.Hashes(t.Context(), "1", []string{"1", "2"}); err != nil || len(got) != 1 || got["1"] != store.Hash(doc("1").Body) {
 			t.Errorf("an index %s: got %v and %v, want one hash", name, got, err)
@@ -249,7 +249,7 @@ func TestWrite_BlockedIndexFailsWithoutRejectingDocuments(t *testing.T) {
 		"closed":      {"POST", "ALIAS-1/_close", ""},
 	} {
 		e := open(t, "")
-		e.createFill(t, "1")
+		e.createGeneration(t, "1")
 		e.rawRequest(t, block[0], block[1], block[2])
 		refused, err := e.Write(t.Context(), "1", []store.Document{doc("2"), {ID: "1", Version: 11}})
 		if err == nil || errors.Is(err, store.ErrLost) || len(refused) > 0 {
@@ -260,7 +260,7 @@ func TestWrite_BlockedIndexFailsWithoutRejectingDocuments(t *testing.T) {
 			continue
 		}
 		e.applyFix(t, err)
-		e.createFill(t, "1")
+		e.createGeneration(t, "1")
 	}
 }
 
@@ -268,7 +268,7 @@ func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
 	gone := store.Document{ID: "1", Version: 11}
 	for name, docs := range map[string][]store.Document{"a document": {doc("2")}, "a delete": {gone}, "both": {gone, doc("2")}} {
 		e := open(t, "")
-		e.createFill(t, "1")
+		e.createGeneration(t, "1")
 		e.rawRequest(t, "DELETE", "ALIAS-1", "")
 		if _, err := e.Write(t.Context(), "1", docs); !errors.Is(err, store.ErrLost) {
 			t.Errorf("%s: got %v, want %v", name, err, store.ErrLost)

@@ -32,17 +32,17 @@ func (e indexFixture) withTypedColumns(t *testing.T, settings string) indexFixtu
 	return e
 }
 
-// createAndServe creates and serves a fill, and returns the rejected documents. The documents are
-// numbered from 0.
-func (e indexFixture) createAndServe(t *testing.T, fill string, bodies ...string) map[string]error {
+// createAndServe creates and serves a generation, and returns the rejected documents. The documents
+// are numbered from 0.
+func (e indexFixture) createAndServe(t *testing.T, generation string, bodies ...string) map[string]error {
 	t.Helper()
-	must(t, e.Create(t.Context(), fill, store.Owner{}))
+	must(t, e.Create(t.Context(), generation, store.Owner{}))
 	var docs []store.Document
 	for i, body := range bodies {
 		docs = append(docs, store.Document{ID: strconv.Itoa(i), Version: 2, Body: []byte(body)})
 	}
-	refused, err := e.Write(t.Context(), fill, docs)
-	must(t, errors.Join(err, e.Serve(t.Context(), fill, false)))
+	refused, err := e.Write(t.Context(), generation, docs)
+	must(t, errors.Join(err, e.Serve(t.Context(), generation, false)))
 	return refused
 }
 
@@ -125,9 +125,9 @@ func TestSettings_AcceptsGetIndexResponse(t *testing.T) {
 	original.createAndServe(t, "1", ordinary)
 	original.rawRequest(t, "PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`)
 	for i, query := range []string{"", "?flat_settings=true"} {
-		e, fill := original.withTypedColumns(t, original.rawRequest(t, "GET", "ALIAS-1"+query, "")), strconv.Itoa(i+2)
+		e, generation := original.withTypedColumns(t, original.rawRequest(t, "GET", "ALIAS-1"+query, "")), strconv.Itoa(i+2)
 		must(t, e.TryWrite(t.Context(), doc("1")))
-		if refused := e.createAndServe(t, fill, ordinary); len(refused) > 0 || !slices.Equal(e.BooleanFields(), []string{"on"}) {
+		if refused := e.createAndServe(t, generation, ordinary); len(refused) > 0 || !slices.Equal(e.BooleanFields(), []string{"on"}) {
 			t.Errorf("got the refusals %v and the booleans %q, want none and on", refused, e.BooleanFields())
 		}
 		e.requireCount(t, "ALIAS", `{"match": {"code": "AB"}}`, 1)

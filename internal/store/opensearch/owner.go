@@ -14,9 +14,9 @@ import (
 // watermark, which earlier releases overwrite as a whole.
 const ownerKey = "kafkasync_owner"
 
-// fillName distinguishes the alias's own indexes from those of a longer alias, such as
+// generationName distinguishes the alias's own indexes from those of a longer alias, such as
 // products-archive.
-var fillName = regexp.MustCompile(`^\d{8}-\d{6}$`)
+var generationName = regexp.MustCompile(`^\d{8}-\d{6}$`)
 
 func (i *indexInfo) owner() (owner store.Owner) {
 	_ = json.Unmarshal(i.Mappings.Meta[ownerKey], &owner) // an index of an earlier release has none
@@ -35,9 +35,9 @@ func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
 	}
 	var claims []store.Claim
 	for i, index := range slices.Concat(served, named) {
-		c := store.Claim{Fill: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
-		listed := slices.ContainsFunc(claims, func(other store.Claim) bool { return other.Fill == c.Fill })
-		if index.isCreatedByKafkasync() && !listed && (c.Served || fillName.MatchString(c.Fill)) {
+		c := store.Claim{Generation: strings.TrimPrefix(index.name, x.indexName("")), Owner: index.owner(), Served: i < len(served)}
+		listed := slices.ContainsFunc(claims, func(other store.Claim) bool { return other.Generation == c.Generation })
+		if index.isCreatedByKafkasync() && !listed && (c.Served || generationName.MatchString(c.Generation)) {
 			claims = append(claims, c)
 		}
 	}
@@ -45,20 +45,21 @@ func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
 }
 
 // Claim implements store.Owners.
-func (x *Index) Claim(ctx context.Context, fill string, owner store.Owner) error {
+func (x *Index) Claim(ctx context.Context, generation string, owner store.Owner) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
-	index, err := x.describeGenerationIndex(ctx, fill)
+	index, err := x.describeGenerationIndex(ctx, generation)
 	if err != nil || index.owner() != (store.Owner{}) {
 		return err
 	}
 	return x.putMeta(ctx, index, ownerKey, owner)
 }
 
-// requireOwner returns store.ErrLost if another owner has created the fill's index. A fill is named
-// after its start time in seconds, so two installations that start together choose the same name.
-func (x *Index) requireOwner(ctx context.Context, fill string, owner store.Owner) error {
-	index, err := x.describeGenerationIndex(ctx, fill)
+// requireOwner returns store.ErrLost if another owner has created the generation's index. A
+// generation is named after its start time in seconds, so two installations that start together
+// choose the same name.
+func (x *Index) requireOwner(ctx context.Context, generation string, owner store.Owner) error {
+	index, err := x.describeGenerationIndex(ctx, generation)
 	if err == nil && index.owner().Conflicts(owner) {
 		return store.ErrLost
 	}

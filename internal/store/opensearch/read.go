@@ -26,8 +26,8 @@ const (
 )
 
 // Refresh implements store.Refresher.
-func (x *Index) Refresh(ctx context.Context, fill string) error {
-	return x.client.send(ctx, http.MethodPost, indexPath(x.indexName(fill), "/_refresh"), nil, nil)
+func (x *Index) Refresh(ctx context.Context, generation string) error {
+	return x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_refresh"), nil, nil)
 }
 
 // searchResult is the response to a search, a scroll or a count.
@@ -62,8 +62,8 @@ func (r *searchResult) requireComplete(index string) error {
 // search sends a search or a count to the primary shards, because under OpenSearch's segment
 // replication a replica may lag behind a refresh. Elasticsearch, which has no segment replication,
 // rejects that preference. path has a query string.
-func (x *Index) search(ctx context.Context, fill, path string, body any, result *searchResult) (err error) {
-	path = indexPath(x.indexName(fill), path)
+func (x *Index) search(ctx context.Context, generation, path string, body any, result *searchResult) (err error) {
+	path = indexPath(x.indexName(generation), path)
 	anyShard := x.anyShard.Load()
 	if !anyShard {
 		err = x.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
@@ -73,7 +73,7 @@ func (x *Index) search(ctx context.Context, fill, path string, body any, result 
 			x.anyShard.Store(true)
 		}
 	}
-	return cmp.Or(err, result.requireComplete(x.indexName(fill)))
+	return cmp.Or(err, result.requireComplete(x.indexName(generation)))
 }
 
 type hit struct {
@@ -91,14 +91,14 @@ func (h *hit) storedVersionAndHash() store.Stored {
 
 // List implements store.Reader. It uses a scroll, the only way to page through a whole index that
 // both engines support.
-func (x *Index) List(ctx context.Context, fill string, below int64, after string) (ids []string, next string, err error) {
+func (x *Index) List(ctx context.Context, generation string, below int64, after string) (ids []string, next string, err error) {
 	result := searchResult{Scroll: after}
 	if after == "" {
-		err = x.openScroll(ctx, fill, below, &result)
+		err = x.openScroll(ctx, generation, below, &result)
 	} else {
 		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollKeepAlive, "scroll_id": after}, &result)
 		// A partial page would look like the last.
-		err = cmp.Or(err, result.requireComplete(x.indexName(fill)))
+		err = cmp.Or(err, result.requireComplete(x.indexName(generation)))
 	}
 	if err != nil {
 		x.EndList(ctx, result.Scroll)
@@ -115,13 +115,13 @@ func (x *Index) List(ctx context.Context, fill string, below int64, after string
 }
 
 // openScroll returns the first page of a listing.
-func (x *Index) openScroll(ctx context.Context, fill string, below int64, result *searchResult) error {
-	if err := x.Refresh(ctx, fill); err != nil {
+func (x *Index) openScroll(ctx context.Context, generation string, below int64, result *searchResult) error {
+	if err := x.Refresh(ctx, generation); err != nil {
 		return err
 	}
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"query":{"bool":{"must_not":{"range":{"kafkasync.v":{"gte":%d}}}}}}`,
 		scrollPageSize, below)
-	return x.search(ctx, fill, "/_search?allow_partial_search_results=false&scroll="+scrollKeepAlive, body, result)
+	return x.search(ctx, generation, "/_search?allow_partial_search_results=false&scroll="+scrollKeepAlive, body, result)
 }
 
 // EndList implements store.ListEnder. A node allows 500 open scrolls, which all clients share.
@@ -137,8 +137,8 @@ func (x *Index) EndList(ctx context.Context, next string) {
 
 // Hashes implements store.Reader. It reads doc values, which is much cheaper than reading _source,
 // and therefore sees only refreshed writes.
-func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
-	found, ok, err := x.searchDocValues(ctx, fill, ids, map[string]any{"_source": false})
+func (x *Index) Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+	found, ok, err := x.searchDocValues(ctx, generation, ids, map[string]any{"_source": false})
 	hashes := make(map[string]uint64, len(ids))
 	for i := range found {
 		hashes[found[i].ID] = found[i].storedVersionAndHash().Hash
@@ -146,7 +146,7 @@ func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[stri
 	if ok || err != nil {
 		return hashes, err
 	}
-	stored, err := x.Versions(ctx, fill, ids)
+	stored, err := x.Versions(ctx, generation, ids)
 	for id, one := range stored {
 		hashes[id] = one.Hash
 	}
@@ -155,8 +155,8 @@ func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[stri
 
 // ListHashes implements store.HashLister. It omits _id, a stored field that costs the engine twice
 // as much to read as everything else.
-func (x *Index) ListHashes(ctx context.Context, fill string, ids []string) ([]store.Stored, error) {
-	found, _, err := x.searchDocValues(ctx, fill, ids, map[string]any{"stored_fields": "_none_"})
+func (x *Index) ListHashes(ctx context.Context, generation string, ids []string) ([]store.Stored, error) {
+	found, _, err := x.searchDocValues(ctx, generation, ids, map[string]any{"stored_fields": "_none_"})
 	stored := make([]store.Stored, len(found))
 	for i := range found {
 		stored[i] = found[i].storedVersionAndHash()
@@ -164,23 +164,23 @@ func (x *Index) ListHashes(ctx context.Context, fill string, ids []string) ([]st
 	return stored, err
 }
 
-// docValues remembers whether the index of a fill has doc values for the hash. The indexes of
+// docValues remembers whether the index of a generation has doc values for the hash. The indexes of
 // earlier releases have none.
 type docValues struct {
-	fill    string
-	present bool
+	generation string
+	present    bool
 }
 
-func (x *Index) hasDocValues(ctx context.Context, fill string) (bool, error) {
-	if known := x.docValues.Load(); known != nil && known.fill == fill {
+func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, error) {
+	if known := x.docValues.Load(); known != nil && known.generation == generation {
 		return known.present, nil
 	}
-	index, err := x.describeGenerationIndex(ctx, fill)
+	index, err := x.describeGenerationIndex(ctx, generation)
 	if err != nil {
 		return false, err
 	}
 	enabled := index.Mappings.Properties["kafkasync"].Properties["h"].DocValues
-	known := &docValues{fill, enabled == nil || *enabled}
+	known := &docValues{generation, enabled == nil || *enabled}
 	x.docValues.Store(known)
 	return known.present, nil
 }
@@ -197,11 +197,11 @@ func versionAndHash(version, ours int64, hash string) store.Stored {
 
 // searchDocValues returns the versions and hashes of documents as of the last refresh. request says
 // which stored fields the engine loads. ok is false if the index does not support that search.
-func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, request map[string]any) (found []hit, ok bool, err error) {
+func (x *Index) searchDocValues(ctx context.Context, generation string, ids []string, request map[string]any) (found []hit, ok bool, err error) {
 	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) }); len(ids) == 0 {
 		return nil, true, nil
 	}
-	if present, err := x.hasDocValues(ctx, fill); err != nil || !present {
+	if present, err := x.hasDocValues(ctx, generation); err != nil || !present {
 		return nil, false, err
 	}
 	maps.Copy(request, map[string]any{
@@ -210,7 +210,7 @@ func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, 
 	})
 	var result searchResult
 	path := "/_search?allow_partial_search_results=false&filter_path=timed_out,_shards,hits.hits._id,hits.hits._version,hits.hits.fields"
-	switch err := x.search(ctx, fill, path, request, &result); {
+	switch err := x.search(ctx, generation, path, request, &result); {
 	case statusOf(err) == http.StatusBadRequest:
 		// The user may have lowered index.max_result_window.
 		return nil, false, nil
@@ -221,9 +221,9 @@ func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, 
 }
 
 // Versions implements store.VersionReader.
-func (x *Index) Versions(ctx context.Context, fill string, ids []string) (map[string]store.Stored, error) {
+func (x *Index) Versions(ctx context.Context, generation string, ids []string) (map[string]store.Stored, error) {
 	stored := make(map[string]store.Stored, len(ids))
-	return stored, x.multiGet(ctx, fill, ids, "?_source_includes=kafkasync", func(id string, version int64, source json.RawMessage) {
+	return stored, x.multiGet(ctx, generation, ids, "?_source_includes=kafkasync", func(id string, version int64, source json.RawMessage) {
 		var fields struct {
 			Kafkasync struct {
 				V int64  `json:"v"`
@@ -236,7 +236,7 @@ func (x *Index) Versions(ctx context.Context, fill string, ids []string) (map[st
 }
 
 // multiGet calls each for the documents that exist, and sees every acknowledged write.
-func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query string, each func(id string, version int64, source json.RawMessage)) error {
+func (x *Index) multiGet(ctx context.Context, generation string, ids []string, query string, each func(id string, version int64, source json.RawMessage)) error {
 	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) }); len(ids) == 0 {
 		return nil
 	}
@@ -249,7 +249,7 @@ func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query s
 			Source  json.RawMessage `json:"_source"`
 		} `json:"docs"`
 	}
-	if err := x.client.send(ctx, http.MethodPost, indexPath(x.indexName(fill), "/_mget"+query), map[string]any{"ids": ids}, &answer); err != nil {
+	if err := x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_mget"+query), map[string]any{"ids": ids}, &answer); err != nil {
 		return err
 	}
 	for _, doc := range answer.Docs {
@@ -257,7 +257,7 @@ func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query s
 		case doc.Error.Type == indexNotFound:
 			return store.ErrLost
 		case doc.Error.Type != "":
-			return fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexName(fill), doc.Error.text())
+			return fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexName(generation), doc.Error.text())
 		case doc.Found:
 			each(doc.ID, doc.Version, doc.Source)
 		}
@@ -266,15 +266,15 @@ func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query s
 }
 
 // Count implements store.Reader. It omits the documents written since the engine's last refresh.
-func (x *Index) Count(ctx context.Context, fill string) (int64, error) {
+func (x *Index) Count(ctx context.Context, generation string) (int64, error) {
 	var result searchResult
-	err := x.search(ctx, fill, "/_count?filter_path=count,_shards", nil, &result)
+	err := x.search(ctx, generation, "/_count?filter_path=count,_shards", nil, &result)
 	return result.Count, err
 }
 
 // Get implements store.Getter.
-func (x *Index) Get(ctx context.Context, fill string, ids []string) (docs []store.Document, err error) {
-	err = x.multiGet(ctx, fill, ids, "", func(id string, version int64, source json.RawMessage) {
+func (x *Index) Get(ctx context.Context, generation string, ids []string) (docs []store.Document, err error) {
+	err = x.multiGet(ctx, generation, ids, "", func(id string, version int64, source json.RawMessage) {
 		if source == nil { // the mapping disables _source
 			source = json.RawMessage("{}")
 		}

@@ -51,10 +51,10 @@ func appendVectorState(body []byte, doc *store.Document) []byte {
 
 // Vectors implements store.VectorReader. It names the fields, because Elasticsearch 9.2 otherwise
 // omits vectors from _source. It skips documents that another program has changed.
-func (x *Index) Vectors(ctx context.Context, fill string, ids, fields []string) (map[string][]store.Vector, error) {
+func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]store.Vector, error) {
 	vectors := make(map[string][]store.Vector, len(ids))
 	query := "?_source_includes=kafkasync," + url.QueryEscape(strings.Join(fields, ","))
-	return vectors, x.multiGet(ctx, fill, ids, query, func(id string, version int64, source json.RawMessage) {
+	return vectors, x.multiGet(ctx, generation, ids, query, func(id string, version int64, source json.RawMessage) {
 		var values map[string]json.RawMessage
 		var own struct {
 			V int64             `json:"v"`
@@ -72,10 +72,10 @@ func (x *Index) Vectors(ctx context.Context, fill string, ids, fields []string) 
 }
 
 // ListPending implements store.VectorReader.
-func (x *Index) ListPending(ctx context.Context, fill string, limit int) (ids []string, total int64, err error) {
+func (x *Index) ListPending(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
 	var result searchResult
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)
-	if err := x.search(ctx, fill, "/_search?allow_partial_search_results=false", body, &result); err != nil {
+	if err := x.search(ctx, generation, "/_search?allow_partial_search_results=false", body, &result); err != nil {
 		return nil, 0, err
 	}
 	for i := range result.Hits.Hits {
@@ -85,9 +85,9 @@ func (x *Index) ListPending(ctx context.Context, fill string, limit int) (ids []
 }
 
 // checkVectorsReadable checks that the vectors of a written document can be read back.
-func (x *Index) checkVectorsReadable(ctx context.Context, fill string, doc *store.Document) error {
+func (x *Index) checkVectorsReadable(ctx context.Context, generation string, doc *store.Document) error {
 	for _, v := range doc.Vectors {
-		stored, err := x.Vectors(ctx, fill, []string{doc.ID}, []string{v.Field})
+		stored, err := x.Vectors(ctx, generation, []string{doc.ID}, []string{v.Field})
 		if err != nil {
 			return err
 		}

@@ -28,12 +28,12 @@ func isValidID(id string) bool { return id != "" && len(id) <= maxIDBytes }
 
 // Write implements store.Writer. The bulk size is halved after a timeout and doubled after a fast
 // request: an ingest pipeline that computes embeddings may index only a few documents a second.
-func (x *Index) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
+func (x *Index) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
 	rejections := map[string]error{}
 	for len(docs) > 0 {
 		limit, began := x.bulkSize.Load(), time.Now()
 		n := min(int64(len(docs)), limit)
-		switch err := x.writeBulk(ctx, fill, docs[:n], rejections); {
+		switch err := x.writeBulk(ctx, generation, docs[:n], rejections); {
 		case isTimeout(err):
 			x.bulkSize.CompareAndSwap(limit, max(n/2, 1))
 			// Let the store reload the documents, so that no retry writes a body that is several
@@ -50,7 +50,7 @@ func (x *Index) Write(ctx context.Context, fill string, docs []store.Document) (
 }
 
 // writeBulk sends one bulk request, and splits it if the engine rejects it as too large.
-func (x *Index) writeBulk(ctx context.Context, fill string, docs []store.Document, rejections map[string]error) error {
+func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.Document, rejections map[string]error) error {
 	const overhead = 160 // bytes per document, besides its ID and its body
 	size := 0
 	for i := range docs {
@@ -72,9 +72,9 @@ func (x *Index) writeBulk(ctx context.Context, fill string, docs []store.Documen
 	if len(body) == 0 {
 		return nil
 	}
-	err := x.sendBulk(ctx, fill, body, rejections)
+	err := x.sendBulk(ctx, generation, body, rejections)
 	if err == nil && len(docs) > 1 {
-		return x.retryModelRejections(ctx, fill, docs, rejections)
+		return x.retryModelRejections(ctx, generation, docs, rejections)
 	}
 	if statusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
@@ -83,10 +83,10 @@ func (x *Index) writeBulk(ctx context.Context, fill string, docs []store.Documen
 		rejections[docs[0].ID] = fmt.Errorf("the document has %d bytes, which is too large for the search engine", len(docs[0].Body))
 		return nil
 	}
-	if err := x.writeBulk(ctx, fill, docs[:len(docs)/2], rejections); err != nil {
+	if err := x.writeBulk(ctx, generation, docs[:len(docs)/2], rejections); err != nil {
 		return err
 	}
-	return x.writeBulk(ctx, fill, docs[len(docs)/2:], rejections)
+	return x.writeBulk(ctx, generation, docs[len(docs)/2:], rejections)
 }
 
 // modelError is a rejection by a remote model. OpenSearch reports an overloaded model and a bad
@@ -95,13 +95,13 @@ type modelError struct{ error }
 
 // retryModelRejections resends each document that a remote model has rejected as part of a bulk
 // request.
-func (x *Index) retryModelRejections(ctx context.Context, fill string, docs []store.Document, rejections map[string]error) error {
+func (x *Index) retryModelRejections(ctx context.Context, generation string, docs []store.Document, rejections map[string]error) error {
 	for i := range docs {
 		if _, ok := errors.AsType[modelError](rejections[docs[i].ID]); !ok {
 			continue
 		}
 		delete(rejections, docs[i].ID)
-		if err := x.writeBulk(ctx, fill, docs[i:i+1], rejections); err != nil {
+		if err := x.writeBulk(ctx, generation, docs[i:i+1], rejections); err != nil {
 			return err
 		}
 	}
@@ -139,9 +139,9 @@ type bulkItem struct {
 }
 
 // sendBulk sends one request, and adds the documents that the engine rejects to rejections.
-func (x *Index) sendBulk(ctx context.Context, fill string, body []byte, rejections map[string]error) error {
+func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, rejections map[string]error) error {
 	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.delete._index"
-	alias := x.writeAlias(fill)
+	alias := x.writeAlias(generation)
 	var answer json.RawMessage
 	if err := x.client.send(ctx, http.MethodPost, indexPath(alias, bulk), body, &answer); err != nil {
 		return err
@@ -171,7 +171,7 @@ func (x *Index) sendBulk(ctx context.Context, fill string, body []byte, rejectio
 			case rejected:
 				rejections[item.ID] = errors.New(item.Error.text())
 			case failed == nil:
-				failed = x.itemError(fill, &item)
+				failed = x.itemError(generation, &item)
 			}
 		}
 	}
@@ -190,7 +190,7 @@ func (i *bulkItem) isDocumentRejected() bool {
 // itemError returns nil if the document is written, or the index has a newer version. Status 409
 // alone does not prove that: Elasticsearch also returns 409 while an inference model is not
 // deployed.
-func (x *Index) itemError(fill string, item *bulkItem) error {
+func (x *Index) itemError(generation string, item *bulkItem) error {
 	switch item.Error.Type {
 	case "", "version_conflict_engine_exception":
 		return nil
@@ -199,7 +199,7 @@ func (x *Index) itemError(fill string, item *bulkItem) error {
 	}
 	f := &engineError{item.Status, item.Error}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexName(fill)), Err: f,
+		Class: kafkasync.Wait, What: fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexName(generation)), Err: f,
 		Fix: cmp.Or(x.client.suggestFix(f), "see the engine's log; if the error is from an ingest pipeline or its model, "+
 			"fix the ingest pipeline, or add on_failure to the ingest pipeline"),
 	}
@@ -207,9 +207,9 @@ func (x *Index) itemError(fill string, item *bulkItem) error {
 
 // DeleteOlder implements store.Writer. Each delete carries the version, so that no older write
 // resurrects the document.
-func (x *Index) DeleteOlder(ctx context.Context, fill string, version int64) error {
+func (x *Index) DeleteOlder(ctx context.Context, generation string, version int64) error {
 	for after := ""; ; {
-		ids, next, err := x.List(ctx, fill, version, after)
+		ids, next, err := x.List(ctx, generation, version, after)
 		if err != nil {
 			return err
 		}
@@ -217,7 +217,7 @@ func (x *Index) DeleteOlder(ctx context.Context, fill string, version int64) err
 		for i, id := range ids {
 			docs[i] = store.Document{ID: id, Version: version}
 		}
-		if _, err := x.Write(ctx, fill, docs); err != nil || next == "" {
+		if _, err := x.Write(ctx, generation, docs); err != nil || next == "" {
 			x.EndList(ctx, next)
 			return err
 		}

@@ -62,21 +62,21 @@ func primaryKey(columns []column) []column {
 // columnLayout holds the columns that the store writes, and the SQL statements for them. Other
 // columns of the table are left alone.
 type columnLayout struct {
-	fill    fillRow
-	key     []column
-	values  []column // the written columns outside the key
-	kinds   []source.Kind
-	columns []column // key and values
+	generation generationRow
+	key        []column
+	values     []column // the written columns outside the key
+	kinds      []source.Kind
+	columns    []column // key and values
 
 	function, functionSQL string
 }
 
-func (t *target) newLayout(fill fillRow, table []column) *columnLayout {
-	l := &columnLayout{fill: fill, key: primaryKey(table)}
+func (t *target) newLayout(generation generationRow, table []column) *columnLayout {
+	l := &columnLayout{generation: generation, key: primaryKey(table)}
 	for _, c := range l.key {
 		l.kinds = append(l.kinds, pgoutput.KindOf(c.OID))
 	}
-	for _, name := range fill.Columns {
+	for _, name := range generation.Columns {
 		if c := findColumn(table, name); c != nil && c.KeyOrder == 0 {
 			l.values = append(l.values, *c)
 		}
@@ -86,13 +86,13 @@ func (t *target) newLayout(fill fillRow, table []column) *columnLayout {
 	return l
 }
 
-// reloadLayout reads the current generation's state row (fillRow) and the table's columns.
+// reloadLayout reads the current generation's state row (generationRow) and the table's columns.
 func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) {
 	var table []column
-	var fill fillRow
+	var generation generationRow
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if table, err = t.readColumns(ctx, conn); err == nil {
-			fill, err = t.readGenerationRow(ctx, conn)
+			generation, err = t.readGenerationRow(ctx, conn)
 		}
 		return err
 	})
@@ -101,10 +101,10 @@ func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) 
 		return nil, err
 	case len(primaryKey(table)) == 0:
 		return nil, t.schemaMismatchError(ctx, "the table does not exist, or has no primary key")
-	case fill.Name == "":
+	case generation.Name == "":
 		return nil, t.dataLostError()
 	}
-	l = t.newLayout(fill, table)
+	l = t.newLayout(generation, table)
 	t.layout.Store(l)
 	return l, nil
 }

@@ -38,8 +38,8 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	return t.wrapWithRemedy("writing the sample document "+doc.ID+" to", err)
 }
 
-// schemaMismatchError returns the error for a table that cannot hold a fill's documents. If the
-// configured query has the same problem, the error includes the SQL that fixes the problem.
+// schemaMismatchError returns the error for a table that cannot hold a generation's documents. If
+// the configured query has the same problem, the error includes the SQL that fixes the problem.
 func (t *target) schemaMismatchError(ctx context.Context, what string) error {
 	if _, err := t.checkSchema(ctx); err != nil {
 		return err
@@ -201,17 +201,17 @@ func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *schemaProble
 	if err != nil {
 		return nil, err
 	}
-	var fill fillRow
+	var generation generationRow
 	alter := "ALTER TABLE " + t.table
 	for _, q := range query {
-		fill.Columns = append(fill.Columns, q.Name)
+		generation.Columns = append(generation.Columns, q.Name)
 		if findColumn(table, q.Name) == nil {
 			p.add("the table has no column "+quoteName(q.Name), "%s ADD COLUMN %s %s", alter, quoteName(q.Name), q.SQLType)
 		}
 	}
 	harmless := len(p.sql)
 	for _, c := range table {
-		name, at := quoteName(c.Name), slices.Index(fill.Columns, c.Name)
+		name, at := quoteName(c.Name), slices.Index(generation.Columns, c.Name)
 		switch {
 		case at < 0 && c.Required && c.KeyOrder == 0:
 			p.add("column "+name+" needs a value, but the query does not return the column", "%s ALTER COLUMN %s DROP NOT NULL", alter, name)
@@ -229,7 +229,7 @@ func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *schemaProble
 	}
 	err = t.checkConstraints(ctx, conn, p, joinFormatted(primaryKey(table), func(_ int, c column) string { return quoteName(c.Name) }), keyColumnList(query))
 	p.needsReview = len(p.sql) > harmless
-	return t.newLayout(fill, table), err
+	return t.newLayout(generation, table), err
 }
 
 // canStoreType reports whether a column stores the values of a type exactly, or else rejects them.

@@ -4,7 +4,7 @@
 // of strings in Postgres's text format: see source.Query.Exact. Each target has three objects in
 // the schema kafkasync, whose names begin with the table's name and a hash:
 //
-//	NAME_fill          one row: the newest fill's name, owner, mark and columns, the floor below
+//	NAME_fill          one row: the newest generation's name, owner, mark and columns, the floor below
 //	                   which all versions were deleted, and the table's tableFingerprint
 //	NAME_versions      for each key: the version, the document's hash, and a digest of the written
 //	                   row, which reveals manual edits. Deleted keys stay for an hour
@@ -62,8 +62,8 @@ type target struct {
 	table        string // with quotes
 	// prefix begins the names of the target's objects, and needs no quotes.
 	prefix string
-	// lockID is an advisory lock. Writes share the lock, and a change of the current generation
-	// (fill) or of the minimum version (floor) takes it exclusively.
+	// lockID is an advisory lock. Writes share the lock, and a change of the current generation or
+	// of the minimum version (floor) takes it exclusively.
 	lockID int64
 
 	layout atomic.Pointer[columnLayout] // the latest one; nil before the first

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-const fill = "20261121-103000"
+const generation = "20261121-103000"
 
 func must(t *testing.T, err error) {
 	t.Helper()

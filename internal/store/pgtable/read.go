@@ -85,8 +85,8 @@ func (t *target) Versions(ctx context.Context, _ string, ids []string) (map[stri
 }
 
 // Hashes implements store.Reader.
-func (t *target) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
-	all, err := t.Versions(ctx, fill, ids)
+func (t *target) Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+	all, err := t.Versions(ctx, generation, ids)
 	hashes := make(map[string]uint64, len(all))
 	for id, one := range all {
 		hashes[id] = one.Hash

@@ -18,7 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 )
 
-// products is a target with one fill.
+// products is a target with one generation.
 type products struct {
 	database
 	store.Target
@@ -32,7 +32,7 @@ func newProducts(t *testing.T, schema, keyType string) products {
 	db := newDatabase(t)
 	db.exec(schema)
 	target := open(t, pgtable.Config{URL: db.url, Table: "public.products", Columns: columns(1, "id", keyType, "name", "text")})
-	must(t, target.Marker.Create(t.Context(), fill, store.Owner{}))
+	must(t, target.Marker.Create(t.Context(), generation, store.Owner{}))
 	return products{db, target}
 }
 
@@ -45,7 +45,7 @@ func product(id string, version int64, name string) store.Document {
 
 func (p products) write(docs ...store.Document) {
 	p.Helper()
-	if rejected, err := p.Writer.Write(p.Context(), fill, docs); err != nil || len(rejected) > 0 {
+	if rejected, err := p.Writer.Write(p.Context(), generation, docs); err != nil || len(rejected) > 0 {
 		p.Fatalf("got %v and the rejections %v, want neither", err, rejected)
 	}
 }
@@ -56,7 +56,7 @@ func (p products) requirePassRequested(want bool, after string) {
 	p.Helper()
 	for _, want := range []bool{want, false} {
 		got := false
-		must(p.T, p.Watcher.Watch(p.Context(), fill, func(string) error { got = true; return nil }))
+		must(p.T, p.Watcher.Watch(p.Context(), generation, func(string) error { got = true; return nil }))
 		if got != want {
 			p.Fatalf("after %s: got a request for a pass: %t, want %t", after, got, want)
 		}
@@ -73,14 +73,14 @@ func TestWrite_LeavesUnchangedRowsAndOtherColumnsAlone(t *testing.T) {
 	p.write(product("1", 2, "cup"), product("2", 2, "pan"))
 	p.requireResult(location, before)
 	p.requireResult("SELECT p FROM products p WHERE id = 2", "(mine,2,pan,PAN)")
-	if hashes, err := p.Reader.Hashes(t.Context(), fill, []string{"1"}); err != nil || hashes["1"] != store.Hash(product("1", 2, "cup").Body) {
+	if hashes, err := p.Reader.Hashes(t.Context(), generation, []string{"1"}); err != nil || hashes["1"] != store.Hash(product("1", 2, "cup").Body) {
 		t.Errorf("got %v and %v, want that the user's column does not affect the hash", hashes, err)
 	}
 }
 
 func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name varchar(5) CHECK (name <> 'bad'))", "integer")
-	rejected, err := p.Writer.Write(t.Context(), fill, []store.Document{
+	rejected, err := p.Writer.Write(t.Context(), generation, []store.Document{
 		product("1", 1, "cup"), product("2", 1, "too long"), product("3", 1, "bad"), product("4", 1, "pot"),
 		product("5000000000", 1, "big"), product("6000000000", 1, ""),
 		{ID: "7", Version: 1, Body: []byte(`{"name":"\u0000"}`)},
@@ -90,7 +90,7 @@ func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 		t.Errorf("got %v and %v, want four rejections with the server's reasons", rejected, err)
 	}
 	p.requireResult(allProducts, "1 cup, 4 pot")
-	if hashes, err := p.Reader.Hashes(t.Context(), fill, []string{"1", "2", "5000000000"}); err != nil || len(hashes) != 1 {
+	if hashes, err := p.Reader.Hashes(t.Context(), generation, []string{"1", "2", "5000000000"}); err != nil || len(hashes) != 1 {
 		t.Errorf("got %v and %v, want the hash of row 1", hashes, err)
 	}
 	if err := p.Writer.TryWrite(t.Context(), product("1", 1, "bad")); err == nil {
@@ -112,7 +112,7 @@ func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
 				docs = append(docs, product(strconv.Itoa(round*size+n), version+1, []string{fmt.Sprint("v", version), ""}[(n+int(version)+1)%2]))
 			}
 			group.Go(func() {
-				if rejected, err := p.Writer.Write(t.Context(), fill, docs); err != nil || len(rejected) > 0 {
+				if rejected, err := p.Writer.Write(t.Context(), generation, docs); err != nil || len(rejected) > 0 {
 					t.Errorf("got %v and the rejections %v, want neither", err, rejected)
 				}
 			})
@@ -133,7 +133,7 @@ func TestWrite_PicksUpColumnAddedToQuery(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"))
 	wider := store.Document{ID: "2", Version: 1, Body: []byte(`{"id":"2","name":"pot","price":"1.50"}`)}
-	if _, err := p.Writer.Write(t.Context(), fill, []store.Document{wider}); err == nil || !strings.Contains(err.Error(), `no column "price"`) {
+	if _, err := p.Writer.Write(t.Context(), generation, []store.Document{wider}); err == nil || !strings.Contains(err.Error(), `no column "price"`) {
 		t.Fatalf("got %v, want an error about the column", err)
 	}
 	p.exec("ALTER TABLE products ADD price numeric")
@@ -149,14 +149,14 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	kept := product("1", 5, "cup")
 	p.write(kept, product("2", 5, "pot"), product("3", 5, "pan"))
 	p.exec("UPDATE products SET name = 'edited' WHERE id = 2; DELETE FROM products WHERE id = 3; INSERT INTO products VALUES (4, 'added')")
-	hashes, err := p.Reader.Hashes(t.Context(), fill, []string{"1", "2", "3", "4"})
+	hashes, err := p.Reader.Hashes(t.Context(), generation, []string{"1", "2", "3", "4"})
 	if want := map[string]uint64{"1": store.Hash(kept.Body), "2": 0, "4": 0}; err != nil || !maps.Equal(hashes, want) {
 		t.Errorf("got %v and %v, want %v", hashes, err, want)
 	}
-	if ids, _, err := p.Reader.List(t.Context(), fill, 5, ""); err != nil || !slices.Equal(ids, []string{"4"}) {
+	if ids, _, err := p.Reader.List(t.Context(), generation, 5, ""); err != nil || !slices.Equal(ids, []string{"4"}) {
 		t.Errorf("got %q and %v, want the added row", ids, err)
 	}
-	if docs, err := p.Reader.(store.Getter).Get(t.Context(), fill, []string{"3"}); err != nil || len(docs) != 1 || docs[0].Body != nil {
+	if docs, err := p.Reader.(store.Getter).Get(t.Context(), generation, []string{"3"}); err != nil || len(docs) != 1 || docs[0].Body != nil {
 		t.Errorf("got %v and %v, want the deleted row without a body", docs, err)
 	}
 	p.write(product("2", 5, "pot"), product("3", 5, "pan"), product("4", 5, ""))
@@ -165,7 +165,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	p.requirePassRequested(false, "edits")
 	p.exec("TRUNCATE odd")
 	failed := errors.New("no leader")
-	if err := p.Watcher.Watch(t.Context(), fill, func(string) error { return failed }); !errors.Is(err, failed) {
+	if err := p.Watcher.Watch(t.Context(), generation, func(string) error { return failed }); !errors.Is(err, failed) {
 		t.Errorf("got %v, want the error of the request", err)
 	}
 	p.requirePassRequested(true, "a TRUNCATE of a partition")
@@ -174,7 +174,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	p.requirePassRequested(true, "a new table")
 
 	p.exec("DROP SCHEMA kafkasync CASCADE; INSERT INTO products VALUES (1, 'restored')")
-	if _, err := p.Writer.Write(t.Context(), fill, []store.Document{kept}); !errors.Is(err, store.ErrLost) {
+	if _, err := p.Writer.Write(t.Context(), generation, []store.Document{kept}); !errors.Is(err, store.ErrLost) {
 		t.Errorf("without the state: got %v, want ErrLost", err)
 	}
 	if claims, err := p.Owners.Claims(t.Context()); err != nil || !slices.Equal(claims, []store.Claim{{Served: true}}) {
@@ -187,7 +187,7 @@ func TestRaisingWatermark_PurgesOldTombstones(t *testing.T) {
 	p.write(product("1", 1, "cup"), product("2", 1, ""), product("3", 1, ""))
 	versions := route.StoreStateTablePrefix("public", "products") + "_versions"
 	p.exec("UPDATE " + versions + " SET deleted = deleted - interval '61 minutes' WHERE key < '3'")
-	must(t, p.Marker.CheckAndRaiseMark(t.Context(), fill, 0, 1))
+	must(t, p.Marker.CheckAndRaiseMark(t.Context(), generation, 0, 1))
 	p.requireResult("SELECT array_agg(key ORDER BY key) FROM "+versions, "{1,3}")
 }
 
@@ -238,15 +238,15 @@ func TestTarget_QuotesNamesAndIgnoresSearchPath(t *testing.T) {
 		Columns: columns(2, odd, "text", "gone", "bytea", "f", "text", "t", "text", "d", "text", "floor", "text"),
 	})}
 	db.applyFix(p.Target, "the table does not exist")
-	must(t, p.Marker.Create(t.Context(), fill, store.Owner{}))
+	must(t, p.Marker.Create(t.Context(), generation, store.Owner{}))
 	doc := store.Document{ID: fmt.Sprintf(`[%q,"00ff"]`, odd), Version: 1, Body: fmt.Appendf(nil, `{%q:%[1]q,"f":%[1]q}`, odd)}
 	p.write(doc)
 	table := `"a.b"."` + strings.ReplaceAll(odd, `"`, `""`) + `"`
 	db.requireResult("SELECT f || gone::text FROM "+table, odd+`\x00ff`)
-	if ids, _, err := p.Reader.List(t.Context(), fill, math.MaxInt64, ""); err != nil || !slices.Equal(ids, []string{doc.ID}) {
+	if ids, _, err := p.Reader.List(t.Context(), generation, math.MaxInt64, ""); err != nil || !slices.Equal(ids, []string{doc.ID}) {
 		t.Errorf("got %q and %v, want %q", ids, err, doc.ID)
 	}
-	must(t, p.Writer.DeleteOlder(t.Context(), fill, 2))
+	must(t, p.Writer.DeleteOlder(t.Context(), generation, 2))
 	db.requireResult("SELECT count(*) FROM "+table, "0")
 	db.requireResult("SELECT ROW(prosecdef, proconfig[1]) FROM pg_proc WHERE pronamespace = 'kafkasync'::regnamespace", `(f,"search_path=pg_catalog, pg_temp")`)
 

@@ -26,7 +26,7 @@ func TestVectors_AreKeptInAColumn(t *testing.T) {
 	db.requireResult("SELECT string_agg(coalesce(embedding, 'none'), ' ' ORDER BY id) FROM v", "none [1.0,2.0,3.0] [3.0,2.0,1.0]")
 
 	db.exec("UPDATE v SET embedding = '[0,0,0]' WHERE id = '4'")
-	vectors, err := target.Reader.(store.VectorReader).Vectors(t.Context(), fill, []string{"2", "4"}, []string{storetest.VectorField})
+	vectors, err := target.Reader.(store.VectorReader).Vectors(t.Context(), generation, []string{"2", "4"}, []string{storetest.VectorField})
 	if err != nil || len(vectors["2"]) != 1 || len(vectors["4"]) != 0 {
 		t.Errorf("got %s and %v, want no reuse of the edited vector", vectors, err)
 	}

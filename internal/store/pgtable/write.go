@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// writeBody is the body of the function that writes a batch. The parameters are the fill, and the
-// arrays of a batch. A batch is one call, so a frozen client holds no locks.
+// writeBody is the body of the function that writes a batch. The parameters are the generation, and
+// the arrays of a batch. A batch is one call, so a frozen client holds no locks.
 //
 // The upsert into the versions table locks the keys in order, and returns those whose version wins.
 // The DELETE must be a separate statement: its snapshot has to include the rows of the writers that
@@ -143,17 +143,19 @@ func (t *target) batchArgs(l *columnLayout, docs []store.Document) ([]any, error
 }
 
 // Write implements store.Writer.
-func (t *target) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
+func (t *target) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
 	l, err := t.cachedLayout(ctx)
-	if err == nil && l.fill.Name != fill { // a new fill has other columns
+	if err == nil && l.generation.Name != generation { // a new generation has other columns
 		l, err = t.reloadLayout(ctx)
 	}
 	if at := slices.IndexFunc(docs, func(d store.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
-		l, err = t.addNewFields(ctx, l, fill, bodyWithVectors(&docs[at]))
+		l, err = t.addNewFields(ctx, l, generation, bodyWithVectors(&docs[at]))
 	}
 	rejected := map[string]error{}
 	if err == nil {
-		err = t.bisectOnBadRow(ctx, l, docs, func(l *columnLayout, docs []store.Document) error { return t.callWriteFunction(ctx, l, fill, docs) },
+		err = t.bisectOnBadRow(ctx, l, docs, func(l *columnLayout, docs []store.Document) error {
+			return t.callWriteFunction(ctx, l, generation, docs)
+		},
 			func(d store.Document, why error) {
 				if d.Body != nil || !isBadValueError(why) { // no row has an invalid key
 					rejected[d.ID] = rejectionReason(why)
@@ -164,12 +166,12 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 }
 
 // callWriteFunction writes documents in one transaction.
-func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, fill string, docs []store.Document) error {
+func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, generation string, docs []store.Document) error {
 	args, err := t.batchArgs(l, docs)
 	if err != nil {
 		return err
 	}
-	args = append([]any{fill}, args...)
+	args = append([]any{generation}, args...)
 	sql := "SELECT " + l.function + "(" + joinFormatted(args, func(i int, _ any) string { return fmt.Sprint("$", i+1) }) + ")"
 	return t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		var stored string
@@ -182,7 +184,7 @@ func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, fill st
 		if err != nil {
 			return err
 		}
-		return t.requireCurrentGeneration(fill, stored)
+		return t.requireCurrentGeneration(generation, stored)
 	})
 }
 
@@ -242,24 +244,24 @@ func rejectionReason(err error) error {
 
 // DeleteOlder implements store.Writer. It raises the minimum version of writes (floor) first, so
 // that no older write can insert a row that the scan for old rows has already passed.
-func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
+func (t *target) DeleteOlder(ctx context.Context, generation string, version int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
-		err = t.requireCurrentGeneration(fill, l.fill.Name)
+		err = t.requireCurrentGeneration(generation, l.generation.Name)
 	}
 	if err == nil {
 		err = t.exec(ctx, "UPDATE "+t.generationTableName()+" SET floor = $2 FROM pg_advisory_xact_lock($3::bigint) WHERE name = $1 AND floor < $2",
-			fill, version, t.lockID)
+			generation, version, t.lockID)
 	}
 	if err != nil {
 		return t.wrapWithRemedy("deleting stale rows from", err)
 	}
 	for after := ""; ; {
-		ids, next, err := t.List(ctx, fill, version, after)
+		ids, next, err := t.List(ctx, generation, version, after)
 		if err != nil {
 			return err
 		}
-		rejected, err := t.Write(ctx, fill, documentsAtVersion(ids, version-1))
+		rejected, err := t.Write(ctx, generation, documentsAtVersion(ids, version-1))
 		for id, why := range rejected {
 			return t.wrapWithRemedy("deleting the row "+id+" from", why)
 		}

@@ -25,16 +25,16 @@ const (
 )
 
 // UseBroker records the ID of the embedded broker, or "" for external Kafka, and the node's start
-// time. If the ID has changed, the unread messages and the offsets of all fills are gone. Each fill
-// then returns to the stage Created, where no process consumes, and the leader resets its group.
-// The documents stay, and applications keep reading them. epoch returns the epoch of a pipeline's
-// last lease.
+// time. If the ID has changed, the unread messages and the offsets of all generations are gone.
+// Each generation then returns to the stage Created, where no process consumes, and the leader
+// resets its group. The documents stay, and applications keep reading them. epoch returns the epoch
+// of a pipeline's last lease.
 func (r *Record) UseBroker(id string, since time.Time, epoch func(pipeline string) uint64) {
 	if r.Broker == id {
 		return
 	}
 	r.Broker, r.BrokerSince = id, since
-	for _, f := range r.Fills() {
+	for _, f := range r.Generations() {
 		if f.Stage != Planned {
 			f.Stage, f.Backfill = Created, 0
 		}
@@ -51,13 +51,13 @@ func (r *Record) UseBroker(id string, since time.Time, epoch func(pipeline strin
 	}
 }
 
-// ResumeWithoutResend marks the fill as loaded again after a broker restart, without resending its
-// rows: its consumer group starts at the new broker's first offset.
-func (f *Fill) ResumeWithoutResend() { f.Stage, f.Resending, f.Resuming = Sent, false, false }
+// ResumeWithoutResend marks the generation as loaded again after a broker restart, without
+// resending its rows: its consumer group starts at the new broker's first offset.
+func (f *Generation) ResumeWithoutResend() { f.Stage, f.Resending, f.Resuming = Sent, false, false }
 
 // ReconcileLostMessages recovers from a broker restart without resending all rows: a reconciliation
 // pass makes up for the lost messages. The target must be readable.
-func (f *Fill) ReconcileLostMessages() {
+func (f *Generation) ReconcileLostMessages() {
 	f.ResumeWithoutResend()
 	if f.Passes.Current != nil { // it may have passed the rows of the lost messages
 		f.Passes.Abort()
@@ -66,10 +66,10 @@ func (f *Fill) ReconcileLostMessages() {
 	f.Passes.Repair, f.Retried = true, time.Time{} // a pass skips the rejected documents
 }
 
-// RecordResendBackfill records the backfill that sends all rows to a fill. After a restart, that
-// backfill and its guard replace any reconciliation pass that runs as a backfill.
-func (f *Fill) RecordResendBackfill(backfill uint64) {
-	f.Stage, f.Backfill, f.Resuming = Filling, backfill, false
+// RecordResendBackfill records the backfill that sends all rows to a generation. After a restart,
+// that backfill and its guard replace any reconciliation pass that runs as a backfill.
+func (f *Generation) RecordResendBackfill(backfill uint64) {
+	f.Stage, f.Backfill, f.Resuming = Backfilling, backfill, false
 	if pass := f.Passes.Current; pass != nil && pass.Backfill != 0 {
 		f.Passes.Current = nil
 	}

@@ -9,16 +9,16 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// HasStartedLoading reports whether processes may have loaded documents that the fill will not load
-// again.
-func (f *Fill) HasStartedLoading() bool {
+// HasStartedLoading reports whether processes may have loaded documents that the generation will
+// not load again.
+func (f *Generation) HasStartedLoading() bool {
 	return f.Stage != Planned && f.Stage != Created || f.Resuming
 }
 
 // MarkDependenciesTracked records that the running pipeline tracks the dependencies in f.Trace.
 // regular is the new value of Passes.Regular. Documents that were loaded under other dependencies
 // may have missed changes, so it requests a reconciliation pass for them.
-func (f *Fill) MarkDependenciesTracked(regular string) {
+func (f *Generation) MarkDependenciesTracked(regular string) {
 	fingerprint := cmp.Or(f.Trace.Fingerprint, "none")
 	switch {
 	case !f.HasStartedLoading():
@@ -38,7 +38,7 @@ func (f *Fill) MarkDependenciesTracked(regular string) {
 // tablesAltered reports whether the trace shows DDL that can change documents since the last
 // MarkDependenciesTracked. The first recorded fingerprint of the tables (Identity) never counts as
 // a change; otherwise an upgrade would resend every HTTP store.
-func (f *Fill) tablesAltered() bool {
+func (f *Generation) tablesAltered() bool {
 	now := f.Trace.Identity
 	return f.Identity != "" && now != "" && now != f.Identity && !slices.Contains(f.Trace.Earlier, f.Identity)
 }
@@ -46,13 +46,13 @@ func (f *Fill) tablesAltered() bool {
 // HasUntrackedSchemaChange reports whether the query's stored dependencies (trace) show a schema
 // change for which MarkDependenciesTracked has not requested a pass yet. That method runs only
 // after the pipeline has applied the trace.
-func (f *Fill) HasUntrackedSchemaChange() bool {
+func (f *Generation) HasUntrackedSchemaChange() bool {
 	return f.Trace != nil && (f.Followed != cmp.Or(f.Trace.Fingerprint, "none") || f.tablesAltered())
 }
 
 // ReadsInheritingTables reports whether the rows of inheriting tables have documents. Only the
-// fill's own backfills send these rows.
-func (f *Fill) ReadsInheritingTables() bool { return f.Trace != nil && f.Trace.Children }
+// generation's own backfills send these rows.
+func (f *Generation) ReadsInheritingTables() bool { return f.Trace != nil && f.Trace.Children }
 
 // SameQueryDependencies reports whether two analyses of a query's dependencies are equal, ignoring
 // what depends on the tables' rows: the estimates, and which partitions are empty.

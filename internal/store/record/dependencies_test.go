@@ -8,7 +8,7 @@ import (
 )
 
 func TestDependencyChange_RequestsOneReconciliation(t *testing.T) {
-	f := &record.Fill{Stage: record.Created, Trace: &source.Trace{Fingerprint: "a"}}
+	f := &record.Generation{Stage: record.Created, Trace: &source.Trace{Fingerprint: "a"}}
 	for _, step := range []struct {
 		name, regular string
 		edit          func()
@@ -16,7 +16,7 @@ func TestDependencyChange_RequestsOneReconciliation(t *testing.T) {
 	}{
 		{"before the fill starts", "not captured yet", func() {}, false},
 		{"a table is covered before it starts", "", func() {}, false},
-		{"it starts", "", func() { f.Stage = record.Filling }, false},
+		{"it starts", "", func() { f.Stage = record.Backfilling }, false},
 		{"a replaced view", "", func() { f.Trace.Fingerprint = "b" }, true},
 		{"the next report", "", func() {}, false},
 		{"a table leaves the publication", "not captured", func() {}, false},
@@ -41,7 +41,7 @@ func TestDependencyChange_RequestsOneReconciliation(t *testing.T) {
 }
 
 func TestSchemaChange_CountsAsUnhandledUntilReconciliationIsRequested(t *testing.T) {
-	f := &record.Fill{Stage: record.Sent, Followed: "a", Identity: "1"}
+	f := &record.Generation{Stage: record.Sent, Followed: "a", Identity: "1"}
 	for _, trace := range []*source.Trace{{Fingerprint: "a", Identity: "2"}, {Fingerprint: "b", Identity: "2"}} {
 		f.Trace = trace
 		before := f.HasUntrackedSchemaChange()

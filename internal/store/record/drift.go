@@ -8,7 +8,7 @@ import (
 // Drift describes the stale documents that background reconciliation has found in an index, and
 // that no change in flight, DDL statement or known loss of changes (gap) explains.
 type Drift struct {
-	Documents int64     `json:"documents"` // since the fill began
+	Documents int64     `json:"documents"` // since the generation began
 	Found     time.Time `json:"found"`
 	Repaired  time.Time `json:"repaired,omitzero"` // when a repair last succeeded
 
@@ -29,15 +29,17 @@ const (
 )
 
 // DriftedRecently reports whether unexplained stale documents (drift) were found recently.
-func (f *Fill) DriftedRecently(now time.Time) bool { return !f.isDriftFreeSince(f.Drift.Found, now) }
+func (f *Generation) DriftedRecently(now time.Time) bool {
+	return !f.isDriftFreeSince(f.Drift.Found, now)
+}
 
 // RepairedDriftRecently reports whether passes run at the store's reconcile_share because of drift.
 // More passes would not help against drift that survives its repair.
-func (f *Fill) RepairedDriftRecently(now time.Time) bool {
+func (f *Generation) RepairedDriftRecently(now time.Time) bool {
 	return !f.isDriftFreeSince(f.Drift.Repaired, now)
 }
 
-func (f *Fill) isDriftFreeSince(drift, now time.Time) bool {
+func (f *Generation) isDriftFreeSince(drift, now time.Time) bool {
 	return drift.IsZero() || now.Sub(drift) >= DriftFor && f.Passes.Last != nil && f.Passes.Last.Began.After(drift)
 }
 

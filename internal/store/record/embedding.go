@@ -47,15 +47,15 @@ func (r *Record) applyEmbeddingEvent(e *Embedding, now time.Time) {
 }
 
 func (r *Record) usesModel(model string) bool {
-	return slices.ContainsFunc(r.Fills(), func(f *Fill) bool {
+	return slices.ContainsFunc(r.Generations(), func(f *Generation) bool {
 		return slices.ContainsFunc(f.Definition.Embeds, func(e Embed) bool { return e.Model == model })
 	})
 }
 
-// FieldWithChangedModel returns a field in which a fill with the definition d would overwrite the
-// vectors of another model while applications search them, or "".
+// FieldWithChangedModel returns a field in which a generation with the definition d would overwrite
+// the vectors of another model while applications search them, or "".
 func (r *Record) FieldWithChangedModel(d *Definition) string {
-	newest := r.NewestFill()
+	newest := r.NewestGeneration()
 	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {
 		return ""
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Passes is the reconciliation state of an index generation (fill). A pass scans the table, and
+// Passes is the reconciliation state of an index generation. A pass scans the table, and
 // writes or deletes the documents that differ from the query. Only the live index is reconciled, so
 // a request for an index that is still loading waits until it goes live.
 type Passes struct {
@@ -104,7 +104,7 @@ const (
 
 // RequestPass asks for a pass that starts after this call, and after the commit is visible. The
 // commit may be zero. Requests merge until the pass starts.
-func (f *Fill) RequestPass(why string, commit source.Commit) {
+func (f *Generation) RequestPass(why string, commit source.Commit) {
 	if f.Definition.Queue { // its consumers load the rows
 		return
 	}

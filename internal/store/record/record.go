@@ -17,26 +17,26 @@ import (
 // Record is the replicated state of one store. Its JSON is in the Raft log, so fields may only be
 // added.
 type Record struct {
-	Served *Fill `json:"served,omitempty"` // complete, and visible to applications
-	Next   *Fill `json:"next,omitempty"`   // still loading; will replace Served
-	// Retired names the replaced index generations (fills) whose documents and consumer groups are
+	Served *Generation `json:"served,omitempty"` // complete, and visible to applications
+	Next   *Generation `json:"next,omitempty"`   // still loading; will replace Served
+	// Retired names the replaced index generations whose documents and consumer groups are
 	// not deleted yet.
 	Retired      []string      `json:"former,omitempty"`
 	Verification *Verification `json:"verification,omitempty"` // the latest one
 	// Rows is the table's row count at the last complete backfill.
 	Rows int64 `json:"rows,omitempty"`
-	// Broker is the ID of the embedded broker that has held the fills' messages and offsets since
-	// BrokerSince; "" for external Kafka.
+	// Broker is the ID of the embedded broker that has held the generations' messages and offsets
+	// since BrokerSince; "" for external Kafka.
 	Broker      string    `json:"broker,omitempty"`
 	BrokerSince time.Time `json:"broker_since,omitzero"`
 	// Adopted is the hash of a definition that an operator has allowed to delete most documents in
-	// place. It is cleared when that definition's fill starts.
+	// place. It is cleared when that definition's generation starts.
 	Adopted string `json:"adopted,omitempty"`
 
 	Embedding Embedding `json:"embedding,omitzero"`
 }
 
-// Definition describes the documents of a store. Each index generation (fill) keeps a copy, so that
+// Definition describes the documents of a store. Each index generation keeps a copy, so that
 // it stays up to date after the config file has changed.
 type Definition struct {
 	// Hash covers everything that the documents depend on, including what is not stored here, such
@@ -60,35 +60,35 @@ type Definition struct {
 	Embeds []Embed `json:"embeds,omitempty"`
 }
 
-// Stage is the state of a fill's initial load or resend.
+// Stage is the state of a generation's initial load or resend.
 type Stage string
 
-// The stages of a fill, in order.
+// The stages of a generation, in order.
 const (
-	Planned Stage = "planned" // a process must create the fill in the target
-	Created Stage = "created" // the leader must set the offsets and start the backfill
-	Filling Stage = "filling" // the backfill is publishing the rows
-	Sent    Stage = "sent"    // Kafka has all rows, followed by the sweep
+	Planned     Stage = "planned" // a process must create the generation in the target
+	Created     Stage = "created" // the leader must set the offsets and start the backfill
+	Backfilling Stage = "filling" // the backfill is publishing the rows
+	Sent        Stage = "sent"    // Kafka has all rows, followed by the sweep
 )
 
-// Fill is one generation of a store's documents, with its own consumer group that keeps the
-// documents up to date.
-type Fill struct {
-	// Name is the start time, such as "20261121-103000", so later fills sort higher.
+// Generation is one complete set of a store's documents, built by an initial load or a reindex,
+// with its own consumer group that keeps the documents up to date.
+type Generation struct {
+	// Name is the start time, such as "20261121-103000", so later generations sort higher.
 	Name       string     `json:"name"`
 	Definition Definition `json:"definition"`
-	Why        string     `json:"why,omitempty"` // why it replaces another fill
+	Why        string     `json:"why,omitempty"` // why it replaces another generation
 	Stage      Stage      `json:"stage"`
-	// Backfill is the ID of the backfill that sends the fill's rows; 0 if the fill relies on the
-	// pipeline's initial snapshot.
+	// Backfill is the ID of the backfill that sends the generation's rows; 0 if the generation
+	// relies on the pipeline's initial snapshot.
 	Backfill uint64 `json:"backfill,omitempty"`
-	// Adopt is set once an operator has allowed this fill to replace the documents that the
+	// Adopt is set once an operator has allowed this generation to replace the documents that the
 	// applications see.
 	Adopt bool `json:"adopt,omitempty"`
 	// Resending is set while the live index recovers from a restart of the embedded broker: from
 	// UseBroker until ResumeWithoutResend or ReconcileLostMessages, or else until all rows are
-	// resent and the stale documents are purged. Resuming is set with it if the fill has lost no
-	// messages.
+	// resent and the stale documents are purged. Resuming is set with it if the generation has lost
+	// no messages.
 	Resending bool `json:"resending,omitempty"`
 	Resuming  bool `json:"resuming,omitempty"`
 	// CleanStop is set on the live index from a clean shutdown of the node until the next embedded
@@ -96,7 +96,7 @@ type Fill struct {
 	CleanStop *CleanStop `json:"clean_stop,omitempty"`
 	// Outdated is why a reindex must replace this generation; "" if it need not be.
 	Outdated string `json:"outdated,omitempty"`
-	// Losses counts the consecutive earlier index generations (fills) that lost data within an hour
+	// Losses counts the consecutive earlier index generations that lost data within an hour
 	// of their start.
 	Losses int `json:"losses,omitempty"`
 
@@ -106,7 +106,8 @@ type Fill struct {
 	Marked time.Time `json:"marked,omitzero"`
 
 	// A sweep is the message that ends a backfill, and orders a purge of stale documents. Sweep is
-	// the highest one that the fill's consumers have read, and Swept the highest completed one.
+	// the highest one that the generation's consumers have read, and Swept the highest completed
+	// one.
 	Sweep int64 `json:"sweep,omitempty"`
 	Swept int64 `json:"swept,omitempty"`
 
@@ -117,12 +118,13 @@ type Fill struct {
 	Retried     time.Time `json:"retried,omitzero"` // time of the last retry; zero if one is due
 
 	// Fields are the sorted field names of the documents; nil until a process has reported them,
-	// and for an in-place fill.
+	// and for an in-place generation.
 	Fields []string `json:"fields,omitempty"`
 
 	Passes Passes `json:"passes,omitzero"`
 	Drift  Drift  `json:"drift,omitzero"`
-	// LoadWork is the time that the process in charge spent on loading the fill's first documents.
+	// LoadWork is the time that the process in charge spent on loading the generation's first
+	// documents.
 	LoadWork time.Duration `json:"load_work,omitempty"`
 
 	// Trace holds the query's dependencies; nil until a process has derived them, and after an
@@ -137,24 +139,24 @@ type Fill struct {
 	Identity string `json:"identity,omitempty"`
 }
 
-// Ordered is the value of Fill.Outdated after 'store rebuild'. Any other value means data loss. The
-// text is frozen: it is stored in Raft and compared like an enum value, so it must never be
-// reworded.
+// Ordered is the value of Generation.Outdated after 'store rebuild'. Any other value means data
+// loss. The text is frozen: it is stored in Raft and compared like an enum value, so it must never
+// be reworded.
 const Ordered = "an operator has ordered it"
 
-// Lost reports whether the fill lacks documents or changes.
-func (f *Fill) Lost() bool { return f.Outdated != "" && f.Outdated != Ordered }
+// Lost reports whether the generation lacks documents or changes.
+func (f *Generation) Lost() bool { return f.Outdated != "" && f.Outdated != Ordered }
 
-// Began returns the fill's start time, which its name encodes.
-func (f *Fill) Began() time.Time {
+// Began returns the generation's start time, which its name encodes.
+func (f *Generation) Began() time.Time {
 	at, _ := time.Parse(nameLayout, f.Name) // StartReindexIfNeeded generated the name
 	return at
 }
 
-// ReplaceableAt returns the earliest time at which a reindex replaces a fill that has lost data.
-// The backoff keeps a target that repeatedly loses its documents, such as a cache that the
+// ReplaceableAt returns the earliest time at which a reindex replaces a generation that has lost
+// data. The backoff keeps a target that repeatedly loses its documents, such as a cache that the
 // application flushes, from causing constant backfills.
-func (f *Fill) ReplaceableAt() time.Time {
+func (f *Generation) ReplaceableAt() time.Time {
 	if f.Losses == 0 {
 		return time.Time{}
 	}
@@ -168,13 +170,14 @@ type Refusal struct {
 	Why string `json:"why"`
 }
 
-// MaxRefused limits the rejected documents that a fill lists. If there are more, the cause is the
-// query or the mapping.
+// MaxRefused limits the rejected documents that a generation lists. If there are more, the cause is
+// the query or the mapping.
 const MaxRefused = 100
 
-// Fills returns the live index generation and the one that is loading, if they exist, oldest first.
-func (r *Record) Fills() (all []*Fill) {
-	for _, f := range []*Fill{r.Served, r.Next} {
+// Generations returns the live index generation and the one that is loading, if they exist, oldest
+// first.
+func (r *Record) Generations() (all []*Generation) {
+	for _, f := range []*Generation{r.Served, r.Next} {
 		if f != nil {
 			all = append(all, f)
 		}
@@ -182,17 +185,17 @@ func (r *Record) Fills() (all []*Fill) {
 	return all
 }
 
-// NewestFill returns the fill that started last, or nil.
-func (r *Record) NewestFill() *Fill {
+// NewestGeneration returns the generation that started last, or nil.
+func (r *Record) NewestGeneration() *Generation {
 	if r.Next != nil {
 		return r.Next
 	}
 	return r.Served
 }
 
-// Fill returns the active fill with the given name, or nil.
-func (r *Record) Fill(name string) *Fill {
-	for _, f := range r.Fills() {
+// Generation returns the active generation with the given name, or nil.
+func (r *Record) Generation(name string) *Generation {
+	for _, f := range r.Generations() {
 		if f.Name == name {
 			return f
 		}
@@ -200,22 +203,25 @@ func (r *Record) Fill(name string) *Fill {
 	return nil
 }
 
-// GroupName returns the name of a fill's consumer group. cluster is the name in the config file.
-func GroupName(cluster, store, fill string) string { return cluster + "-store-" + store + "-" + fill }
+// GroupName returns the name of a generation's consumer group. cluster is the name in the config
+// file.
+func GroupName(cluster, store, generation string) string {
+	return cluster + "-store-" + store + "-" + generation
+}
 
-// IsStoreGroup reports whether a consumer group belongs to any fill of a store, even one that the
-// record no longer lists.
+// IsStoreGroup reports whether a consumer group belongs to any generation of a store, even one that
+// the record no longer lists.
 func IsStoreGroup(group, cluster, store string) bool {
-	fill, found := strings.CutPrefix(group, GroupName(cluster, store, ""))
-	_, err := time.Parse(nameLayout, fill)
+	generation, found := strings.CutPrefix(group, GroupName(cluster, store, ""))
+	_, err := time.Parse(nameLayout, generation)
 	return found && err == nil
 }
 
-// StartReindexIfNeeded starts a new index generation (fill), unless the newest fill has this
+// StartReindexIfNeeded starts a new index generation, unless the newest generation has this
 // definition and is intact. Every reindex starts here.
 func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
-	next := &Fill{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
-	if newest := r.NewestFill(); newest != nil {
+	next := &Generation{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
+	if newest := r.NewestGeneration(); newest != nil {
 		switch {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
@@ -231,7 +237,7 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 		default:
 			return
 		}
-		// Two fills may start within one second, and a new leader's clock may be behind.
+		// Two generations may start within one second, and a new leader's clock may be behind.
 		if next.Name <= newest.Name {
 			next.Name = newest.Began().Add(time.Second).Format(nameLayout)
 		}
@@ -239,18 +245,18 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 	if r.Adopted == d.Hash && d.Hash != "" {
 		next.Adopt, r.Adopted = true, ""
 	}
-	r.scheduleFillDeletion(r.Next)
+	r.scheduleGenerationDeletion(r.Next)
 	r.Next = next
-	if d.InPlace { // both fills would write the same keys, each with its own query
-		r.scheduleFillDeletion(r.Served)
+	if d.InPlace { // both generations would write the same keys, each with its own query
+		r.scheduleGenerationDeletion(r.Served)
 		r.Served = nil
 	}
 }
 
 const nameLayout = "20060102-150405"
 
-// scheduleFillDeletion adds a fill to those that await deletion. f may be nil.
-func (r *Record) scheduleFillDeletion(f *Fill) {
+// scheduleGenerationDeletion adds a generation to those that await deletion. f may be nil.
+func (r *Record) scheduleGenerationDeletion(f *Generation) {
 	const maxRetired = 20 // more means that deletion always fails, as without the privilege
 	if f == nil {
 		return
@@ -259,16 +265,16 @@ func (r *Record) scheduleFillDeletion(f *Fill) {
 	r.Retired = r.Retired[max(0, len(r.Retired)-maxRetired):]
 }
 
-// Apply updates the record with an event. An event of a replaced fill has no effect, except for
-// Event.Removed and Event.Embedding.
+// Apply updates the record with an event. An event of a replaced generation has no effect, except
+// for Event.Removed and Event.Embedding.
 func (r *Record) Apply(e *Event, now time.Time) {
 	if e.Removed {
-		r.Retired = slices.DeleteFunc(r.Retired, func(name string) bool { return name == e.Fill })
+		r.Retired = slices.DeleteFunc(r.Retired, func(name string) bool { return name == e.Generation })
 	}
 	if e.Embedding != nil {
 		r.applyEmbeddingEvent(e.Embedding, now)
 	}
-	f := r.Fill(e.Fill)
+	f := r.Generation(e.Generation)
 	if f == nil {
 		return
 	}
@@ -304,9 +310,9 @@ func (r *Record) Apply(e *Event, now time.Time) {
 		f.RequestPass(e.RequestPass, source.Commit{})
 	}
 	if e.Served && f == r.Next {
-		r.scheduleFillDeletion(r.Served)
+		r.scheduleGenerationDeletion(r.Served)
 		r.Served, r.Next, f.LoadWork = f, nil, e.LoadWork
-		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old fill
+		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old generation
 			r.Verification = &Verification{ID: v.ID}
 		}
 	}
@@ -318,7 +324,7 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	}
 }
 
-func (f *Fill) applyRejections(e *Event, now time.Time) {
+func (f *Generation) applyRejections(e *Event, now time.Time) {
 	f.Refused = slices.DeleteFunc(f.Refused, func(r Refusal) bool { return slices.Contains(e.Accepted, r.ID) })
 	if e.Retried || len(f.Refused) == 0 && len(e.Refused) > 0 {
 		f.Retried = now

@@ -16,16 +16,16 @@ var (
 	one, two = record.Definition{Hash: "one"}, record.Definition{Hash: "two"}
 )
 
-// servedRecord returns a record whose first fill is complete.
+// servedRecord returns a record whose first generation is complete.
 func servedRecord(d record.Definition) *record.Record {
 	r := &record.Record{}
 	r.StartReindexIfNeeded(d, noon)
-	r.Apply(&record.Event{Fill: r.Next.Name, Served: true}, noon)
+	r.Apply(&record.Event{Generation: r.Next.Name, Served: true}, noon)
 	return r
 }
 
-func describeFills(r *record.Record) string {
-	name := func(f *record.Fill) string {
+func describeGenerations(r *record.Record) string {
+	name := func(f *record.Generation) string {
 		if f == nil {
 			return "none"
 		}
@@ -48,21 +48,21 @@ func TestReindex_StartsOnlyWhenNeeded(t *testing.T) {
 		"in place of the served one":    {func(r *record.Record) { r.StartReindexIfNeeded(inPlace, later) }, "served none, next 130000 two, 1 former"},
 		"after a loss, once": {func(r *record.Record) {
 			for range 2 {
-				r.Apply(&record.Event{Fill: r.Served.Name, Outdated: "lost"}, later)
+				r.Apply(&record.Event{Generation: r.Served.Name, Outdated: "lost"}, later)
 				r.StartReindexIfNeeded(one, later)
 			}
 		}, "served 120000 one, next 130000 one, 0 former"},
 		"not for the loss of a fill that was replaced": {func(r *record.Record) {
 			former := r.Served.Name
 			r.StartReindexIfNeeded(two, later)
-			r.Apply(&record.Event{Fill: r.Next.Name, Served: true}, later)
-			r.Apply(&record.Event{Fill: former, Outdated: "lost", Served: true, Removed: true}, later)
+			r.Apply(&record.Event{Generation: r.Next.Name, Served: true}, later)
+			r.Apply(&record.Event{Generation: former, Outdated: "lost", Served: true, Removed: true}, later)
 			r.StartReindexIfNeeded(two, later)
 		}, "served 130000 two, next none, 0 former"},
 	} {
 		r := servedRecord(one)
-		if c.do(r); describeFills(r) != c.want {
-			t.Errorf("%s: got %s, want %s", name, describeFills(r), c.want)
+		if c.do(r); describeGenerations(r) != c.want {
+			t.Errorf("%s: got %s, want %s", name, describeGenerations(r), c.want)
 		}
 	}
 }
@@ -71,9 +71,9 @@ func TestReindex_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 	r, now := servedRecord(one), noon.Add(24*time.Hour)
 	var pauses []time.Duration
 	for range 10 {
-		lost, at := r.NewestFill(), now
-		r.Apply(&record.Event{Fill: lost.Name, Outdated: "flushed"}, now)
-		for r.StartReindexIfNeeded(one, now); r.NewestFill() == lost; r.StartReindexIfNeeded(one, now) {
+		lost, at := r.NewestGeneration(), now
+		r.Apply(&record.Event{Generation: lost.Name, Outdated: "flushed"}, now)
+		for r.StartReindexIfNeeded(one, now); r.NewestGeneration() == lost; r.StartReindexIfNeeded(one, now) {
 			now = now.Add(time.Second)
 		}
 		pauses = append(pauses, now.Sub(at))
@@ -92,8 +92,8 @@ func TestApplyEvent_OlderEventDoesNotUndoProgress(t *testing.T) {
 	r := servedRecord(one)
 	f := r.Served
 	f.Stage = record.Sent
-	r.Apply(&record.Event{Fill: f.Name, Mark: 5, Sweep: 70, Swept: 60}, noon)
-	r.Apply(&record.Event{Fill: f.Name, Created: true, Mark: 4, Sweep: 50, Swept: 50}, noon.Add(time.Hour))
+	r.Apply(&record.Event{Generation: f.Name, Mark: 5, Sweep: 70, Swept: 60}, noon)
+	r.Apply(&record.Event{Generation: f.Name, Created: true, Mark: 4, Sweep: 50, Swept: 50}, noon.Add(time.Hour))
 	if f.Stage != record.Sent || f.Mark != 5 || !f.Marked.Equal(noon) || f.Sweep != 70 || f.Swept != 60 {
 		t.Errorf("got %+v, want what the first event has said", f)
 	}
@@ -104,17 +104,17 @@ func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
 	f := r.Served
 	applyRejections := func(from, to int, why string) {
 		for id := from; id < to; id++ {
-			r.Apply(&record.Event{Fill: f.Name, Refused: []record.Refusal{{ID: strconv.Itoa(id), Why: why}}}, noon)
+			r.Apply(&record.Event{Generation: f.Name, Refused: []record.Refusal{{ID: strconv.Itoa(id), Why: why}}}, noon)
 		}
 	}
 	applyRejections(0, 2, "old")
 	applyRejections(1, 3, "new")
-	r.Apply(&record.Event{Fill: f.Name, Accepted: []string{"0", "9"}}, noon)
+	r.Apply(&record.Event{Generation: f.Name, Accepted: []string{"0", "9"}}, noon)
 	if want := []record.Refusal{{ID: "1", Why: "new"}, {ID: "2", Why: "new"}}; !slices.Equal(f.Refused, want) || f.MoreRefused {
 		t.Errorf("got %v, want %v", f.Refused, want)
 	}
 	applyRejections(1, 2+record.MaxRefused, "new")
-	r.Apply(&record.Event{Fill: f.Name, Accepted: []string{"1"}}, noon)
+	r.Apply(&record.Event{Generation: f.Name, Accepted: []string{"1"}}, noon)
 	if len(f.Refused) != record.MaxRefused-1 || !f.MoreRefused {
 		t.Errorf("got %d and more: %t, want that the one which found no room is not forgotten", len(f.Refused), f.MoreRefused)
 	}
@@ -131,7 +131,7 @@ func TestVerifyIfDue_RunsWeekly(t *testing.T) {
 		t.Fatalf("got %+v, want one that repairs", v)
 	}
 	end := func(id int) {
-		r.Apply(&record.Event{Fill: r.Served.Name, Verified: &record.Verification{ID: id, Counts: record.Counts{Missing: int64(id)}}}, noon.Add(8*day))
+		r.Apply(&record.Event{Generation: r.Served.Name, Verified: &record.Verification{ID: id, Counts: record.Counts{Missing: int64(id)}}}, noon.Add(8*day))
 	}
 	requested := r.StartVerification(false, noon.Add(7*day)).ID
 	end(requested - 1)

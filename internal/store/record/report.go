@@ -54,8 +54,8 @@ type Report struct {
 	// Embedded holds the counters of the embedding step since the process last loaded its config
 	// file.
 	Embedded EmbedCounts `json:"embedded,omitzero"`
-	// Fills holds the progress of each fill, by name.
-	Fills map[string]Progress `json:"fills,omitempty"`
+	// Generations holds the progress of each generation, by name.
+	Generations map[string]Progress `json:"fills,omitempty"`
 
 	// Event is stored in Raft before the leader answers. It may be nil.
 	Event *Event `json:"event,omitempty"`
@@ -70,7 +70,7 @@ type Report struct {
 	Number bool `json:"number,omitempty"`
 }
 
-// Progress is one process's progress with an index generation (fill).
+// Progress is one process's progress with an index generation.
 type Progress struct {
 	Behind    time.Duration `json:"behind"`    // age of the oldest unfinished message
 	Documents int64         `json:"documents"` // in the target; -1 if not counted
@@ -79,14 +79,14 @@ type Progress struct {
 	PendingVectors int64 `json:"pending_vectors,omitempty"`
 }
 
-// Event is a change to the Raft state of an index generation (fill). Events are idempotent.
+// Event is a change to the Raft state of an index generation. Events are idempotent.
 type Event struct {
-	Fill string `json:"fill"`
+	Generation string `json:"fill"`
 
-	Created  bool   `json:"created,omitempty"`  // the fill exists in the target
-	Served   bool   `json:"served,omitempty"`   // applications see the fill
-	Removed  bool   `json:"removed,omitempty"`  // the fill was deleted from the target
-	Outdated string `json:"outdated,omitempty"` // why the fill must be replaced
+	Created  bool   `json:"created,omitempty"`  // the generation exists in the target
+	Served   bool   `json:"served,omitempty"`   // applications see the generation
+	Removed  bool   `json:"removed,omitempty"`  // the generation was deleted from the target
+	Outdated string `json:"outdated,omitempty"` // why the generation must be replaced
 
 	Mark  int64 `json:"mark,omitempty"`  // the target has this mark
 	Sweep int64 `json:"sweep,omitempty"` // a message with this sweep was read
@@ -99,7 +99,7 @@ type Event struct {
 
 	Verified *Verification `json:"verified,omitempty"`
 
-	Fields []string `json:"fields,omitempty"` // see Fill.Fields
+	Fields []string `json:"fields,omitempty"` // see Generation.Fields
 	// TakeOver switches the live index, whose query is broken, to the query of the running reindex.
 	// It is the hash of that reindex's definition.
 	TakeOver string `json:"take_over,omitempty"`
@@ -107,10 +107,10 @@ type Event struct {
 	Trace *source.Trace `json:"trace,omitempty"` // the query's dependencies
 
 	Regular     *string       `json:"regular,omitempty"`      // the new value of Passes.Regular
-	RequestPass string        `json:"request_pass,omitempty"` // why the fill needs one more pass
+	RequestPass string        `json:"request_pass,omitempty"` // why the generation needs one more pass
 	Pass        *PassEvent    `json:"pass,omitempty"`
 	Drift       *Drift        `json:"drift,omitempty"`
-	LoadWork    time.Duration `json:"load_work,omitempty"` // with Served: see Fill.LoadWork
+	LoadWork    time.Duration `json:"load_work,omitempty"` // with Served: see Generation.LoadWork
 
 	Embedding *Embedding `json:"embedding,omitempty"` // new probes, and tokens to add
 }

@@ -72,7 +72,7 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 		return nil, "", fmt.Errorf("listing the documents in Redis: %w", err)
 	}
 	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", versionToScore(below))).Result()
-	if err != nil || left == 0 { // the usual case after a fill: skip the scan
+	if err != nil || left == 0 { // the usual case after a generation: skip the scan
 		return nil, "", t.wrapWithFix("listing the documents in", err)
 	}
 	pairs, cursor, err := t.client.ZScan(ctx, t.versionsKey(), cursor, "", scanCount).Result()

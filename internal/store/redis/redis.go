@@ -2,10 +2,10 @@
 //
 // A document is plain JSON at the key PREFIX + ID, so an application reads it with GET. The other
 // keys also begin with the prefix, so that one ACL pattern matches all keys, and deleting all keys
-// with the prefix also deletes the watermark (mark) that detects data loss. A fill is an initial
-// load or reindex, and the updates after it. The keys are:
+// with the prefix also deletes the watermark (mark) that detects data loss. A generation is an
+// initial load or reindex, and the updates after it. The keys are:
 //
-//	PREFIXkafkasync:fill        hash: the newest fill's name, owner and mark, the write count,
+//	PREFIXkafkasync:fill        hash: the newest generation's name, owner and mark, the write count,
 //	                            and the floor, below which all versions were deleted
 //	PREFIXkafkasync:versions    sorted set: each document's ID, with its version as the score
 //	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour

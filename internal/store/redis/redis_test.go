@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-const fill = "20261121-103000"
+const generation = "20261121-103000"
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -38,13 +38,13 @@ func open(t *testing.T, cfg redis.Config) store.Target {
 	return target
 }
 
-// newFilledTarget returns a target with the prefix p: and one fill, its own server, and an
+// newFilledTarget returns a target with the prefix p: and one generation, its own server, and an
 // application's client.
 func newFilledTarget(t *testing.T) (store.Target, *devstack.Redis, *goredis.Client) {
 	t.Helper()
 	server := devtest.OwnRedis(t, devstack.RedisConfig{})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
-	must(t, target.Marker.Create(t.Context(), fill, store.Owner{}))
+	must(t, target.Marker.Create(t.Context(), generation, store.Owner{}))
 	return target, server, clientOf(t, server)
 }
 
@@ -59,7 +59,7 @@ func doc(id string, version int64) store.Document {
 }
 
 func write(t *testing.T, target store.Target, docs ...store.Document) error {
-	_, err := target.Writer.Write(t.Context(), fill, docs)
+	_, err := target.Writer.Write(t.Context(), generation, docs)
 	return err
 }
 
@@ -102,8 +102,8 @@ func TestWrite_StoresPlainJSONAndExpiresOnlyTombstones(t *testing.T) {
 func TestDeleteOlder_IgnoresLaterWritesBelowDeletedVersion(t *testing.T) {
 	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("1", 2)))
-	must(t, target.Writer.DeleteOlder(t.Context(), fill, 10))
-	must(t, target.Writer.DeleteOlder(t.Context(), fill, 5))
+	must(t, target.Writer.DeleteOlder(t.Context(), generation, 10))
+	must(t, target.Writer.DeleteOlder(t.Context(), generation, 5))
 	must(t, write(t, target, doc("1", 9), doc("2", 9), doc("3", 10)))
 	if got := client.Keys(t.Context(), "p:?").Val(); !slices.Equal(got, []string{"p:3"}) {
 		t.Errorf("got %q, want only p:3", got)
@@ -112,12 +112,12 @@ func TestDeleteOlder_IgnoresLaterWritesBelowDeletedVersion(t *testing.T) {
 
 func TestWrite_RejectsReservedID(t *testing.T) {
 	target, _, _ := newFilledTarget(t)
-	refused, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2)})
+	refused, err := target.Writer.Write(t.Context(), generation, []store.Document{doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2)})
 	if err != nil || len(refused) != 1 || refused["kafkasync:versions"] == nil {
 		t.Errorf("got %v and %v, want one document refused", refused, err)
 	}
 	must(t, write(t, target, doc("3", 2)))
-	if got, err := target.Reader.Count(t.Context(), fill); got != 3 {
+	if got, err := target.Reader.Count(t.Context(), generation); got != 3 {
 		t.Errorf("got %d documents (%v), want 3", got, err)
 	}
 }
@@ -127,11 +127,11 @@ func TestReader_DetectsEditsByOtherProgramsAndKeepsTheirKeys(t *testing.T) {
 	must(t, write(t, target, doc("changed", 2), doc("deleted", 2)))
 	must(t, client.MSet(t.Context(), "p:changed", "{}", "p:foreign", doc("", 0).Body).Err())
 	must(t, client.Del(t.Context(), "p:deleted").Err())
-	got, err := target.Reader.Hashes(t.Context(), fill, []string{"changed", "deleted", "foreign"})
+	got, err := target.Reader.Hashes(t.Context(), generation, []string{"changed", "deleted", "foreign"})
 	if foreign, exists := got["foreign"]; err != nil || len(got) != 2 || got["changed"] != store.Hash([]byte("{}")) || !exists || foreign != 0 {
 		t.Errorf("got %v and %v, want the hash of what is there now, and 0 for the foreign key", got, err)
 	}
-	must(t, target.Writer.DeleteOlder(t.Context(), fill, 10))
+	must(t, target.Writer.DeleteOlder(t.Context(), generation, 10))
 	if got := client.Keys(t.Context(), "p:[^k]*").Val(); !slices.Equal(got, []string{"p:foreign"}) {
 		t.Errorf("got %q, want only the foreign key", got)
 	}
@@ -140,21 +140,21 @@ func TestReader_DetectsEditsByOtherProgramsAndKeepsTheirKeys(t *testing.T) {
 func TestWatermark_DetectsRestoreOrFlush(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
-	must(t, target.Marker.CheckAndRaiseMark(ctx, fill, 0, 1))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, generation, 0, 1))
 	must(t, client.Save(ctx).Err())
-	must(t, target.Marker.CheckAndRaiseMark(ctx, fill, 1, 2))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, generation, 1, 2))
 	must(t, server.Kill())
 	if err := write(t, target, doc("1", 2)); err == nil || errors.Is(err, store.ErrLost) {
 		t.Fatalf("while it is away: got %v, want an error that is no loss", err)
 	}
 	must(t, server.Start(ctx))
-	if err := target.Marker.CheckAndRaiseMark(ctx, fill, 2, 3); !errors.Is(err, store.ErrLost) {
+	if err := target.Marker.CheckAndRaiseMark(ctx, generation, 2, 3); !errors.Is(err, store.ErrLost) {
 		t.Errorf("restored: got %v, want ErrLost", err)
 	}
-	must(t, target.Marker.CheckAndRaiseMark(ctx, fill, 1, 2))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, generation, 1, 2))
 
 	must(t, client.FlushAll(ctx).Err())
-	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteOlder(ctx, fill, 2), target.Marker.CheckAndRaiseMark(ctx, fill, 0, 1)} {
+	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteOlder(ctx, generation, 2), target.Marker.CheckAndRaiseMark(ctx, generation, 0, 1)} {
 		if !errors.Is(err, store.ErrLost) {
 			t.Errorf("flushed: got %v, want ErrLost", err)
 		}
@@ -171,16 +171,16 @@ func TestWriteCounter_DetectsLossBetweenWatermarkUpdates(t *testing.T) {
 	must(t, write(t, target, doc("1", 2)))
 	must(t, client.Save(ctx).Err())
 	restart()
-	must(t, target.Marker.CheckAndRaiseMark(ctx, fill, 0, 0))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, generation, 0, 0))
 	must(t, write(t, target, doc("2", 2)))
 	restart()
-	for _, err := range []error{target.Marker.CheckAndRaiseMark(ctx, fill, 0, 0), write(t, target, doc("3", 2))} {
+	for _, err := range []error{target.Marker.CheckAndRaiseMark(ctx, generation, 0, 0), write(t, target, doc("3", 2))} {
 		if !errors.Is(err, store.ErrLost) {
 			t.Errorf("got %v, want ErrLost", err)
 		}
 	}
-	must(t, target.Marker.Create(ctx, fill+"0", store.Owner{}))
-	must(t, target.Marker.CheckAndRaiseMark(ctx, fill+"0", 0, 0))
+	must(t, target.Marker.Create(ctx, generation+"0", store.Owner{}))
+	must(t, target.Marker.CheckAndRaiseMark(ctx, generation+"0", 0, 0))
 }
 
 func TestTryWrite_ExplainsUnsuitableServer(t *testing.T) {
@@ -197,7 +197,7 @@ func TestTryWrite_ExplainsUnsuitableServer(t *testing.T) {
 	must(t, write(t, target, doc("1", 2)))
 	requireFix(t, try("maxmemory", "1"), "raise maxmemory")
 	requireFix(t, write(t, target, doc("2", 2)), "raise maxmemory")
-	must(t, target.Writer.DeleteOlder(ctx, fill, 3))
+	must(t, target.Writer.DeleteOlder(ctx, generation, 3))
 	must(t, try("maxmemory", "0"))
 
 	host, port, _ := strings.Cut(devtest.Redis(t).Addr(), ":")
@@ -214,7 +214,7 @@ func TestTryWrite_RejectsRedisCluster(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{Cluster: true})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
 	requireFix(t, target.Writer.TryWrite(t.Context(), store.Document{}), "use a Redis server without cluster mode")
-	requireFix(t, target.Marker.Create(t.Context(), fill, store.Owner{}), "use a Redis server without cluster mode")
+	requireFix(t, target.Marker.Create(t.Context(), generation, store.Owner{}), "use a Redis server without cluster mode")
 	withDatabase := open(t, redis.Config{URL: "redis://" + server.Addr() + "/3", Prefix: "p:"})
 	requireFix(t, withDatabase.Writer.TryWrite(t.Context(), store.Document{}), "use a Redis server without cluster mode")
 }

@@ -21,28 +21,28 @@ import (
 // Lua prints numbers with 14 digits, and a version has 16. So the scripts only compare numbers, and
 // store the original strings.
 
-// fillPrelude begins each script that works on a fill (index generation). KEYS begins with the fill
-// hash and the sorted set of versions, and ARGV[1] is the fill's name. If Redis has another fill,
-// the script returns that fill's name, or "" if there is none. It also returns "" if Redis has
-// counted fewer writes than the last ARGV: Redis has restarted from a snapshot, or has failed over
-// to a lagging replica.
-const fillPrelude = `
+// generationPrelude begins each script that works on a generation. KEYS begins with the generation
+// hash and the sorted set of versions, and ARGV[1] is the generation's name. If Redis has another
+// generation, the script returns that generation's name, or "" if there is none. It also returns ""
+// if Redis has counted fewer writes than the last ARGV: Redis has restarted from a snapshot, or has
+// failed over to a lagging replica.
+const generationPrelude = `
 local fill, mark, floor, writes = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', 'floor', 'writes'))
 if fill ~= ARGV[1] then return fill or '' end
 if (tonumber(writes) or 0) < tonumber(ARGV[#ARGV]) then return '' end
 floor = tonumber(floor) or -math.huge
 `
 
-// createScript makes ARGV[1] the current fill (index generation), with the owner ARGV[2], unless
-// Redis has that fill or a newer one.
+// createScript makes ARGV[1] the current generation, with the owner ARGV[2], unless
+// Redis has that generation or a newer one.
 const createScript = `local mine = 2` + RequireOwner + `
 if (named or '') < ARGV[1] then redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0', 'owner', ARGV[2]) end
-` + fillPrelude + `return 0`
+` + generationPrelude + `return 0`
 
 // markScript returns 0 if the stored watermark is below ARGV[2], which means that Redis has lost
 // data. Otherwise it raises the watermark to ARGV[3]. Watermarks are compared as strings, because
 // they may exceed the precision of a Lua number.
-const markScript = fillPrelude + `
+const markScript = generationPrelude + `
 local function below(a, b) return #a < #b or #a == #b and a < b end
 if not mark or below(mark, ARGV[2]) then return 0 end
 if below(mark, ARGV[3]) then redis.call('HSET', KEYS[1], 'mark', ARGV[3]) end
@@ -53,7 +53,7 @@ return 1`
 // each document whose embeddings are still to be computed. KEYS has each document's key and
 // tombstone key, and then the set of IDs that await embeddings. The script returns the new write
 // count.
-const writeScript = fillPrelude + `
+const writeScript = generationPrelude + `
 local states, pending = ARGV[#ARGV - 1], KEYS[#KEYS]
 local tracked = string.find(states, 'p') or redis.call('EXISTS', pending) == 1
 for n = 1, #states do
@@ -78,7 +78,7 @@ return redis.call('HINCRBY', KEYS[1], 'writes', 1)`
 // are still below the score, and returns how many others remain below it. It stores the score as
 // the floor, the lowest version that may still be written, so no tombstones are needed. The floor
 // is set last, because a full Redis rejects a script that adds data before it deletes any.
-const deleteOlderScript = fillPrelude + `
+const deleteOlderScript = generationPrelude + `
 for i = 3, #KEYS do
 	local stored = redis.call('ZSCORE', KEYS[2], ARGV[i])
 	if stored and tonumber(stored) < tonumber(ARGV[2]) then
@@ -118,43 +118,43 @@ func versionToScore(version int64) int64 { return version - 1<<53 }
 // small losses, which the stored watermark misses because the watermark is raised only once a
 // minute.
 type writeCounter struct {
-	mu     sync.Mutex
-	fill   string // the newest fill; its count may restart in an empty Redis
-	number int64
+	mu         sync.Mutex
+	generation string // the newest generation; its count may restart in an empty Redis
+	number     int64
 }
 
 // recordAndGetMax records a write count that Redis returned, and returns the highest count seen for
-// that fill (index generation).
-func (w *writeCounter) recordAndGetMax(fill string, number int64) int64 {
+// that generation.
+func (w *writeCounter) recordAndGetMax(generation string, number int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case fill < w.fill:
+	case generation < w.generation:
 		return 0
-	case fill > w.fill:
-		w.fill, w.number = fill, 0
+	case generation > w.generation:
+		w.generation, w.number = generation, 0
 	}
 	w.number = max(w.number, number)
 	return w.number
 }
 
-// runScript runs a script that begins with fillPrelude, and returns its integer result.
-func (t *target) runScript(ctx context.Context, doing, script, fill string, keys []string, args ...any) (int64, error) {
+// runScript runs a script that begins with generationPrelude, and returns its integer result.
+func (t *target) runScript(ctx context.Context, doing, script, generation string, keys []string, args ...any) (int64, error) {
 	keys = append([]string{t.metadataHashKey(), t.versionsKey()}, keys...)
-	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{fill}, args, []any{t.writeCounter.recordAndGetMax(fill, 0)})...).Result()
+	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{generation}, args, []any{t.writeCounter.recordAndGetMax(generation, 0)})...).Result()
 	if err != nil {
 		return 0, t.wrapWithFix(doing, err)
 	}
 	if n, ok := result.(int64); ok {
 		return n, nil
 	}
-	// A fill (index generation) that began later has a name that sorts higher.
-	if other, _ := result.(string); other > fill {
+	// A generation that began later has a name that sorts higher.
+	if other, _ := result.(string); other > generation {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("the keys %s* in Redis at %s belong to a newer reindex (fill %s); "+
 				"this process is still writing for an older reindex (fill %s)",
-				t.prefix, t.client.Options().Addr, other, fill),
+				t.prefix, t.client.Options().Addr, other, generation),
 			Fix: "if a new config file is being rolled out, wait; otherwise two stores probably share this prefix: " +
 				"give each store its own prefix, and run 'kafkasync store rebuild'",
 		}
@@ -166,16 +166,16 @@ func (t *target) dataLostError() error {
 	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrLost)
 }
 
-// Create implements store.Marker. It starts a new fill (initial load or reindex). The existing
-// documents stay, but writes for the previous fill are rejected from now on.
-func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
-	_, err := t.runScript(ctx, "starting a reindex in", createScript, fill, nil, FormatOwnerField(fill, owner))
+// Create implements store.Marker. It starts a new generation (initial load or reindex). The
+// existing documents stay, but writes for the previous generation are rejected from now on.
+func (t *target) Create(ctx context.Context, generation string, owner store.Owner) error {
+	_, err := t.runScript(ctx, "starting a reindex in", createScript, generation, nil, FormatOwnerField(generation, owner))
 	return err
 }
 
 // CheckAndRaiseMark implements store.Marker.
-func (t *target) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
-	found, err := t.runScript(ctx, "checking for lost writes in", markScript, fill, nil, least, next)
+func (t *target) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
+	found, err := t.runScript(ctx, "checking for lost writes in", markScript, generation, nil, least, next)
 	if err == nil && found == 0 {
 		return t.dataLostError()
 	}
@@ -183,7 +183,7 @@ func (t *target) CheckAndRaiseMark(ctx context.Context, fill string, least, next
 }
 
 // Write implements store.Writer.
-func (t *target) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
+func (t *target) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
 	rejected := map[string]error{}
 	for len(docs) > 0 {
 		var keys []string
@@ -203,17 +203,17 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 				rejected[doc.ID] = err
 			}
 		}
-		number, err := t.runScript(ctx, "writing documents to", writeScript, fill, append(keys, t.pendingVectorsKey()), append(args, states)...)
+		number, err := t.runScript(ctx, "writing documents to", writeScript, generation, append(keys, t.pendingVectorsKey()), append(args, states)...)
 		if err != nil {
 			return nil, err
 		}
-		t.writeCounter.recordAndGetMax(fill, number)
+		t.writeCounter.recordAndGetMax(generation, number)
 	}
 	return rejected, nil
 }
 
 // DeleteOlder implements store.Writer.
-func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
+func (t *target) DeleteOlder(ctx context.Context, generation string, version int64) error {
 	const doing = "deleting stale documents from"
 	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", versionToScore(version)), Count: maxDocuments}
 	for {
@@ -226,7 +226,7 @@ func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) er
 		for _, id := range ids {
 			keys, args = append(keys, t.prefix+id), append(args, id)
 		}
-		if left, err := t.runScript(ctx, doing, deleteOlderScript, fill, keys, args...); err != nil || left == 0 {
+		if left, err := t.runScript(ctx, doing, deleteOlderScript, generation, keys, args...); err != nil || left == 0 {
 			return err
 		}
 	}

@@ -5,7 +5,7 @@
 //	stream:NAME               an entry per message, with the single field payload; with shards,
 //	                          NAME-0, NAME-1 and so on
 //	offset:NAME:CONSUMER      the last entry that a consumer has processed; the gem writes it
-//	kafkasync:fill:NAME       hash: the newest fill's name, owner and mark, and write counts
+//	kafkasync:fill:NAME       hash: the newest generation's name, owner and mark, and write counts
 //	kafkasync:truncated:NAME  exists for a day after a truncate
 //
 // Redis may lose writes that it has acknowledged, in a crash or a failover. Each write therefore
@@ -51,14 +51,14 @@ type streams struct {
 	server  *redis.Server
 	prefix  string
 	names   []string // of the streams, by shard
-	keys    []string // the KEYS of each script: the fill hash, then the streams
+	keys    []string // the KEYS of each script: the generation hash, then the streams
 	process string   // the hash field that counts this process's writes
 
 	// turn is held while a script runs, and guards the fields below. With two concurrent writes,
 	// one write's increment could hide the loss of the other write.
-	turn   chan struct{}
-	fill   string // the fill that writes refers to
-	writes int64  // the last write count that Redis returned
+	turn       chan struct{}
+	generation string // the generation that writes refers to
+	writes     int64  // the last write count that Redis returned
 }
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the

@@ -24,8 +24,8 @@ import (
 func TestMain(m *testing.M) { devtest.Main(m) }
 
 const (
-	fill, newer = "20261121-103000", "20261121-103001"
-	products    = "redstream:stream:products"
+	generation, newer = "20261121-103000", "20261121-103001"
+	products          = "redstream:stream:products"
 )
 
 func must(t *testing.T, err error) {
@@ -35,7 +35,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// streamFixture is a target with one fill, its own server, and an application's client.
+// streamFixture is a target with one generation, its own server, and an application's client.
 type streamFixture struct {
 	store.Target
 
@@ -54,7 +54,7 @@ func newStreamFixture(t *testing.T, cfg redstream.Config) *streamFixture {
 	s.client = goredis.NewClient(&goredis.Options{Addr: s.server.Addr(), Protocol: 2, ReadTimeout: time.Minute})
 	t.Cleanup(func() { must(t, s.client.Close()) })
 	s = s.otherProcess()
-	must(t, s.Marker.Create(t.Context(), fill, store.Owner{}))
+	must(t, s.Marker.Create(t.Context(), generation, store.Owner{}))
 	return s
 }
 
@@ -78,7 +78,7 @@ func (s *streamFixture) write(ids ...string) error {
 	for _, id := range ids {
 		docs = append(docs, store.Document{ID: id, Version: 2, Body: []byte(`{"id":` + id + `}`)})
 	}
-	_, err := s.Writer.Write(s.t.Context(), fill, docs)
+	_, err := s.Writer.Write(s.t.Context(), generation, docs)
 	return err
 }
 
@@ -102,7 +102,7 @@ func (s *streamFixture) requireEntries(key string, ids ...string) {
 // trim returns the warnings as one text.
 func (s *streamFixture) trim() (text string) {
 	s.t.Helper()
-	warnings, err := s.Queue.Trim(s.t.Context(), fill)
+	warnings, err := s.Queue.Trim(s.t.Context(), generation)
 	must(s.t, err)
 	for _, w := range warnings {
 		text += w.Error() + "\n"
@@ -212,7 +212,7 @@ func TestLossCheck_DetectsSingleLostWrite(t *testing.T) {
 	s.crash()
 	must(t, other.write("3")) // another process's writes do not hide the loss
 	must(t, other.write("4"))
-	_, err := s.Queue.Trim(t.Context(), fill)
+	_, err := s.Queue.Trim(t.Context(), generation)
 	requireErrLost(t, err)
 	requireErrLost(t, s.write("5"))
 
@@ -220,7 +220,7 @@ func TestLossCheck_DetectsSingleLostWrite(t *testing.T) {
 	_, err = s.Writer.Write(t.Context(), newer, []store.Document{{ID: "6", Body: []byte(`{"id":6}`)}})
 	must(t, err)
 	requireContains(t, s.write("7"), "belongs to a newer reindex (fill "+newer)
-	requireContains(t, s.Marker.Create(t.Context(), fill, store.Owner{}), "belongs to a newer reindex (fill "+newer)
+	requireContains(t, s.Marker.Create(t.Context(), generation, store.Owner{}), "belongs to a newer reindex (fill "+newer)
 	s.requireEntries(products, "1", "3", "4", "6")
 }
 
@@ -233,12 +233,12 @@ func TestLossCheck_DetectsLossInNewProcess(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newStreamFixture(t, redstream.Config{Shards: 2})
 			s.runCommand("SAVE")
-			must(t, s.Marker.CheckAndRaiseMark(t.Context(), fill, 0, 1))
-			must(t, s.Marker.Create(t.Context(), fill, store.Owner{})) // a repeat changes nothing
-			must(t, s.Marker.CheckAndRaiseMark(t.Context(), fill, 1, 1))
+			must(t, s.Marker.CheckAndRaiseMark(t.Context(), generation, 0, 1))
+			must(t, s.Marker.Create(t.Context(), generation, store.Owner{})) // a repeat changes nothing
+			must(t, s.Marker.CheckAndRaiseMark(t.Context(), generation, 1, 1))
 			lose(s)
 			s = s.otherProcess()
-			requireErrLost(t, s.Marker.CheckAndRaiseMark(t.Context(), fill, 1, 1))
+			requireErrLost(t, s.Marker.CheckAndRaiseMark(t.Context(), generation, 1, 1))
 			must(t, s.Marker.Create(t.Context(), newer, store.Owner{}))
 			must(t, s.Marker.CheckAndRaiseMark(t.Context(), newer, 0, 1))
 		})
@@ -248,7 +248,7 @@ func TestLossCheck_DetectsLossInNewProcess(t *testing.T) {
 func TestTrim_WarnsOfTruncatedTableAndOfRunningRubyTrimmer(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
 	must(t, s.write("1"))
-	must(t, s.Writer.DeleteOlder(t.Context(), fill, 9))
+	must(t, s.Writer.DeleteOlder(t.Context(), generation, 9))
 	s.requireEntries(products, "1")
 	requireContains(t, s.otherProcess().trim(), "the store's table was truncated")
 	if ttl := s.client.TTL(t.Context(), "redstream:kafkasync:truncated:products").Val(); ttl <= 0 {
@@ -269,7 +269,7 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 		command = append(command, word)
 	}
 	s.runCommand(command...)
-	must(t, errors.Join(s.Writer.TryWrite(t.Context(), store.Document{}), s.Marker.Create(t.Context(), fill, store.Owner{}), s.write("1"), s.Writer.DeleteOlder(t.Context(), fill, 9)))
+	must(t, errors.Join(s.Writer.TryWrite(t.Context(), store.Document{}), s.Marker.Create(t.Context(), generation, store.Owner{}), s.write("1"), s.Writer.DeleteOlder(t.Context(), generation, 9)))
 	s.runCommand("MSET", "app:redstream:offset:products:indexer", "1-1", "app:redstream:offset:products:cacher", "1-1")
 	s.trim()
 	s.requireEntries("app:"+products, "1")

@@ -95,8 +95,8 @@ func (s *streams) streamFullError(ctx context.Context, shard int) error {
 
 // Trim implements store.Queue. A consumer without an offset has processed nothing, so all entries
 // are kept for that consumer.
-func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, error) {
-	if _, err := s.runScript(ctx, "looking for lost entries in", lossCheck+"return 0", fill); err != nil {
+func (s *streams) Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error) {
+	if _, err := s.runScript(ctx, "looking for lost entries in", lossCheck+"return 0", generation); err != nil {
 		return nil, err
 	}
 	all, err := s.slowestConsumers(ctx, s.names)

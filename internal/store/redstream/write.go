@@ -10,10 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 )
 
-// The KEYS of each script are streams.keys. ARGV begins with the name of the fill (one generation
-// of the store's data), the field that counts this process's writes, and the minimum expected value
-// of that field. A script returns the name of the other fill if Redis has one, and "" if Redis has
-// lost data.
+// The KEYS of each script are streams.keys. ARGV begins with the name of the generation, the field
+// that counts this process's writes, and the minimum expected value of that field. A script returns
+// the name of the other generation if Redis has one, and "" if Redis has lost data.
 
 // lossCheck is the script prelude that detects data loss. A fully trimmed stream still exists, so a
 // missing stream was deleted.
@@ -23,9 +22,9 @@ if fill ~= ARGV[1] then return fill or '' end
 if (tonumber(writes) or 0) < tonumber(ARGV[3]) or redis.call('EXISTS', unpack(KEYS)) < #KEYS then return '' end
 `
 
-// createScript makes ARGV[1] the current fill (generation of the store's data), unless Redis has
-// that fill or a newer one. It creates the streams through a temporary group, which adds no entry.
-// ARGV[4] is the owner.
+// createScript makes ARGV[1] the current generation, unless Redis has
+// that generation or a newer one. It creates the streams through a temporary group, which adds no
+// entry. ARGV[4] is the owner.
 const createScript = `local mine = 4` + redis.RequireOwner + `
 if (named or '') < ARGV[1] then
 	for i = 2, #KEYS do
@@ -64,7 +63,7 @@ return redis.call('HINCRBY', KEYS[1], ARGV[2], 1)`
 
 // runScript runs a script, and returns its integer result. A positive result is this process's
 // write count.
-func (s *streams) runScript(ctx context.Context, doing, script, fill string, args ...any) (int64, error) {
+func (s *streams) runScript(ctx context.Context, doing, script, generation string, args ...any) (int64, error) {
 	select {
 	case s.turn <- struct{}{}:
 		defer func() { <-s.turn }()
@@ -72,25 +71,25 @@ func (s *streams) runScript(ctx context.Context, doing, script, fill string, arg
 		return 0, context.Cause(ctx)
 	}
 	least := int64(0)
-	if fill == s.fill {
+	if generation == s.generation {
 		least = s.writes
 	}
-	result, err := s.server.Eval(ctx, script, s.keys, append([]any{fill, s.process, least}, args...)...).Result()
+	result, err := s.server.Eval(ctx, script, s.keys, append([]any{generation, s.process, least}, args...)...).Result()
 	if err != nil {
 		return 0, s.server.WrapWithFix(doing, err)
 	}
 	if n, ok := result.(int64); ok {
 		if n > 0 {
-			s.fill, s.writes = fill, n
+			s.generation, s.writes = generation, n
 		}
 		return n, nil
 	}
 	where := fmt.Sprintf("the stream %s in Redis at %s", s.streamKey(s.cfg.Stream), s.server.Options().Addr)
-	if other, _ := result.(string); other > fill { // newer fills have higher names
+	if other, _ := result.(string); other > generation { // newer generations have higher names
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s belongs to a newer reindex (fill %s); "+
 				"this process is still writing for an older reindex (fill %s)",
-				where, other, fill),
+				where, other, generation),
 			Fix: "if a new config file is being rolled out, wait; otherwise two stores probably write to this stream: " +
 				"give each store its own stream or namespace, and run 'kafkasync store rebuild'",
 		}
@@ -98,26 +97,26 @@ func (s *streams) runScript(ctx context.Context, doing, script, fill string, arg
 	return 0, fmt.Errorf("checking %s: %w", where, store.ErrLost)
 }
 
-// Create implements store.Marker. It starts a new fill (generation of the store's data). Existing
-// stream entries stay, but appends for the previous fill are rejected from now on.
-func (s *streams) Create(ctx context.Context, fill string, owner store.Owner) error {
-	_, err := s.runScript(ctx, "creating the streams in", createScript, fill, redis.FormatOwnerField(fill, owner))
+// Create implements store.Marker. It starts a new generation. Existing
+// stream entries stay, but appends for the previous generation are rejected from now on.
+func (s *streams) Create(ctx context.Context, generation string, owner store.Owner) error {
+	_, err := s.runScript(ctx, "creating the streams in", createScript, generation, redis.FormatOwnerField(generation, owner))
 	return err
 }
 
 // CheckAndRaiseMark implements store.Marker.
-func (s *streams) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
-	_, err := s.runScript(ctx, "checking for lost writes in", markScript, fill, least, next)
+func (s *streams) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
+	_, err := s.runScript(ctx, "checking for lost writes in", markScript, generation, least, next)
 	return err
 }
 
 // Write implements store.Writer for a store.Queue. It appends all entries or none.
-func (s *streams) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
+func (s *streams) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
 	args := append(make([]any, 0, 1+2*len(docs)), s.cfg.MaxLength)
 	for i := range docs {
 		args = append(args, s.shardOf(docs[i].ID), docs[i].Body)
 	}
-	n, err := s.runScript(ctx, "appending stream entries in", writeScript, fill, args...)
+	n, err := s.runScript(ctx, "appending stream entries in", writeScript, generation, args...)
 	if n < 0 {
 		return nil, s.streamFullError(ctx, int(-1-n))
 	}

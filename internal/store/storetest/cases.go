@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-func testHighestVersionWins(t *testing.T, f fill) {
+func testHighestVersionWins(t *testing.T, f generation) {
 	f.requireDocuments(t)
 	f.writeDocuments(t)
 	f.writeDocuments(t, doc("1", 2), doc("2", 2), doc("3", 2))
@@ -21,7 +21,7 @@ func testHighestVersionWins(t *testing.T, f fill) {
 	f.requireDocuments(t, doc("1", 2), doc("2", 3), again)
 }
 
-func testDeleteBlocksOlderWrites(t *testing.T, f fill) {
+func testDeleteBlocksOlderWrites(t *testing.T, f generation) {
 	f.writeDocuments(t, doc("deleted", 2), doc("newer than its delete", 4), doc("as old as its delete", 3))
 	f.writeDocuments(t, deletion("deleted", 3), deletion("newer than its delete", 3), deletion("as old as its delete", 3), deletion("never there", 3))
 	f.writeDocuments(t, deletion("never there", 1)) // must not lower the tombstone's version
@@ -32,7 +32,7 @@ func testDeleteBlocksOlderWrites(t *testing.T, f fill) {
 	f.requireDocuments(t, doc("newer than its delete", 4), doc("deleted", 3), doc("never there", 4))
 }
 
-func testLargeVersionsAreNotRounded(t *testing.T, f fill) {
+func testLargeVersionsAreNotRounded(t *testing.T, f generation) {
 	const lowest, highest = 1 - base, 1<<54 - 1 - base
 	f.writeDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest), doc("deleted", highest-2))
 	f.writeDocuments(t, doc("high", highest-3), deletion("highest", highest-1), deletion("deleted", highest-1))
@@ -42,7 +42,7 @@ func testLargeVersionsAreNotRounded(t *testing.T, f fill) {
 	f.requireDocuments(t, doc("highest", highest))
 }
 
-func testUnusualIDsAndBodiesRoundTrip(t *testing.T, f fill) {
+func testUnusualIDsAndBodiesRoundTrip(t *testing.T, f generation) {
 	docs := []store.Document{
 		{ID: "empty", Version: base, Body: []byte(`{}`)},
 		{ID: "nested", Version: base, Body: []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`)},
@@ -55,7 +55,7 @@ func testUnusualIDsAndBodiesRoundTrip(t *testing.T, f fill) {
 	f.requireDocuments(t, docs...)
 }
 
-func testDeleteOlderKeepsNewerVersions(t *testing.T, f fill) {
+func testDeleteOlderKeepsNewerVersions(t *testing.T, f generation) {
 	var all, kept []store.Document
 	for n := range 2400 { // more than a page or a batch of any target
 		all = append(all, doc(strconv.Itoa(n), int64(n%4)))
@@ -74,7 +74,7 @@ func testDeleteOlderKeepsNewerVersions(t *testing.T, f fill) {
 	f.requireDocuments(t, append(kept, doc("0", 2))...)
 }
 
-func testListMissesNoIDDuringRewrites(t *testing.T, f fill) {
+func testListMissesNoIDDuringRewrites(t *testing.T, f generation) {
 	if f.Reader == nil {
 		return
 	}
@@ -102,7 +102,7 @@ func testListMissesNoIDDuringRewrites(t *testing.T, f fill) {
 	}
 }
 
-func testNewestOfConcurrentWritesWins(t *testing.T, f fill) {
+func testNewestOfConcurrentWritesWins(t *testing.T, f generation) {
 	const writers, versions = 4, 20
 	var group sync.WaitGroup
 	for first := range int64(writers) {
@@ -122,7 +122,7 @@ func testNewestOfConcurrentWritesWins(t *testing.T, f fill) {
 	f.requireDocuments(t, doc("written last", versions-1))
 }
 
-func testTryWriteLeavesNoData(t *testing.T, f fill) {
+func testTryWriteLeavesNoData(t *testing.T, f generation) {
 	f.writeDocuments(t, doc("1", 1))
 	for _, d := range []store.Document{{}, doc("1", 5), doc("2", 5)} {
 		must(t, f.Writer.TryWrite(t.Context(), d))
@@ -132,7 +132,7 @@ func testTryWriteLeavesNoData(t *testing.T, f fill) {
 	f.requireDocuments(t, doc("1", 2), doc("2", 2))
 }
 
-func testWatermarkDetectsLoss(t *testing.T, f fill) {
+func testWatermarkDetectsLoss(t *testing.T, f generation) {
 	if f.Marker == nil {
 		return
 	}
@@ -140,7 +140,7 @@ func testWatermarkDetectsLoss(t *testing.T, f fill) {
 		t.Helper()
 		must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, least, next))
 	}
-	fill{f.Target, newer}.requireDataLossError(t, 0, "a fill that was never created")
+	generation{f.Target, newer}.requireDataLossError(t, 0, "a fill that was never created")
 	f.requireDataLossError(t, 1, "a new fill, asked for the mark 1")
 	mark(0, base+1)
 	mark(0, base+1)
@@ -149,14 +149,14 @@ func testWatermarkDetectsLoss(t *testing.T, f fill) {
 
 	f.writeDocuments(t, doc("1", 1))
 	mark(0, base)                              // a slow process does not lower the mark
-	createIndexGeneration(t, f.Target, f.name) // nor does one that creates the fill again
+	createIndexGeneration(t, f.Target, f.name) // nor does one that creates the generation again
 	mark(base+1, base+2)
 	f.requireDocuments(t, doc("1", 1))
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+10))
 	mark(base+2, base+3)
 }
 
-func testOldIndexWritesCannotAffectReindex(t *testing.T, old fill) {
+func testOldIndexWritesCannotAffectReindex(t *testing.T, old generation) {
 	if old.Marker == nil {
 		return
 	}
@@ -168,9 +168,9 @@ func testOldIndexWritesCannotAffectReindex(t *testing.T, old fill) {
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+2))
 	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 0, 3))
 
-	// A process with the old config file keeps writing to the old fill (index generation). If the
-	// old and the new fill share one location, that process may get errors, but not ErrLost, which
-	// would trigger yet another reindex.
+	// A process with the old config file keeps writing to the old generation. If the
+	// old and the new generation share one location, that process may get errors, but not ErrLost,
+	// which would trigger yet another reindex.
 	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
 	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.CheckAndRaiseMark(t.Context(), old.name, 7, 8))
 	if errors.Is(err, store.ErrLost) || err != nil && f.Switch != nil {

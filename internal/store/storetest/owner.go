@@ -8,19 +8,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// requireOwner checks the name and the owner of the live fill, the index generation that
+// requireOwner checks the name and the owner of the index generation that
 // applications read.
-func (f fill) requireOwner(t *testing.T, name string, owner store.Owner) {
+func (f generation) requireOwner(t *testing.T, name string, owner store.Owner) {
 	t.Helper()
 	claims, err := f.Owners.Claims(t.Context())
 	must(t, err)
 	served := slices.DeleteFunc(claims, func(c store.Claim) bool { return !c.Served })
-	if want := (store.Claim{Fill: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
+	if want := (store.Claim{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
 		t.Fatalf("got the served claims %+v, want %+v", served, want)
 	}
 }
 
-func (f fill) makeLive(t *testing.T, name string) {
+func (f generation) makeLive(t *testing.T, name string) {
 	t.Helper()
 	if f.Switch != nil {
 		must(t, f.Switch.Serve(t.Context(), name, false))
@@ -29,7 +29,7 @@ func (f fill) makeLive(t *testing.T, name string) {
 
 // testFirstOwnerIsKept checks that the first store to claim an index keeps it. The index begins
 // without an owner, as an earlier release creates it.
-func testFirstOwnerIsKept(t *testing.T, f fill) {
+func testFirstOwnerIsKept(t *testing.T, f generation) {
 	if f.Owners == nil {
 		return
 	}
@@ -48,7 +48,7 @@ func testFirstOwnerIsKept(t *testing.T, f fill) {
 	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 8, 9))
 }
 
-func testReindexDoesNotInheritOwner(t *testing.T, f fill) {
+func testReindexDoesNotInheritOwner(t *testing.T, f generation) {
 	if f.Owners == nil {
 		return
 	}
@@ -56,7 +56,7 @@ func testReindexDoesNotInheritOwner(t *testing.T, f fill) {
 	owner := store.Owner{Installation: "1", Store: "search", Ephemeral: true}
 	must(t, f.Marker.Create(t.Context(), newer, owner))
 	claims, err := f.Owners.Claims(t.Context())
-	if want := (store.Claim{Fill: newer, Owner: owner, Served: f.Switch == nil}); err != nil || !slices.Contains(claims, want) {
+	if want := (store.Claim{Generation: newer, Owner: owner, Served: f.Switch == nil}); err != nil || !slices.Contains(claims, want) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}
 	f.makeLive(t, newer)

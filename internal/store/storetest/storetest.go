@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// The names of two fills (index generations). As with real names, the newer one sorts higher.
+// The names of two generations. As with real names, the newer one sorts higher.
 const (
 	older = "20261121-103000"
 	newer = "20261122-090000"
@@ -30,7 +30,7 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 	t.Helper()
 	for _, test := range []struct {
 		name string
-		run  func(*testing.T, fill)
+		run  func(*testing.T, generation)
 	}{
 		{"the highest version stays", testHighestVersionWins},
 		{"a deleted document does not come back", testDeleteBlocksOlderWrites},
@@ -55,19 +55,19 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 	}
 }
 
-// fill is the target under test, with the name of the index generation that a test reads and
+// generation is the target under test, with the name of the index generation that a test reads and
 // writes.
-type fill struct {
+type generation struct {
 	store.Target
 	name string
 }
 
-func createIndexGeneration(t *testing.T, target store.Target, name string) fill {
+func createIndexGeneration(t *testing.T, target store.Target, name string) generation {
 	t.Helper()
 	if target.Marker != nil {
 		must(t, target.Marker.Create(t.Context(), name, store.Owner{}))
 	}
-	return fill{target, name}
+	return generation{target, name}
 }
 
 func must(t *testing.T, err error) {
@@ -86,7 +86,7 @@ func deletion(id string, version int64) store.Document {
 	return store.Document{ID: id, Version: base + version}
 }
 
-func (f fill) writeDocuments(t *testing.T, docs ...store.Document) {
+func (f generation) writeDocuments(t *testing.T, docs ...store.Document) {
 	t.Helper()
 	if rejected, err := f.Writer.Write(t.Context(), f.name, docs); err != nil || len(rejected) > 0 {
 		t.Fatalf("writing %d documents: got the error %v and the refusals %v, want none", len(docs), err, rejected)
@@ -95,7 +95,7 @@ func (f fill) writeDocuments(t *testing.T, docs ...store.Document) {
 
 // requireDocuments checks with all methods of the Reader that the target has these documents, and
 // no others.
-func (f fill) requireDocuments(t *testing.T, docs ...store.Document) {
+func (f generation) requireDocuments(t *testing.T, docs ...store.Document) {
 	t.Helper()
 	if f.Reader == nil {
 		return
@@ -136,7 +136,7 @@ func (f fill) requireDocuments(t *testing.T, docs ...store.Document) {
 
 // listIDsBelowVersion returns the sorted, distinct IDs whose version is lower than below. It calls
 // between with each page.
-func (f fill) listIDsBelowVersion(t *testing.T, below int64, between func(ids []string)) []string {
+func (f generation) listIDsBelowVersion(t *testing.T, below int64, between func(ids []string)) []string {
 	t.Helper()
 	var all []string
 	for after := ""; ; {
@@ -153,7 +153,7 @@ func (f fill) listIDsBelowVersion(t *testing.T, below int64, between func(ids []
 
 // requireDataLossError checks that CheckAndRaiseMark returns ErrLost for the minimum watermark
 // least.
-func (f fill) requireDataLossError(t *testing.T, least int64, why string) {
+func (f generation) requireDataLossError(t *testing.T, least int64, why string) {
 	t.Helper()
 	if err := f.Marker.CheckAndRaiseMark(t.Context(), f.name, least, least+1); !errors.Is(err, store.ErrLost) {
 		t.Fatalf("%s: got %v, want ErrLost", why, err)

@@ -39,7 +39,7 @@ func RunVectorTests(t *testing.T, target store.Target, document func(id string, 
 	f.requireVectors(t, docs)
 }
 
-func (f fill) requireVectors(t *testing.T, docs []store.Document, pending ...string) {
+func (f generation) requireVectors(t *testing.T, docs []store.Document, pending ...string) {
 	t.Helper()
 	if refresher, ok := f.Reader.(store.Refresher); ok {
 		must(t, refresher.Refresh(t.Context(), f.name))

@@ -23,7 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
 )
 
-const fill = "20261121-103000"
+const generation = "20261121-103000"
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -135,9 +135,9 @@ func TestRequests_MatchExamplesInDocs(t *testing.T) {
 		requests <- strings.Join([]string{r.Method, r.Header.Get("Content-Type"), r.Header.Get("Authorization"), strings.TrimSpace(string(body))}, " ")
 	})
 	teapot := store.Document{ID: "42", Version: 3590516402000000, Body: []byte(`{"id":42,"name":"teapot","price":9.90}`)}
-	_, err = target.Writer.Write(t.Context(), fill, []store.Document{teapot, {ID: "43", Version: 3590516402000002}})
+	_, err = target.Writer.Write(t.Context(), generation, []store.Document{teapot, {ID: "43", Version: 3590516402000002}})
 	must(t, err)
-	must(t, target.Writer.DeleteOlder(t.Context(), fill, 3590516201743730))
+	must(t, target.Writer.DeleteOlder(t.Context(), generation, 3590516201743730))
 	must(t, target.Writer.TryWrite(t.Context(), teapot))
 	if got := []string{<-requests, <-requests, <-requests}; !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -183,14 +183,14 @@ func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
 			says := func(err error, want string) bool {
 				return err == nil && want == "" || err != nil && want != "" && strings.Contains(err.Error(), want) && !strings.Contains(err.Error(), "secret")
 			}
-			rejected, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 1), doc("2", 1)})
+			rejected, err := target.Writer.Write(t.Context(), generation, []store.Document{doc("1", 1), doc("2", 1)})
 			if !says(err, test.err) || !says(rejected["1"], test.rejected) || rejected["2"] != nil {
 				t.Errorf("got the error %v and the refusals %v, want %q and %q", err, rejected, test.err, test.rejected)
 			}
 			if err := target.Writer.TryWrite(t.Context(), doc("1", 1)); !says(err, test.err+test.rejected) {
 				t.Errorf("a try: got %v, want %q", err, test.err+test.rejected)
 			}
-			if err := target.Writer.DeleteOlder(t.Context(), fill, 2); (err == nil) != (test.err+test.rejected == "") {
+			if err := target.Writer.DeleteOlder(t.Context(), generation, 2); (err == nil) != (test.err+test.rejected == "") {
 				t.Errorf("deleting older documents: got %v, want an error unless the answer is a plain success", err)
 			}
 		})
@@ -206,7 +206,7 @@ func TestWrite_RejectsOnlyUndeliverableDocuments(t *testing.T) {
 		}
 		m.ServeHTTP(w, r)
 	})
-	rejected, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 600), doc("large", 2000), doc("2", 600), doc("\xff", 1), doc("3", 600)})
+	rejected, err := target.Writer.Write(t.Context(), generation, []store.Document{doc("1", 600), doc("large", 2000), doc("2", 600), doc("\xff", 1), doc("3", 600)})
 	if err != nil || len(rejected) != 2 || !strings.Contains(fmt.Sprint(rejected["large"]), "2011 bytes") || rejected["\xff"] == nil {
 		t.Errorf("got %v and %v, want the large document and the one without UTF-8 refused", rejected, err)
 	}
@@ -217,7 +217,7 @@ func TestWrite_RejectsOnlyUndeliverableDocuments(t *testing.T) {
 
 func TestWrite_SplitsLargeBatches(t *testing.T) {
 	m := &memoryReceiver{entries: map[string]entry{}}
-	_, err := targetFor(t, m.ServeHTTP).Writer.Write(t.Context(), fill, []store.Document{doc("1", 400_000), doc("2", 400_000), doc("3", 400_000)})
+	_, err := targetFor(t, m.ServeHTTP).Writer.Write(t.Context(), generation, []store.Document{doc("1", 400_000), doc("2", 400_000), doc("3", 400_000)})
 	if err != nil || len(m.hashes()) != 3 {
 		t.Errorf("got %d documents and %v, want 3", len(m.hashes()), err)
 	}

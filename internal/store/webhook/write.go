@@ -23,7 +23,7 @@ const (
 // has its own field, Try, so that a receiver without support for dry runs stores nothing.
 type request struct {
 	Store       string  `json:"store"`
-	Fill        string  `json:"fill,omitzero"`
+	Generation  string  `json:"fill,omitzero"`
 	Write       []entry `json:"write,omitzero"`
 	DeleteOlder *int64  `json:"delete_older,omitzero"`
 	Try         []entry `json:"try,omitzero"`
@@ -48,7 +48,7 @@ func documentToEntry(doc store.Document) (entry, error) {
 }
 
 // Write implements store.Writer.
-func (r *receiver) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
+func (r *receiver) Write(ctx context.Context, generation string, docs []store.Document) (map[string]error, error) {
 	rejected := map[string]error{}
 	var entries []entry
 	for _, doc := range docs {
@@ -63,7 +63,7 @@ func (r *receiver) Write(ctx context.Context, fill string, docs []store.Document
 		for size := entries[0].size(); n < min(len(entries), maxDocuments) && size+entries[n].size() <= maxBytes; n++ {
 			size += entries[n].size()
 		}
-		if err := r.write(ctx, fill, entries[:n], rejected); err != nil {
+		if err := r.write(ctx, generation, entries[:n], rejected); err != nil {
 			return nil, err
 		}
 		entries = entries[n:]
@@ -73,8 +73,8 @@ func (r *receiver) Write(ctx context.Context, fill string, docs []store.Document
 
 // write sends documents, in halves if they are too large for the receiver, and adds those that the
 // receiver rejects to rejected.
-func (r *receiver) write(ctx context.Context, fill string, entries []entry, rejected map[string]error) error {
-	reasons, err := r.send(ctx, request{Fill: fill, Write: entries})
+func (r *receiver) write(ctx context.Context, generation string, entries []entry, rejected map[string]error) error {
+	reasons, err := r.send(ctx, request{Generation: generation, Write: entries})
 	switch half := len(entries) / 2; {
 	case !errors.Is(err, errTooLarge):
 		for id, reason := range reasons {
@@ -85,16 +85,16 @@ func (r *receiver) write(ctx context.Context, fill string, entries []entry, reje
 		rejected[entries[0].ID] = fmt.Errorf("the document has %d bytes: %w", len(entries[0].Document), err)
 		return nil
 	default:
-		if err := r.write(ctx, fill, entries[:half], rejected); err != nil {
+		if err := r.write(ctx, generation, entries[:half], rejected); err != nil {
 			return err
 		}
-		return r.write(ctx, fill, entries[half:], rejected)
+		return r.write(ctx, generation, entries[half:], rejected)
 	}
 }
 
 // DeleteOlder implements store.Writer.
-func (r *receiver) DeleteOlder(ctx context.Context, fill string, version int64) error {
-	_, err := r.send(ctx, request{Fill: fill, DeleteOlder: &version})
+func (r *receiver) DeleteOlder(ctx context.Context, generation string, version int64) error {
+	_, err := r.send(ctx, request{Generation: generation, DeleteOlder: &version})
 	return err
 }
 

@@ -123,7 +123,7 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 			return one.sendReportToLeader(ctx, &node, r)
 		},
 		CatchUp: func(ctx context.Context) error {
-			node := waiter // the fills of a store may call concurrently
+			node := waiter // the generations of a store may call concurrently
 			_, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitStore{SkipPass: true})
 			return err
 		},

@@ -38,7 +38,7 @@ func TestReconciliation_ResultsAppearInStatus(t *testing.T) {
 
 func TestProblemsOf_ShowsDriftUntilTheStoreHasBeenCleanForAnHour(t *testing.T) {
 	found := time.Now()
-	f := &record.Fill{Drift: record.Drift{Documents: 3, Found: found, Examples: []string{"7", "9"}, Fields: []string{"price"}}}
+	f := &record.Generation{Drift: record.Drift{Documents: 3, Found: found, Examples: []string{"7", "9"}, Fields: []string{"price"}}}
 	shown := func(after time.Duration) string {
 		return fmt.Sprint(health.ProblemsOf(&api.Store{Name: "search", Drift: api.DriftOf(f, found.Add(after))}))
 	}

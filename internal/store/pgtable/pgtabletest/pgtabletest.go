@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-const fill = "20261121-103000"
+const generation = "20261121-103000"
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -46,10 +46,10 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 	_, sql, _ := strings.Cut(fault.Fix, "\n")
 	_, err = conn.Exec(ctx, sql)
 	must(t, err)
-	must(t, target.Marker.Create(ctx, fill, store.Owner{}))
+	must(t, target.Marker.Create(ctx, generation, store.Owner{}))
 
 	docs, want := loadAllDocuments(t, loader.Documents(q)), map[string]uint64{}
-	rejected, err := target.Writer.Write(ctx, fill, docs)
+	rejected, err := target.Writer.Write(ctx, generation, docs)
 	must(t, err)
 	inspect(rejected)
 	for _, d := range docs {
@@ -58,7 +58,7 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 		}
 	}
 	ids := slices.Sorted(maps.Keys(want))
-	if got, err := target.Reader.Hashes(ctx, fill, ids); err != nil || !maps.Equal(got, want) {
+	if got, err := target.Reader.Hashes(ctx, generation, ids); err != nil || !maps.Equal(got, want) {
 		t.Errorf("%s: got the hashes %v and %v, want %v", table, got, err, want)
 	}
 	if got := listDocumentIDs(t, target.Reader); !slices.Equal(got, ids) {
@@ -67,7 +67,7 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 	// Without versions, the rows look like those of another program, and their keys give the IDs.
 	_, err = conn.Exec(ctx, "TRUNCATE "+route.StoreStateTablePrefix("copy", name)+"_versions")
 	must(t, err)
-	must(t, target.Writer.DeleteOlder(ctx, fill, 2))
+	must(t, target.Writer.DeleteOlder(ctx, generation, 2))
 	if got := listDocumentIDs(t, target.Reader); len(got) > 0 {
 		t.Errorf("%s: got the IDs %.100q after deleting all rows", table, got)
 	}
@@ -94,7 +94,7 @@ func loadAllDocuments(t *testing.T, documents source.Documents) []store.Document
 func listDocumentIDs(t *testing.T, reader store.Reader) (all []string) {
 	t.Helper()
 	for after := ""; ; {
-		ids, next, err := reader.List(t.Context(), fill, math.MaxInt64, after)
+		ids, next, err := reader.List(t.Context(), generation, math.MaxInt64, after)
 		must(t, err)
 		if all, after = append(all, ids...), next; next == "" {
 			return slices.Sorted(slices.Values(all))

@@ -15,8 +15,8 @@ const retryInterval = 10 * time.Minute
 
 // createInTarget creates the index or key space for a planned initial load or reindex. The leader
 // starts the backfill only afterwards.
-func (f *fill) createInTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	// Only a process whose config file defines the fill knows the settings of its index.
+func (f *generation) createInTarget(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	// Only a process whose config file defines the generation knows the settings of its index.
 	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash {
 		return nil
 	}
@@ -25,13 +25,13 @@ func (f *fill) createInTarget(ctx context.Context, answer *record.Answer, known 
 			return err
 		}
 	}
-	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Created: true})
+	return f.store.sendEvent(ctx, record.Event{Generation: f.name, Created: true})
 }
 
 // purgeAndSwitchAfterLoad runs the pending purge of stale documents (sweep), and switches
-// applications to a new fill. Both wait until every partition has consumed the backfill. An earlier
-// purge would reload the documents that other partitions are about to write.
-func (f *fill) purgeAndSwitchAfterLoad(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// applications to a new generation. Both wait until every partition has consumed the backfill. An
+// earlier purge would reload the documents that other partitions are about to write.
+func (f *generation) purgeAndSwitchAfterLoad(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
@@ -48,7 +48,7 @@ func (f *fill) purgeAndSwitchAfterLoad(ctx context.Context, answer *record.Answe
 		if err := f.purgeStaleDocuments(ctx, 2*known.Sweep); err != nil {
 			return fmt.Errorf("searching for documents whose rows were deleted: %w", err)
 		}
-		if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Swept: known.Sweep}); err != nil {
+		if err := f.store.sendEvent(ctx, record.Event{Generation: f.name, Swept: known.Sweep}); err != nil {
 			return err
 		}
 	}
@@ -60,14 +60,14 @@ func (f *fill) purgeAndSwitchAfterLoad(ctx context.Context, answer *record.Answe
 		return err
 	}
 	if next := answer.Record.Next; next != nil && next.Name == f.name && next.Stage == record.Sent && next.Sweep == next.Swept && next.Outdated == "" && answer.InCharge {
-		return f.switchToNewFill(ctx, answer)
+		return f.switchToNewGeneration(ctx, answer)
 	}
 	return nil
 }
 
 // purgeStaleDocuments removes the documents whose rows were deleted without a message. Only
 // documents older than the backfill are candidates.
-func (f *fill) purgeStaleDocuments(ctx context.Context, version int64) error {
+func (f *generation) purgeStaleDocuments(ctx context.Context, version int64) error {
 	if f.target.Reader == nil {
 		return f.purgeWriteOnlyTarget(ctx, version)
 	}
@@ -77,14 +77,14 @@ func (f *fill) purgeStaleDocuments(ctx context.Context, version int64) error {
 // purgeWriteOnlyTarget purges the stale documents of a target that cannot be read back. It also
 // deletes the rejected documents, because they still have their old versions. It therefore waits
 // while many documents are rejected; otherwise a mistake in the query would empty the target.
-func (f *fill) purgeWriteOnlyTarget(ctx context.Context, version int64) error {
+func (f *generation) purgeWriteOnlyTarget(ctx context.Context, version int64) error {
 	answer, err := f.store.report(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
 		return err
 	}
-	switch known := answer.Record.Fill(f.name); {
+	switch known := answer.Record.Generation(f.name); {
 	case known == nil, 2*known.Swept >= version:
-		// The leader has meanwhile replaced the fill, or is resending all rows because of the
+		// The leader has meanwhile replaced the generation, or is resending all rows because of the
 		// rejected documents.
 		return nil
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
@@ -99,9 +99,9 @@ func (f *fill) purgeWriteOnlyTarget(ctx context.Context, version int64) error {
 	return f.target.Writer.DeleteOlder(ctx, f.name, version)
 }
 
-// switchToNewFill switches applications from the previous index generation, if any, to this fully
-// loaded one.
-func (f *fill) switchToNewFill(ctx context.Context, answer *record.Answer) error {
+// switchToNewGeneration switches applications from the previous index generation, if any, to this
+// fully loaded one.
+func (f *generation) switchToNewGeneration(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
 	if err := f.checkForDataLoss(ctx, answer, next); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (f *fill) switchToNewFill(ctx context.Context, answer *record.Answer) error
 			return err
 		}
 	}
-	if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Served: true, LoadWork: time.Duration(f.loadWork.Load())}); err != nil {
+	if err := f.store.sendEvent(ctx, record.Event{Generation: f.name, Served: true, LoadWork: time.Duration(f.loadWork.Load())}); err != nil {
 		return err
 	}
 	f.store.cfg.Logger.InfoContext(ctx, "the store is fully loaded", "table", f.def.Table, "fill", f.name)
@@ -128,7 +128,7 @@ func (f *fill) switchToNewFill(ctx context.Context, answer *record.Answer) error
 
 // checkSafeToSwitch prevents a mistake in a changed query or mapping from replacing a working index
 // with a mostly empty one.
-func (f *fill) checkSafeToSwitch(ctx context.Context, next, former *record.Fill) error {
+func (f *generation) checkSafeToSwitch(ctx context.Context, next, former *record.Generation) error {
 	if former == nil || next.Adopt || f.store.isEphemeral() {
 		return nil
 	}
@@ -150,7 +150,7 @@ func (f *fill) checkSafeToSwitch(ctx context.Context, next, former *record.Fill)
 }
 
 // retryRejected reloads and rewrites the rejected documents every retryInterval.
-func (f *fill) retryRejected(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *generation) retryRejected(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if len(known.Refused) == 0 || answer.Now.Sub(known.Retried) < retryInterval {
 		return nil
 	}
@@ -161,5 +161,5 @@ func (f *fill) retryRejected(ctx context.Context, answer *record.Answer, known *
 	if err := f.reloadAndWrite(ctx, ids); err != nil {
 		return err
 	}
-	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Retried: true})
+	return f.store.sendEvent(ctx, record.Event{Generation: f.name, Retried: true})
 }

@@ -23,7 +23,7 @@ type storeCoordinator struct {
 	*Leader
 
 	name     string
-	known    *record.Record // updateFill keeps it up to date
+	known    *record.Record // updateGeneration keeps it up to date
 	report   *record.Report
 	pipeline *supervisor.Pipeline
 }
@@ -32,18 +32,18 @@ type storeCoordinator struct {
 // step.
 func (d *storeCoordinator) runSteps(ctx context.Context) error {
 	err := d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline)
-	for _, f := range d.known.Fills() {
+	for _, f := range d.known.Generations() {
 		if f.Definition.Pipeline == d.pipeline.Name {
-			err = cmp.Or(err, d.resendAfterMassRejection(ctx, f), d.advanceIndexLoadStage(ctx, d.known.Fill(f.Name)))
+			err = cmp.Or(err, d.resendAfterMassRejection(ctx, f), d.advanceIndexLoadStage(ctx, d.known.Generation(f.Name)))
 		}
 	}
 	return cmp.Or(err, d.reconcileByResending(ctx))
 }
 
-// updateFill changes the Raft state of one index generation (fill).
-func (d *storeCoordinator) updateFill(ctx context.Context, fill string, edit func(*record.Record, *record.Fill)) error {
+// updateGeneration changes the Raft state of one index generation.
+func (d *storeCoordinator) updateGeneration(ctx context.Context, generation string, edit func(*record.Record, *record.Generation)) error {
 	changed, err := d.updateRecord(ctx, d.name, func(stored *record.Record) {
-		if f := stored.Fill(fill); f != nil {
+		if f := stored.Generation(generation); f != nil {
 			edit(stored, f)
 		}
 	})
@@ -55,12 +55,12 @@ func (d *storeCoordinator) updateFill(ctx context.Context, fill string, edit fun
 
 // advanceIndexLoadStage starts the backfill of an initial load, reindex or resend, or checks
 // whether that backfill has finished.
-func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, f *record.Fill) error {
+func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, f *record.Generation) error {
 	switch {
 	case f != d.known.Next && !f.Resending:
 	case f.Stage == record.Created && !d.mustWaitForTableTracking(d.name, f, d.report, d.pipeline):
 		return d.resetOffsetsAndStartBackfill(ctx, f)
-	case f.Stage == record.Filling:
+	case f.Stage == record.Backfilling:
 		return d.finishBackfill(ctx, f)
 	}
 	return nil
@@ -74,9 +74,9 @@ const (
 	maxStarting = 16
 )
 
-// resetOffsetsAndStartBackfill sets the offsets of a fill's consumer group, and then starts the
-// backfill. In the opposite order, the messages in between would be lost.
-func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *record.Fill) error {
+// resetOffsetsAndStartBackfill sets the offsets of a generation's consumer group, and then starts
+// the backfill. In the opposite order, the messages in between would be lost.
+func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *record.Generation) error {
 	m, table := d.pipeline, f.Definition.Table
 	view := m.Backfills.View()
 	if !slices.Contains(cluster.TableNames(view.Covered), table) {
@@ -105,7 +105,7 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *
 			return err
 		}
 		if !firstMessagesExpired(lags) {
-			return d.updateFill(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Stage = record.Filling })
+			return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { f.Stage = record.Backfilling })
 		}
 	}
 	if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
@@ -115,13 +115,13 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *
 	if err := d.cancelBackfills(ctx, d.name, []string{f.Name}, m); err != nil {
 		return err
 	}
-	return d.resendAllRows(ctx, f, (*record.Fill).RecordResendBackfill)
+	return d.resendAllRows(ctx, f, (*record.Generation).RecordResendBackfill)
 }
 
-// finishBackfill moves a fill to the stage Sent once Kafka has all of its rows.
-func (d *storeCoordinator) finishBackfill(ctx context.Context, f *record.Fill) error {
+// finishBackfill moves a generation to the stage Sent once Kafka has all of its rows.
+func (d *storeCoordinator) finishBackfill(ctx context.Context, f *record.Generation) error {
 	view, table, id := d.pipeline.Backfills.View(), f.Definition.Table, f.Backfill
-	if id == 0 { // the fill relies on the pipeline's initial snapshot, unless that has ended early
+	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
 		at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
 			return b.Table == table && slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause == source.Existing })
 		})
@@ -132,22 +132,22 @@ func (d *storeCoordinator) finishBackfill(ctx context.Context, f *record.Fill) e
 			id = view.Backfills[at].ID
 		}
 	}
-	b, err := d.awaitResend(ctx, f, id, (*record.Fill).RecordResendBackfill)
+	b, err := d.awaitResend(ctx, f, id, (*record.Generation).RecordResendBackfill)
 	if b == nil {
 		return err
 	}
 	if ok, err := d.mayPurgeStaleDocuments(f, b.Rows); !ok {
 		return err
 	}
-	return d.updateFill(ctx, f.Name, func(r *record.Record, f *record.Fill) { f.Stage, r.Rows = record.Sent, b.Rows })
+	return d.updateGeneration(ctx, f.Name, func(r *record.Record, f *record.Generation) { f.Stage, r.Rows = record.Sent, b.Rows })
 }
 
-// mayPurgeStaleDocuments asks the delete guard whether a fill with the given number of rows may
-// delete all other documents that applications read. The baseline is the target's size if that is
-// known, so a store that has applied a TRUNCATE never waits.
-func (d *storeCoordinator) mayPurgeStaleDocuments(f *record.Fill, rows int64) (bool, error) {
+// mayPurgeStaleDocuments asks the delete guard whether a generation with the given number of rows
+// may delete all other documents that applications read. The baseline is the target's size if that
+// is known, so a store that has applied a TRUNCATE never waits.
+func (d *storeCoordinator) mayPurgeStaleDocuments(f *record.Generation, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
-	p, runs := d.report.Fills[f.Name]
+	p, runs := d.report.Generations[f.Name]
 	counted := runs && p.Documents >= 0
 	switch {
 	case f.Resending:

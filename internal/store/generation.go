@@ -15,24 +15,24 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fill keeps one generation of a store's index up to date in this process: it runs the initial load
+// generation keeps one index of a store up to date in this process: it runs the initial load
 // or reindex, and applies the changes after it. Every process consumes the table's topic; the
 // process in charge (chosen by the leader) also runs the remaining tasks.
-type fill struct {
-	store      *Store
-	name       string
-	def        record.Definition
-	target     Target
-	documents  source.Documents
-	group      consumer.Config
-	cancelFill context.CancelFunc
+type generation struct {
+	store     *Store
+	name      string
+	def       record.Definition
+	target    Target
+	documents source.Documents
+	group     consumer.Config
+	cancel    context.CancelFunc
 
 	consumer      atomic.Pointer[consumer.Consumer] // nil while not consuming
 	documentCount atomic.Int64                      // documents in the target; -1 if unknown
 	nextCount     atomic.Pointer[time.Time]         // see checkForDataLoss
 	checked       atomic.Int64                      // documents checked by the running verification
 	docsPerLoad   atomic.Int64                      // estimate of how many fit into maxBytes
-	loadWork      atomic.Int64                      // see record.Fill.LoadWork
+	loadWork      atomic.Int64                      // see record.Generation.LoadWork
 	mapping       atomic.Pointer[mappingCheck]      // the latest result; nil before the first
 	// pendingVectors is the last count of the documents whose embeddings are not computed yet.
 	pendingVectors atomic.Int64
@@ -44,7 +44,8 @@ type fill struct {
 	// first has much to delete.
 	truncating sync.Mutex
 	edits      priorityChanges
-	// verifier is the latest comparison of the target with the query. Only fill.verify uses it.
+	// verifier is the latest comparison of the target with the query. Only generation.verify uses
+	// it.
 	verifier   *verifier
 	analyzedAt time.Time // only refreshDependencies uses it
 	// pass is the reconciliation pass that this process runs, or nil. Only its task uses it.
@@ -57,10 +58,10 @@ type fill struct {
 	claimed       bool  // only the step setMissingOwner uses it
 }
 
-func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
+func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
 	d := known.Definition
-	f := &fill{
-		store: s, name: known.Name, def: d, target: s.cfg.Target, group: s.consumerConfig(known), cancelFill: end,
+	f := &generation{
+		store: s, name: known.Name, def: d, target: s.cfg.Target, group: s.consumerConfig(known), cancel: end,
 		documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}),
 	}
 	f.documentCount.Store(-1)
@@ -69,8 +70,8 @@ func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
 }
 
 // step is a function that a background task calls repeatedly. known is the state of the index
-// generation (fill) in the leader's latest answer.
-type step func(ctx context.Context, answer *record.Answer, known *record.Fill) error
+// generation in the leader's latest answer.
+type step func(ctx context.Context, answer *record.Answer, known *record.Generation) error
 
 // task is a goroutine that repeats its steps.
 type task struct {
@@ -81,7 +82,7 @@ type task struct {
 }
 
 // tasks lists what runs concurrently. A step that can block for long has a task of its own.
-func (f *fill) tasks() []task {
+func (f *generation) tasks() []task {
 	tasks := []task{
 		{"load", afterReport, false, []step{f.createInTarget, f.retryRejected, f.purgeAndSwitchAfterLoad}},
 		{"consume", afterReport, true, []step{f.consume}},
@@ -98,7 +99,7 @@ func (f *fill) tasks() []task {
 	return append(tasks, f.vectorTasks()...)
 }
 
-func (f *fill) run(ctx context.Context) {
+func (f *generation) run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for _, t := range f.tasks() {
@@ -106,7 +107,7 @@ func (f *fill) run(ctx context.Context) {
 			f.store.repeatTask(ctx, t.name+" "+f.name, t.every, func(ctx context.Context) (err error) {
 				for _, do := range t.steps { // a failing step does not block the next step
 					answer := f.store.answer.Load()
-					if known := answer.Record.Fill(f.name); known != nil && (t.allProcesses || answer.InCharge) {
+					if known := answer.Record.Generation(f.name); known != nil && (t.allProcesses || answer.InCharge) {
 						err = cmp.Or(err, f.reindexIfLost(ctx, do(ctx, answer, known)))
 					}
 				}
@@ -116,15 +117,15 @@ func (f *fill) run(ctx context.Context) {
 	}
 }
 
-// stateFromLeader returns the fill's state in the leader's latest answer, or a zero Fill if the
-// fill was replaced.
-func (f *fill) stateFromLeader() *record.Fill {
-	return cmp.Or(f.store.answer.Load().Record.Fill(f.name), &record.Fill{})
+// stateFromLeader returns the generation's state in the leader's latest answer, or a zero
+// Generation if the generation was replaced.
+func (f *generation) stateFromLeader() *record.Generation {
+	return cmp.Or(f.store.answer.Load().Record.Generation(f.name), &record.Generation{})
 }
 
 // reindexIfLost requests a reindex if err says that the target has lost data (ErrLost). Any other
 // error is returned unchanged.
-func (f *fill) reindexIfLost(ctx context.Context, err error) error {
+func (f *generation) reindexIfLost(ctx context.Context, err error) error {
 	if !errors.Is(err, ErrLost) {
 		return err
 	}
@@ -132,16 +133,16 @@ func (f *fill) reindexIfLost(ctx context.Context, err error) error {
 }
 
 // requestReindex asks the leader to replace this index generation with a new one.
-func (f *fill) requestReindex(ctx context.Context, why string) error {
+func (f *generation) requestReindex(ctx context.Context, why string) error {
 	if known := f.stateFromLeader(); known.Name == "" || known.Outdated != "" {
 		return nil
 	}
 	f.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", f.name, "why", why)
-	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Outdated: why})
+	return f.store.sendEvent(ctx, record.Event{Generation: f.name, Outdated: why})
 }
 
 // consume reads the table's topic until ctx ends.
-func (f *fill) consume(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+func (f *generation) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	// In these stages, the group's initial offsets are not set yet. And a process that cannot run
 	// the query must not take partitions from the other processes.
 	if known.Stage == record.Planned || known.Stage == record.Created || f.store.whyQueryBlocked(f.def.Query) != nil {
@@ -175,8 +176,8 @@ func (f *fill) consume(ctx context.Context, _ *record.Answer, known *record.Fill
 	return c.Run(ctx, f)
 }
 
-// progress returns the fill's progress, and the error that blocks its consumer.
-func (f *fill) progress() (record.Progress, error) {
+// progress returns the generation's progress, and the error that blocks its consumer.
+func (f *generation) progress() (record.Progress, error) {
 	p := record.Progress{Documents: f.documentCount.Load(), Checked: f.checked.Load(), PendingVectors: f.pendingVectors.Load()}
 	c := f.consumer.Load()
 	if c == nil {
@@ -199,7 +200,7 @@ func (f *fill) progress() (record.Progress, error) {
 }
 
 // reloadAndWrite loads and writes documents for which there is no message.
-func (f *fill) reloadAndWrite(ctx context.Context, ids []string) error {
+func (f *generation) reloadAndWrite(ctx context.Context, ids []string) error {
 	version, err := f.reserveVersion(ctx)
 	if err != nil {
 		return err
@@ -209,7 +210,7 @@ func (f *fill) reloadAndWrite(ctx context.Context, ids []string) error {
 
 // reserveVersion returns a version for documents that are loaded after the call. It is higher than
 // every version in the target, and lower than that of every later change.
-func (f *fill) reserveVersion(ctx context.Context) (int64, error) {
+func (f *generation) reserveVersion(ctx context.Context) (int64, error) {
 	for {
 		answer, err := f.store.report(ctx, record.Report{Number: true})
 		switch {

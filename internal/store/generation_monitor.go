@@ -27,7 +27,7 @@ const (
 
 // delayChecksIfIdle postpones the checks of an idle store in a process with many stores. The delay
 // ends once the store has work or an error.
-func (f *fill) delayChecksIfIdle(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
+func (f *generation) delayChecksIfIdle(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
 	s := f.store
 	rest := min(time.Duration(len(s.loaded.Load().siblings))*checkCost, maxCheckInterval) - checkInterval
 	if !f.monitored || rest <= 0 {
@@ -51,7 +51,7 @@ func (f *fill) delayChecksIfIdle(ctx context.Context, _ *record.Answer, _ *recor
 
 // checkForDataLoss detects data loss in the target. The process in charge also raises the
 // watermark, and counts the documents.
-func (f *fill) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *generation) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
@@ -64,7 +64,7 @@ func (f *fill) checkForDataLoss(ctx context.Context, answer *record.Answer, know
 			return err
 		}
 		if next > known.Mark {
-			if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Mark: next}); err != nil {
+			if err := f.store.sendEvent(ctx, record.Event{Generation: f.name, Mark: next}); err != nil {
 				return err
 			}
 		}
@@ -87,18 +87,18 @@ func (f *fill) checkForDataLoss(ctx context.Context, answer *record.Answer, know
 
 // reconcileIfTargetChanged requests a reconciliation pass after a change to the target that the
 // watermark does not reveal, such as a TRUNCATE.
-func (f *fill) reconcileIfTargetChanged(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *generation) reconcileIfTargetChanged(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if f.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
 		return nil
 	}
 	return f.target.Watcher.Watch(ctx, f.name, func(why string) error {
-		return f.store.sendEvent(ctx, record.Event{Fill: f.name, RequestPass: why})
+		return f.store.sendEvent(ctx, record.Event{Generation: f.name, RequestPass: why})
 	})
 }
 
 // checkAlias detects that applications no longer see the live index, such as after its alias was
 // deleted or moved.
-func (f *fill) checkAlias(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *generation) checkAlias(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if f.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
 		return nil
 	}
@@ -117,7 +117,7 @@ type mappingCheck struct {
 }
 
 // checkMapping compares the field types of the live index with the columns of its query.
-func (f *fill) checkMapping(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+func (f *generation) checkMapping(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	last := f.mapping.Load()
 	if f.target.Mapper == nil || known != answer.Record.Served || f.def.Hash != f.store.cfg.Definition.Hash ||
 		f.store.whyQueryBlocked(f.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {

@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// fillRow is the only row of the state table NAME_fill. It describes the latest initial load or
-// reindex (fill) of the target table.
-type fillRow struct {
+// generationRow is the only row of the state table NAME_fill. It describes the latest initial load
+// or reindex of the target table.
+type generationRow struct {
 	Name    string // "" if there is no row
 	Owner   store.Owner
 	Mark    int64
@@ -37,17 +37,17 @@ const stateSQL = `
 // concurrent CREATE ... IF NOT EXISTS statements fails.
 const schemaLockID = 0x6b61666b6173796e
 
-// readGenerationRow returns the state of the latest initial load or reindex (fill). The result is
+// readGenerationRow returns the state of the latest initial load or reindex. The result is
 // zero if there was none, or a state table is missing.
-func (t *target) readGenerationRow(ctx context.Context, conn *pgx.Conn) (fill fillRow, err error) {
+func (t *target) readGenerationRow(ctx context.Context, conn *pgx.Conn) (generation generationRow, err error) {
 	var owner []byte
 	err = conn.QueryRow(ctx, "SELECT name, owner, mark, columns, identity FROM "+t.generationTableName()+" WHERE to_regclass($1) IS NOT NULL",
-		t.versionsTable()).Scan(&fill.Name, &owner, &fill.Mark, &fill.Columns, &fill.Identity)
+		t.versionsTable()).Scan(&generation.Name, &owner, &generation.Mark, &generation.Columns, &generation.Identity)
 	if errors.Is(err, pgx.ErrNoRows) || sqlState(err) == undefinedTable {
-		return fillRow{}, nil
+		return generationRow{}, nil
 	}
-	_ = json.Unmarshal(owner, &fill.Owner) // a corrupt value counts as no owner
-	return fill, err
+	_ = json.Unmarshal(owner, &generation.Owner) // a corrupt value counts as no owner
+	return generation, err
 }
 
 func ownerText(owner store.Owner) string {
@@ -58,18 +58,18 @@ func ownerText(owner store.Owner) string {
 	return string(text)
 }
 
-// requireCurrentGeneration returns an error unless the caller's generation (fill) is the current
+// requireCurrentGeneration returns an error unless the caller's generation is the current
 // one, whose name the state table has stored.
-func (t *target) requireCurrentGeneration(fill, stored string) error {
+func (t *target) requireCurrentGeneration(generation, stored string) error {
 	switch {
-	case stored == fill:
+	case stored == generation:
 		return nil
-	case stored < fill: // newer fills have higher names
+	case stored < generation: // newer generations have higher names
 		return t.dataLostError()
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the table belongs to a newer reindex (fill %s); this process is still writing for an older reindex (fill %s)", stored, fill),
+		What:  fmt.Sprintf("the table belongs to a newer reindex (fill %s); this process is still writing for an older reindex (fill %s)", stored, generation),
 		Fix: "if a new config file is being rolled out, wait; otherwise two stores probably share the table: " +
 			"give each store its own table, and run 'kafkasync store rebuild'",
 	}
@@ -79,9 +79,9 @@ func (t *target) dataLostError() error {
 	return fmt.Errorf("checking %s: %w", t.generationTableName(), store.ErrLost)
 }
 
-// Create implements store.Marker. A reindex (fill) keeps the table's rows, and fences the writers
+// Create implements store.Marker. A reindex keeps the table's rows, and fences the writers
 // of the previous generation.
-func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
+func (t *target) Create(ctx context.Context, generation string, owner store.Owner) error {
 	const doing = "starting a reindex in"
 	l, err := t.checkSchema(ctx)
 	if err != nil {
@@ -97,7 +97,7 @@ func (t *target) Create(ctx context.Context, fill string, owner store.Owner) err
 		}
 		_, err = conn.Exec(ctx, "INSERT INTO "+t.generationTableName()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
 			ON CONFLICT (target) DO UPDATE SET name = $2, owner = $3, mark = 0, columns = $4, identity = $5 WHERE f.name < $2`,
-			t.table, fill, ownerText(owner), l.fill.Columns, identity, t.lockID)
+			t.table, generation, ownerText(owner), l.generation.Columns, identity, t.lockID)
 		return err
 	})
 	if err == nil {
@@ -105,10 +105,10 @@ func (t *target) Create(ctx context.Context, fill string, owner store.Owner) err
 	}
 	switch {
 	case err != nil:
-	case l.fill.Name == fill && l.fill.Owner.Conflicts(owner):
+	case l.generation.Name == generation && l.generation.Owner.Conflicts(owner):
 		err = t.dataLostError()
 	default:
-		err = t.requireCurrentGeneration(fill, l.fill.Name)
+		err = t.requireCurrentGeneration(generation, l.generation.Name)
 	}
 	return t.wrapWithRemedy(doing, err)
 }
@@ -133,19 +133,19 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 
 // CheckAndRaiseMark implements store.Marker. When it raises the data-loss watermark, it also
 // forgets the keys that were deleted over an hour ago; no write is delayed for that long.
-func (t *target) CheckAndRaiseMark(ctx context.Context, fill string, least, next int64) error {
+func (t *target) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
-		err = t.requireCurrentGeneration(fill, l.fill.Name)
+		err = t.requireCurrentGeneration(generation, l.generation.Name)
 	}
 	switch {
 	case err != nil:
-	case l.fill.Mark < least:
+	case l.generation.Mark < least:
 		err = t.dataLostError()
-	case l.fill.Mark < next:
+	case l.generation.Mark < next:
 		err = t.exec(ctx, fmt.Sprintf(`WITH expired AS (DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 				SELECT ctid FROM %[1]s WHERE deleted < now() - interval '1 hour' LIMIT 200000 FOR UPDATE SKIP LOCKED)))
-			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`, t.versionsTable(), t.generationTableName()), fill, least, next)
+			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`, t.versionsTable(), t.generationTableName()), generation, least, next)
 	}
 	return t.wrapWithRemedy("checking for lost writes in", err)
 }
@@ -160,15 +160,15 @@ func (t *target) exec(ctx context.Context, sql string, args ...any) error {
 // Claims implements store.Owners.
 func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		// Check for rows before reading the fill, so that the rows of a fill that starts meanwhile
-		// are not mistaken for another program's.
+		// Check for rows before reading the generation, so that the rows of a generation that
+		// starts meanwhile are not mistaken for another program's.
 		var hasRows bool
 		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+t.table+")").Scan(&hasRows); err != nil && sqlState(err) != undefinedTable {
 			return err
 		}
-		fill, err := t.readGenerationRow(ctx, conn)
-		if fill.Name != "" || hasRows {
-			claims = []store.Claim{{Fill: fill.Name, Owner: fill.Owner, Served: true}}
+		generation, err := t.readGenerationRow(ctx, conn)
+		if generation.Name != "" || hasRows {
+			claims = []store.Claim{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
 		}
 		return err
 	})
@@ -176,8 +176,8 @@ func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 }
 
 // Claim implements store.Owners.
-func (t *target) Claim(ctx context.Context, fill string, owner store.Owner) error {
-	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", fill, ownerText(owner))
+func (t *target) Claim(ctx context.Context, generation string, owner store.Owner) error {
+	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", generation, ownerText(owner))
 	if sqlState(err) == undefinedTable { // CheckAndRaiseMark reports the loss
 		return nil
 	}
@@ -196,10 +196,10 @@ func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *column
 }
 
 // Watch implements store.Watcher.
-func (t *target) Watch(ctx context.Context, fill string, requestPass func(why string) error) error {
+func (t *target) Watch(ctx context.Context, generation string, requestPass func(why string) error) error {
 	const doing = "checking for a TRUNCATE of"
 	l, err := t.reloadLayout(ctx)
-	if err != nil || l.fill.Name != fill { // CheckAndRaiseMark reports another fill
+	if err != nil || l.generation.Name != generation { // CheckAndRaiseMark reports another generation
 		return t.wrapWithRemedy(doing, err)
 	}
 	var identity string
@@ -207,34 +207,34 @@ func (t *target) Watch(ctx context.Context, fill string, requestPass func(why st
 		identity, err = t.tableFingerprint(ctx, conn, l)
 		return err
 	})
-	if err != nil || identity == l.fill.Identity {
+	if err != nil || identity == l.generation.Identity {
 		return t.wrapWithRemedy(doing, err)
 	}
 	if err := requestPass("the target table was truncated, altered or restored, or its server has restarted"); err != nil {
 		return err
 	}
-	return t.wrapWithRemedy(doing, t.exec(ctx, "UPDATE "+t.generationTableName()+" SET identity = $2 WHERE name = $1", fill, identity))
+	return t.wrapWithRemedy(doing, t.exec(ctx, "UPDATE "+t.generationTableName()+" SET identity = $2 WHERE name = $1", generation, identity))
 }
 
-// addNewFields makes the fill write the fields of body that are new, as when the query has a * and
-// its table has gained a column. The new layout changes the tableFingerprint, so a reconciliation
-// pass updates the other rows.
-func (t *target) addNewFields(ctx context.Context, l *columnLayout, fill string, body []byte) (*columnLayout, error) {
+// addNewFields makes the generation write the fields of body that are new, as when the query has a
+// * and its table has gained a column. The new layout changes the tableFingerprint, so a
+// reconciliation pass updates the other rows.
+func (t *target) addNewFields(ctx context.Context, l *columnLayout, generation string, body []byte) (*columnLayout, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // the server rejects a malformed document
 	for name := range fields {
 		if findColumn(l.columns, name) != nil {
 			continue
 		}
-		if !slices.Contains(l.fill.Columns, name) {
-			err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET columns = columns || $2::text WHERE name = $1 AND $2 <> ALL (columns)", fill, name)
+		if !slices.Contains(l.generation.Columns, name) {
+			err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET columns = columns || $2::text WHERE name = $1 AND $2 <> ALL (columns)", generation, name)
 			if err != nil && sqlState(err) != undefinedTable { // reloadLayout reports the loss
 				return nil, err
 			}
 		}
 		var err error
 		if l, err = t.reloadLayout(ctx); err == nil {
-			err = t.requireCurrentGeneration(fill, l.fill.Name)
+			err = t.requireCurrentGeneration(generation, l.generation.Name)
 		}
 		if err != nil {
 			return nil, err

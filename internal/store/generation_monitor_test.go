@@ -26,15 +26,15 @@ type fakeSearchEngine struct {
 
 func newFakeSearchEngine(t *testing.T, rows int) *fakeSearchEngine {
 	e := &fakeSearchEngine{passFixture: newPassFixture(t, rows)}
-	e.fill.target = Target{Writer: e, Reader: e, Switch: e, Mapper: e}
-	e.fill.store.fills[e.fill.name] = e.fill
+	e.generation.target = Target{Writer: e, Reader: e, Switch: e, Mapper: e}
+	e.generation.store.generations[e.generation.name] = e.generation
 	return e
 }
 
 var errMoved = errors.New("the alias was moved")
 
-func (e *fakeSearchEngine) Watch(_ context.Context, fill, next string) error {
-	e.watched = append(e.watched, fill, next)
+func (e *fakeSearchEngine) Watch(_ context.Context, generation, next string) error {
+	e.watched = append(e.watched, generation, next)
 	return errMoved
 }
 
@@ -46,11 +46,11 @@ func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, e
 
 func TestCheckAlias_SkipsIndexThatIsStillLoading(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
-	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Fill{Name: "next"}}}
-	if err := e.fill.checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
+	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Generation{Name: "next"}}}
+	if err := e.generation.checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
 		t.Errorf("got %v for a fill that is not served, want no error", err)
 	}
-	if err := e.fill.checkAlias(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.fill.name, "next"}) {
+	if err := e.generation.checkAlias(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
 		t.Errorf("got %v after watching %q, want the error for the served fill", err, e.watched)
 	}
 }
@@ -60,9 +60,9 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 		e := newFakeSearchEngine(t, 0)
 		for _, found := range [][]kafkasync.Finding{{{What: "price is a long"}}, nil} {
 			e.found = found
-			err := e.run(t.Context(), e.fill.checkMapping)
+			err := e.run(t.Context(), e.generation.checkMapping)
 			var r record.Report
-			if e.fill.store.addStatus(&r); err != nil || len(r.Warnings) != len(found) {
+			if e.generation.store.addStatus(&r); err != nil || len(r.Warnings) != len(found) {
 				t.Errorf("got the warnings %v and %v, want %v", r.Warnings, err, found)
 			}
 			wait.For(t.Context(), checkQueryInterval+time.Second)
@@ -72,7 +72,7 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 
 func TestListDocumentIDs_ReleasesCursorOfUnfinishedListing(t *testing.T) {
 	e, failed := newFakeSearchEngine(t, maxKeys+1), errors.New("the database is away")
-	err := e.fill.listIDsBelowVersion(t.Context(), 10, func([]string) error { return failed })
+	err := e.generation.listIDsBelowVersion(t.Context(), 10, func([]string) error { return failed })
 	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(maxKeys - 1)}) {
 		t.Errorf("got %v and ended %q, want the error and one listing ended", err, e.ended)
 	}
@@ -92,7 +92,7 @@ func TestIdleCheckDelay_GrowsWithStoreCountAndEndsOnWork(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := New(Config{Siblings: make([]string, test.stores)})
 				s.targetOK, s.queryErr = true, nil
-				served := &record.Fill{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
+				served := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
 				s.answer.Store(&record.Answer{Record: record.Record{Served: served}})
 				var status record.Report
 				s.addStatus(&status)
@@ -100,7 +100,7 @@ func TestIdleCheckDelay_GrowsWithStoreCountAndEndsOnWork(t *testing.T) {
 				if test.writes > 0 {
 					time.AfterFunc(test.writes, func() { s.written.Add(1); s.wakeTasks.Broadcast() })
 				}
-				f, began := &fill{store: s}, time.Now()
+				f, began := &generation{store: s}, time.Now()
 				for _, want := range []time.Duration{0, test.want} { // the first check is never postponed
 					if err := f.delayChecksIfIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
 						t.Errorf("got %v after %s, want a rest of %s", err, time.Since(began), want)
