@@ -40,6 +40,21 @@ func (f *generation) catchUpForStoreWait(ctx context.Context, answer *record.Ans
 	return nil
 }
 
+// drainForShutdown handles all messages that the embedded broker has, and tells the leader. It
+// does not refresh the index: acknowledged writes are durable, and a busy search engine may queue
+// a refresh for longer than the node waits.
+func (f *generation) drainForShutdown(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known != answer.Record.Served || answer.Drain == 0 || answer.Drain == f.store.drained.Load() {
+		return nil
+	}
+	if err := f.awaitMessagesHandled(ctx); err != nil {
+		return err
+	}
+	f.store.drained.Store(answer.Drain)
+	_, err := f.store.report(ctx, record.Report{})
+	return err
+}
+
 // awaitMessagesHandled waits until the messages now in the topic are handled. Unlike
 // consumer.Barrier, it does not wait for the next offset commit of this process's own partitions.
 func (f *generation) awaitMessagesHandled(ctx context.Context) error {

@@ -91,7 +91,7 @@ func (f *generation) tasks() []task {
 		{"analyze", afterReport, false, []step{f.refreshDependencies, f.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{f.reconcile}},
 		{"verify", afterReport, false, []step{f.verify}},
-		{"catch up", afterReport, false, []step{f.catchUpForStoreWait}},
+		{"catch up", afterReport, false, []step{f.drainForShutdown, f.catchUpForStoreWait}},
 	}
 	if f.target.Queue != nil {
 		tasks = append(tasks, task{"trim", time.Second, true, []step{f.trimQueue}})

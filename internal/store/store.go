@@ -74,6 +74,7 @@ type Store struct {
 	answer      atomic.Pointer[record.Answer] // the leader's latest answer; read-only
 	written     atomic.Uint64                 // see record.Report.Written
 	caughtUp    atomic.Int64                  // see record.Report.CaughtUp
+	drained     atomic.Int64                  // see record.Report.Drained
 	analyzed    atomic.Int64                  // see record.Report.Analyzed
 	reported    atomic.Pointer[record.Report] // the status in the last successful report
 	analysisDue atomic.Int64                  // the next refreshDependencies, in Unix nanoseconds
@@ -224,7 +225,7 @@ func (s *Store) addStatus(r *record.Report) {
 	may, held := s.mayStartNewQuery()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
-	r.Written, r.CaughtUp, r.Derives = s.written.Load(), s.caughtUp.Load(), s.cfg.Trace != nil
+	r.Written, r.CaughtUp, r.Drained, r.Derives = s.written.Load(), s.caughtUp.Load(), s.drained.Load(), s.cfg.Trace != nil
 	if embedder := s.cfg.Target.Embedder; embedder != nil {
 		r.Embedded = embedder.Counts()
 	}

@@ -122,6 +122,21 @@ func (s *simEmbedded) countWritesDuring(do func()) (n int) {
 // changedRows is the number of rows that simStoreCluster.change changes.
 const changedRows = 9
 
+func TestRestart_SlowIndexRefreshDoesNotPreventCleanStop(t *testing.T) {
+	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
+		s.change(6)
+		s.target.refreshLatency.Store(int64(time.Minute))
+		s.terminate()
+		s.target.refreshLatency.Store(0)
+		s.start()
+		s.follows(time.Minute, allItems)
+		sleep(time.Minute)
+		if passes := s.status().Stores[0].Reconciliation; passes != nil {
+			s.t.Errorf("got the passes %+v, want none", passes)
+		}
+	})
+}
+
 func TestRestart_StoreResumesAfterCleanStop(t *testing.T) {
 	for _, kind := range []targetKind{index, cache, receiver} {
 		simulateEmbedded(t, kind, "max", func(s *simEmbedded) {

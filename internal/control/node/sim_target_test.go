@@ -31,6 +31,8 @@ type simTarget struct {
 	kind    targetKind
 	down    atomic.Bool
 	latency time.Duration // of a write
+	// refreshLatency is a time.Duration.
+	refreshLatency atomic.Int64
 
 	mu      sync.Mutex
 	indexes map[string]*simIndex // by generation; the other kinds of target have only the key ""
@@ -224,7 +226,10 @@ func (c *targetClient) Count(_ context.Context, generation string) (n int64, err
 	return n, err
 }
 
-func (c *targetClient) Refresh(_ context.Context, generation string) error {
+func (c *targetClient) Refresh(ctx context.Context, generation string) error {
+	if latency := time.Duration(c.refreshLatency.Load()); latency > 0 && !wait.For(ctx, latency) {
+		return context.Cause(ctx)
+	}
 	return c.in(generation, func(p *simIndex) { p.refreshed = maps.Clone(p.docs) })
 }
 

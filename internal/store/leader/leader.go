@@ -254,7 +254,7 @@ func (s *Leader) answerReport(ctx context.Context, name string, r *record.Report
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
-	answer.News, answer.CatchUp, answer.Analyze = h.news, h.waits.catchUp, h.waits.analyze
+	answer.News, answer.CatchUp, answer.Drain, answer.Analyze = h.news, h.waits.catchUp, h.waits.drain, h.waits.analyze
 	if answer.Hurry = h.waits.urgentReconciliationID(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		h.waits.traced = time.Now()
 	}

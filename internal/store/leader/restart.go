@@ -137,12 +137,10 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 		}
 		stop.Delayed = false
 	}
-	token := (&catchUpWaiter{Leader: s, name: name, state: &h.waits}).issueRequestID(&h.waits.catchUp)
+	token := (&catchUpWaiter{Leader: s, name: name, state: &h.waits}).issueRequestID(&h.waits.drain)
 	err = wait.Until(ctx, func() (bool, error) {
 		_, live := s.stateOf(name, nil)
-		// A concurrent 'store wait' may have replaced the catch-up request's ID (token) with a
-		// later one.
-		return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp >= token }), broker.Err()
+		return slices.ContainsFunc(live, func(r record.Report) bool { return r.Drained == token }), broker.Err()
 	})
 	if err != nil {
 		return fmt.Errorf("applying the remaining messages: %w", err)

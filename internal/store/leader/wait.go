@@ -27,10 +27,10 @@ type waits struct {
 	published, searchable time.Time
 	step                  string // what the running phase is waiting for
 
-	catchUp, analyze int64        // see record.Answer
-	token            int64        // the last value of either
-	traced           time.Time    // when a process last reported changed dependencies
-	neededPasses     []neededPass // the last few, oldest first
+	catchUp, drain, analyze int64        // see record.Answer
+	token                   int64        // the last value of any of them
+	traced                  time.Time    // when a process last reported changed dependencies
+	neededPasses            []neededPass // the last few, oldest first
 }
 
 // Wait returns once searches in a store reflect all changes that were committed before the call. It

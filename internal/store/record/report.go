@@ -62,6 +62,8 @@ type Report struct {
 	// CaughtUp is the ID of the last catch-up request (Answer.CatchUp) that this process has
 	// completed.
 	CaughtUp int64 `json:"caught_up,omitempty"`
+	// Drained is the ID of the last drain request (Answer.Drain) that this process has completed.
+	Drained int64 `json:"drained,omitempty"`
 	// Analyzed is the ID of the last request to analyze the query (Answer.Analyze) that this
 	// process has completed. It is nil for a process of an earlier release, which also ignores
 	// Answer.Hurry.
@@ -146,6 +148,9 @@ type Answer struct {
 	// then waits until the live index has applied all messages that Kafka has, and makes them
 	// searchable.
 	CatchUp int64 `json:"catch_up,omitempty"`
+	// Drain is a request ID that is set while a node with the embedded broker stops. It is like
+	// CatchUp, except that the documents need not be searchable or have their vectors.
+	Drain int64 `json:"drain,omitempty"`
 	// Analyze is a request ID. It is not 0 while a 'store wait' command needs a new analysis of
 	// which tables the live index's query reads.
 	Analyze int64 `json:"analyze,omitempty"`
@@ -155,7 +160,7 @@ type Answer struct {
 	// Background is set if the leader supports background passes.
 	Background bool `json:"background,omitempty"`
 	// News is the revision number on which a process long-polls. The leader changes it whenever one
-	// of the fields Record, CatchUp and Analyze changes: see api.ListenStore. A leader of an
+	// of the fields Record, CatchUp, Drain and Analyze changes: see api.ListenStore. A leader of an
 	// earlier release leaves it 0.
 	News int64 `json:"news,omitempty"`
 	// Seq is higher than the sequence number of every message so far, and lower than that of every
