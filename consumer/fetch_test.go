@@ -91,7 +91,7 @@ func TestFetch_WaitsLongerForTieredStorage(t *testing.T) {
 		return nothing, nil, true
 	})
 	var r recorder
-	run(t, s.config(), &r, func(c *consumer.Consumer) { c.SurveyEvery(200 * time.Millisecond) })
+	run(t, s.config(), &r, func(c *consumer.Consumer) { c.SetPollInterval(200 * time.Millisecond) })
 	eventually(t, "the records are handed over", func() bool { return slices.Equal(r.offsets(0), upTo(3)) })
 }
 

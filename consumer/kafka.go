@@ -51,6 +51,14 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 			missing = append(missing, topic)
 		}
 	}
+	if pool := k.cfg.pool; pool != nil && pool.Exclusive {
+		settings := k.cfg.consumerSettings(max(1, len(found)))
+		standalone, err := pool.Admin(k.cfg.Brokers, k.cfg.Name, settings).OpenStandalone(k.cfg.Topics, found, k.cfg.Logger)
+		if err != nil {
+			return nil, nil, k.cfg.badPropertiesFault(err)
+		}
+		return standalone, missing, nil
+	}
 	member, err := k.cfg.newKafkaGroupClient(admin, max(1, len(found)))
 	if err != nil {
 		return nil, nil, err

@@ -41,7 +41,7 @@ func TestCertRenewal_ReplacesClientThatUsesOldCertificate(t *testing.T) {
 	}
 	writeFile(t, cert, "new")
 	if err := m.handleError(t.Context(), refused); !errors.As(err, new(*rejoinError)) || !isTransient(err) {
-		t.Errorf("after the renewal: got %v, want that it joins anew", err)
+		t.Errorf("after the renewal: got %v, want the consumer to rejoin", err)
 	}
 }
 

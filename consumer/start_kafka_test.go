@@ -229,7 +229,7 @@ func TestRecreatedTopic_DetectedWhileReading(t *testing.T) {
 			cfg.Start = consumer.Latest()
 			cfg.Kafka["topic.metadata.refresh.interval.ms"] = "1000"
 			var r recorder
-			c := run(t, cfg, &r, func(c *consumer.Consumer) { c.SurveyEvery(time.Second) })
+			c := run(t, cfg, &r, func(c *consumer.Consumer) { c.SetPollInterval(time.Second) })
 			eventually(t, "it has begun", func() bool { return s.committed(t, 1)[0] == 0 })
 			s.publish(t, 0, 0, 3)
 			eventually(t, "all is handed over", func() bool { return s.committed(t, 1)[0] == 3 })

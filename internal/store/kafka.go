@@ -22,9 +22,11 @@ type Client struct {
 }
 
 // KafkaClient returns the Client for real brokers. Its stores share their admin clients, so they
-// must all use the same brokers and credentials.
-func KafkaClient() Client {
+// must all use the same brokers and credentials. If exclusive is set, no other process runs the
+// stores, and they also share their consumers.
+func KafkaClient(exclusive bool) Client {
 	pool := group.NewPool()
+	pool.Exclusive = exclusive
 	return Client{
 		NewConsumer: func(cfg consumer.Config) (*consumer.Consumer, error) { return consumer.New(cfg.WithPool(pool)) },
 		Lag: func(ctx context.Context, cfg consumer.Config) ([]consumer.PartitionLag, error) {

@@ -191,11 +191,15 @@ func (k *Kafka) Assign(positions []rdkafka.Position) ([]Feed, error) {
 	if err != nil {
 		return nil, err
 	}
+	return k.newFeeds(partitions), nil
+}
+
+func (k *Kafka) newFeeds(partitions []*rdkafka.Partition) []Feed {
 	feeds := make([]Feed, len(partitions))
 	for i, p := range partitions {
 		feeds[i] = &kafkaFeed{Partition: p, pace: k.pace}
 	}
-	return feeds, nil
+	return feeds
 }
 
 // kafkaFeed implements Feed with librdkafka.

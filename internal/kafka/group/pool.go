@@ -34,6 +34,11 @@ const (
 type Pool struct {
 	// Buffers holds the *rdkafka.Records that the members read into.
 	Buffers sync.Pool
+	// Exclusive is set if no other process consumes for the Pool's groups. Their consumers then
+	// use OpenStandalone instead of joining the group.
+	Exclusive bool
+
+	fetchers fetcherSet
 
 	topics sharedClientHolder[*rdkafka.Admin]
 	groups sharedClientHolder[*rdkafka.GroupAdmin]

@@ -22,6 +22,8 @@ void ks_signal(rd_kafka_queue_t *queue, int fd) { rd_kafka_queue_io_event_enable
 void ks_close(ks_partition *p) {
   for (; p->next < p->count; p->next++)
     rd_kafka_message_destroy(p->messages[p->next]);
+  // The queue lives as long as the client, which may outlive the pipe that the queue signals.
+  rd_kafka_queue_io_event_enable(p->queue, -1, NULL, 0);
   rd_kafka_queue_destroy(p->queue);
   free(p);
 }

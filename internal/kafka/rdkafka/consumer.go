@@ -20,8 +20,8 @@ import (
 
 // Consumer is a consumer group member that reads each partition from its own queue. While the
 // caller takes no records from a partition, librdkafka prefetches only what queued.min.messages and
-// queued.max.messages.kbytes allow, and discards nothing. Only Interrupt and Committed are safe for
-// concurrent use.
+// queued.max.messages.kbytes allow, and discards nothing. Only Interrupt, Committed, Assign,
+// Unassign and FetchedEndOffset are safe for concurrent use.
 type Consumer struct {
 	client // its queue has rebalances, commit results, errors and logs, but no records
 

@@ -47,14 +47,18 @@ func (p *wakeupPipe) await() bool {
 	return err == nil
 }
 
+func (p *wakeupPipe) signal() {
+	_, _ = syscall.Write(p.writer, []byte{0}) // fails only if the pipe is full of signals
+}
+
 func (p *wakeupPipe) setDeadline(deadline time.Time) {
 	if p != nil {
 		_ = p.reader.SetReadDeadline(deadline) // a non-blocking pipe supports deadlines
 	}
 }
 
-// close must be called after librdkafka is destroyed, or librdkafka could write to another file
-// with the same descriptor.
+// close must be called after the watched queues are closed, or librdkafka could write to another
+// file with the same descriptor.
 func (p *wakeupPipe) close() {
 	if p != nil {
 		_, _ = p.reader.Close(), syscall.Close(p.writer)
@@ -75,9 +79,7 @@ func (c *Consumer) nextEvent(timeout time.Duration) *C.rd_kafka_event_t {
 }
 
 // Interrupt makes the current Poll return, or the next one if there is none.
-func (c *Consumer) Interrupt() {
-	_, _ = syscall.Write(c.events.writer, []byte{0}) // fails only if the pipe is full of signals
-}
+func (c *Consumer) Interrupt() { c.events.signal() }
 
 // WakeOnRecords makes Poll return when records arrive in an empty partition queue, at most once per
 // interval. It must be called before the first Assign.
@@ -92,3 +94,31 @@ func (c *Consumer) WakeOnRecords(interval time.Duration) (err error) {
 	})
 	return nil
 }
+
+// Waiter waits for the records of some partitions of a Consumer that several readers share.
+type Waiter struct{ pipe *wakeupPipe }
+
+// NewWaiter returns a Waiter without partitions.
+func NewWaiter() (*Waiter, error) {
+	pipe, err := newPipe()
+	if err != nil {
+		return nil, err
+	}
+	return &Waiter{pipe}, nil
+}
+
+// Watch makes Wait return when records arrive in the partition's empty queue. The caller must call
+// Take afterwards, because records that arrived before Watch signal nothing.
+func (w *Waiter) Watch(p *Partition) { w.pipe.watch(p.queue.queue) }
+
+// Wait blocks until records arrive, Wake is called, or the timeout expires.
+func (w *Waiter) Wait(timeout time.Duration) {
+	w.pipe.setDeadline(time.Now().Add(timeout))
+	w.pipe.await()
+}
+
+// Wake makes the current Wait return, or the next one if there is none. Any goroutine may call it.
+func (w *Waiter) Wake() { w.pipe.signal() }
+
+// Close must be called after the watched partitions are closed.
+func (w *Waiter) Close() { w.pipe.close() }

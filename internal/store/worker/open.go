@@ -64,9 +64,10 @@ type Parts struct {
 	Kafka      store.Client
 }
 
-func productionDependencies() Parts {
+func productionDependencies(cfg *config.Config) Parts {
 	return Parts{
-		NewLoader: database.NewLoader, Kafka: store.KafkaClient(),
+		NewLoader: database.NewLoader,
+		Kafka:     store.KafkaClient(cfg.Embedded), // an embedded broker has exactly one store process
 		OpenTarget: func(kind targets.Kind, cfg targets.Config, storeName string) (targets.Opened, error) {
 			return kind.Open(cfg, storeName)
 		},
@@ -79,7 +80,7 @@ func Open(cfg *config.Config, log *slog.Logger) (*Set, error) {
 	o := newStoreSet()
 	var errs []error
 	for _, entry := range cfg.Stores {
-		if one, err := o.buildStore(cfg, entry, productionDependencies(), log); err != nil {
+		if one, err := o.buildStore(cfg, entry, productionDependencies(cfg), log); err != nil {
 			errs = append(errs, fmt.Errorf("setting up store %s: %w", entry.Name, err))
 		} else {
 			o.All = append(o.All, *one)

@@ -43,7 +43,7 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 	}
 	host, _ := os.Hostname() // informational only
 	name := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
-	return &Process{Parts: productionDependencies(), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
+	return &Process{Parts: productionDependencies(cfg), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
 }
 
 // Run runs the stores until ctx ends.

@@ -1,0 +1,136 @@
+package consumer_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+)
+
+func newExclusivePool() *group.Pool {
+	pool := group.NewPool()
+	pool.Exclusive = true
+	return pool
+}
+
+// anotherTopic returns a fixture for a new topic of the same cluster.
+func (s *kafkaFixture) anotherTopic(t *testing.T, suffix any) *kafkaFixture {
+	t.Helper()
+	other := &kafkaFixture{brokers: s.brokers, client: s.client, topic: fmt.Sprint(s.topic, "-", suffix)}
+	other.create(t, other.topic, 1)
+	return other
+}
+
+func awaitOffsets(t *testing.T, r *recorder, partition int32, want []int64) {
+	t.Helper()
+	eventually(t, fmt.Sprint("the offsets ", want), func() bool { return len(r.offsets(partition)) >= len(want) })
+	if got := r.offsets(partition); !slices.Equal(got, want) {
+		t.Errorf("got the offsets %v, want %v", got, want)
+	}
+}
+
+func TestStandalone_SharesConnectionsAndJoinsNoGroup(t *testing.T) {
+	t.Parallel()
+	const consumers = 30
+	s, cluster := newKfakeFixture(t, 1)
+	var requests [kmsg.MaxKey + 1]atomic.Int32
+	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ApiVersions, kmsg.JoinGroup}, Observe: true, Count: -1, When: func(r kmsg.Request) bool {
+		requests[r.Key()].Add(1)
+		return false
+	}})
+	pool := newExclusivePool()
+	var handled [consumers]recorder
+	for i := range handled {
+		topic := s.anotherTopic(t, i)
+		run(t, topic.config().WithPool(pool), &handled[i])
+		topic.publish(t, 0, 0, i+1)
+	}
+	for i := range handled {
+		awaitOffsets(t, &handled[i], 0, upTo(int64(i+1)))
+	}
+	if connections, joins := requests[kmsg.ApiVersions].Load(), requests[kmsg.JoinGroup].Load(); connections >= consumers || joins > 0 {
+		t.Errorf("got %d connections and %d joins, want fewer than %d and none", connections, joins, consumers)
+	}
+}
+
+func TestStandalone_GroupsOnOneTopicResumeAtTheirOwnOffsets(t *testing.T) {
+	t.Parallel()
+	s, _ := newKfakeFixture(t, 1)
+	steady, restarted := s.config().WithPool(newExclusivePool()), recorder{}
+	other := steady
+	other.Name += "-restarted"
+	var all, before recorder
+	run(t, steady, &all)
+	first := run(t, other, &before)
+	s.publish(t, 0, 0, 3)
+	awaitOffsets(t, &before, 0, upTo(3))
+	_ = first.end(t)
+	s.publish(t, 0, 3, 2)
+	awaitOffsets(t, &all, 0, upTo(5))
+	run(t, other, &restarted)
+	awaitOffsets(t, &restarted, 0, []int64{3, 4})
+}
+
+func TestStandalone_BlockedConsumerDoesNotBlockItsSharedClient(t *testing.T) {
+	t.Parallel()
+	const backlog = 20000 // more than a partition prefetches
+	s, _ := newKfakeFixture(t, 1)
+	pool, other := newExclusivePool(), s.anotherTopic(t, "other")
+	s.publish(t, 0, 0, backlog)
+	blocked, called, release := s.config().WithPool(pool), make(chan struct{}, backlog), make(chan struct{})
+	blocked.Memory = 1 << 20
+	var late, prompt recorder
+	run(t, blocked, consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
+		called <- struct{}{}
+		select {
+		case <-release:
+		case <-t.Context().Done():
+		}
+		return late.Handle(ctx, batch)
+	}))
+	<-called
+	run(t, other.config().WithPool(pool), &prompt)
+	other.publish(t, 0, 0, 3)
+	awaitOffsets(t, &prompt, 0, upTo(3))
+	close(release)
+	awaitOffsets(t, &late, 0, upTo(backlog))
+}
+
+func TestStandalone_ReadsTopicCreatedLater(t *testing.T) {
+	t.Parallel()
+	s, cluster := newKfakeFixture(t, 1)
+	cfg := s.config().WithPool(newExclusivePool())
+	cfg.Topics = append(cfg.Topics, s.topic+"-later")
+	var handled recorder
+	run(t, cfg, &handled, func(c *consumer.Consumer) { c.SetPollInterval(100 * time.Millisecond) })
+	s.publish(t, 0, 0, 1)
+	awaitOffsets(t, &handled, 0, upTo(1))
+	s.anotherTopic(t, "later").publish(t, 0, 0, 2)
+	awaitOffsets(t, &handled, 0, []int64{0, 0, 1})
+	eventually(t, "a commit for both topics", func() bool { return len(cluster.GroupInfo(cfg.Name).Commits) == 2 })
+}
+
+func TestStandalone_StopDoesNotRecreateDeletedGroup(t *testing.T) {
+	t.Parallel()
+	s, cluster := newKfakeFixture(t, 1)
+	pool := newExclusivePool()
+	cfg := s.config().WithPool(pool)
+	r := run(t, cfg, &recorder{})
+	s.publish(t, 0, 0, 3)
+	eventually(t, "the commit", func() bool { return s.committed(t, 1)[0] == 3 })
+	if err := pool.Admin(cfg.Brokers, cfg.Name, group.Settings{}).Delete(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _ = r.end(t); cluster.GroupInfo(cfg.Name) != nil {
+		t.Error("got the group again, want it deleted")
+	}
+}

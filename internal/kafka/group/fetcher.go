@@ -1,0 +1,88 @@
+package group
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// maxFetcherUsers limits the consumers of one fetcher. librdkafka has no fetch sessions (KIP-227),
+// so each fetch lists all of the client's partitions, and one new record costs more with each user.
+const maxFetcherUsers = 25
+
+// fetcher is a librdkafka consumer that fetches the partitions of several Standalone consumers. It
+// never joins a group.
+type fetcher struct {
+	client *Kafka
+
+	// Guarded by fetcherSet.mu.
+	users []*Standalone
+	// topics holds every topic that the fetcher has had. A client can read a partition from only
+	// one offset, and a consumer that restarts after a stall needs another client.
+	topics map[string]bool
+}
+
+// fetcherSet holds the fetchers of a Pool. The zero value is ready.
+type fetcherSet struct {
+	mu   sync.Mutex
+	open []*fetcher
+}
+
+// acquire adds user to a fetcher that has never had one of its topics. A new fetcher takes the
+// settings of its first user.
+func (s *fetcherSet) acquire(user *Standalone, log *slog.Logger) (*fetcher, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.IndexFunc(s.open, func(f *fetcher) bool {
+		return len(f.users) < maxFetcherUsers && !slices.ContainsFunc(user.topics, func(topic string) bool { return f.topics[topic] })
+	})
+	if i < 0 {
+		admin := user.admin
+		client, err := Join(admin, admin.brokers, admin.group, user.size, admin.settings, log)
+		if err != nil {
+			return nil, err
+		}
+		f := &fetcher{client: client, topics: map[string]bool{}}
+		i, s.open = len(s.open), append(s.open, f)
+		go s.pollUntilUnused(f)
+	}
+	f := s.open[i]
+	f.users = append(f.users, user)
+	for _, topic := range user.topics {
+		f.topics[topic] = true
+	}
+	return f, nil
+}
+
+// release removes user from its fetcher, and closes the fetcher after its last user.
+func (s *fetcherSet) release(user *Standalone) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := user.fetcher
+	if f.users = slices.DeleteFunc(f.users, func(u *Standalone) bool { return u == user }); len(f.users) == 0 {
+		s.open = slices.DeleteFunc(s.open, func(other *fetcher) bool { return other == f })
+		f.client.Wake()
+	}
+}
+
+// pollUntilUnused passes the client's errors to its users, and adapts its fetch wait.
+func (s *fetcherSet) pollUntilUnused(f *fetcher) {
+	defer f.client.Close()
+	for {
+		event, fatal := f.client.Poll(wait.ClockAlignedPause(time.Second))
+		s.mu.Lock()
+		users := f.users
+		if err, failed := event.(error); failed || fatal != nil {
+			for _, user := range users {
+				user.reportError(err, fatal)
+			}
+		}
+		s.mu.Unlock()
+		if len(users) == 0 {
+			return
+		}
+	}
+}

@@ -1,0 +1,227 @@
+package group
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// Standalone implements Client for the only consumer of a group. It assigns itself all partitions,
+// and uses the group only to store offsets. A group member needs a librdkafka client of its own,
+// with four threads and a heartbeat; Standalone consumers share their clients (see fetcher).
+type Standalone struct {
+	admin   *PoolAdmin
+	topics  []string
+	size    int
+	fetcher *fetcher
+	waiter  *rdkafka.Waiter
+	commit  sync.WaitGroup // the asynchronous commit
+
+	mu       sync.Mutex
+	events   []any // at most one Committed, and one Assigned for each change of the topics
+	err      error // the client's latest error that Poll has not returned
+	fatal    error
+	assigned map[rdkafka.PartitionKey]bool
+	// committed caches the group's offsets, which no other consumer changes.
+	committed map[rdkafka.PartitionKey]rdkafka.Position
+}
+
+// OpenStandalone returns the group's only consumer. found are the partitions of the topics.
+func (a *PoolAdmin) OpenStandalone(topics []string, found []Partition, log *slog.Logger) (*Standalone, error) {
+	waiter, err := rdkafka.NewWaiter()
+	if err != nil {
+		return nil, err
+	}
+	s := &Standalone{
+		admin: a, topics: topics, size: max(1, len(found)), waiter: waiter,
+		assigned: map[rdkafka.PartitionKey]bool{}, committed: map[rdkafka.PartitionKey]rdkafka.Position{},
+	}
+	if s.fetcher, err = a.pool.fetchers.acquire(s, log); err != nil {
+		waiter.Close()
+		return nil, err
+	}
+	s.assignNewPartitions(found)
+	return s, nil
+}
+
+// assignNewPartitions queues an rdkafka.Assigned for the partitions that were not assigned before.
+func (s *Standalone) assignNewPartitions(found []Partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var added []rdkafka.Position
+	for _, p := range found {
+		if !s.assigned[p.Key()] {
+			s.assigned[p.Key()] = true
+			added = append(added, rdkafka.Position{Topic: p.Topic, Partition: p.Number})
+		}
+	}
+	if len(added) > 0 {
+		s.events = append(s.events, rdkafka.Assigned{Places: added})
+		s.Wake()
+	}
+}
+
+// reportError makes Poll return an error of the shared client.
+func (s *Standalone) reportError(err, fatal error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.err = err; fatal != nil {
+		s.fatal = fatal
+	}
+	s.Wake()
+}
+
+// Subscribe implements Events. The topics are those of OpenStandalone.
+func (s *Standalone) Subscribe([]string) error { return nil }
+
+// Poll implements Events. It also returns when records arrive.
+func (s *Standalone) Poll(limit time.Duration) (event any, err error) {
+	if event, err = s.nextEvent(); event != nil || err != nil {
+		return event, err
+	}
+	s.waiter.Wait(limit)
+	return s.nextEvent()
+}
+
+func (s *Standalone) nextEvent() (event any, fatal error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case len(s.events) > 0:
+		event, s.events = s.events[0], s.events[1:]
+	case s.err != nil:
+		event, s.err = s.err, nil
+	}
+	return event, s.fatal
+}
+
+// WakeOnRecords does nothing, because Poll always returns when records arrive.
+func (s *Standalone) WakeOnRecords(time.Duration) error { return nil }
+
+// Wake implements Member.
+func (s *Standalone) Wake() { s.waiter.Wake() }
+
+// Size implements Events.
+func (s *Standalone) Size() int { return s.size }
+
+// Assign implements Holder.
+func (s *Standalone) Assign(positions []rdkafka.Position) ([]Feed, error) {
+	client := s.fetcher.client
+	partitions, err := client.Consumer.Assign(positions)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range partitions {
+		s.waiter.Watch(p)
+	}
+	return client.newFeeds(partitions), nil
+}
+
+// Unassign implements Holder.
+func (s *Standalone) Unassign(positions []rdkafka.Position) error {
+	return s.fetcher.client.Unassign(positions)
+}
+
+// Commit implements Holder.
+func (s *Standalone) Commit(positions []rdkafka.Position, wait bool) error {
+	s.commit.Wait() // otherwise the earlier commit could overwrite this one
+	if wait {
+		return s.commitChanged(positions)
+	}
+	s.commit.Go(func() {
+		err := s.commitChanged(positions)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.events = append(s.events, rdkafka.Committed{Err: err})
+		s.Wake()
+	})
+	return nil
+}
+
+// commitChanged omits unchanged offsets. The group has no members, so it can be deleted just before
+// its consumer stops, and the consumer's last commit would create it again.
+func (s *Standalone) commitChanged(positions []rdkafka.Position) error {
+	s.mu.Lock()
+	changed := slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool { return s.committed[p.Key()] == p })
+	s.mu.Unlock()
+	if len(changed) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), rdkafka.Patience)
+	defer cancel()
+	err := s.admin.Commit(ctx, changed)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range changed {
+		if s.committed[p.Key()] = p; err != nil { // a failed commit may have taken effect
+			delete(s.committed, p.Key())
+		}
+	}
+	return err
+}
+
+// Committed implements rdkafka.CommitReader. It sends a request only if an offset is not cached.
+func (s *Standalone) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
+	found, cached := make([]rdkafka.Position, len(positions)), true
+	s.mu.Lock()
+	for i := 0; cached && i < len(positions); i++ {
+		found[i], cached = s.committed[positions[i].Key()]
+	}
+	s.mu.Unlock()
+	if cached {
+		return found, nil
+	}
+	found, err := s.admin.Committed(ctx, positions, limit)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range found {
+		if _, newer := s.committed[p.Key()]; !newer { // a commit may have overtaken the request
+			s.committed[p.Key()] = p
+		}
+	}
+	return found, err
+}
+
+func (s *Standalone) offsets() *rdkafka.Offsets {
+	return &rdkafka.Offsets{Admin: s.admin, Consumer: s, KeepLeaderless: true}
+}
+
+// FetchOffsets implements Offsets. It also assigns the partitions that were created since the last
+// call.
+func (s *Standalone) FetchOffsets(ctx context.Context, topics []string) ([]Partition, error) {
+	found, err := s.offsets().FetchOffsets(ctx, topics)
+	if err == nil {
+		s.assignNewPartitions(found)
+	}
+	return found, err
+}
+
+// OffsetAtTime implements Offsets.
+func (s *Standalone) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error) {
+	return s.offsets().OffsetAtTime(ctx, topic, partition, t)
+}
+
+// UnassignedPartitions implements Claims. No other consumer can own a partition.
+func (s *Standalone) UnassignedPartitions(_ context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
+	return positions, nil
+}
+
+// ExtendFetchWait implements Client. It does nothing: only the embedded broker has Standalone
+// consumers, and that broker has no tiered storage.
+func (s *Standalone) ExtendFetchWait() {}
+
+// FetchedEndOffset implements Client.
+func (s *Standalone) FetchedEndOffset(topic string, partition int32) int64 {
+	return s.fetcher.client.FetchedEndOffset(topic, partition)
+}
+
+// Close implements Member.
+func (s *Standalone) Close() {
+	s.commit.Wait()
+	s.admin.pool.fetchers.release(s)
+	s.waiter.Close()
+}
