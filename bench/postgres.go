@@ -213,7 +213,7 @@ func (p *postgres) discardOldLog(ctx context.Context) error {
 		return err
 	}
 	if _, err := p.conn.Exec(ctx, "SELECT pg_create_logical_replication_slot($1, 'pgoutput')", recvlogicalSlot); err != nil {
-		return fmt.Errorf("making slot %s anew: %w", recvlogicalSlot, err)
+		return fmt.Errorf("recreating slot %s: %w", recvlogicalSlot, err)
 	}
 	return nil
 }

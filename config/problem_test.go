@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
 // secret must not appear in any problem, not even in part.
 const secret = "hunter2-secret"

@@ -305,7 +305,7 @@ func TestKilledProcess_SuccessorKeepsDueTimes(t *testing.T) {
 	a.kill(t)
 	// The successor gets the messages when the session expires, counted from the last heartbeat. If
 	// it restarted the delay, they would be this late.
-	anew := time.Since(written) + sessionTimeout - time.Second
+	afterRejoin := time.Since(written) + sessionTimeout - time.Second
 	s.process(t, spec{Name: "b"}, pair)
 	s.drained(t)
 	v := judge(s.read(t), s.delay)
@@ -313,7 +313,7 @@ func TestKilledProcess_SuccessorKeepsDueTimes(t *testing.T) {
 	if v.instants != 300 || v.repeats != 0 {
 		t.Errorf("got %d messages and %d delay messages again, want 300, and each re-sent once", v.instants, v.repeats)
 	}
-	if late := v.percentile(100); late >= anew {
+	if late := v.percentile(100); late >= afterRejoin {
 		t.Errorf("got a message that was %s late, want none that has waited from the beginning again", late)
 	}
 }

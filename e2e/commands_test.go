@@ -38,8 +38,8 @@ func TestRecover_AdoptsSlotOrStartsAnewAfterDataDirIsLost(t *testing.T) {
 		}
 		s.end()
 	})
-	t.Run("and the slot as well, it begins anew", func(t *testing.T) {
-		s := newScenario(t, devtest.Postgres(t), "begun_anew")
+	t.Run("and the slot as well, it starts over", func(t *testing.T) {
+		s := newScenario(t, devtest.Postgres(t), "started_over")
 		s.begin()
 		s.writePublished()
 		forget(s)

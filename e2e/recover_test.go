@@ -32,7 +32,7 @@ func lossCases() []lossCase {
 		dropSlot(s.t, s.url, s.slot())
 		s.writeLost()
 	}
-	anew := func(plugin string) func(s *scenario) {
+	recreateSlot := func(plugin string) func(s *scenario) {
 		return func(s *scenario) {
 			dropped(s)
 			s.sql("SELECT pg_create_logical_replication_slot('" + s.slot() + "', '" + plugin + "')")
@@ -53,15 +53,15 @@ func lossCases() []lossCase {
 			says: []string{"the replication slot kafkasync_slot_dropped no longer exists"},
 		},
 		{
-			name: "slot made anew", happen: anew("pgoutput"), command: "--adopt-slot",
-			says: []string{"the replication slot kafkasync_slot_made_anew has moved to ", "beyond the pipeline's checkpoint at ", "the slot was recreated"},
+			name: "slot recreated", happen: recreateSlot("pgoutput"), command: "--adopt-slot",
+			says: []string{"the replication slot kafkasync_slot_recreated has moved to ", "beyond the pipeline's checkpoint at ", "the slot was recreated"},
 		},
 		{
 			name: "publication dropped", happen: unpublished, command: "--new-slot",
 			says: []string{"the publication", "exist"},
 		},
 		{
-			name: "publication made anew", happen: republished, command: "--new-slot", wide: true,
+			name: "publication recreated", happen: republished, command: "--new-slot", wide: true,
 			says: []string{"the publication did not exist when the change was written"},
 		},
 		{
@@ -69,7 +69,7 @@ func lossCases() []lossCase {
 			says: []string{"the publication", "exist"},
 		},
 		{
-			name: "publication made anew on 18", on: "18", happen: republished, command: "--new-slot", wide: true,
+			name: "publication recreated on 18", on: "18", happen: republished, command: "--new-slot", wide: true,
 			says: []string{"the publication did not exist when the change was written"},
 		},
 	}

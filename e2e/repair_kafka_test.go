@@ -102,7 +102,7 @@ func TestAutoRepair_ResendsRowsAfterKafkaLosesMessages(t *testing.T) {
 	f.restart(t, func() { f.restore(t, "empty") })
 	f.follow(t) // nothing is written, so only the periodic topic check can detect the loss
 
-	f.change(t, "made anew")
+	f.change(t, "recreated")
 	deleteTopic(t, f.kafka.Brokers(), f.topic)
 	// the pipeline creates it again
 	execute(t, url, "UPDATE products SET name = 'after the topic was deleted' WHERE id = 50")

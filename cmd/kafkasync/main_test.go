@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
 // result is the output and the exit status of a command line.
 type result struct {

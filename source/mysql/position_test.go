@@ -162,7 +162,7 @@ func TestSource_StopsOnPostgresPosition(t *testing.T) {
 	_, guarded := s.CheckLogRetained(t.Context(), at, time.Now())
 	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
 		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now mariadb, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
-			t.Errorf("%s: got %v, want a stop with the command that begins anew", name, err)
+			t.Errorf("%s: got %v, want a stop with the command that starts over", name, err)
 		}
 	}
 }

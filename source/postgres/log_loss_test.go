@@ -25,9 +25,9 @@ func TestRecoverFromLogLoss_ResumesAfterWALLoss(t *testing.T) {
 		keeps bool // the slot can be read, and what follows it is not lost
 	}{
 		{"the slot was dropped", func(string) []string { return []string{drop} }, "no longer exists", false},
-		{"the slot was made anew", func(string) []string { return []string{drop, create} }, "beyond the pipeline's checkpoint", true},
+		{"the slot was recreated", func(string) []string { return []string{drop, create} }, "beyond the pipeline's checkpoint", true},
 		{"the publication was dropped", func(p string) []string { return []string{"DROP PUBLICATION " + p} }, "publication", false},
-		{"the publication was made anew", func(p string) []string {
+		{"the publication was recreated", func(p string) []string {
 			return []string{"DROP PUBLICATION " + p, "INSERT INTO t VALUES (3)", "CREATE PUBLICATION " + p + " FOR TABLE t WITH (publish_via_partition_root = true)"}
 		}, "the publication did not exist when the change was written", false},
 	} {

@@ -299,7 +299,7 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 			db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 			return at
 		}, "no longer exists"},
-		{"a slot that was made anew", func(t *testing.T, db *database, at source.Position) source.Position {
+		{"a slot that was recreated", func(t *testing.T, db *database, at source.Position) source.Position {
 			db.run(t, "SELECT pg_drop_replication_slot(current_database())", "INSERT INTO t VALUES (1)",
 				"SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')")
 			return at

@@ -67,7 +67,7 @@ func TestTimelineSwitchPoint_RequiresCommonHistory(t *testing.T) {
 		{"the old primary", at(2, 0x900), 0x300, at(3, 0x400), "the old primary from before a failover", "point source.postgres.url at the current primary"},
 		{"another system", walPosition{"8", 5, 0x900}, 0x300, at(3, 0x400), "this server has system identifier 8", "--adopt-slot"},
 		{"a server restored on the same timeline", at(3, 0x300), 0x200, at(3, 0x400), "restored to an earlier point", "--new-slot"},
-		{"a slot made anew on the same timeline", at(3, 0x900), 0x500, at(3, 0x400), "has moved to 0/500", "--adopt-slot"},
+		{"a slot recreated on the same timeline", at(3, 0x900), 0x500, at(3, 0x400), "has moved to 0/500", "--adopt-slot"},
 	} {
 		slot := &slotState{Name: "s", ConfirmedFlush: c.confirmed}
 		var err error
@@ -125,7 +125,7 @@ func TestParseCheckpoint_StopsOnOtherDatabaseKind(t *testing.T) {
 	_, guarded := s.CheckLogRetained(t.Context(), at, time.Now())
 	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
 		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now postgres, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
-			t.Errorf("%s: got %v, want a stop with the command that begins anew", name, err)
+			t.Errorf("%s: got %v, want a stop with the command that starts over", name, err)
 		}
 	}
 }

@@ -286,7 +286,7 @@ func TestDrop_StopsPipelineUntilNodeRestarts(t *testing.T) {
 	n.Write(t, 3, true)
 	report := n.NewStatusCollector()
 	if got, gaps := n.PublishedKeys(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
-		t.Errorf("got %v published and gaps %v, want it begun anew at the present", got, gaps)
+		t.Errorf("got %v published and gaps %v, want it started over at the present", got, gaps)
 	}
 }
 

@@ -65,7 +65,7 @@ func TestPause_StopsPipelineIfWALIsLost(t *testing.T) {
 	}
 	n.Command(t, api.Drop{Pipeline: "shop"})
 	if since := n.Raft.PausedSince("shop"); !since.IsZero() {
-		t.Errorf("paused since %v, want a dropped pipeline to begin anew without the pause", since)
+		t.Errorf("paused since %v, want a dropped pipeline to start over without the pause", since)
 	}
 }
 

@@ -62,7 +62,7 @@ func TestRenamedPipeline_RecordsMissedChangesAndListsOldNameUntilDropped(t *test
 		t.Errorf("got %+v, want it dropped, and what is left to do", got)
 	}
 	if !strings.Contains(f.log.String(), `the pipeline will not run on this node" node=b`) {
-		t.Error("node b would begin the old pipeline anew")
+		t.Error("node b would restart the old pipeline")
 	}
 	if got := listed(); len(got) != 1 || got["store"].State != "streaming" {
 		t.Errorf("got %+v, want the new pipeline alone, undisturbed", got)

@@ -29,7 +29,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/web"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
 // reporter is a Reporter and an Operator with fixed answers.
 type reporter struct {

@@ -93,7 +93,7 @@ func TestTopicMonitor_RecordsMissedChangesIfKafkaLostMessages(t *testing.T) {
 		while func(w *topicLossFixture, t *testing.T) // during the second one
 		to    string
 	}{
-		"a topic is made anew between two runs": {
+		"a topic is recreated between two runs": {
 			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.DropTopic(items) }, to: "items-2",
 		},
 		"while nobody writes": {
@@ -247,7 +247,7 @@ func TestTopicMonitor_CrashDoesNotHideLoss(t *testing.T) {
 				}
 				hidden := !slices.ContainsFunc(w.lost(), func(g source.Gap) bool { return g.Table == sourcetest.Items && g.To == "items-2" })
 				if hidden || c.hit != (point != "nowhere") {
-					t.Errorf("%s at %q (hit: %t): got the gaps %+v, want one of the topic that was made anew", m, point, c.hit, w.lost())
+					t.Errorf("%s at %q (hit: %t): got the gaps %+v, want one of the topic that was recreated", m, point, c.hit, w.lost())
 				}
 			})
 		}
@@ -256,7 +256,7 @@ func TestTopicMonitor_CrashDoesNotHideLoss(t *testing.T) {
 
 func TestTopicMonitor_CrashTestFailsWithInjectedOrderingBug(t *testing.T) {
 	out := patch.AssertTestsFail(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_CrashDoesNotHideLoss")
-	if !strings.Contains(out, "want one of the topic that was made anew") {
+	if !strings.Contains(out, "want one of the topic that was recreated") {
 		t.Errorf("got\n%s\nwant the test to miss the gap", out)
 	}
 }

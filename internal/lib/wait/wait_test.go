@@ -85,7 +85,7 @@ func TestAttempts_BackoffGrowsAndResets(t *testing.T) {
 			}
 		}
 		if pause, news := attempts.RecordFailure(io.EOF, time.Now().Add(-wait.Recovered-1)); pause > wait.FirstPause || !news {
-			t.Errorf("got a pause of %v, and news %v, want it to begin anew", pause, news)
+			t.Errorf("got a pause of %v, and news %v, want it to start over", pause, news)
 		}
 	})
 }
