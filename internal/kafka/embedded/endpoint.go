@@ -45,12 +45,12 @@ func brokerDirPath(dataDir string) (string, error) {
 	return dir, nil
 }
 
-func endpointOf(run, address string) Endpoint {
+func endpointOf(certDir, address string) Endpoint {
 	return Endpoint{Brokers: []string{address}, Properties: map[string]string{
 		"security.protocol":        "ssl",
-		"ssl.ca.location":          filepath.Join(run, certFile),
-		"ssl.certificate.location": filepath.Join(run, certFile),
-		"ssl.key.location":         filepath.Join(run, keyFile),
+		"ssl.ca.location":          filepath.Join(certDir, certFile),
+		"ssl.certificate.location": filepath.Join(certDir, certFile),
+		"ssl.key.location":         filepath.Join(certDir, keyFile),
 	}}
 }
 

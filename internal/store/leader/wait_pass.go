@@ -135,7 +135,8 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, always bool) 
 		covers = w.state.published
 		w.mu.Unlock()
 		p := &f.Passes
-		// A throttled pass may be pausing for minutes. A pass that is a backfill cannot be aborted.
+		// Abort a throttled reconciliation, which may be pausing for minutes. A target that cannot
+		// be read back is reconciled by a backfill, which cannot be aborted.
 		if r := w.reportOfProcessInCharge(&record.Record{Served: f}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
 			p.Abort()
 		}

@@ -43,7 +43,7 @@ type searchResult struct {
 }
 
 // requireComplete returns an error for a partial result, which the engine sends with status 200.
-// An unassigned shard need not count as failed.
+// The engine may omit an unassigned shard from its count of failed shards.
 func (r *searchResult) requireComplete(index string) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the search engine returned a partial result for the index " + index}
 	switch {
