@@ -63,9 +63,14 @@ func (s *fetcherSet) release(user *Standalone) {
 	defer s.mu.Unlock()
 	f := user.fetcher
 	if f.users = slices.DeleteFunc(f.users, func(u *Standalone) bool { return u == user }); len(f.users) == 0 {
-		s.open = slices.DeleteFunc(s.open, func(other *fetcher) bool { return other == f })
+		s.stopOffering(f)
 		f.client.Wake()
 	}
+}
+
+// stopOffering keeps acquire from adding users to f. The caller holds s.mu.
+func (s *fetcherSet) stopOffering(f *fetcher) {
+	s.open = slices.DeleteFunc(s.open, func(other *fetcher) bool { return other == f })
 }
 
 // pollUntilUnused passes the client's errors to its users, and adapts its fetch wait.
@@ -75,6 +80,9 @@ func (s *fetcherSet) pollUntilUnused(f *fetcher) {
 		event, fatal := f.client.Poll(wait.ClockAlignedPause(time.Second))
 		s.mu.Lock()
 		users := f.users
+		if fatal != nil { // librdkafka reports it only once, so a later user would never find out
+			s.stopOffering(f)
+		}
 		if err, failed := event.(error); failed || fatal != nil {
 			for _, user := range users {
 				user.reportError(err, fatal)

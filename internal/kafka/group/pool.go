@@ -29,8 +29,8 @@ const (
 // Pool shares two admin clients among any number of consumer groups: one for topics and one for
 // groups. Each librdkafka client has two threads, plus a thread and a connection per broker.
 //
-// A client is opened on first use, and closed once it has been unused for poolLinger, so a Pool
-// needs no Close. A Pool is safe for concurrent use.
+// An admin client is opened on first use, and closed once it has been unused for poolLinger, so a
+// Pool needs no Close. A Pool is safe for concurrent use.
 type Pool struct {
 	// Buffers holds the *rdkafka.Records that the members read into.
 	Buffers sync.Pool

@@ -118,6 +118,7 @@ func (s *Standalone) Assign(positions []rdkafka.Position) ([]Feed, error) {
 	for _, p := range partitions {
 		s.waiter.Watch(p)
 	}
+	s.Wake() // for records that arrived before Watch
 	return client.newFeeds(partitions), nil
 }
 
