@@ -64,6 +64,9 @@ func TestTracker_MapsRowChangeToDocumentMessagesOrReconciliation(t *testing.T) {
 				r.start()
 				got := r.change(tt.table, tt.op, tt.old, tt.now, "x")
 				synctest.Wait()
+				// The lookups of an update's new and old row have no order: the worker may take the
+				// first before the second is queued.
+				r.with(func() { slices.Sort(r.sent) })
 				r.with(func() { got = slices.Concat(got, r.sent, slices.Repeat([]string{"pass"}, len(r.passes))) })
 				if text := strings.ReplaceAll(strings.Join(got, " "), " for a", ""); text != tt.want || !r.Done(r.LastQueuedID()) {
 					t.Errorf("got %q and done %t, want %q", text, r.Done(r.LastQueuedID()), tt.want)
