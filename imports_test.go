@@ -101,7 +101,7 @@ func mayImport() map[string][]string {
 		"internal/kafka/rdkafka/rdkafkatest": {"internal/kafka/rdkafka", kafka},
 
 		// Consumer group code shared by consumer and delayer.
-		"internal/kafka/group": {".", "internal/kafka/rdkafka", kafka},
+		"internal/kafka/group": {".", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
 
 		// The interface through which consumer uses Kafka.
 		"internal/kafka/group/broker": {".", "internal/kafka/group"},

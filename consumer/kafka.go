@@ -53,7 +53,7 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 	}
 	if pool := k.cfg.pool; pool != nil && pool.Exclusive {
 		settings := k.cfg.consumerSettings(max(1, len(found)))
-		standalone, err := pool.Admin(k.cfg.Brokers, k.cfg.Name, settings).OpenStandalone(k.cfg.Topics, found, k.cfg.Logger)
+		standalone, err := pool.Admin(k.cfg.Brokers, k.cfg.Name, settings).OpenStandalone(ctx, k.cfg.Topics, found, k.cfg.Logger)
 		if err != nil {
 			return nil, nil, k.cfg.badPropertiesFault(err)
 		}

@@ -30,10 +30,10 @@ func (s *kafkaFixture) anotherTopic(t *testing.T, suffix any) *kafkaFixture {
 	return other
 }
 
-func awaitOffsets(t *testing.T, r *recorder, partition int32, want []int64) {
+func awaitOffsets(t *testing.T, r *recorder, want []int64) {
 	t.Helper()
-	eventually(t, fmt.Sprint("the offsets ", want), func() bool { return len(r.offsets(partition)) >= len(want) })
-	if got := r.offsets(partition); !slices.Equal(got, want) {
+	eventually(t, fmt.Sprint("the offsets ", want), func() bool { return len(r.offsets(0)) >= len(want) })
+	if got := r.offsets(0); !slices.Equal(got, want) {
 		t.Errorf("got the offsets %v, want %v", got, want)
 	}
 }
@@ -55,7 +55,7 @@ func TestStandalone_SharesConnectionsAndJoinsNoGroup(t *testing.T) {
 		topic.publish(t, 0, 0, i+1)
 	}
 	for i := range handled {
-		awaitOffsets(t, &handled[i], 0, upTo(int64(i+1)))
+		awaitOffsets(t, &handled[i], upTo(int64(i+1)))
 	}
 	if connections, joins := requests[kmsg.ApiVersions].Load(), requests[kmsg.JoinGroup].Load(); connections >= consumers || joins > 0 {
 		t.Errorf("got %d connections and %d joins, want fewer than %d and none", connections, joins, consumers)
@@ -72,12 +72,12 @@ func TestStandalone_GroupsOnOneTopicResumeAtTheirOwnOffsets(t *testing.T) {
 	run(t, steady, &all)
 	first := run(t, other, &before)
 	s.publish(t, 0, 0, 3)
-	awaitOffsets(t, &before, 0, upTo(3))
+	awaitOffsets(t, &before, upTo(3))
 	_ = first.end(t)
 	s.publish(t, 0, 3, 2)
-	awaitOffsets(t, &all, 0, upTo(5))
+	awaitOffsets(t, &all, upTo(5))
 	run(t, other, &restarted)
-	awaitOffsets(t, &restarted, 0, []int64{3, 4})
+	awaitOffsets(t, &restarted, []int64{3, 4})
 }
 
 func TestStandalone_BlockedConsumerDoesNotBlockItsSharedClient(t *testing.T) {
@@ -100,9 +100,9 @@ func TestStandalone_BlockedConsumerDoesNotBlockItsSharedClient(t *testing.T) {
 	<-called
 	run(t, other.config().WithPool(pool), &prompt)
 	other.publish(t, 0, 0, 3)
-	awaitOffsets(t, &prompt, 0, upTo(3))
+	awaitOffsets(t, &prompt, upTo(3))
 	close(release)
-	awaitOffsets(t, &late, 0, upTo(backlog))
+	awaitOffsets(t, &late, upTo(backlog))
 }
 
 func TestStandalone_ReadsTopicCreatedLater(t *testing.T) {
@@ -113,9 +113,9 @@ func TestStandalone_ReadsTopicCreatedLater(t *testing.T) {
 	var handled recorder
 	run(t, cfg, &handled, func(c *consumer.Consumer) { c.SetPollInterval(100 * time.Millisecond) })
 	s.publish(t, 0, 0, 1)
-	awaitOffsets(t, &handled, 0, upTo(1))
+	awaitOffsets(t, &handled, upTo(1))
 	s.anotherTopic(t, "later").publish(t, 0, 0, 2)
-	awaitOffsets(t, &handled, 0, []int64{0, 0, 1})
+	awaitOffsets(t, &handled, []int64{0, 0, 1})
 	eventually(t, "a commit for both topics", func() bool { return len(cluster.GroupInfo(cfg.Name).Commits) == 2 })
 }
 

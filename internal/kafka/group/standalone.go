@@ -21,6 +21,8 @@ type Standalone struct {
 	waiter  *rdkafka.Waiter
 	commit  sync.WaitGroup // the asynchronous commit
 
+	sendCommit func([]rdkafka.Position) error
+
 	mu       sync.Mutex
 	events   []any // at most one Committed, and one Assigned for each change of the topics
 	err      error // the client's latest error that Poll has not returned
@@ -31,7 +33,7 @@ type Standalone struct {
 }
 
 // OpenStandalone returns the group's only consumer. found are the partitions of the topics.
-func (a *PoolAdmin) OpenStandalone(topics []string, found []Partition, log *slog.Logger) (*Standalone, error) {
+func (a *PoolAdmin) OpenStandalone(ctx context.Context, topics []string, found []Partition, log *slog.Logger) (*Standalone, error) {
 	waiter, err := rdkafka.NewWaiter()
 	if err != nil {
 		return nil, err
@@ -39,6 +41,12 @@ func (a *PoolAdmin) OpenStandalone(topics []string, found []Partition, log *slog
 	s := &Standalone{
 		admin: a, topics: topics, size: max(1, len(found)), waiter: waiter,
 		assigned: map[rdkafka.PartitionKey]bool{}, committed: map[rdkafka.PartitionKey]rdkafka.Position{},
+	}
+	s.sendCommit = func(positions []rdkafka.Position) error {
+		// A stopping consumer commits after ctx has ended.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rdkafka.Patience)
+		defer cancel()
+		return a.Commit(ctx, positions)
 	}
 	if s.fetcher, err = a.pool.fetchers.acquire(s, log); err != nil {
 		waiter.Close()
@@ -152,9 +160,7 @@ func (s *Standalone) commitChanged(positions []rdkafka.Position) error {
 	if len(changed) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), rdkafka.Patience)
-	defer cancel()
-	err := s.admin.Commit(ctx, changed)
+	err := s.sendCommit(changed)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range changed {
