@@ -10,9 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// catchUpForStoreWait serves the command 'store wait': it handles all messages that Kafka has,
-// makes the documents searchable, and tells the leader. For the protocol, see
-// record.Answer.CatchUp.
+// catchUpForStoreWait does this process's part of the command 'store wait'. It waits until the
+// messages that are now in the topic have been applied to the live index, and makes the documents
+// searchable. It then reports the command's request ID (record.Answer.CatchUp) to the leader as
+// completed.
 func (f *generation) catchUpForStoreWait(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == f.store.caughtUp.Load() {
 		return nil
@@ -35,14 +36,17 @@ func (f *generation) catchUpForStoreWait(ctx context.Context, answer *record.Ans
 		}
 	}
 	f.store.caughtUp.Store(answer.CatchUp)
-	// After an error, the next regular report tells the leader.
+	// The error can be ignored, because every later status report also includes the completed ID.
 	_, _ = f.store.report(ctx, record.Report{})
 	return nil
 }
 
-// drainForShutdown handles all messages that the embedded broker has, and tells the leader. It
-// does not refresh the index: acknowledged writes are durable, and a busy search engine may queue
-// a refresh for longer than the node waits.
+// drainForShutdown lets a node that runs its own in-process Kafka broker stop without losing
+// messages. It waits until all messages in the topic have been applied to the live index, and then
+// reports the node's request ID (record.Answer.Drain) to the leader as completed.
+//
+// It does not refresh the index: acknowledged writes are durable, and a busy search engine may
+// queue a refresh for longer than the node waits.
 func (f *generation) drainForShutdown(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || answer.Drain == 0 || answer.Drain == f.store.drained.Load() {
 		return nil
@@ -78,21 +82,22 @@ func (f *generation) awaitMessagesHandled(ctx context.Context) error {
 	return err
 }
 
-// checkPartitionProgress reports whether a partition of this process has not reached its end
-// offset, and whether only the group's committed offsets (consumer.Barrier) can tell if all
-// messages are handled: a non-empty partition belongs to another process, or a partition's end
-// offset is unknown.
-func checkPartitionProgress(endOffsets []rdkafka.PartitionOffsets, own []consumer.PartitionStatus) (behind, foreign bool) {
+// checkPartitionProgress compares the partitions assigned to this process with the topic's end
+// offsets. behind is set if an assigned partition has not reached its end. needsBarrier is set if
+// this process cannot tell alone whether all messages are handled, because another process has a
+// non-empty partition, or an end offset is unknown. The caller must then wait for the group's
+// committed offsets, with consumer.Barrier.
+func checkPartitionProgress(endOffsets []rdkafka.PartitionOffsets, assigned []consumer.PartitionStatus) (behind, needsBarrier bool) {
 	for _, partition := range endOffsets {
-		switch at := slices.IndexFunc(own, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {
+		switch at := slices.IndexFunc(assigned, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {
 		case partition.Leaderless:
-			foreign = true
+			needsBarrier = true
 		case partition.End <= partition.Begin:
 		case at < 0:
-			foreign = true
-		case own[at].Done < partition.End:
+			needsBarrier = true
+		case assigned[at].Done < partition.End:
 			behind = true
 		}
 	}
-	return behind, foreign
+	return behind, needsBarrier
 }

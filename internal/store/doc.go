@@ -1,29 +1,36 @@
-// Package store keeps a target equal to the result of a query. A store consumes its table's topic,
-// loads the documents of the changed rows, and writes them with versions, so that an older write
-// never overwrites a newer one.
+// Package store keeps a target, such as a search index, equal to the result of a SQL query. A store
+// consumes its table's topic, loads the documents of the changed rows, and writes them with
+// versions, so that an older write never overwrites a newer one.
 //
-// A generation is one complete set of the documents, built by the initial load or by a reindex. The
-// leader keeps the state of each generation in Raft (package record). A store process reports to
-// the leader (see idle.go for when), and runs the tasks (see generation.tasks) of each generation
-// in the leader's answer. Tasks do not talk to each other: a task reads the last answer, and sends
-// a record.Event.
+// A generation is one complete set of the documents, such as one index, built by the initial load
+// or by a reindex. The cluster's leader keeps the state of each generation in Raft (package
+// record). Each store process periodically sends its status to the leader (see idle.go), gets that
+// state in response, and runs background tasks for each generation (see backgroundTasks). Tasks do
+// not talk to each other: a task reads the last response, and changes the state by sending a
+// record.Event.
 //
-// A new generation is Record.Next, and moves through these states:
+// A new generation is Record.Next, and goes through these stages:
 //
-//	state                who      does                                  next state
-//	Planned              process  checks the owner; creates the index   Created
-//	Created              leader   sets the offsets, starts a backfill   Backfilling
-//	Backfilling          leader   waits for the backfill; delete guard  Sent
-//	Sent, Sweep > Swept  process  deletes the documents without a row   Sent, Sweep == Swept
-//	Sent                 process  delete guard; moves the alias         Record.Served
+//  1. Planned: a process checks that the target belongs to no other store, and creates the index.
+//  2. Created: the leader sets the consumer group's offsets, and starts a backfill.
+//  3. Backfilling: the leader waits until the backfill has published all rows.
+//  4. Sent: a process deletes the documents that have no row, and records that by raising Swept to
+//     Sweep. It then moves the alias, and the generation becomes Record.Served.
 //
-// These fields interrupt a generation:
+// Stages 3 and 4 wait for an operator if the result would have less than half of the previous
+// documents. This safety limit on mass deletes is called the delete guard.
 //
-//	field        set when                       effect                       cleared by
-//	Outdated     data loss, 'store rebuild'     a reindex replaces it        never
-//	Resending    the embedded broker restarts   see leader/restart.go        the leader, or a sweep
-//	MoreRefused  over 100 rejected documents    resend once the 100 succeed  the resend
-//	Passes       a change that has no message   reconciliation: see pass.go  the pass
-//	Drift        a background pass finds drift  more passes, see pass.go     an hour without drift
-//	Adopt        'store adopt'                  lifts the delete guard       a broker restart
+// These fields of record.Generation change the normal course:
+//
+//   - Outdated is set by data loss or by 'store rebuild', and never cleared. A reindex replaces the
+//     generation.
+//   - Resending is set when the embedded broker restarts, and may have lost messages. The leader or
+//     the purge after a backfill clears it: see leader/restart.go.
+//   - MoreRefused is set if over 100 documents were rejected. Only 100 are listed and retried. Once
+//     those succeed, a backfill resends all rows, which clears the field.
+//   - Passes requests a full comparison of the target with the query, after a change that has no
+//     Kafka message: see pass.go.
+//   - Drift is set if a background comparison finds stale documents that no change explains.
+//     Comparisons then run more often, until they have found none for an hour.
+//   - Adopt is set by 'store adopt', and lifts the delete guard. A broker restart clears it.
 package store

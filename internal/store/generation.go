@@ -15,9 +15,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// generation keeps one index of a store up to date in this process: it runs the initial load
-// or reindex, and applies the changes after it. Every process consumes the table's topic; the
-// process in charge (chosen by the leader) also runs the remaining tasks.
+// generation keeps one index of a store up to date in this process: it runs the initial load or
+// reindex, and applies the changes that follow. During a reindex, a store has two generations: one
+// for the live index, and one for the index being built.
+//
+// Every process that runs the store consumes the table's topic. Work that is needed only once, such
+// as creating the index or reconciling it, runs in the one process that the leader has put in
+// charge.
 type generation struct {
 	store     *Store
 	name      string
@@ -44,11 +48,12 @@ type generation struct {
 	// first has much to delete.
 	truncating sync.Mutex
 	edits      priorityChanges
-	// verifier is the latest comparison of the target with the query. Only generation.verify uses
+	// verifier holds the state of the latest 'store verify' run. Only verifyTargetAgainstQuery uses
 	// it.
 	verifier   *verifier
 	analyzedAt time.Time // only refreshDependencies uses it
-	// pass is the reconciliation pass that this process runs, or nil. Only its task uses it.
+	// pass is the running comparison of the target with the query, or nil. It has no lock, because
+	// only the goroutine that calls reconcileTargetWithQuery uses it.
 	pass *reconcilePass
 
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
@@ -69,11 +74,12 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 	return f
 }
 
-// step is a function that a background task calls repeatedly. known is the state of the index
-// generation in the leader's latest answer.
+// step is one piece of background work on an index, which a goroutine calls repeatedly. answer is
+// the leader's response to this process's last status report, and known is the state of the index
+// in that response.
 type step func(ctx context.Context, answer *record.Answer, known *record.Generation) error
 
-// task is a goroutine that repeats its steps.
+// task describes a background goroutine that calls a list of functions in order, again and again.
 type task struct {
 	name         string
 	every        time.Duration
@@ -81,7 +87,8 @@ type task struct {
 	steps        []step
 }
 
-// tasks lists what runs concurrently. A step that can block for long has a task of its own.
+// tasks lists the background goroutines that maintain the index. The functions (steps) of one
+// goroutine run in sequence, so a function that can block for long gets a goroutine of its own.
 func (f *generation) tasks() []task {
 	tasks := []task{
 		{"load", afterReport, false, []step{f.createInTarget, f.retryRejected, f.purgeAndSwitchAfterLoad}},
@@ -117,8 +124,8 @@ func (f *generation) run(ctx context.Context) {
 	}
 }
 
-// stateFromLeader returns the generation's state in the leader's latest answer, or a zero
-// Generation if the generation was replaced.
+// stateFromLeader returns the Raft state of this index, as last received from the leader. It
+// returns a zero value if a reindex has replaced the index.
 func (f *generation) stateFromLeader() *record.Generation {
 	return cmp.Or(f.store.answer.Load().Record.Generation(f.name), &record.Generation{})
 }
@@ -176,7 +183,8 @@ func (f *generation) consume(ctx context.Context, _ *record.Answer, known *recor
 	return c.Run(ctx, f)
 }
 
-// progress returns the generation's progress, and the error that blocks its consumer.
+// progress returns the lag and the document counts of this index for the status report, and the
+// error that blocks its Kafka consumer, if any.
 func (f *generation) progress() (record.Progress, error) {
 	p := record.Progress{Documents: f.documentCount.Load(), Checked: f.checked.Load(), PendingVectors: f.pendingVectors.Load()}
 	c := f.consumer.Load()
@@ -199,7 +207,8 @@ func (f *generation) progress() (record.Progress, error) {
 	return p, err
 }
 
-// reloadAndWrite loads and writes documents for which there is no message.
+// reloadAndWrite loads documents from the database and writes them to the target, for a retry or a
+// repair. No Kafka message supplies a version in these cases, so it reserves one.
 func (f *generation) reloadAndWrite(ctx context.Context, ids []string) error {
 	version, err := f.reserveVersion(ctx)
 	if err != nil {

@@ -16,7 +16,9 @@ const retryInterval = 10 * time.Minute
 // createInTarget creates the index or key space for a planned initial load or reindex. The leader
 // starts the backfill only afterwards.
 func (f *generation) createInTarget(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	// Only a process whose config file defines the generation knows the settings of its index.
+	// The index settings, such as the mapping, are only in the config file, and not in Raft. A
+	// process whose config file differs from the planned definition therefore cannot create the
+	// index.
 	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash {
 		return nil
 	}
@@ -28,16 +30,21 @@ func (f *generation) createInTarget(ctx context.Context, answer *record.Answer, 
 	return f.store.sendEvent(ctx, record.Event{Generation: f.name, Created: true})
 }
 
-// purgeAndSwitchAfterLoad runs the pending purge of stale documents (sweep), and switches
-// applications to a new generation. Both wait until every partition has consumed the backfill. An
-// earlier purge would reload the documents that other partitions are about to write.
+// purgeAndSwitchAfterLoad finishes a backfill: it removes the documents whose rows no longer exist
+// and, if the index is new, switches applications to it.
+//
+// Both steps wait until every partition has consumed the backfill. The purge reloads each document
+// that is older than the backfill to see whether its row exists, so an earlier purge would
+// needlessly reload all documents that the backfill has not rewritten yet.
 func (f *generation) purgeAndSwitchAfterLoad(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
-	// Do not wait for a reconciliation pass while all rows are being resent: no pass advances
-	// during the resend, and only the purge ends the resend.
+	// If the target cannot be read back, postpone the purge while a reconciliation is running or
+	// withholds deletes. The exception is the backfill after a restart of the embedded broker
+	// (Resending), where waiting would deadlock: reconciliation pauses until that backfill is
+	// finished, and only the purge finishes it.
 	if f.target.Reader == nil && !known.Resending && known.Passes.BlocksStaleDocumentPurge() {
 		return nil
 	}
@@ -52,9 +59,9 @@ func (f *generation) purgeAndSwitchAfterLoad(ctx context.Context, answer *record
 			return err
 		}
 	}
-	// A backfill ends with a message that orders a purge of stale documents (sweep). A process
-	// reports that message to the leader before it commits the offset, so the leader knows about
-	// the purge now that all messages are consumed.
+	// Fetch the leader's current state, to see whether another purge is pending. The last message
+	// of a backfill requests a purge, and a process passes that request to the leader before it
+	// commits the offset. All offsets are committed by now, so the leader has every request.
 	answer, err := f.store.report(ctx, record.Report{})
 	if err != nil {
 		return err
@@ -74,9 +81,12 @@ func (f *generation) purgeStaleDocuments(ctx context.Context, version int64) err
 	return f.listIDsBelowVersion(ctx, version, func(ids []string) error { return f.write(ctx, documentsAtVersion(ids, version)) })
 }
 
-// purgeWriteOnlyTarget purges the stale documents of a target that cannot be read back. It also
-// deletes the rejected documents, because they still have their old versions. It therefore waits
-// while many documents are rejected; otherwise a mistake in the query would empty the target.
+// purgeWriteOnlyTarget deletes all documents with a lower version than the backfill's, in a target
+// that cannot be read back.
+//
+// That includes each document whose new content could not be built or written, because such a
+// rejected document keeps its old version. A mistake in the query could thus empty the target, so
+// the purge is postponed while more than record.MaxRefused documents are rejected.
 func (f *generation) purgeWriteOnlyTarget(ctx context.Context, version int64) error {
 	answer, err := f.store.report(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
@@ -84,8 +94,8 @@ func (f *generation) purgeWriteOnlyTarget(ctx context.Context, version int64) er
 	}
 	switch known := answer.Record.Generation(f.name); {
 	case known == nil, 2*known.Swept >= version:
-		// The leader has meanwhile replaced the generation, or is resending all rows because of the
-		// rejected documents.
+		// The purge is obsolete. Either a reindex has replaced this index meanwhile, or the leader
+		// has started another backfill to retry the rejected documents.
 		return nil
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
@@ -110,8 +120,9 @@ func (f *generation) switchToNewGeneration(ctx context.Context, answer *record.A
 		if err := f.checkSafeToSwitch(ctx, next, former); err != nil {
 			return err
 		}
-		// Wait until all embeddings are computed, or vector searches would miss documents. The task
-		// maintainEmbedder reports an outage.
+		// Switch only once all embeddings are computed, or vector searches would miss documents.
+		// Waiting is not an error here: if the embedding provider is down, maintainEmbedder reports
+		// that.
 		if waiting, err := f.hasPendingVectors(ctx); err != nil || waiting && !next.Adopt {
 			return err
 		}

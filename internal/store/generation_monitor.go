@@ -11,22 +11,24 @@ import (
 )
 
 const (
-	// checkInterval is how often the target's watermark (see Marker) is checked and its documents
-	// are counted.
+	// checkInterval is how often the target is checked for data loss, and its documents are
+	// counted.
 	checkInterval = 5 * time.Second
-	// An idle store checks its target less often: the interval is checkCost times the number of
-	// stores in the process, up to maxCheckInterval. Each check sends three requests to the target.
+	// An idle store checks its target for data loss less often, because each check sends three
+	// requests. Its interval is checkCost times the number of stores in the process, up to
+	// maxCheckInterval.
 	checkCost, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
-	// markInterval is how often the watermark is raised. A restored backup of the target is
-	// detected only if it is older than the last raise.
+	// markInterval is how often the counter that both the target and Raft hold (see Marker) is
+	// incremented. Restoring a backup of the target sets the target's counter back, which reveals
+	// the restore. A backup that was taken after the last increment goes undetected.
 	markInterval = time.Minute
 	// countPause is the minimum time between two counts of a table, as a multiple of their
 	// duration.
 	countPause = 50
 )
 
-// delayChecksIfIdle postpones the checks of an idle store in a process with many stores. The delay
-// ends once the store has work or an error.
+// delayChecksIfIdle sleeps before an idle store checks its target for data loss, so that a process
+// with many stores sends fewer requests. The sleep ends early once the store has work or an error.
 func (f *generation) delayChecksIfIdle(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
 	s := f.store
 	rest := min(time.Duration(len(s.loaded.Load().siblings))*checkCost, maxCheckInterval) - checkInterval
@@ -49,8 +51,9 @@ func (f *generation) delayChecksIfIdle(ctx context.Context, _ *record.Answer, _ 
 	return nil
 }
 
-// checkForDataLoss detects data loss in the target. The process in charge also raises the
-// watermark, and counts the documents.
+// checkForDataLoss returns ErrLost if the target was emptied or restored from a backup, which shows
+// as a counter (see Marker) that is missing or lower than the one in Raft. The one process that
+// runs the store's singleton tasks also increments that counter, and counts the documents.
 func (f *generation) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil
@@ -72,7 +75,8 @@ func (f *generation) checkForDataLoss(ctx context.Context, answer *record.Answer
 	if f.target.Reader == nil || !answer.InCharge {
 		return nil
 	}
-	// A table is counted by a scan, which must not keep its database busy.
+	// Count less often if the target is a SQL table (only those have a Watcher). Counting its rows
+	// takes a full scan, which must not keep the target's database busy.
 	began := time.Now()
 	if next := f.nextCount.Load(); f.target.Watcher != nil && next != nil && began.Before(*next) {
 		return nil
@@ -85,8 +89,8 @@ func (f *generation) checkForDataLoss(ctx context.Context, answer *record.Answer
 	return err
 }
 
-// reconcileIfTargetChanged requests a reconciliation pass after a change to the target that the
-// watermark does not reveal, such as a TRUNCATE.
+// reconcileIfTargetChanged requests a full comparison of the target with the query after a bulk
+// change that checkForDataLoss cannot detect, such as a TRUNCATE of the target table.
 func (f *generation) reconcileIfTargetChanged(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if f.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
 		return nil

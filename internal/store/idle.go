@@ -10,11 +10,13 @@ import (
 )
 
 const (
-	// loadReportInterval replaces record.ReportEvery during an initial load or reindex, because the
-	// leader moves the load to its next stage only when it receives a report.
+	// loadReportInterval is how often the process sends the store's status to the leader during an
+	// initial load or reindex. It is shorter than the usual record.ReportEvery, because the leader
+	// moves the load to its next stage only when it receives a status report.
 	loadReportInterval = 200 * time.Millisecond
-	// loadReportCost is added to loadReportInterval for each store of the process, because all may
-	// be loading.
+	// loadReportCost limits a process to about 100 status reports per second if all of its stores
+	// load at once: the interval is at least loadReportCost times the number of stores, up to
+	// record.ReportEvery.
 	loadReportCost = 10 * time.Millisecond
 )
 
@@ -24,39 +26,43 @@ type loadedConfig struct {
 	siblings []string  // see Config.Siblings
 }
 
-// NoteConfigReload tells the store that the process has loaded a config file in which the store is
-// unchanged. siblings replaces Config.Siblings.
-func (s *Store) NoteConfigReload(siblings []string) {
-	s.loaded.Store(&loadedConfig{time.Now(), siblings})
+// NoteConfigReload tells the store that the process has reloaded its config file, and that the
+// store's own entry is unchanged. storeNames lists all stores in the new file, and replaces
+// Config.Siblings.
+func (s *Store) NoteConfigReload(storeNames []string) {
+	s.loaded.Store(&loadedConfig{time.Now(), storeNames})
 }
 
-// awaitNextReport blocks until the next report is due, or the leader's state changes. It returns
-// the time at which the leader last counted the process as alive.
-func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (alive time.Time) {
-	pause, alive := record.ReportEvery, time.Now()
+// awaitNextReport blocks until the store must send its status to the leader again: when the
+// interval has passed, or the store's state on the leader has changed. It returns the time at which
+// the leader last counted this process as alive.
+func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (lastHeartbeat time.Time) {
+	pause, lastHeartbeat := record.ReportEvery, time.Now()
 	if r := &last.Record; r.Served == nil || r.Next != nil || r.Served.Stage == record.Created {
 		perStore := time.Duration(len(s.loaded.Load().siblings)) * loadReportCost
 		pause = min(max(loadReportInterval, perStore), record.ReportEvery)
 	}
-	due := alive.Add(record.IdleReportEvery - record.ReportEvery/2) // pauses end on whole seconds
-	if analysis := time.Unix(0, s.analysisDue.Load()); analysis.After(alive) && analysis.Before(due.Add(pause)) {
+	due := lastHeartbeat.Add(record.IdleReportEvery - record.ReportEvery/2) // pauses end on whole seconds
+	if analysis := time.Unix(0, s.analysisDue.Load()); analysis.After(lastHeartbeat) && analysis.Before(due.Add(pause)) {
 		due = analysis
 	}
 	for s.pollLeader(ctx, last.News, pause) {
-		if alive = time.Now(); !alive.Before(due) || !s.isIdle(last) {
+		if lastHeartbeat = time.Now(); !lastHeartbeat.Before(due) || !s.isIdle(last) {
 			break
 		}
 	}
-	return alive
+	return lastHeartbeat
 }
 
-// pollLeader waits until the leader's state changes or the pause ends. It reports whether the
-// leader has kept the process's last report alive, so that no new report is needed.
-func (s *Store) pollLeader(ctx context.Context, news int64, pause time.Duration) bool {
+// pollLeader waits until the store's state on the leader differs from the given revision, or the
+// pause ends. It returns true if nothing has changed and the leader has counted the long poll as a
+// heartbeat, so that the store need not send its status to stay alive.
+func (s *Store) pollLeader(ctx context.Context, revision int64, pause time.Duration) bool {
 	began := time.Now()
-	if news != 0 {
-		// If an error persists, the next report returns it.
-		if renewed, err := s.cfg.Listen(ctx, news, pause); err == nil {
+	if revision != 0 {
+		// A failed poll falls back to sleeping. If the cause persists, sending the store's status
+		// fails too, and that error is logged.
+		if renewed, err := s.cfg.Listen(ctx, revision, pause); err == nil {
 			return renewed
 		}
 	}
@@ -64,8 +70,9 @@ func (s *Store) pollLeader(ctx context.Context, news int64, pause time.Duration)
 	return false
 }
 
-// isIdle reports whether another report would neither tell the leader anything nor advance any
-// work.
+// isIdle reports whether the store can skip sending its status to the leader: the status is healthy
+// and unchanged, and no load, reconciliation or other work is waiting for the leader's next
+// response.
 func (s *Store) isIdle(last *record.Answer) bool {
 	if !last.Idle() || last.Record.Served.Definition.Hash != s.cfg.Definition.Hash {
 		return false

@@ -21,12 +21,12 @@ type Client struct {
 	Ends func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error)
 }
 
-// KafkaClient returns the Client for real brokers. Its stores share their admin clients, so they
-// must all use the same brokers and credentials. If exclusive is set, no other process runs the
-// stores, and they also share their consumers.
-func KafkaClient(exclusive bool) Client {
+// KafkaClient returns the Client for real brokers. All stores that use the returned Client share
+// Kafka admin clients, so they must have the same brokers and credentials. Set onlyProcess if no
+// other process runs these stores; the stores then share Kafka consumers as well.
+func KafkaClient(onlyProcess bool) Client {
 	pool := group.NewPool()
-	pool.Exclusive = exclusive
+	pool.Exclusive = onlyProcess
 	return Client{
 		NewConsumer: func(cfg consumer.Config) (*consumer.Consumer, error) { return consumer.New(cfg.WithPool(pool)) },
 		Lag: func(ctx context.Context, cfg consumer.Config) ([]consumer.PartitionLag, error) {
@@ -40,14 +40,16 @@ func KafkaClient(exclusive bool) Client {
 	}
 }
 
-// awaitConsumerBarrier returns once the generation's consumer group has handled every message that
-// its topic contains now.
+// awaitConsumerBarrier waits until the consumer group of this index, across all processes, has
+// handled every message that is now in the topic.
 func (f *generation) awaitConsumerBarrier(ctx context.Context) error {
 	return f.store.cfg.Client.Barrier(ctx, f.group)
 }
 
-// tailTopic reads a topic from shortly before its end, because a small transaction may have arrived
-// before the store noticed its backlog.
+// tailTopic calls each for the newest messages of a topic, outside the consumer group. It starts
+// maxEdits messages before the end of each partition: tailing begins only once the store has
+// noticed that it lags, and a small transaction that deserves priority may have arrived just before
+// that.
 func (s *Store) tailTopic(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
 	options := tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic, Rewind: maxEdits}
 	return s.cfg.Client.Tail(ctx, options, each)

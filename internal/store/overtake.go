@@ -12,15 +12,20 @@ import (
 )
 
 const (
-	// backlogBatch is the minimum batch size at which a partition counts as behind.
+	// backlogBatch is the batch size from which a partition counts as having a backlog. The
+	// consumer delivers such large batches only when it lags.
 	backlogBatch = 500
-	// An edit is a change that is written ahead of a backlog: one of the first editMessages
-	// messages of a transaction in a partition. Each partition queues at most maxEdits edits.
+	// While a partition has a backlog, new small transactions are written first, so that a user's
+	// edit does not wait behind a bulk update. Only the first editMessages messages of each
+	// transaction in a partition get this priority. Each partition queues at most maxEdits such
+	// messages.
 	editMessages, maxEdits = 10, 100
-	// readAheadFor is how long the end of the topic is read after the last large batch.
+	// readAheadFor is how long the store keeps tailing the topic for small transactions after the
+	// last large batch, which is the last sign that the consumer lags.
 	readAheadFor = 10 * time.Second
-	// editVisibleTimeout is how long changes that skip the backlog (edits) wait for their commits
-	// to become visible. After that, they are left to the consumer group.
+	// editVisibleTimeout is how long a prioritized change waits for its transaction to become
+	// visible to queries in the source database. After that, the change loses its priority, and the
+	// consumer group applies it in offset order.
 	editVisibleTimeout = time.Second
 )
 
@@ -37,9 +42,10 @@ type priorityChanges struct {
 type priorityChangeQueue struct {
 	arrived chan struct{} // signaled when an edit is added to waiting
 
-	// Guarded by edits.mu.
+	// The fields below are guarded by priorityChanges.mu. pos and committed together identify the
+	// transaction of the last message.
 	waiting   []kafkasync.Message
-	pos       string // with committed, identifies the last transaction; "" for lookup rows
+	pos       string // the log position; "" for a row republished because another row changed
 	committed time.Time
 	seen      int // messages of that transaction
 }
@@ -74,9 +80,10 @@ func (e *priorityChanges) add(m *kafkasync.Message) {
 	}
 }
 
-// takeQueuedMessages empties a partition's queue, and returns the changes at or after offset from.
-// Changes to busy documents, which are being written, stay queued for a later call.
-func (e *priorityChanges) takeQueuedMessages(partition int32, from int64, busy []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
+// takeQueuedMessages empties a partition's queue, and returns the changes at or after minOffset.
+// Changes to the documents in beingWritten stay queued for a later call. arrived is signaled when
+// another change is queued.
+func (e *priorityChanges) takeQueuedMessages(partition int32, minOffset int64, beingWritten []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.queueFor(partition)
@@ -84,8 +91,8 @@ func (e *priorityChanges) takeQueuedMessages(partition int32, from int64, busy [
 	l.waiting = nil
 	for i := range all {
 		switch m := &all[i]; {
-		case m.Offset < from:
-		case slices.ContainsFunc(busy, func(d Document) bool { return d.ID == string(m.Key) }):
+		case m.Offset < minOffset:
+		case slices.ContainsFunc(beingWritten, func(d Document) bool { return d.ID == string(m.Key) }):
 			l.waiting = append(l.waiting, *m)
 		default:
 			taken = append(taken, *m)
@@ -94,13 +101,13 @@ func (e *priorityChanges) takeQueuedMessages(partition int32, from int64, busy [
 	return taken, l.arrived
 }
 
-// recordPartitionBacklog records that a partition is behind, and reports whether reading ahead must
-// start.
-func (e *priorityChanges) recordPartitionBacklog() (first bool) {
+// recordPartitionBacklog notes that a partition is lagging now. It returns true if no partition has
+// lagged recently, in which case the caller must start tailTopicDuringBacklog.
+func (e *priorityChanges) recordPartitionBacklog() (isNewBacklog bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	first, e.behindAt = time.Since(e.behindAt) >= readAheadFor, time.Now()
-	return first
+	isNewBacklog, e.behindAt = time.Since(e.behindAt) >= readAheadFor, time.Now()
+	return isNewBacklog
 }
 
 func (e *priorityChanges) hasRecentBacklog() bool {
@@ -140,19 +147,24 @@ func (f *generation) tailTopicDuringBacklog(ctx context.Context, _ *record.Answe
 	return nil
 }
 
-// isReadByApplications reports whether applications read the generation's documents.
+// isReadByApplications reports whether applications read the documents of this index: it is the
+// live index, or it overwrites the live documents in place.
 func (f *generation) isReadByApplications() bool {
 	served := f.store.answer.Load().Record.Served
 	return f.def.InPlace || served != nil && served.Name == f.name
 }
 
-// writeSmallChangesFirst writes the newest small transactions of a batch's partition ahead of the
-// backlog, except for the documents in busy, until stop is called. The partition's worker calls
-// this, and stop waits for the last write, so each ID still has one writer at a time. A second
-// writer could load a row, stall, and write the row back after the worker has applied a truncate.
-func (f *generation) writeSmallChangesFirst(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
-	// The last batch of a backlog may be smaller than backlogBatch, and still queues behind the
-	// batches of all other partitions.
+// writeSmallChangesFirst lets new small transactions overtake a large batch. If the batch shows
+// that its partition lags, a goroutine writes the small transactions from the end of that partition
+// until stop is called. It skips the documents in beingWritten.
+//
+// Only the goroutine that handles the partition calls this function, and stop waits for the last
+// write, so a document never has two writers at once. An independent writer could load a row, stall
+// while the partition's handler applies a truncate, and then write the deleted row back.
+func (f *generation) writeSmallChangesFirst(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
+	// A medium-sized batch also counts as lagging if there was a large batch recently. It may be
+	// the remainder of a bulk change, and must wait for a writer slot behind the large batches of
+	// all other partitions.
 	behind := isBacklog(batch) || len(batch) > editMessages && f.edits.hasRecentBacklog()
 	if !behind || !f.isReadByApplications() {
 		return func() {}
@@ -169,7 +181,7 @@ func (f *generation) writeSmallChangesFirst(ctx context.Context, batch []kafkasy
 			if err != nil {
 				return
 			}
-			taken, arrived := f.edits.takeQueuedMessages(batch[0].Partition, batch[0].Offset, busy)
+			taken, arrived := f.edits.takeQueuedMessages(batch[0].Partition, batch[0].Offset, beingWritten)
 			if err := f.writePriorityChanges(ctx, taken); err != nil {
 				f.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
 					"they are applied in order instead", "err", err)
@@ -189,10 +201,11 @@ func (f *generation) writeSmallChangesFirst(ctx context.Context, batch []kafkasy
 
 func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatch }
 
-// writePriorityChanges writes the documents of changes that skip the backlog. The caller holds a
-// slot of the writer semaphore.
-func (f *generation) writePriorityChanges(ctx context.Context, taken []kafkasync.Message) error {
-	w := f.planBatch(taken)
+// writePriorityChanges loads and writes the documents of small transactions from the end of the
+// topic, before the lagging consumer reaches their messages. The caller holds a slot of the writer
+// semaphore.
+func (f *generation) writePriorityChanges(ctx context.Context, messages []kafkasync.Message) error {
+	w := f.planBatch(messages)
 	if len(w.docs) == 0 {
 		return nil
 	}

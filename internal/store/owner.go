@@ -12,15 +12,18 @@ import (
 // A target has one owner, so that a staging installation with a copy of production's config file
 // cannot replace production's documents.
 
-// foreignError is the error of a store whose target belongs to another owner.
+// foreignError says that the index, table or key prefix that a store should write to belongs to
+// another store or another kafkasync installation.
 type foreignError struct{ *kafkasync.Fault }
 
 func (e foreignError) Unwrap() error { return e.Fault }
 
-// isEphemeral reports whether the store runs under 'run --ephemeral', which has no delete guard.
+// isEphemeral reports whether the store runs under 'run --ephemeral', which keeps no state between
+// runs. The safety limit on mass deletes does not apply to such a run.
 func (s *Store) isEphemeral() bool { return s.answer.Load().Ephemeral }
 
-// ownerIdentity returns this store's identity. It is zero under a leader of an earlier release.
+// ownerIdentity returns the label with which this store marks its indexes as its own. The label is
+// zero if the leader runs an earlier release, which sends no installation ID.
 func (s *Store) ownerIdentity(answer *record.Answer) Owner {
 	if answer.Installation == "" {
 		return Owner{}
@@ -37,9 +40,10 @@ func (s *Store) indexesOfOtherOwners(ctx context.Context, answer *record.Answer)
 		return nil, nil
 	}
 	claims, err := s.cfg.Target.Owners.Claims(ctx)
-	// Another owner's index that is not live yet, or has lost its alias, blocks only a store's
-	// initial load. Otherwise the index that a takeover leaves behind would block every later
-	// reindex.
+	// Drop the indexes that are no conflict. Another store's index that applications do not read,
+	// because it is still loading or has lost its alias, is a conflict only as long as there is no
+	// live index. Otherwise, after this store has taken over the target with 'store adopt', the
+	// previous owner's leftover index would block every reindex.
 	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c Claim) bool {
 		if c.Generation == "" { // once served: the store's own rows, whose state tables were lost
@@ -65,8 +69,9 @@ func (s *Store) checkMayReplaceOtherOwner(answer *record.Answer, foreign []Claim
 	return nil
 }
 
-// OwnershipConflictFault returns the error for a store whose target belongs to the claim's owner.
-// to identifies that store.
+// OwnershipConflictFault returns the error that tells a store not to write to its target, because
+// c.Owner already has an index there. place names the target, and to is the store that gets the
+// error.
 func (c Claim) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
 	switch c.Owner.Installation {
@@ -94,11 +99,12 @@ func (c Claim) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 	return fault
 }
 
-// createIndexIfTargetIsOurs creates the generation in the target, unless the target has another
-// owner.
+// createIndexIfTargetIsOurs creates the new index or key space, unless the target belongs to
+// another store or kafkasync installation.
 func (f *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
-	// The error persists after the other owner's generation is gone. Otherwise a waiting store
-	// would seize the target when the target is flushed, and then block the first owner's repair.
+	// Once a conflict was found, keep returning it, even if the other store's data has disappeared.
+	// Otherwise, after a Redis FLUSHALL for example, this store would claim the empty target, and
+	// keep the rightful owner from reloading its documents.
 	if f.ownerConflict != nil && !answer.TakeOver {
 		return f.ownerConflict
 	}
@@ -110,16 +116,17 @@ func (f *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *reco
 		return f.ownerConflict
 	}
 	if f.def.InPlace && len(foreign) > 0 && foreign[0].Generation > f.name {
-		// Index generations are named after their start time, and the target accepts only a
-		// later one than it has. ErrLost makes the leader start such a generation.
+		// Indexes are named after their start time, and a target that is overwritten in place
+		// accepts only a name that sorts after its current one. The previous owner's name is later
+		// than ours, so return ErrLost, which makes the leader start over with a new name.
 		return ErrLost
 	}
 	f.removeEphemeralIndexes(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
 	return f.target.Marker.Create(ctx, f.name, f.store.ownerIdentity(answer))
 }
 
-// moveAliasIfTargetIsOurs moves the alias, unless another owner has taken the alias since the
-// generation began.
+// moveAliasIfTargetIsOurs points the alias at this index, unless another store or kafkasync
+// installation has taken the alias while this index was loading.
 func (f *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
 	foreign, err := f.store.indexesOfOtherOwners(ctx, answer)
 	if err != nil {
@@ -136,9 +143,10 @@ func (f *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *record
 	return nil
 }
 
-// removeEphemeralIndexes deletes the indexes of ephemeral runs, which no record lists.
-func (f *generation) removeEphemeralIndexes(ctx context.Context, foreign []Claim) {
-	for _, c := range foreign {
+// removeEphemeralIndexes deletes those of the given indexes that a 'run --ephemeral' has left
+// behind. Such a run keeps no Raft state, so nothing else would ever delete them.
+func (f *generation) removeEphemeralIndexes(ctx context.Context, indexes []Claim) {
+	for _, c := range indexes {
 		if !c.Owner.Ephemeral || f.target.Switch == nil {
 			continue
 		}
@@ -148,9 +156,9 @@ func (f *generation) removeEphemeralIndexes(ctx context.Context, foreign []Claim
 	}
 }
 
-// setMissingOwner sets the owner of a generation that an earlier release created. It does so
-// whenever this process takes charge, because a process of an earlier release may have erased the
-// owner.
+// setMissingOwner labels the index as this store's if it has no owner label, which earlier releases
+// did not write. It does so again whenever this process takes over the store's singleton tasks,
+// because a process of an earlier release may have erased the label meanwhile.
 func (f *generation) setMissingOwner(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	owner := f.store.ownerIdentity(answer)
 	if !answer.InCharge || f.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {

@@ -15,21 +15,27 @@ const (
 	// flushInterval is how long a reconciliation pass collects suspects (documents that seem to
 	// differ) before it repairs them.
 	flushInterval = 5 * time.Second
-	// saveInterval is how often a reconciliation pass stores its cursor.
+	// saveInterval is how often a running comparison of the target with the query saves its
+	// position in the table to Raft, so that it can resume after a restart.
 	saveInterval = time.Minute
 )
 
-// reconcilePass is one reconciliation pass: it compares the documents in the target with the query.
-// Unlike a verification, a pass does not assume that a message follows when a row changes: it
-// writes every document that differs.
+// reconcilePass is one reconciliation run, or pass: it compares all documents in the target with
+// the query, and writes every document that differs. Unlike 'store verify', it does not assume that
+// a Kafka message follows when a row changes.
 //
-//	kind        starts                              pace
-//	requested   after Generation.RequestPass              the store's reconcile_share
-//	regular     while Passes.Regular is set         the store's reconcile_share
-//	background  otherwise, every 1 to 10 minutes    the pipeline's background_share
-//	            for an hour after drift             the store's reconcile_share
-//	repair      after an unclean restart            the pipeline's backfill_rate
-//	hurried     for 'store wait' (Answer.Hurry)     unthrottled, up to the pipeline's cap
+// The reason for a pass determines how much it is throttled:
+//
+//   - A requested pass follows a change that has no message, such as DDL. It uses the store's
+//     reconcile_share of the time.
+//   - Regular passes repeat while the query's result can change without any message, as with now().
+//     They also use reconcile_share.
+//   - Background passes are a routine check every 1 to 10 minutes, within the pipeline's
+//     background_share. After one has repaired stale documents, they use reconcile_share for an
+//     hour.
+//   - A repair pass follows an unclean restart, and runs at the pipeline's backfill_rate.
+//   - A pass that 'store wait' is waiting for runs at full speed, up to a limit for the whole
+//     pipeline (waitBurst and waitShare).
 type reconcilePass struct {
 	scan
 
@@ -57,8 +63,8 @@ func (f *generation) reconcile(ctx context.Context, answer *record.Answer, known
 	}
 	passes := &known.Passes
 	hurried := passes.Requested != nil && answer.Hurry >= passes.NextID()
-	// Right after a start, run no pass, so that the changes made during the downtime are applied at
-	// full speed.
+	// Start no reconciliation right after the embedded broker has started, so that the changes made
+	// during the downtime are applied at full speed.
 	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.PassGap && !passes.Repair && answer.Hurry < passes.NextID() {
 		return nil
 	}
@@ -74,8 +80,10 @@ func (f *generation) reconcile(ctx context.Context, answer *record.Answer, known
 	return nil
 }
 
-// awaitBackgroundPassTurn reports whether a background pass is due and within the budget, and waits
-// for the store's turn.
+// awaitBackgroundPassTurn reports whether a routine background reconciliation may start now: one
+// must be due, and the previous one must not have used up the store's share of database time. It
+// may sleep briefly, so that the stores of a pipeline do not all start at once. A store that has
+// recently repaired stale documents skips both the time limit and the sleep.
 func (f *generation) awaitBackgroundPassTurn(ctx context.Context, answer *record.Answer) bool {
 	pace := f.store.backgroundPacer
 	if pace == nil || !answer.Background || !answer.Record.BackgroundPassDue(answer.Now) {
@@ -102,8 +110,10 @@ func (f *generation) runPass(ctx context.Context, passes *record.Passes) error {
 	}
 	current := passes.Current
 	if f.pass == nil || f.pass.isSuperseded() {
-		// Abort instead of resuming: the listing of the target has no stored cursor. If the listing
-		// restarted after each deployment, a large store would never get another table scan.
+		// Abort an interrupted pass if it has finished the table scan, or is a background pass and
+		// those are now disabled. After the table scan, a pass lists all IDs in the target, and
+		// that phase saves no position. Resuming would restart the listing after each deployment,
+		// and a large store might never get to another table scan.
 		if current.Walked || current.IsBackground() && f.store.backgroundPacer == nil {
 			end := &record.PassEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
 			return f.store.sendEvent(ctx, record.Event{Generation: f.name, Pass: end, RequestPass: current.Why})
@@ -118,8 +128,9 @@ func (f *generation) runPass(ctx context.Context, passes *record.Passes) error {
 	return nil
 }
 
-// SetRepairRowsPerSecond limits the reconciliation passes that follow an unclean restart to a total
-// of rows per second. 0 means no limit. It must be called before the stores run.
+// SetRepairRowsPerSecond limits how fast the stores of a pipeline, taken together, compare their
+// documents with the database after an unclean restart. 0 means no limit. It must be called before
+// the stores run.
 func (b *Budgets) SetRepairRowsPerSecond(rows int) {
 	if rows > 0 {
 		b.repairs = newRatePacer(rows)
@@ -151,15 +162,16 @@ func (p *reconcilePass) currentThrottle() *pacer {
 	return s.pacer
 }
 
-// isSuperseded reports whether the leader has aborted the pass, or has put another process in
-// charge.
+// isSuperseded reports whether this process must stop the reconciliation, because the leader has
+// aborted it or has assigned the store's singleton tasks to another process.
 func (p *reconcilePass) isSuperseded() bool {
 	current := p.generation.stateFromLeader().Passes.Current
 	return !p.generation.store.answer.Load().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
 }
 
-// runUntilReplaced runs the pass, and cancels it as soon as it is replaced, even during a pause,
-// which can last minutes.
+// runUntilReplaced runs the reconciliation, and returns errReplaced as soon as the leader aborts it
+// or assigns it to another process. That also interrupts a throttling pause, which can last
+// minutes.
 func (p *reconcilePass) runUntilReplaced(ctx context.Context) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -183,17 +195,19 @@ func (p *reconcilePass) runUntilReplaced(ctx context.Context) error {
 }
 
 func (p *reconcilePass) run(ctx context.Context) error {
-	// A retried background pass can pause for hours, and status must not show the last attempt's
-	// error meanwhile.
+	// Clear the error of the previous attempt now, and not when this attempt ends. A background
+	// reconciliation is throttled so much that it can take hours, and the status would show the old
+	// error all that time.
 	if p.stored.IsBackground() {
 		p.generation.store.setLastError("reconcile "+p.generation.name, nil)
 	}
 	if err := p.generation.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
 		return err
 	}
-	// A consumer may have loaded a document before the change that requested this pass, and not
-	// written it yet. The table scan would see no difference, and the stale write would land after
-	// the pass. Regular and background passes are followed by another pass anyway.
+	// Wait for the writes in flight if a change has requested this reconciliation. A consumer may
+	// have loaded a document before that change, and not written it yet. The table scan would find
+	// the document correct, and the stale write would land afterwards. Periodic reconciliations
+	// need not wait, because the next one repairs such a document.
 	if !p.stored.IsBackground() && p.stored.Why != p.generation.stateFromLeader().Passes.Regular {
 		if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 			return err
@@ -205,8 +219,9 @@ func (p *reconcilePass) run(ctx context.Context) error {
 	if err := p.recheckAndRepairMismatches(ctx); err != nil {
 		return err
 	}
-	// Save the progress only if the listing of the target that follows is long, or there are stale
-	// documents to report.
+	// The next phase lists all IDs in the target. Save the progress first only if it is worth a
+	// Raft write: the store is large, so that the listing takes long, or there are stale documents
+	// to report.
 	if p.progress.Checked > maxSuspects || p.drift != nil {
 		if err := p.saveProgress(ctx, false); err != nil {
 			return err
@@ -245,8 +260,8 @@ func (p *reconcilePass) collectMismatches(ctx context.Context, pairs map[string]
 		if one.want.exists && !p.walked {
 			p.progress.Checked++
 		}
-		// If other programs may write to the target, their documents are left to the weekly
-		// verification.
+		// If other programs may write to the target, a background reconciliation does not touch the
+		// documents that they wrote. The weekly automatic run of 'store verify' deals with those.
 		leave := one.changedByOtherProgram() && p.stored.IsBackground() && p.generation.target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && !leave {
 			p.suspects[id] = one

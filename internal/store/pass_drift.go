@@ -16,15 +16,19 @@ import (
 // getBatchSize is how many whole documents are read from the target at once.
 const getBatchSize = 100
 
-// drift holds the documents of one repair batch that are stale although no change is in flight.
+// drift holds documents that differ from the query although no pending Kafka message will update
+// them, and the names of the fields that differ. It covers one batch of rechecked documents.
 type drift struct {
 	documents map[string]comparison
 	fields    []string
 }
 
-// findUnexplainedMismatches returns the mismatched documents that no Kafka message will repair
-// (drift), and forgets those that need no repair. If in doubt, a document does not count as drift:
-// the pass repairs it anyway, and a false alarm costs more than a missed one.
+// findUnexplainedMismatches rechecks the documents that seemed to differ from the query
+// (p.suspects), and returns those that no pending Kafka message will update. It also removes the
+// documents that need no repair from p.suspects.
+//
+// The result raises an alarm, so a doubtful document is left out: it is repaired either way, and a
+// false alarm costs more than a missed one.
 func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found drift, err error) {
 	// Most documents that seemed to differ only had a change in flight, which has been applied by
 	// now.
@@ -45,9 +49,11 @@ func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found dr
 			wait.For(ctx, checkInterval+time.Second)
 		}
 		if p.differencesExpected() || p.generation.store.cfg.CatchUp(ctx) != nil || p.differencesExpected() {
-			// Leave the deletes to a later pass. While the pipeline lags, they could trip the
-			// delete guard; while the table has a gap (missed changes), they would bypass the guard
-			// on the purge that follows the backfill.
+			// Messages may still explain the differences, so raise no alarm, and leave the deletes
+			// to a later reconciliation. If the pipeline lags, deleting now could trip the safety
+			// limit on mass deletes needlessly. If the pipeline has missed changes, deleting now
+			// would bypass that limit, which is checked when the backfill for the missed changes
+			// ends.
 			maps.DeleteFunc(p.suspects, func(_ string, one comparison) bool { return !one.want.exists })
 			clear(found.documents)
 		} else if versions == nil {
@@ -58,8 +64,9 @@ func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found dr
 	if err != nil || len(found.documents) == 0 {
 		return drift{}, err
 	}
-	// A row that flips between two values can differ in the same way at each recheck, but its
-	// messages raise the document's version.
+	// Ignore the documents whose version has changed between the comparisons. A row that keeps
+	// flipping between two values can look equally stale at every comparison. But each flip sends a
+	// message that raises the document's version, which proves that changes do arrive.
 	now, err := p.readVersions(ctx, found.documents)
 	maps.DeleteFunc(found.documents, func(id string, _ comparison) bool { return now[id] != versions[id] })
 	if err == nil {
@@ -68,8 +75,9 @@ func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found dr
 	return found, err
 }
 
-// differencesExpected reports whether a stale document has a known cause now, so that it must not
-// be reported as unexplained (drift).
+// differencesExpected reports whether the store is in a state in which documents are known to
+// differ from the query, such as during a reindex or after a schema change. Such differences must
+// not raise an alarm.
 func (p *reconcilePass) differencesExpected() bool {
 	known := p.generation.stateFromLeader()
 	passes := &known.Passes
@@ -77,8 +85,9 @@ func (p *reconcilePass) differencesExpected() bool {
 		known.HasUntrackedSchemaChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
 }
 
-// readVersions returns the versions of documents. It also drops the documents that another program
-// has deleted, as far as the target can tell.
+// readVersions returns the versions that the given documents have in the target. If the target
+// shows that another program has deleted a document, readVersions removes that ID from the
+// documents map, so that it raises no alarm.
 func (p *reconcilePass) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
 	versions := map[string]int64{}
 	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
@@ -141,8 +150,9 @@ func exampleIDs(documents map[string]comparison) []string {
 	return slices.Sorted(maps.Keys(documents))[:min(len(documents), maxExamples)]
 }
 
-// recordDrift checks that the unexplained stale documents (drift) were repaired, and prepares the
-// report to the leader.
+// recordDrift runs after a repair. It logs the documents that were stale although no message was
+// pending for them, counts those that the repair has not fixed, and adds both numbers to p.drift,
+// which the next saveProgress sends to the leader.
 func (p *reconcilePass) recordDrift(ctx context.Context, found drift) error {
 	known := p.generation.stateFromLeader()
 	rejected := rejectionReasons(known)

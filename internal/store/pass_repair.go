@@ -38,9 +38,11 @@ func (p *reconcilePass) repairMismatches(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A commit can be published before it is visible, as while a synchronous standby is down. Its
-	// message has a lower version than this repair, so an old row written now would never be
-	// replaced. The consumers wait for that commit, and the pass waits for the consumers.
+	// Wait until the consumers have handled all current messages, because they in turn wait until
+	// each message's transaction is visible to queries. A transaction can reach Kafka before it is
+	// visible, as while a synchronous standby is down. Without the wait, this repair could load the
+	// old row and write it with a higher version than the message's, and the target would then
+	// ignore the message's write.
 	if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
@@ -61,9 +63,10 @@ func (p *reconcilePass) repairMismatches(ctx context.Context) error {
 	return nil
 }
 
-// recountTarget updates the size of the target. Otherwise the mass-delete guard would treat
-// documents that messages deleted during the pass, as after a truncate, as pending deletes of the
-// pass.
+// recountTarget counts the documents in the target again. The safety limit on mass deletes assumes
+// that the reconciliation will delete every counted document that has no row. An old count would
+// include documents that Kafka messages have deleted since, as after a truncate, and could trip the
+// limit needlessly.
 func (p *reconcilePass) recountTarget(ctx context.Context) error {
 	defer p.addTargetRequestTime(time.Now())
 	if err := p.generation.refreshTarget(ctx); err != nil {
@@ -76,9 +79,9 @@ func (p *reconcilePass) recountTarget(ctx context.Context) error {
 	return err
 }
 
-// repair writes the documents that differ from the target. A document that has also changed since
-// the table scan is loaded a third time, to distinguish a changed row from a nondeterministic
-// query.
+// repair loads the documents again, and writes those that still differ from the target. If this
+// load also differs from the table scan's load, then either the row has changed or the query is
+// nondeterministic. repairChanged tells the two cases apart with a third load.
 func (p *reconcilePass) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
@@ -131,8 +134,8 @@ func (p *reconcilePass) repairChanged(ctx context.Context, changed []Document) e
 	})
 }
 
-// writeWithDeleteGuard stores documents that differ. It withholds the deletes if the delete guard
-// forbids them.
+// writeWithDeleteGuard writes the repaired documents to the target. If the deletes among them would
+// exceed the safety limit on mass deletes, it skips the deletes and counts them as withheld.
 func (p *reconcilePass) writeWithDeleteGuard(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
 	isDelete := func(d Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 	var deletes, inserts int64
@@ -163,8 +166,10 @@ func (p *reconcilePass) writeWithDeleteGuard(ctx context.Context, docs []Documen
 	return nil
 }
 
-// mayDelete asks the mass-delete guard whether the deletes are allowed. After the table scan, the
-// final number of documents is known, so an emptied table causes no deletes at all.
+// mayDelete reports whether the deletes stay within the safety limit on mass deletes. Once the
+// table scan is complete, the number of documents without a row is known, and the limit is checked
+// against that total instead of this batch. If the table was emptied by mistake, even the first
+// batch is therefore refused.
 func (p *reconcilePass) mayDelete(deletes, inserts int64) bool {
 	if p.generation.store.isEphemeral() {
 		return true

@@ -30,7 +30,8 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	case !errors.Is(err, ErrUnknownTables), ctx.Err() != nil:
 		return err
 	case s.queryErr != nil && !errors.Is(s.queryErr, errNotAnalyzed):
-		// Stay blocked: the query itself may be why the database does not respond.
+		// An earlier check has forbidden the query to run, and this check is inconclusive. Keep the
+		// query forbidden: it may itself be why the database does not respond.
 		return s.queryErr
 	default:
 		found = []kafkasync.Finding{kafkasync.FindingOf("S05", err)}
@@ -53,17 +54,19 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	return s.queryErr
 }
 
-// whyQueryBlocked returns why a query must not run, or nil if it may. The query of an older
-// generation was already checked by the processes that started that generation.
+// whyQueryBlocked returns why a query must not run, such as a full table scan for each document, or
+// nil if it may run. Only the query in this process's config file can be forbidden. Any other query
+// belongs to an older index, and was checked when that index was created.
 func (s *Store) whyQueryBlocked(query string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if query != s.cfg.Definition.Query {
 		return nil
 	}
-	// With the embedded broker, let an unchanged query run before it is analyzed. Analyses run one
-	// at a time, so a restart would delay the last of many stores by seconds, and no other process
-	// could run the query meanwhile.
+	// With the embedded broker, let the live index's query run before checkQuery has approved it,
+	// if the store's definition is unchanged. The stores' queries are checked one at a time, so
+	// after a restart the last of many stores would wait for seconds. And with the embedded broker,
+	// there is no other process that could do the store's work meanwhile.
 	known := &s.answer.Load().Record
 	if errors.Is(s.queryErr, errNotAnalyzed) && known.Broker != "" && known.Served != nil && known.Served.Definition.Hash == s.cfg.Definition.Hash {
 		return nil
@@ -72,11 +75,11 @@ func (s *Store) whyQueryBlocked(query string) error {
 }
 
 const (
-	// deriveInterval is the time between two analyses of a generation's query. It bounds how late a
-	// replaced view is noticed.
+	// deriveInterval is how often the store asks the database again which tables its query reads.
+	// It bounds how late a replaced view is noticed.
 	deriveInterval = 30 * time.Second
-	// deriveRetryInterval applies instead while the leader does not store dependencies, as during a
-	// rolling upgrade.
+	// deriveRetryInterval replaces deriveInterval as long as the Raft state has no list of the
+	// query's tables. During a rolling upgrade, a leader of an earlier release drops that list.
 	deriveRetryInterval = 5 * time.Second
 )
 
@@ -113,7 +116,8 @@ func (f *generation) refreshDependencies(ctx context.Context, answer *record.Ans
 	}
 	if awaited {
 		s.analyzed.Store(answer.Analyze)
-		// After an error, the next regular report tells the leader.
+		// The error can be ignored, because every later status report also tells the leader that
+		// this analysis is done.
 		_, _ = s.report(ctx, record.Report{})
 	}
 	return nil

@@ -11,16 +11,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// queryTrial is the result of comparing a new query with the existing documents that it would
-// overwrite.
+// queryTrial records whether a changed query returns enough documents to be allowed to overwrite
+// the existing ones.
 type queryTrial struct {
-	against string // the hash of that generation's definition
+	against string // the hash of the definition that produced the existing documents
 	at      time.Time
 	hold    error // nil if the new query has passed
 }
 
-// generationToOverwrite returns the generation whose documents the configured query would overwrite
-// without an operator's consent, or nil.
+// generationToOverwrite returns the state of the existing documents if the config file has a
+// changed query or table that would overwrite them in place, as in a target without aliases. It
+// returns nil if nothing would be overwritten, or an operator has approved the change with 'store
+// adopt'.
 func (s *Store) generationToOverwrite(known *record.Record) *record.Generation {
 	own, newest := &s.cfg.Definition, known.NewestGeneration()
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
@@ -32,9 +34,10 @@ func (s *Store) generationToOverwrite(known *record.Record) *record.Generation {
 	return newest
 }
 
-// mayStartNewQuery reports whether the leader may start a reindex with the configured query, and
-// whether the mass-delete guard is blocking that reindex. The caller holds s.mu.
-func (s *Store) mayStartNewQuery() (may, held bool) {
+// mayStartNewQuery reports whether the leader may start a reindex with the query in the config
+// file. wouldDeleteMost is set if it may not because that query would delete more than half of the
+// documents. The caller holds s.mu.
+func (s *Store) mayStartNewQuery() (allowed, wouldDeleteMost bool) {
 	answer := s.answer.Load()
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
 		return false, false
@@ -59,7 +62,8 @@ func (s *Store) guardQueryChange(ctx context.Context) error {
 		return err
 	}
 	former := s.generationToOverwrite(known)
-	// If the query is blocked, checkQuery reports why.
+	// There is nothing to count if no documents would be overwritten, or if checkQuery has
+	// forbidden the query to run. checkQuery reports that error itself.
 	if mayRun := s.whyQueryBlocked(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
 		return nil
 	}
@@ -79,10 +83,10 @@ func (s *Store) guardQueryChange(ctx context.Context) error {
 	return last.hold
 }
 
-// checkNewQueryCount checks that the new query would not delete most of the documents. rows is the
-// table's last known size.
-func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Generation, rows int64) (hold, err error) {
-	had, reader := rows, s.cfg.Target.Reader
+// checkNewQueryCount sets tooFew if the new query would delete most of the documents. tableRows is
+// the table's last known size.
+func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Generation, tableRows int64) (tooFew, err error) {
+	had, reader := tableRows, s.cfg.Target.Reader
 	if reader != nil {
 		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, ErrLost) {
 			return nil, err
@@ -94,7 +98,7 @@ func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Generatio
 		// the size of the table is the best estimate.
 		had, err = s.countDocuments(ctx, former.Definition, 2*has+1)
 		if _, broken := errors.AsType[*source.QueryError](err); broken {
-			had, err = rows, nil
+			had, err = tableRows, nil
 		}
 	}
 	if err != nil || !record.WouldDeleteMost(had, has, 0) {
@@ -103,9 +107,9 @@ func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Generatio
 	return record.NewDeleteGuardError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
 }
 
-// countDocuments counts the documents of a definition. It stops after the page on which the count
-// reaches enough, and at least 1.
-func (s *Store) countDocuments(ctx context.Context, d record.Definition, enough int64) (n int64, err error) {
+// countDocuments counts the documents that d's query returns. It reads page by page, and stops
+// early once the count has reached stopAt and is not 0.
+func (s *Store) countDocuments(ctx context.Context, d record.Definition, stopAt int64) (n int64, err error) {
 	pace := newRatePacer(requestedRate)
 	counter := scan{generation: newGeneration(s, &record.Generation{Definition: d}, nil), pacer: func() *pacer { return pace }}
 	for cursor := ""; ; {
@@ -115,7 +119,7 @@ func (s *Store) countDocuments(ctx context.Context, d record.Definition, enough 
 				n++
 			}
 		}
-		if cursor = page.next; page.err != nil || cursor == "" || n >= max(enough, 1) {
+		if cursor = page.next; page.err != nil || cursor == "" || n >= max(stopAt, 1) {
 			return n, page.err
 		}
 	}
@@ -132,9 +136,10 @@ func (s *Store) fieldNames(ctx context.Context, d *record.Definition) ([]string,
 	return names, err
 }
 
-// replaceBrokenQuery keeps the served index up to date after a migration has broken its query, such
-// as by renaming a column. If the next generation's query has the same fields, the served
-// generation switches to that query. The fields are recorded while the previous query still works.
+// replaceBrokenQuery keeps the live index up to date after a migration has broken its query, such
+// as by renaming a column. If the running reindex has a new query with the same fields, the live
+// index switches to that query. A broken query no longer reveals its fields, so this function also
+// records them in Raft while the query still works.
 func (f *generation) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s, next := f.store, answer.Record.Next
 	own := &s.cfg.Definition

@@ -12,9 +12,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// scan compares a whole target with its query, for a verification or a pass. It walks the table,
-// and lists the target for documents without a row, so the two need no common order. After an
-// error, a scan resumes at its cursor.
+// scan compares all documents in a target with the store's query, for 'store verify' or for
+// reconciliation. It first pages through the table, to find missing and stale documents. It then
+// lists the IDs in the target, to find documents without a row. The table and the target therefore
+// need no common sort order. After an error, a scan resumes at its cursor.
 type scan struct {
 	generation *generation
 	pacer      func() *pacer // a function, because a pass speeds up when it finds drift
@@ -34,14 +35,15 @@ func (s *scan) runThrottledQuery(ctx context.Context, step func() (rows int, err
 	return err
 }
 
-// queryMismatchedRows runs a throttled query for the few documents that seem to differ. A
-// background pass runs the step at once and pauses afterwards; otherwise its pauses would delay the
-// repair by minutes.
-func (s *scan) queryMismatchedRows(ctx context.Context, step func() (rows int, err error)) error {
+// queryMismatchedRows runs a database query that reloads the few documents that seem to differ from
+// the target. The query is throttled like the rest of the scan, except in a background
+// reconciliation, whose pauses would delay the repair by minutes. There the query runs at once, and
+// its duration lengthens the scan's next pause.
+func (s *scan) queryMismatchedRows(ctx context.Context, query func() (rows int, err error)) error {
 	if !s.pacer().background {
-		return s.runThrottledQuery(ctx, step)
+		return s.runThrottledQuery(ctx, query)
 	}
-	took, err := s.pacer().runWithoutPause(step)
+	took, err := s.pacer().runWithoutPause(query)
 	s.work.Add(int64(took))
 	return err
 }
@@ -54,9 +56,13 @@ func (s *scan) addTargetRequestTime(began time.Time) {
 	}
 }
 
-// idChecksums is a bucketed checksum of a set of IDs. It identifies, in constant memory, the
-// target's IDs that the table scan may not have seen, so all other documents are loaded only once.
-// An ID that is added twice or not at all costs only a second load of its bucket.
+// idChecksums summarizes a set of IDs in constant memory: each ID is hashed into one of 65,536
+// buckets, and each bucket holds the sum of its hashes.
+//
+// A scan builds one summary of the IDs that it has found in the table, and one of the IDs in the
+// target. Only a bucket whose two sums differ can contain a document without a row, so the scan
+// queries the database again only for the IDs in those buckets. An ID that is added twice or not at
+// all is harmless: it only causes that second query for its bucket.
 type idChecksums [1 << 16]uint64
 
 func checksumBucketOf(id string) (bucket uint16, hash uint64) {
@@ -69,15 +75,16 @@ func (s *idChecksums) add(id string) {
 	s[bucket] += hash
 }
 
-// tablePage is one page of document hashes from the query, before the target's hashes are added.
+// tablePage holds the hashes of the documents that the query returns for one page of the table's
+// keys. Only the want side of each comparison is set; readTargetHashes sets the got side later.
 type tablePage struct {
 	pairs map[string]comparison
 	next  string
 	err   error
 }
 
-// pagesAhead is how many pages of hashes a walk buffers, so that a slow response of the target does
-// not leave the database connection idle.
+// pagesAhead is how many pages walkTable prefetches from the database, so that a slow response of
+// the target does not leave the database connection idle.
 const pagesAhead = 32
 
 // walkTable calls each for every page of the table. It prefetches pages while it reads the current
@@ -97,9 +104,10 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 	defer cancel()
 	pages, cursor := make(chan tablePage, pagesAhead), s.cursor
 	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
-	// Only a fast scan lists the target concurrently. Each row that is inserted between the listing
-	// and the table scan costs a second load of its idChecksums bucket, so a slow scan lists the
-	// target at its end.
+	// If the scan is not throttled, collect the target's IDs while the table is being read. A
+	// throttled scan collects them at its end instead. It takes so long that many rows would be
+	// inserted after an early listing, and each such row makes listUnseenDocuments query a whole
+	// bucket of IDs again (see idChecksums).
 	if s.pacer().atFullSpeed() && s.listed == nil {
 		// After an error, listUnseenDocuments lists again.
 		helpers.Go(func() { s.listed, _ = s.checksumTargetIDs(ctx) })
@@ -249,9 +257,10 @@ func (f *generation) listIDsBelowVersion(ctx context.Context, below int64, each 
 // except for a row that is changed and changed back in between.
 const rechecks = 2
 
-// recheckMismatches keeps only the mismatched documents that are really wrong: those whose row and
-// document stay unchanged while the consumer catches up. A changed row has a message, which
-// rewrites the whole document.
+// recheckMismatches lets the consumer catch up, compares the suspects again, and keeps only those
+// whose row and document are both unchanged. These documents are really wrong. If either side has
+// changed, the row was updated, and the Kafka message for that update rewrites the whole document
+// anyway.
 func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]comparison, catchUp func(context.Context) error) error {
 	for i := 0; i < rechecks && len(suspects) > 0; i++ {
 		if err := catchUp(ctx); err != nil {

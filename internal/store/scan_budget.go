@@ -18,8 +18,9 @@ type Budgets struct {
 	repairs    *pacer      // nil if their rate is not limited
 }
 
-// NewBudgets returns the budgets of a pipeline. backgroundShare is the fraction of time for
-// background passes; 0 disables them.
+// NewBudgets returns the limits on reconciliation that all stores of a pipeline share.
+// backgroundShare is the fraction of time that routine background reconciliation may spend working,
+// such as 0.01 for 1%. 0 disables background reconciliation.
 func NewBudgets(backgroundShare float64) *Budgets {
 	b := &Budgets{waits: newPacer(waitShare)}
 	if b.waits.burst = waitBurst; backgroundShare > 0 {
@@ -32,20 +33,27 @@ const (
 	// Reconciliation passes that the command 'store wait' waits for run at full speed for
 	// waitBurst, and then use waitShare of the time.
 	waitShare, waitBurst = 0.5, 5 * time.Second
-	// backgroundBurst lets the background pass of a small store run without a pause.
+	// backgroundBurst is how long a background reconciliation may work before its first pause, so
+	// that a small store is reconciled without any pause.
 	backgroundBurst = time.Second
-	// startInterval staggers background passes that are due at once, as after a restart.
+	// startInterval is the minimum time between the starts of two stores' background
+	// reconciliations. After a restart, all of them are due at once.
 	startInterval = 250 * time.Millisecond
 	// maxPause keeps the pause after one page below the lifetime of a search engine's scroll.
 	maxPause = 5 * time.Minute
-	// A step that takes longer was stalled, not working: the process was frozen, or a server was
-	// down. Without these limits, an outage of minutes would suspend passes for hours.
+	// maxStep and maxFailedStep cap the duration that is counted for one successful and one failed
+	// query. A longer query was stalled, not working: the process was frozen, or a server was down.
+	// The pause after a query is a multiple of its duration, so without the caps an outage of
+	// minutes would suspend reconciliation for hours.
 	maxStep, maxFailedStep = 10 * time.Second, time.Second
 )
 
-// timeBudget limits scans to a fraction of the elapsed time. A scan's pacer runs a query first, and
-// then owes the query's duration as a debt. As time passes, the budget pays off all debts at equal
-// rates, so a small store never waits behind a large store.
+// timeBudget limits a group of table scans to a fraction of the elapsed time. With a share of 0.1,
+// for example, a query that took 1 s is followed by a pause of about 10 s.
+//
+// Each scan has a pacer. A query runs first, and its duration is then recorded as the pacer's debt,
+// which the scan must wait out. Elapsed time, multiplied by the share, reduces the debts of all
+// pacers equally, so a small store never waits behind a large store.
 type timeBudget struct {
 	share float64 // above 0 and up to 1
 
@@ -55,12 +63,13 @@ type timeBudget struct {
 	nextStart time.Time
 }
 
-func newBudget(share float64) *timeBudget {
-	return &timeBudget{share: share, debts: map[*pacer]time.Duration{}}
+func newBudget(timeFraction float64) *timeBudget {
+	return &timeBudget{share: timeFraction, debts: map[*pacer]time.Duration{}}
 }
 
-// charge adds a query's duration to the time that a scan owes, and then reduces all debts by the
-// budget that has accrued since the last call.
+// charge adds a query's duration to the work time that p must still make up for by pausing (its
+// debt). It then reduces the debts of all pacers by the work time that has been earned since the
+// last call: the elapsed time multiplied by b.share.
 func (b *timeBudget) charge(p *pacer, cost time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -86,8 +95,8 @@ func (b *timeBudget) charge(p *pacer, cost time.Duration) {
 	}
 }
 
-// requiredPause returns how long a scan must pause until it has overdrawn its time budget by no
-// more than allowed.
+// requiredPause returns how long p must pause before its next query. That is the time until the
+// work that p has not yet made up for by pausing has fallen to allowed.
 func (b *timeBudget) requiredPause(p *pacer, allowed time.Duration) time.Duration {
 	b.charge(p, 0)
 	b.mu.Lock()
@@ -99,7 +108,8 @@ func (b *timeBudget) requiredPause(p *pacer, allowed time.Duration) time.Duratio
 	return time.Duration(float64(total) / b.share)
 }
 
-// awaitTurnToStartScan returns once it is the caller's turn to start a pass.
+// awaitTurnToStartScan sleeps as needed to keep the starts of two table scans startInterval apart.
+// It returns false if ctx ends first.
 func (b *timeBudget) awaitTurnToStartScan(ctx context.Context) bool {
 	b.mu.Lock()
 	pause := max(0, time.Until(b.nextStart))
@@ -113,17 +123,19 @@ type pacer struct {
 	budget *timeBudget
 	rate   int           // rows per second; 0: unlimited
 	burst  time.Duration // the debt up to which steps run without a pause
-	// background is set if the target's time is charged too, and not only the database's time.
+	// background is set for routine background reconciliation. Its requests to the target also
+	// count against the time budget; other scans count only their database queries.
 	background bool
 }
 
-// newPacer returns a pacer with a budget of its own.
-func newPacer(share float64) *pacer { return &pacer{budget: newBudget(share)} }
+// newPacer returns a throttle that lets one scan spend the given fraction of the time in queries,
+// regardless of other scans.
+func newPacer(timeFraction float64) *pacer { return &pacer{budget: newBudget(timeFraction)} }
 
 // newRatePacer returns a pacer that limits only the rows per second.
 func newRatePacer(rows int) *pacer { return &pacer{budget: newBudget(1), rate: rows} }
 
-// atFullSpeed reports whether the steps follow each other without a noticeable pause.
+// atFullSpeed reports whether the scan's queries follow each other without a noticeable pause.
 func (p *pacer) atFullSpeed() bool {
 	return p.burst >= waitBurst || p.budget.share == 1 && (p.rate == 0 || p.rate >= requestedRate)
 }

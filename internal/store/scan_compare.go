@@ -31,7 +31,8 @@ func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState
 	return documentState{}
 }
 
-// loadQueryHashes returns the state of each document as the query returns it.
+// loadQueryHashes runs the store's query for the given IDs. The want side of each returned
+// comparison says whether the query returns the document, and with which hash.
 func (f *generation) loadQueryHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
@@ -42,7 +43,8 @@ func (f *generation) loadQueryHashes(ctx context.Context, ids []string) (map[str
 	})
 }
 
-// readTargetHashes adds the target's state of each document to its comparison in pairs.
+// readTargetHashes reads the hashes that the documents have in the target, and sets the got side of
+// each comparison.
 func (f *generation) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
 	want := make(map[string]uint64, len(pairs))
 	for id, p := range pairs {
@@ -72,9 +74,12 @@ func (f *generation) readTargetHashes(ctx context.Context, pairs map[string]comp
 	return err
 }
 
-// findByHash returns, by ID, documents that had the wanted hash at the target's last refresh. It
-// may omit any of them. A document contains its key, so a hash identifies the document, unless two
-// keys have the same JSON.
+// findByHash is a cheap way to confirm that documents are unchanged. want maps IDs to expected
+// hashes, and the result holds documents that had that hash at the target's last index refresh. The
+// result may be incomplete, so the caller must check the other documents individually.
+//
+// The target returns hashes without IDs. They can be mapped back because a document's body contains
+// its key. Documents with equal hashes, as when two keys have the same JSON, are left out.
 func (f *generation) findByHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
 	equal := make(map[string]Stored, len(want))
 	lister, ok := f.target.Reader.(HashLister)
@@ -97,8 +102,9 @@ func (f *generation) findByHash(ctx context.Context, want map[string]uint64) (ma
 	return equal, err
 }
 
-// loadQueryAndTargetHashes returns each document's hash according to the query and in the target,
-// and sees every acknowledged write.
+// loadQueryAndTargetHashes returns two hashes for each document: that of the query's result, and
+// that of the copy in the target. The target's hashes reflect every write that the target has
+// acknowledged, even before an index refresh.
 func (f *generation) loadQueryAndTargetHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
 	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {

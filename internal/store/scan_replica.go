@@ -14,34 +14,40 @@ const (
 	// replicaRenewal is how often a scan requires its read replica to catch up with the primary
 	// again, and how often a scan that reads the primary tries the replica again.
 	replicaRenewal = 30 * time.Second
-	// How long the read replica may take to catch up with the primary, for a scan that waits for
-	// the replica and for a scan that can read the primary.
+	// maxReplicaLag is how long a scan that is not urgent waits for the read replica to catch up
+	// with the primary. An urgent scan waits only for maxUrgentReplicaLag, and then reads the
+	// primary.
 	maxReplicaLag, maxUrgentReplicaLag = 30 * time.Second, 5 * time.Second
-	// replicaRetry is the pause after a failure, for a scan that waits for the replica.
+	// replicaRetry is how long a table scan that is not urgent pauses before it retries a read
+	// replica that has failed.
 	replicaRetry = 5 * time.Second
-	// replicaWarningTTL is how long status shows a failure that no scan has seen again.
+	// replicaWarningTTL is how long the status keeps warning about the read replica after its
+	// latest failure.
 	replicaWarningTTL = 2 * time.Minute
 )
 
-// replicaScan is a scan's use of the read replica. The replica only finds documents that seem to
-// differ: they are loaded from the primary before they are counted, written or deleted.
+// replicaScan holds the state that a full comparison of the target with the query needs to read
+// from a database replica. The replica serves only to find documents that seem to differ. Those
+// documents are loaded again from the primary before they are counted, written or deleted.
 type replicaScan struct {
-	// mayWait reports whether the scan waits for an unusable replica, instead of reading the
-	// primary. It is nil if the scan reads only the primary.
+	// mayWait reports what to do while the replica is down or lags: wait for it (true), or read the
+	// primary (false). It is nil if the scan never uses the replica.
 	mayWait func() bool
-	reader  *generation // a copy of the generation that loads from the replica; nil after a failure
+	reader  *generation // loads the documents from the replica; nil after a failure
 	renewAt time.Time
 	used    bool // the scan's count of documents comes partly from the replica
 }
 
-// replicaFailure is the latest failure of a generation's read replica.
+// replicaFailure is the latest error from querying the source database's read replica, with its
+// time.
 type replicaFailure struct {
 	err error
 	at  time.Time
 }
 
-// queryPreferringReplica runs a step of the comparison at the scan's pace, on the replica if
-// possible. The step may run several times, and must not write.
+// queryPreferringReplica calls step, throttled, to query the read replica if possible, and
+// otherwise the primary. step must load its documents through from. It may be called several times,
+// and must not write.
 func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *generation) (rows int, err error)) error {
 	r := &s.replica
 	for replicated, ok := s.generation.documents.(source.Replicated); ok && r.mayWait != nil; {
@@ -72,9 +78,9 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *gener
 	return s.runThrottledQuery(ctx, func() (int, error) { return step(s.generation) })
 }
 
-// awaitReplicaCatchUp waits until the replica has replayed the primary's current position, unless
-// the scan has a recent one. A scan's first position is read after the scan began, so the replica
-// cannot hide a change that the scan has to find.
+// awaitReplicaCatchUp reads the primary's current log position, and waits until the replica has
+// replayed it. It does so at a scan's first query, and then every replicaRenewal. The replica
+// therefore has every change that was committed before the scan began.
 func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replicated, waits bool) error {
 	r, f := &s.replica, s.generation
 	if r.reader != nil && time.Now().Before(r.renewAt) {
@@ -105,15 +111,16 @@ func (f *generation) replicaWarnings() []kafkasync.Fault {
 	return []kafkasync.Fault{{What: truncateText(what, maxErrorBytes), Fix: fault.Fix}}
 }
 
-// mayWaitForReplica reports whether the pass may wait for an unusable replica: it is a background
-// pass that neither the store nor a 'store wait' depends on.
+// mayWaitForReplica reports whether this reconciliation should wait while the read replica is down
+// or lags, instead of reading the primary. Only a routine background reconciliation waits, and only
+// if neither the store's freshness nor a 'store wait' command depends on it.
 func (p *reconcilePass) mayWaitForReplica() bool {
 	return p.stored.IsBackground() && p.generation.stateFromLeader().Passes.Regular == "" && p.generation.store.answer.Load().Hurry < p.stored.ID
 }
 
-// recountOnPrimary counts the documents on the primary before the delete guard withholds a delete.
-// The guard assumes that each document that the table scan has not seen will be deleted, but the
-// replica may only have lacked the latest inserts.
+// recountOnPrimary counts the query's documents again on the primary if the count from the replica
+// would trip the safety limit on mass deletes. The limit assumes that every document that the table
+// scan has not seen will be deleted, but the replica may merely have lacked the latest inserts.
 func (p *reconcilePass) recountOnPrimary(ctx context.Context) error {
 	if !p.walked || !p.replica.used {
 		return nil

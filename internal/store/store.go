@@ -37,8 +37,8 @@ type Config struct {
 	Columns  func(context.Context, source.Query) ([]source.ResultColumn, error)
 	Encoding route.Encoding
 	Target   Target
-	// PassShare is the fraction of one connection's time that passes may use, up to 1. 0 means
-	// record.DefaultShare.
+	// PassShare is the fraction of one database connection's time, up to 1, that may be spent on
+	// comparing the target with the query (reconciliation). 0 means record.DefaultShare.
 	PassShare float64
 	Budgets   *Budgets // shared by the stores of a pipeline
 	// CheckQuery checks the definition's query. While a finding has error severity, the query loads
@@ -48,14 +48,15 @@ type Config struct {
 	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)
 	// Report sends a report to the leader. Calls never overlap.
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
-	// Listen long-polls the leader until the revision of the store's state (record.Answer.News)
-	// differs from the given value, or until the timeout. renewed is set if there is no news, and
-	// the leader keeps the store's last report alive without a new report: see api.ListenStores.
+	// Listen long-polls the leader until the store's state there has another revision
+	// (record.Answer.News) than the given one, or until the timeout. renewed is set if nothing has
+	// changed and the leader has counted the poll as a heartbeat, so that the store need not send a
+	// status report to stay alive: see api.ListenStores.
 	Listen func(ctx context.Context, news int64, timeout time.Duration) (renewed bool, err error)
 	// Warnings returns the warnings about the whole process. It may be nil.
 	Warnings func() []kafkasync.Fault
-	// CatchUp returns nil once the store has applied the messages of all earlier commits, and has
-	// noticed all earlier DDL: see api.WaitStore.
+	// CatchUp returns nil once the store reflects every transaction that was committed before the
+	// call, and the query has been checked for schema changes up to that point: see api.WaitStore.
 	CatchUp func(ctx context.Context) error
 	Logger  *slog.Logger
 }
@@ -66,9 +67,9 @@ type Store struct {
 	loaded atomic.Pointer[loadedConfig]
 	// writers is a semaphore with one token for each batch that is being loaded or written.
 	writers         chan struct{}
-	editWriter      chan struct{} // an extra token for edits that overtake a backlog
-	pacer           *pacer        // paces requested and regular passes
-	backgroundPacer *pacer        // nil if background passes are off
+	editWriter      chan struct{} // one more token, reserved for small transactions
+	pacer           *pacer        // throttles reconciliation to Config.PassShare
+	backgroundPacer *pacer        // throttles background reconciliation; nil if that is off
 
 	reporting   wait.Mutex                    // serializes reports, so answers stay in order
 	answer      atomic.Pointer[record.Answer] // the leader's latest answer; read-only
@@ -94,10 +95,11 @@ const (
 	// maxWriters is how many batches a store loads and writes concurrently. Together with maxBytes,
 	// it bounds the memory for documents.
 	maxWriters = 4
-	// reportTimeout is how long the leader may take to answer.
+	// reportTimeout is how long the leader may take to respond to a status report.
 	reportTimeout = 15 * time.Second
-	// afterReport is the interval of a task that only acts on the leader's latest answer. Such a
-	// task runs after each report attempt.
+	// afterReport is a special interval for repeatTask. Instead of on a timer, the task runs after
+	// each attempt to send the store's status to the leader, whose response may have new work for
+	// it.
 	afterReport time.Duration = 0
 	// checkQueryInterval is how often the query is rechecked, because indexes get dropped and
 	// tables grow.
@@ -194,7 +196,8 @@ func (s *Store) setLastError(task string, err error) {
 	s.lastErrors[task] = err
 }
 
-// sendEvent reports an event, and returns once the leader has stored it in Raft.
+// sendEvent asks the leader to change the store's replicated state, such as to note that an index
+// was created. It returns once the change is committed in Raft.
 func (s *Store) sendEvent(ctx context.Context, e record.Event) error {
 	_, err := s.report(ctx, record.Report{Event: &e})
 	return err
@@ -269,15 +272,17 @@ func (s *Store) addStatus(r *record.Report) {
 // maxErrorBytes limits the length of a reported error.
 const maxErrorBytes = 2000
 
-// startAndStopGenerations starts the index generations in the leader's latest answer that match
-// this process's target and pipeline, and stops the generations that were replaced or whose query
-// changed.
+// startAndStopGenerations makes this process maintain the indexes that the store's Raft state
+// lists: the live index, and the one being built. It starts the goroutines for each new index that
+// has this process's target and pipeline, and stops those of an index that was replaced or whose
+// query has changed.
 func (s *Store) startAndStopGenerations(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := &s.answer.Load().Record
 	for name, f := range s.generations {
-		// See replaceBrokenQuery.
+		// The query of a running index changes if replaceBrokenQuery has replaced it. The loop
+		// below then starts the index again with the new query.
 		if one := known.Generation(name); one == nil || one.Definition.Query != f.def.Query {
 			f.cancel()
 			delete(s.generations, name)
@@ -295,7 +300,8 @@ func (s *Store) startAndStopGenerations(ctx context.Context, tasks *sync.WaitGro
 	}
 }
 
-// consumerConfig returns the settings of a generation's consumer.
+// consumerConfig returns the settings of the Kafka consumer for one index. Each index has its own
+// consumer group.
 func (s *Store) consumerConfig(f *record.Generation) consumer.Config {
 	// The partitions of a killed process are reassigned only after its session times out, which
 	// takes 45 s by default.
@@ -320,8 +326,9 @@ func (s *Store) probeTarget(ctx context.Context) error {
 // removeRetiredGenerations deletes the index generations that a reindex has replaced.
 func (s *Store) removeRetiredGenerations(ctx context.Context) error {
 	answer := s.answer.Load()
-	// Keep the old generation's name until an in-place reindex has overwritten it in the target:
-	// the name proves that this store owns the target.
+	// A target that is reindexed in place carries the name of the previous load until the new load
+	// has been created in it. Keep the old name in the Raft state until then. If the target has no
+	// owner label, only that name tells indexesOfOtherOwners that the data is this store's.
 	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}

@@ -30,12 +30,14 @@ type Target struct {
 	Switch Switch
 	// Queue is nil if the target holds documents rather than messages.
 	Queue Queue
-	// Mapper is nil if the target's fields are untyped.
+	// Mapper checks the field types of an index. It is nil if the target's fields are untyped.
 	Mapper Mapper
-	// Embedder is nil if the store has no embed setting. Otherwise Reader is a VectorReader.
+	// Embedder adds vector embeddings to documents, and is nil if the store is configured without
+	// any. If Embedder is set, Reader must implement VectorReader.
 	Embedder Embedder
-	// Watcher is nil if other programs may keep their own documents in the target. With a Watcher,
-	// background passes also repair the edits of other programs.
+	// Watcher is set only if the store is the target's sole legitimate writer. Background
+	// reconciliation then also reverts what other programs have written. If Watcher is nil, it
+	// leaves their documents alone.
 	Watcher Watcher
 }
 
@@ -52,20 +54,21 @@ type Writer interface {
 	TryWrite(ctx context.Context, doc Document) error
 }
 
-// Marker stores a watermark (the mark) beside the documents of an index generation. Raft
-// holds the same number, so a mismatch reveals that the target was emptied or restored from a
+// Marker detects that a target has lost data. It stores a counter, the mark, beside the documents
+// of each index. The store increments the counter periodically, and records each value in Raft. If
+// the target's counter is missing or lower than Raft's, the target was emptied or restored from a
 // backup.
 type Marker interface {
-	// Create creates a generation's index or key space, with mark 0. It does nothing if the
-	// generation exists, and returns ErrLost if the existing generation has another owner.
+	// Create creates the index or key space with the given name, and sets its counter to 0. It does
+	// nothing if the index exists, and returns ErrLost if the existing index has another owner.
 	Create(ctx context.Context, generation string, owner Owner) error
-	// CheckAndRaiseMark returns ErrLost if the generation's mark is missing or below least.
-	// Otherwise it raises the mark to next.
+	// CheckAndRaiseMark returns ErrLost if the index's counter is missing or lower than least.
+	// Otherwise it raises the counter to next.
 	CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error
 }
 
-// Owner identifies the store that an index generation belongs to. Targets keep it as JSON.
-// It is zero for the generations of earlier releases.
+// Owner identifies the store that has created an index. A target keeps it as JSON beside the
+// documents. It is zero for an index that an earlier release has created.
 type Owner struct {
 	Installation string `json:"installation"` // random, and kept in the Raft state
 	Store        string `json:"store"`
@@ -75,18 +78,22 @@ type Owner struct {
 // Conflicts reports whether both owners are known, and differ.
 func (o Owner) Conflicts(other Owner) bool { return o != other && o != Owner{} && other != Owner{} }
 
-// Claim names an index generation in a target, and the kafkasync installation that owns it.
+// Claim describes an existing index or key space on the destination server, and which store of
+// which kafkasync installation it belongs to.
 type Claim struct {
 	Generation string // "" for the rows of another program, which the initial load would delete
 	Owner      Owner
 	Served     bool // applications see the generation
 }
 
-// Owners records who owns the index generations in a target.
+// Owners records in the target which store each index belongs to, so that two stores or two
+// kafkasync clusters do not overwrite each other's documents.
 type Owners interface {
-	// Claims returns the generations of all installations, but no index or key of another program.
+	// Claims lists the indexes that any kafkasync cluster has created in the target, with their
+	// owners. It omits the indexes and keys of other programs.
 	Claims(ctx context.Context) ([]Claim, error)
-	// Claim sets the owner of a generation that has none.
+	// Claim labels an index as belonging to the given store, unless the index already has such a
+	// label.
 	Claim(ctx context.Context, generation string, owner Owner) error
 }
 
@@ -109,25 +116,28 @@ type Stored struct {
 	Hash    uint64 // 0 if another program has written or changed the document
 }
 
-// VersionReader is a Reader that also returns versions, at less cost than a write.
+// VersionReader is a Reader that can look up the versions of documents. The store uses it to skip
+// redundant writes, so a lookup must be cheaper than a write.
 type VersionReader interface {
-	// Versions returns the documents that exist. Unlike Reader.Hashes, it sees every acknowledged
-	// write.
+	// Versions returns the version and hash of each listed document that exists, by ID. Unlike
+	// Reader.Hashes, it sees every acknowledged write.
 	Versions(ctx context.Context, generation string, ids []string) (map[string]Stored, error)
 }
 
-// HashLister is a Reader that returns versions and hashes at less cost without their IDs.
+// HashLister is a Reader with a cheaper way to read the versions and hashes of documents, in which
+// the result does not say which ID each entry belongs to.
 type HashLister interface {
-	// ListHashes returns the documents that exist, in any order and as of the last refresh. It
-	// returns none if the target cannot list the generation.
+	// ListHashes returns the version and hash of each listed document that exists, in any order. It
+	// may miss writes since the last Refresher.Refresh. It returns nothing if the index does not
+	// support this kind of read.
 	ListHashes(ctx context.Context, generation string, ids []string) ([]Stored, error)
 }
 
 // Getter is a Reader that returns whole documents, to inspect the few that seem to be stale.
 type Getter interface {
-	// Get returns the documents that exist, and sees every acknowledged write. A body may have
-	// fields of the target's own. Body is nil if the target can tell that another program has
-	// deleted the document.
+	// Get returns the listed documents that exist, and sees every acknowledged write. A body may
+	// include extra fields that the target has added. If the target can tell that another program
+	// has deleted a document, Get returns that document too, with a nil Body.
 	Get(ctx context.Context, generation string, ids []string) ([]Document, error)
 }
 
@@ -137,7 +147,8 @@ type Refresher interface {
 	Refresh(ctx context.Context, generation string) error
 }
 
-// ListEnder is a Reader whose listings hold resources in the target.
+// ListEnder is a Reader whose List method keeps a cursor open on the server, such as an OpenSearch
+// scroll.
 type ListEnder interface {
 	// EndList releases an unfinished listing. next is the cursor that List returned last. A failed
 	// List has already released its listing.
@@ -151,21 +162,24 @@ type Mapper interface {
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
 }
 
-// Watcher detects changes to many documents that leave the watermark intact, such as a TRUNCATE.
+// Watcher detects bulk changes by other programs that Marker cannot detect, such as a TRUNCATE of
+// the target table.
 type Watcher interface {
-	// Watch calls requestPass if there was such a change since the last successful call.
+	// Watch calls requestPass if another program has changed the target in bulk since the last
+	// successful call. requestPass schedules a full comparison of the target with the query.
 	Watch(ctx context.Context, generation string, requestPass func(why string) error) error
 }
 
 // Switch selects the index generation that applications see, as an index alias does.
 type Switch interface {
-	// Serve atomically makes this generation the only one that applications see. It replaces
+	// Serve atomically makes the named index the only one that applications see. It replaces
 	// another program's index or alias only if adopt is set.
 	Serve(ctx context.Context, generation string, adopt bool) error
-	// Watch ensures that applications still see the live index generation, or returns an
-	// error. next is the generation that will replace it, or "".
+	// Watch checks that the alias still points to the named index. It restores a deleted alias, and
+	// returns an error if the alias points elsewhere. next names the index that is being built to
+	// replace this one, or is "".
 	Watch(ctx context.Context, generation, next string) error
-	// Remove deletes a generation with its documents.
+	// Remove deletes the named index with its documents.
 	Remove(ctx context.Context, generation string) error
 }
 

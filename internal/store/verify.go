@@ -37,11 +37,12 @@ type verifier struct {
 	wrong map[string]bool
 }
 
-// errReplaced ends a verification or a pass when a newer one is requested, or another process takes
-// charge.
+// errReplaced ends a running comparison of the target with the query, because a newer one was
+// requested, or the leader has assigned the work to another process.
 var errReplaced = errors.New("a newer verification or reconciliation pass has replaced this scan")
 
-// verify runs the verification that the record asks for.
+// verify compares the live index with the query and reports the result to the leader, if 'store
+// verify' or the weekly schedule has requested that.
 func (f *generation) verify(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known != answer.Record.Served || f.target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
@@ -97,8 +98,9 @@ func (v *verifier) isSuperseded() bool {
 	return !a.InCharge || !a.Record.Verification.IsRunning() || a.Record.Verification.ID != v.result.ID
 }
 
-// mayWaitForReplica reports whether the verification is not urgent, so that it may wait for an
-// unusable read replica.
+// mayWaitForReplica reports whether to wait while the read replica is down or lags, instead of
+// reading the primary. Only the weekly automatic run waits, because no user is waiting for its
+// result.
 func (v *verifier) mayWaitForReplica() bool { return v.result.Automatic && !v.isSuperseded() }
 
 // collectMismatches collects the documents of a page that seem to differ. The page's IDs come from
@@ -147,8 +149,9 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 			r.Examples = append(r.Examples, truncateText(id, maxReason))
 		}
 	}
-	// The table scan's count gives the number of extra documents, unless the query has lost rows
-	// since.
+	// Estimate how many documents have no row, for the safety limit on mass deletes: the target's
+	// count minus the table scan's count. If rows were deleted after the table scan, the number
+	// found so far can be higher, so take the larger of the two.
 	extra, guard := max(r.Extra, v.had-r.Checked), v.stateFromLeader().Passes.DeleteGuardBaselineAt(time.Now(), v.had)
 	if v.withheld = r.Automatic && r.Extra > 0 && !guard.Allows(extra, v.had-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
@@ -174,11 +177,12 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 	return err
 }
 
-// awaitAllChangesApplied waits until the generation has applied all changes committed so far: the
-// pipeline has published them and the related rows that they affect (touches), and the consumers
-// have handled those messages.
+// awaitAllChangesApplied waits until the index reflects all changes committed so far. First the
+// pipeline must publish those changes, and the parent rows that they republish. Then the consumers
+// must handle those messages.
 func (v *verifier) awaitAllChangesApplied(ctx context.Context) error {
-	// The pipeline's lag is based on a slightly old response of the database server.
+	// The pipeline computes its lag from a slightly old response of the database server, so the
+	// true lag can be higher. margin covers the difference.
 	const margin = time.Second
 	began := time.Now()
 	published := func(a *record.Answer) bool { return a.Unpublished >= 0 && a.Unpublished+margin < time.Since(began) }

@@ -66,8 +66,11 @@ func (f *generation) planBatch(batch []kafkasync.Message) batchWork {
 			}
 			continue
 		}
-		// A backfill for all consumers omits inheriting tables. If the target cannot be read back,
-		// the purge (sweep) after that backfill would delete their documents.
+		// The last message of a backfill orders a purge of the documents that the backfill has not
+		// rewritten. But a backfill that is not specific to this store omits the tables that
+		// inherit from the store's table. In a target that cannot be read back, the purge deletes
+		// without a recheck, and would remove those tables' documents. Request a reconciliation
+		// instead.
 		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.stateFromLeader().ReadsInheritingTables() {
 			w.pass = m.Table + " was backfilled without its inheriting tables"
 		} else {
@@ -77,7 +80,8 @@ func (f *generation) planBatch(batch []kafkasync.Message) batchWork {
 		if m.Pos != "" && (len(w.commits) == 0 || w.commits[len(w.commits)-1] != commit) {
 			w.commits = append(w.commits, commit)
 		}
-		// The consumer keeps both messages of a row if their payloads differ.
+		// A batch can have several messages for one row, because the consumer merges them only if
+		// their payloads are equal. Load the row once, with the highest version.
 		if n, known := at[string(m.Key)]; known {
 			w.docs[n].Version = max(w.docs[n].Version, version)
 			continue
@@ -93,8 +97,9 @@ func (f *generation) applyBatch(ctx context.Context, batch []kafkasync.Message) 
 		return f.forwardToQueue(ctx, batch)
 	}
 	w := f.planBatch(batch)
-	// If the target cannot be read back, reconciliation runs as a backfill. Backfill messages name
-	// no transaction, so wait until the commit that requested the reconciliation is visible.
+	// A target that cannot be read back cannot be compared with the query, so it is reconciled by a
+	// backfill that rewrites every row. Backfill messages name no transaction to wait for. So also
+	// wait until the transaction that made the reconciliation necessary is visible to queries.
 	if pass := f.stateFromLeader().Passes.Current; pass != nil && f.target.Reader == nil {
 		w.commits = append(w.commits, pass.CommitsToAwait()...)
 	}
@@ -118,15 +123,19 @@ func (f *generation) applyBatch(ctx context.Context, batch []kafkasync.Message) 
 	return nil
 }
 
-// writeBatch loads and writes the documents of a batch. A large batch spends most of its time
-// queued for a writer token, and any small transaction (edit) may be written ahead of it meanwhile.
-// Once the batch is being written, only edits of other documents may.
+// writeBatch loads docs, the documents that the batch's messages refer to, and writes them to the
+// target.
+//
+// A large batch spends most of its time waiting for a slot of the writer semaphore. During that
+// wait, any newer small transaction may be written ahead of the batch. While the batch itself is
+// being written, that is allowed only for documents that are not in the batch.
 func (f *generation) writeBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
 	}
 	var express chan struct{}
-	// The writers may be busy with a reindex, or with the backlog of other partitions.
+	// Let a small batch use the extra writer slot, because the regular slots may all be taken by a
+	// reindex or by the backlog of other partitions.
 	if len(docs) <= editMessages && f.isReadByApplications() {
 		express = f.store.editWriter
 	}
@@ -209,8 +218,8 @@ func (f *generation) load(ctx context.Context, docs []Document, use func(loaded 
 	return f.loadHoldingSemaphore(ctx, docs, use)
 }
 
-// loadHoldingSemaphore is like load, for a caller that already holds a slot of the writer
-// semaphore.
+// loadHoldingSemaphore loads docs from the database in chunks, and calls use for each chunk, as
+// loadDocumentsFromDB does. The caller must already hold a slot of the writer semaphore.
 func (f *generation) loadHoldingSemaphore(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
 	if err := f.store.whyQueryBlocked(f.def.Query); err != nil {
 		return err
@@ -224,7 +233,8 @@ func (f *generation) loadHoldingSemaphore(ctx context.Context, docs []Document, 
 		f.loadWork.Add(int64(min(age, maxStep)))
 		switch {
 		case errors.Is(err, errBatchTooLarge), err == nil && age > maxAge && len(part) > 1:
-			// A smaller part needs less memory, and loads before maxAge.
+			// The chunk was too large for memory, or took so long to load that its documents may be
+			// stale. Retry with half as many documents.
 			maxDocs = int64(len(part) / 2)
 			f.docsPerLoad.Store(maxDocs)
 			continue
@@ -245,20 +255,22 @@ func (f *generation) loadHoldingSemaphore(ctx context.Context, docs []Document, 
 	return nil
 }
 
-// nextLoadChunk returns a copy of the documents to load next. A previously rejected document is
-// loaded alone: a slow row would fail the statement for the other rows, and several consecutive
-// slow rows would be blamed on the query.
-func nextLoadChunk(docs []Document, maxDocs int, listed map[string]string) []Document {
+// nextLoadChunk returns a copy of the documents to load with the next SQL statement. A document
+// that has failed before is loaded alone, because it may have failed by timing out. It would then
+// make the statement time out for the other documents too, and several such timeouts in a row would
+// be taken for a fault of the whole query.
+func nextLoadChunk(docs []Document, maxDocs int, rejectedBefore map[string]string) []Document {
 	docs = docs[:min(len(docs), maxDocs)]
 	for i := range docs {
-		if _, rejected := listed[docs[i].ID]; rejected {
+		if _, rejected := rejectedBefore[docs[i].ID]; rejected {
 			return slices.Clone(docs[:max(i, 1)])
 		}
 	}
 	return slices.Clone(docs)
 }
 
-// rejectionReasons returns the reasons for a generation's rejected documents, by ID.
+// rejectionReasons returns, by document ID, why each of the index's rejected documents could not be
+// built or written.
 func rejectionReasons(known *record.Generation) map[string]string {
 	reasons := make(map[string]string, len(known.Refused))
 	for _, r := range known.Refused {
@@ -273,8 +285,9 @@ var errBatchTooLarge = errors.New("the batch of documents is too large to load i
 // loadDocumentBodies sets the bodies of docs, and returns their size.
 func (f *generation) loadDocumentBodies(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
 	rejected = map[string]error{}
-	// A panic would crash this process, and then every process that receives the same messages.
-	// Halving the part isolates the document that causes the panic.
+	// Recover from a panic, which would crash this process, and then every process that receives
+	// the same messages. errBatchTooLarge makes the caller retry with half of the documents, until
+	// the one that causes the panic is loaded alone and can be rejected.
 	defer func() {
 		switch cause := recover(); {
 		case cause == nil:

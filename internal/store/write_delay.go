@@ -9,18 +9,21 @@ import (
 // second copy of a change, sent minutes later): see consumer.Version.
 func isFromDelayedRedelivery(d *Document) bool { return d.Version%2 == 1 }
 
-// redundant reports whether writing a delay message's document would change nothing. An equal hash
-// is not enough: a slow writer may still hold an intermediate value of the row, and the target
-// rejects that write only if it has the version of the original, undelayed message.
+// redundant reports whether the write for a delayed redelivery (the second copy of a message, sent
+// minutes later) can be skipped. The target must have the same content, and at least the version of
+// the first copy, which is d.Version-1.
+//
+// Equal content alone is not enough. If a row changes from A to B and back to A, a slow process may
+// still be about to write B. The target ignores that write only if it has stored a higher version.
 func redundant(d *Document, stored Stored) bool {
 	return stored.Version >= d.Version-1 && stored.Hash == Hash(d.Body)
 }
 
-// dropRedundantWrites returns the documents that must be written. Deletes are always written,
-// because they leave their version in the target.
+// dropRedundantWrites returns docs without the delayed redeliveries that would change nothing in
+// the target. Deletes are always written, because they leave their version in the target.
 //
-// The target's last refresh is recent enough to skip a write: a write that has landed since then
-// could just as well land after this check.
+// The first check reads the target as of its last index refresh, so it can miss a newer write. That
+// adds no risk: even with an up-to-date read, the same write could arrive just after the check.
 func (f *generation) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
 	reader, ok := f.target.Reader.(VersionReader)
 	if !ok {

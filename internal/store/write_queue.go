@@ -9,17 +9,21 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Queue is a target whose own consumers load the rows, so the store loads nothing. Its Writer
-// receives each message's key as ID and value as Body, even for a deleted row, and appends them in
-// order. A truncate arrives as DeleteOlder; requests to purge stale documents (sweeps) are not
-// forwarded.
+// Queue is a target that receives messages instead of documents, such as a Redis stream. The
+// application reads the queue and loads the rows itself, so the store runs no query.
+//
+// The target's Writer appends one entry per message, in order, even for a deleted row. Document.ID
+// is the message's key, and Document.Body is its value. A truncate of the table arrives as a call
+// of Writer.DeleteOlder. Requests to purge stale documents after a backfill are not forwarded.
 type Queue interface {
-	// Trim deletes the entries that all consumers have read, and returns warnings about the
-	// consumers. Every process calls Trim every second. Like a write, it may return ErrLost.
+	// Trim deletes the queue entries that all of the application's readers have read, and returns
+	// warnings about those readers. Every process calls Trim every second. It may return ErrLost if
+	// the queue's data was deleted.
 	Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error)
 }
 
-// forwardToQueue forwards messages to a Queue.
+// forwardToQueue appends the table's messages to a target that is a message queue, such as a Redis
+// stream, without loading their rows.
 func (f *generation) forwardToQueue(ctx context.Context, batch []kafkasync.Message) error {
 	docs, truncate := make([]Document, 0, len(batch)), int64(0)
 	for i := range batch {
@@ -32,8 +36,9 @@ func (f *generation) forwardToQueue(ctx context.Context, batch []kafkasync.Messa
 			docs = append(docs, Document{ID: string(m.Key), Version: consumer.Version(m), Body: m.Value})
 		}
 	}
-	// Truncate first: if the truncate failed after the write, each retry would append the messages
-	// again.
+	// Forward a truncate of the table before the other messages. Any error makes the consumer retry
+	// the whole batch, so a truncate that failed after the messages were appended would append them
+	// again with each retry.
 	if truncate > 0 {
 		if err := f.target.Writer.DeleteOlder(ctx, f.name, truncate); err != nil {
 			return err

@@ -51,8 +51,8 @@ func (d *Document) AppendVectors(dst []byte) []byte {
 	return dst
 }
 
-// AppendVectorSources appends a JSON object with the Source hash of each vector that the document
-// has.
+// AppendVectorSources appends a JSON object that maps each vector field of the document to the hash
+// of the model and text that the vector was computed from (Vector.Source).
 func (d *Document) AppendVectorSources(dst []byte) []byte {
 	dst = append(dst, '{')
 	separator := ""
@@ -66,19 +66,22 @@ func (d *Document) AppendVectorSources(dst []byte) []byte {
 
 // VectorReader is a Reader whose Writer stores Document.Vectors and Document.VectorState.
 type VectorReader interface {
-	// Vectors returns, by ID, the vectors that documents have in the given fields. It sees every
-	// acknowledged write.
+	// Vectors returns the stored vectors of the listed documents in the given fields, by document
+	// ID. It sees every acknowledged write, even before an index refresh.
 	Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]Vector, error)
-	// ListPending returns up to limit IDs of documents with VectorsPending, and their total number,
-	// as of the last refresh. It may include deleted documents, until they are deleted again.
+	// ListPending returns up to limit IDs of documents whose vectors are missing or outdated
+	// (VectorsPending), and their total number. It may miss writes since the last index refresh. It
+	// may also list a document that no longer exists, until the store writes a delete for that ID.
 	ListPending(ctx context.Context, generation string, limit int) (ids []string, total int64, err error)
 }
 
-// Leader gives an Embedder access to the store's replicated state.
+// Leader lets an Embedder read and change the store's Raft state, through the cluster's leader.
 type Leader interface {
-	// Answer returns the leader's latest answer, which is read-only.
+	// Answer returns the store's state as last received from the leader. The caller must not modify
+	// it.
 	Answer() *record.Answer
-	// Send returns once the event is stored, and Answer includes it.
+	// Send applies a change to the store's Raft state. When it returns, the change is committed,
+	// and the locally cached state includes the change.
 	Send(ctx context.Context, e record.Event) error
 }
 
@@ -87,8 +90,9 @@ type Embedder interface {
 	// Write adds vectors to documents, and passes them to the target's Writer. A failure of the
 	// provider is no error: the documents are written with VectorsPending.
 	Write(ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document) (refused map[string]error, err error)
-	// Maintain is called every few seconds. It reports spent tokens and retries a failed provider.
-	// It returns why a provider is unavailable, or nil.
+	// Maintain is called every few seconds. It records in Raft how many model tokens were used, and
+	// tests whether an embedding API that has failed works again. It returns why an API is
+	// unavailable, or nil.
 	Maintain(ctx context.Context, leader Leader) error
 	// Available reports whether Write can compute all of these vectors now.
 	Available(leader Leader, embeds []record.Embed) bool
@@ -96,14 +100,16 @@ type Embedder interface {
 	Counts() record.EmbedCounts
 }
 
-// storeLeader implements Leader.
+// storeLeader gives an Embedder access to the store's Raft state, through the Store's connection to
+// the cluster's leader.
 type storeLeader struct{ *Store }
 
 func (s storeLeader) Answer() *record.Answer { return s.answer.Load() }
 
 func (s storeLeader) Send(ctx context.Context, e record.Event) error { return s.sendEvent(ctx, e) }
 
-// embedSettings returns the vectors that this process writes to the generation.
+// embedSettings returns the settings of each vector field that this process computes for the index,
+// or nil if there are none.
 func (f *generation) embedSettings() []record.Embed {
 	switch own := &f.store.cfg.Definition; {
 	case f.target.Embedder == nil:
@@ -114,7 +120,8 @@ func (f *generation) embedSettings() []record.Embed {
 	return f.def.Embeds
 }
 
-// writeToTarget writes loaded documents, with vectors if the generation has any.
+// writeToTarget writes loaded documents to the target. If the index has vector fields, it computes
+// the embeddings first.
 func (f *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
 	if embeds := f.embedSettings(); len(embeds) > 0 {
 		return f.target.Embedder.Write(ctx, storeLeader{f.store}, f.name, embeds, docs)
@@ -122,7 +129,7 @@ func (f *generation) writeToTarget(ctx context.Context, docs []Document) (refuse
 	return f.target.Writer.Write(ctx, f.name, docs)
 }
 
-// vectorTasks returns the tasks that only a generation with vectors needs.
+// vectorTasks returns the background tasks for vector embeddings, or nil if the store has none.
 func (f *generation) vectorTasks() []task {
 	if f.target.Embedder == nil {
 		return nil
@@ -166,7 +173,8 @@ func (f *generation) countPendingVectors(ctx context.Context, _ *record.Answer, 
 	return err
 }
 
-// recountPendingVectors updates the count, so that it includes every acknowledged write.
+// recountPendingVectors counts the documents whose embeddings are not computed yet. It refreshes
+// the index first, so that the count includes every acknowledged write.
 func (f *generation) recountPendingVectors(ctx context.Context) error {
 	if err := f.refreshTarget(ctx); err != nil {
 		return err

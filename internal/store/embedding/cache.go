@@ -26,21 +26,23 @@ type inFlightText struct {
 	done <-chan struct{}
 }
 
-func (c *cache) get(source string) []byte {
+func (c *cache) get(textHash string) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.getLocked(source)
+	return c.getLocked(textHash)
 }
 
-func (c *cache) getLocked(source string) []byte {
-	if values := c.fresh[source]; values != nil {
+func (c *cache) getLocked(textHash string) []byte {
+	if values := c.fresh[textHash]; values != nil {
 		return values
 	}
-	return c.stale[source]
+	return c.stale[textHash]
 }
 
-// joinOrStartEmbedding returns the in-flight text that has t's content. If own is set, that is t
-// itself: the caller embeds it, calls storeResults, and closes done.
+// joinOrStartEmbedding keeps concurrent writes from sending the same text to the provider twice. If
+// the text is cached, or another write is already embedding it, own is false, and f has the result
+// once f.done is closed. Otherwise own is true, and the caller must embed t, call storeResults, and
+// close done.
 func (c *cache) joinOrStartEmbedding(t *text, done <-chan struct{}) (f inFlightText, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

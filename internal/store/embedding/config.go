@@ -1,9 +1,9 @@
 // Package embedding adds vectors to the documents of a store, between loading and writing. It
 // speaks OpenAI's /embeddings protocol.
 //
-// Each vector is stored with its source, a hash of the model and the text. A text reaches the
-// provider only if no vector with its source is in the memory cache, in the generation's document,
-// or in the served generation's document.
+// Each vector is stored with a hash of its model and text (store.Vector.Source). A text is sent to
+// the provider only if no vector with that hash is found in the memory cache, in the stored copy of
+// the document or, during a reindex, in the live index's copy.
 //
 // A write waits for the provider only briefly. A document whose text is not embedded by then is
 // written with its previous vector, and marked as pending; the store rewrites it later.
@@ -51,8 +51,10 @@ type Config struct {
 // Format omits the URL and the API key.
 func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.From+" to "+c.To) }
 
-// Embed returns the embedding settings that are stored in Raft with the store's definition. The
-// model's hash is stored with every vector, so a change of its format would embed all texts again.
+// Embed returns the part of the settings that is stored in Raft with the store's definition.
+//
+// The way in which the model's hash is computed must never change. The hash is stored with every
+// vector, so a different hash would make every installation embed all texts again.
 func (c Config) Embed() record.Embed {
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %d %q", c.Model, c.Dimensions, c.Revision))
 	return record.Embed{From: c.From, To: c.To, Model: hex.EncodeToString(hash[:4]), MaxBytes: cmp.Or(c.MaxBytes, DefaultMaxBytes)}

@@ -14,10 +14,12 @@ import (
 )
 
 const (
-	// requestsPerMinute is the least number of requests over which tokens_per_minute is spread.
+	// requestsPerMinute limits the size of a request: one request may use at most
+	// 1/requestsPerMinute of the tokens_per_minute limit.
 	requestsPerMinute = 20
-	// editLead is how far a small write (edit) may run ahead of the rate limit. It exceeds the
-	// share of one large request, so a small write never waits behind large ones.
+	// editLead is how much earlier than the rate limit allows a write of a few documents may send
+	// its request. It is twice the delay that one full-size request causes, so such a write never
+	// waits behind bulk writes.
 	editLead = 2 * time.Minute / requestsPerMinute
 	// maxRequestTokens is a third of OpenAI's limit, because tokens are only estimated.
 	maxRequestTokens = 100_000
@@ -57,11 +59,11 @@ func (l *rateLimiter) tokenLimitPerRequest(leader store.Leader) int64 {
 
 // awaitRateLimit waits for a request's turn, and charges its tokens. It returns false if the
 // provider is unavailable, or if the turn comes after the deadline.
-func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, tokens int64, edit bool, deadline time.Time) bool {
+func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, tokens int64, isSmallWrite bool, deadline time.Time) bool {
 	for {
 		l.mu.Lock()
 		now, turn := time.Now(), l.paidUntil
-		if edit {
+		if isSmallWrite {
 			turn = turn.Add(-editLead)
 		}
 		if turn.Before(l.pausedTo) {
@@ -161,7 +163,8 @@ func (l *rateLimiter) resetBackoff() {
 	l.backoff = 0
 }
 
-// setOutage starts an outage; nil ends it.
+// setOutage marks the provider as unavailable because of err, which stops all requests except the
+// periodic test request. A nil err marks the provider as available again.
 func (l *rateLimiter) setOutage(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -33,7 +33,7 @@ type documentChunk struct {
 // Meanwhile the vector holds the previous values, if any.
 type missingVector struct {
 	doc   *store.Document
-	embed int // index into part.embeds and Document.Vectors
+	embed int // index into documentChunk.embeds and Document.Vectors
 	text  *text
 }
 
@@ -43,8 +43,10 @@ func (g missingVector) setValues(values []byte) {
 	g.vectorInDocument().Values, g.vectorInDocument().Source = values, g.text.source
 }
 
-// write adds the vectors, and writes the documents, which were loaded at the time loaded.
-func (p *documentChunk) write(ctx context.Context, loaded time.Time) error {
+// write gets a vector for each text in the chunk's documents, and then writes the documents to the
+// target. loadedAt is when they were read from the database; the write fails if that is more than
+// maxAge ago.
+func (p *documentChunk) write(ctx context.Context, loadedAt time.Time) error {
 	p.findMissingVectors()
 	if err := p.reuseStoredVectors(ctx, p.generation); err != nil {
 		return err
@@ -63,7 +65,7 @@ func (p *documentChunk) write(ctx context.Context, loaded time.Time) error {
 		return err
 	}
 	// Use the wall clock: the monotonic clock stops while the machine is suspended.
-	if age := time.Now().Round(0).Sub(loaded); age > maxAge {
+	if age := time.Now().Round(0).Sub(loadedAt); age > maxAge {
 		return fmt.Errorf("documents have waited %s for their vectors and may be stale, so they will be reloaded", age.Round(time.Second))
 	}
 	refused, err := p.step.writer.Write(ctx, p.generation, p.docs)
@@ -94,8 +96,9 @@ func (p *documentChunk) findMissingVectors() {
 	}
 }
 
-// reuseStoredVectors copies the missing vectors that the target already stores under the given
-// generation.
+// reuseStoredVectors reads the documents' existing vectors from the named index, and reuses each
+// one whose model and text are unchanged. For a changed text, the old vector stays as a fallback
+// until the new one is computed.
 func (p *documentChunk) reuseStoredVectors(ctx context.Context, generation string) error {
 	if len(p.missing) == 0 {
 		return nil
@@ -163,8 +166,8 @@ func (p *documentChunk) embedField(ctx context.Context, embed int) {
 	}
 }
 
-// extractTexts returns a document's text for each embed; nil where the text is NULL or blank. A
-// value other than a string is embedded as JSON.
+// extractTexts returns the text to embed for each of a document's vector fields, or nil where the
+// column is NULL or blank. If a column is not a string, its JSON encoding is used as the text.
 func extractTexts(body []byte, embeds []record.Embed) []*text {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // a body is an object, or nil
@@ -189,7 +192,8 @@ func TextToEmbed(body []byte, e record.Embed) (content string, wasCut bool) {
 	return "", false
 }
 
-// vectorSourceHash returns store.Vector.Source, which begins with the model's hash.
+// vectorSourceHash returns the hash of the model followed by the hash of the text. It is stored
+// with each vector, to tell later whether the vector can be reused.
 func vectorSourceHash(e record.Embed, content string) string {
 	hash := sha256.Sum256([]byte(content))
 	return e.Model + hex.EncodeToString(hash[:16])

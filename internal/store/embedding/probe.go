@@ -18,7 +18,8 @@ const Probe = "kafkasync probe"
 const (
 	// minSimilarity allows for rounding: a text's vector differs slightly from batch to batch.
 	minSimilarity = 0.99
-	// fingerprintValues is how many dimensions a fingerprint keeps.
+	// fingerprintValues is how many dimensions of the Probe text's vector are stored, to recognize
+	// the model later.
 	fingerprintValues = 256
 )
 
@@ -38,7 +39,8 @@ func fingerprint(vector []float32) []byte {
 	return out
 }
 
-// sameModel compares two fingerprints by cosine similarity.
+// sameModel reports whether two shortened vectors of the Probe text (see fingerprint) come from the
+// same model, judged by their cosine similarity.
 func sameModel(a, b []byte) bool {
 	if len(a) != len(b) || [4]byte(a) != [4]byte(b) {
 		return false

@@ -48,13 +48,16 @@ func newProvider(cfg Config, counts *counts) (*provider, error) {
 	return p, nil
 }
 
-// maxBatchSize returns the most texts per request, leaving room for the Probe text.
+// maxBatchSize returns how many document texts fit into one request. That is one less than the
+// configured batch size, because every request also has a fixed text (Probe) that identifies the
+// model.
 func (p *provider) maxBatchSize() int64 {
 	return int64(max(cmp.Or(p.client.cfg.BatchSize, DefaultBatchSize)-1, 1))
 }
 
-// text is a text that needs a vector. If the provider is unavailable, neither values nor refusal is
-// set.
+// text is one input for the embedding provider, with its outcome: values holds the computed vector,
+// or refusal says why the provider has rejected the input. Neither is set if the provider was
+// unavailable.
 type text struct {
 	source, content string
 	wasCut          bool
@@ -63,14 +66,15 @@ type text struct {
 	refusal error
 }
 
-// writeContext holds what the provider requests of one Step.Write call share.
+// writeContext holds what the provider requests of one EmbedAndWrite call share.
 type writeContext struct {
 	leader   store.Leader
 	edit     bool      // the write is small, and has priority over large writes
 	deadline time.Time // no request starts later
 }
 
-// embed sets the results of texts, in as many requests as the limits require.
+// embed asks the provider for the vectors of texts, and stores each outcome in its text. It splits
+// the texts into requests that stay within the batch size and the token limit per request.
 func (p *provider) embed(ctx context.Context, c writeContext, texts []*text) {
 	for len(texts) > 0 {
 		n, tokens := 1, EstimateTokens(texts[0].content)
@@ -190,17 +194,18 @@ func (p *provider) checkAvailability(ctx context.Context, leader store.Leader) e
 	return cmp.Or(p.limits.reportSpentTokens(ctx, leader), p.limits.whyBlocked(leader))
 }
 
-// acquireSemaphore takes a token from a semaphore. A small write (edit) may take the extra token
-// instead.
-func acquireSemaphore(ctx context.Context, tokens, extra chan struct{}, edit bool) (release func(), ok bool) {
-	if !edit {
-		extra = nil
+// acquireSemaphore takes a slot of the shared semaphore. A write of only a few documents may take a
+// slot of the reserved semaphore instead, so that it does not wait behind bulk writes. ok is false
+// if ctx ends first.
+func acquireSemaphore(ctx context.Context, shared, reserved chan struct{}, isSmallWrite bool) (release func(), ok bool) {
+	if !isSmallWrite {
+		reserved = nil
 	}
 	select {
-	case tokens <- struct{}{}:
-		return func() { <-tokens }, true
-	case extra <- struct{}{}:
-		return func() { <-extra }, true
+	case shared <- struct{}{}:
+		return func() { <-shared }, true
+	case reserved <- struct{}{}:
+		return func() { <-reserved }, true
 	case <-ctx.Done():
 		return nil, false
 	}

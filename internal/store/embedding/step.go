@@ -16,10 +16,12 @@ import (
 )
 
 const (
-	// requestWindow is how long a write may keep starting provider requests. With requestTimeout,
-	// it stays below maxAge.
+	// requestWindow is how long after its start a write may still begin a request to the embedding
+	// API. requestWindow plus requestTimeout must be less than maxAge, so that the documents can
+	// still be written after the last request.
 	requestWindow = 20 * time.Second
-	// maxAge is the longest allowed time between loading and writing a document, as in the store.
+	// maxAge is the longest allowed time between loading a document and writing it. A later write
+	// could resurrect a deleted document. Package store has the same limit.
 	maxAge = time.Minute
 	// editDocuments is the most documents that a write may have to count as small (an edit), and
 	// get priority.
@@ -31,21 +33,24 @@ const (
 	assumedDimensions = 1536
 )
 
-// Step implements store.Embedder.
+// Step computes the vector embeddings of documents, and writes the documents to a target. It
+// implements store.Embedder.
 type Step struct {
 	writer    store.Writer
 	reader    store.VectorReader
 	providers []*provider
 	cache     cache
 	counts    counts
-	// parts is a semaphore that bounds the vectors in memory, and editPart is an extra token.
+	// parts is a semaphore with one slot for each chunk of documents in progress, which bounds the
+	// memory for vectors. editPart is one more slot, reserved for writes of only a few documents.
 	parts, editPart chan struct{}
 	maintaining     atomic.Bool
 }
 
 type counts struct{ tokens, embedded, reused, cut atomic.Uint64 }
 
-// New returns the step for a target, without connecting.
+// New returns an embedder that writes to target, with one vector field for each of configs. It
+// connects to nothing.
 func New(target store.Target, configs []Config) (*Step, error) {
 	reader, ok := target.Reader.(store.VectorReader)
 	if !ok {
@@ -64,8 +69,8 @@ func New(target store.Target, configs []Config) (*Step, error) {
 	return s, nil
 }
 
-// providerOf returns nil if the config file no longer has the model, as for the live index during a
-// reindex with a new model.
+// providerOf returns the provider that computes the vector field e. It returns nil if the config
+// file no longer has e's model, as happens for the old index during a reindex with a new model.
 func (s *Step) providerOf(e record.Embed) (found *provider) {
 	for _, p := range s.providers {
 		if p.model == e.Model && (found == nil || p.client.cfg.To == e.To) {
@@ -101,9 +106,9 @@ func (s *Step) Counts() record.EmbedCounts {
 	return record.EmbedCounts{Tokens: c.tokens.Load(), Embedded: c.embedded.Load(), Reused: c.reused.Load(), Cut: c.cut.Load()}
 }
 
-// Write implements store.Embedder. It writes chunks of documents (parts) concurrently, each as soon
-// as it has its vectors. After an error, the parts in flight still complete, because the provider
-// has already billed their texts.
+// Write implements store.Embedder. It splits docs into groups, embeds the groups concurrently, and
+// writes each group as soon as it has its vectors. After an error, the groups in progress still
+// complete, because the provider has already billed their texts.
 func (s *Step) Write(ctx context.Context, leader store.Leader, generation string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
 	began := time.Now()
 	c := writeContext{leader: leader, edit: len(docs) <= editDocuments, deadline: began.Add(requestWindow)}
@@ -155,8 +160,9 @@ func (s *Step) documentsPerChunk(embeds []record.Embed) int {
 	return int(max(min(batch, partBytes/(bytesPerValue*dimensions)), 1))
 }
 
-// EmbedSample adds vectors to a sample document, with one request to each provider. A document
-// without a text gets the probe's vector.
+// EmbedSample adds vectors to one document, with one request to each provider, so that 'kafkasync
+// check' and 'kafkasync init' can test the settings. If the document has no text, it gets the
+// vector of the fixed text Probe instead.
 func (s *Step) EmbedSample(ctx context.Context, doc *store.Document) error {
 	for _, p := range s.providers {
 		e, input := p.client.cfg.Embed(), []string{Probe}

@@ -73,8 +73,9 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 	return found
 }
 
-// Misplaced is the id of the finding about an /*ids*/ placeholder (where the key filter is
-// inserted) whose position changes the result of the query.
+// Misplaced identifies the warning that the /*ids*/ placeholder is in the wrong place. kafkasync
+// inserts the keys of the documents to load at that placeholder, and in the wrong place that filter
+// changes the query's result.
 const Misplaced = "S11"
 
 // ForeignRows is the id of the finding about rows of a query that the store's table lacks.
@@ -91,11 +92,12 @@ func suggestedCreateIndexSQL(d *source.Dependency) (index string) {
 	return index
 }
 
-// adviceToAvoidTableScan returns how to rewrite the query so that a load does not scan a table. key
-// is the number of key columns.
+// adviceToAvoidTableScan returns advice on how to rewrite the query so that loading one document
+// does not scan all of table d. key is the number of columns in a document's key.
 func adviceToAvoidTableScan(q source.Query, d *source.Dependency, key int) string {
-	// /*ids*/ leaves the result unchanged only where each row belongs to the one document whose key
-	// it holds.
+	// The simplest remedy is to filter the table by the keys of the documents being loaded, which
+	// the user marks with an /*ids*/ placeholder. That filter is safe only if each row of the table
+	// holds a document's key, and affects no other document. Otherwise give general advice.
 	at := slices.IndexFunc(d.Lookups, func(l source.Lookup) bool { return l.Direct })
 	if at < 0 || d.Untraced != "" || len(d.Lookups) > 1 || d.Table == q.Table {
 		return "rewrite the query so that it can use an index to find a document's rows in " + d.Table +

@@ -168,8 +168,8 @@ func testOldIndexWritesCannotAffectReindex(t *testing.T, old generation) {
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+2))
 	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 0, 3))
 
-	// A process with the old config file keeps writing to the old generation. If the
-	// old and the new generation share one location, that process may get errors, but not ErrLost,
+	// A process with the old config file keeps writing to the old index. In a target that is
+	// reindexed in place, those writes may fail. But they must not fail with ErrLost (data loss),
 	// which would trigger yet another reindex.
 	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
 	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.CheckAndRaiseMark(t.Context(), old.name, 7, 8))

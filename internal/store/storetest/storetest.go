@@ -24,8 +24,9 @@ const (
 // rounds them must fail.
 const base = 3_590_516_201_743_730
 
-// Run tests a target. open returns an empty target that no other test uses. The tests of a nil part
-// are skipped, and without a Reader the written documents are not checked.
+// Run runs the conformance tests for an implementation of store.Target. open must return an empty
+// target that no other test uses. If an optional field of the Target, such as Marker, is nil, its
+// tests are skipped. Without a Reader, the written documents are not checked.
 func Run(t *testing.T, open func(t *testing.T) store.Target) {
 	t.Helper()
 	for _, test := range []struct {
@@ -151,11 +152,11 @@ func (f generation) listIDsBelowVersion(t *testing.T, below int64, between func(
 	}
 }
 
-// requireDataLossError checks that CheckAndRaiseMark returns ErrLost for the minimum watermark
-// least.
-func (f generation) requireDataLossError(t *testing.T, least int64, why string) {
+// requireDataLossError fails the test unless the target reports data loss (ErrLost) when it is told
+// that its counter (see store.Marker) should be at least wantMark.
+func (f generation) requireDataLossError(t *testing.T, wantMark int64, why string) {
 	t.Helper()
-	if err := f.Marker.CheckAndRaiseMark(t.Context(), f.name, least, least+1); !errors.Is(err, store.ErrLost) {
+	if err := f.Marker.CheckAndRaiseMark(t.Context(), f.name, wantMark, wantMark+1); !errors.Is(err, store.ErrLost) {
 		t.Fatalf("%s: got %v, want ErrLost", why, err)
 	}
 }

@@ -20,15 +20,15 @@ func All() []Kind {
 	return []Kind{searchEngineKind("opensearch"), searchEngineKind("elasticsearch"), postgresKind(), redisKind(), redstreamKind(), httpKind()}
 }
 
-// requiredURLConfigKey describes the required config key "url", whose value must begin with the
-// plain or the secure scheme.
-func requiredURLConfigKey(example, plain, secure string) Key {
+// requiredURLConfigKey describes the required config key "url", whose value must begin with one of
+// the two schemes.
+func requiredURLConfigKey(example, plainScheme, tlsScheme string) Key {
 	fix := "set the target's address, such as url: " + example
 	return Key{Name: "url", Required: true, Fix: fix, Check: func(path, value, _ string) (string, string) {
-		if strings.HasPrefix(value, plain) || strings.HasPrefix(value, secure) {
+		if strings.HasPrefix(value, plainScheme) || strings.HasPrefix(value, tlsScheme) {
 			return "", ""
 		}
-		return fmt.Sprintf("%s must begin with %s or %s", path, plain, secure), fix
+		return fmt.Sprintf("%s must begin with %s or %s", path, plainScheme, tlsScheme), fix
 	}}
 }
 

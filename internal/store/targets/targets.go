@@ -26,11 +26,12 @@ type Kind struct {
 	// Vectors is set if the target's Reader is a store.VectorReader, which the embed setting
 	// (vector embeddings) needs.
 	Vectors bool
-	// Exact is set if the target needs column values as lossless Postgres text instead of JSON: see
-	// source.Query.Exact.
+	// Exact is set if the target needs each column value in Postgres's lossless text format,
+	// instead of as JSON: see source.Query.Exact.
 	Exact bool
-	// Namespace lists the keys that identify the documents on the server at url. Two stores must
-	// differ in url or in one of these keys. It is empty if stores may share a url.
+	// Namespace lists the config keys, such as "index", that select where on the server the
+	// documents are kept. Two stores with the same url must differ in one of these settings.
+	// Namespace is empty if stores may share a url.
 	Namespace []string
 	// Template holds the lines that init writes below url, as a text/template. .Name is the name of
 	// the store.
@@ -58,7 +59,7 @@ type Vector struct {
 // Type is the type of a config key's value.
 type Type int
 
-// The types of values.
+// The types that a target's setting in the config file can have.
 const (
 	Text   Type = iota
 	Secret      // text that errors and config excerpts never show
@@ -74,8 +75,9 @@ type Key struct {
 	Required bool
 	Fix      string // advice if the key is missing, or a List is malformed
 	Max      int    // of a Number; 0: no limit
-	// Check validates a Text value, and returns a problem and its fix; what is "" for a valid
-	// value. path is the key's path, and quoted is the value in a form that is safe to show.
+	// Check validates a Text value. It returns a description of the problem and a suggested remedy,
+	// or two empty strings if the value is valid. path is the key's path in the config file, and
+	// quoted is the value in a form that is safe to show.
 	Check func(path, value, quoted string) (what, fix string)
 }
 
@@ -83,8 +85,10 @@ type Key struct {
 // definition. A change of the definition reindexes the store.
 type Opened struct {
 	Target store.Target
-	// Place names the target without address and credentials. Place and Settings are part of the
-	// definition's hash, so a change of either format reindexes every existing store.
+	// Place says where on the server the documents are kept, such as "index products". Settings
+	// holds the target's other settings that affect the documents. Both strings are hashed to
+	// detect a changed configuration, so a release that formats either one differently would
+	// reindex every existing store.
 	Place    string
 	Settings string
 	Booleans []string // fields that the target expects as true or false
@@ -108,7 +112,7 @@ func Names() (names []string) {
 	return names
 }
 
-// KeyNames returns the names of the target's keys.
+// KeyNames returns the names of the config keys that this kind of target accepts.
 func (k Kind) KeyNames() (names []string) {
 	for _, key := range k.Keys {
 		names = append(names, key.Name)
@@ -121,7 +125,8 @@ type Config struct {
 	Kind   string // Kind.Name
 	values map[string][]string
 
-	// Columns returns the columns of the store's query. The worker sets it for Kind.Open.
+	// Columns returns the columns of the store's query. It does not come from the config file:
+	// package worker sets it just before it opens the target.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
 	// Vectors names the embedding fields from the store's embed setting. The worker sets it for
 	// Kind.Open.

@@ -24,9 +24,10 @@ func (o *Store) checkCycle(ctx context.Context, trace *source.Trace) []kafkasync
 	}}
 }
 
-// findDependencyPath returns the targets through which the query reads the target of the store
-// named goal, or nil if there are none. A store whose query cannot be analyzed reports that error
-// itself.
+// findDependencyPath searches for a chain of stores that leads from o to the store named goal, in
+// which each store's query reads the table that the next store writes. It returns a description of
+// each link, or nil if there is no such chain. It does not follow a store whose query cannot be
+// analyzed, because that store reports the error itself.
 func (o *Store) findDependencyPath(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
 	for key := range o.set.open.Range {
 		writer, _ := key.(*Store)

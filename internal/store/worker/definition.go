@@ -93,8 +93,8 @@ func (o *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
 	return o.Loader.Columns(ctx, o.withTargetValueFormat(source.Query{Table: o.Table, SQL: o.Query}))
 }
 
-// documentLoaderFor returns the documents of a query, with the values that the store's target
-// needs.
+// documentLoaderFor returns a loader for the documents of q. The loader returns column values as
+// JSON or as Postgres text, whichever the store's target needs.
 func (o *Store) documentLoaderFor(q source.Query) source.Documents {
 	return o.Loader.Documents(o.withTargetValueFormat(q))
 }

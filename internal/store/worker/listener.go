@@ -29,7 +29,8 @@ type leaderPoller struct {
 	failed bool // the last poll has failed
 }
 
-// subscription delivers the results of the process's shared long poll to one store.
+// subscription notifies one store when its state on the leader changes. The notifications come from
+// a single long poll that all stores of the process share.
 type subscription struct {
 	listener *leaderPoller
 	store    *Store
@@ -44,7 +45,8 @@ func newLeaderPoller(process string, node *client.Client) *leaderPoller {
 	return &leaderPoller{process: process, node: node, stores: map[string]*subscription{}}
 }
 
-// subscribe adds a store to the polls, starting with the next poll.
+// subscribe registers a store for notifications about changes of its state on the leader. The long
+// poll that is already running does not include the store; the next one does.
 func (l *leaderPoller) subscribe(store *Store) *subscription {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -103,8 +105,10 @@ func (l *leaderPoller) deliverPollResult(bulletin *record.Bulletin, failed bool)
 	l.failed = failed
 }
 
-// awaitLeaderUpdate implements store.Config.Listen.
-func (s *subscription) awaitLeaderUpdate(ctx context.Context, news int64, timeout time.Duration) (renewed bool, err error) {
+// awaitLeaderUpdate waits until the store's state on the leader is newer than knownRevision, or
+// until the timeout. renewed is set if nothing has changed and the shared long poll has served as
+// the store's heartbeat. It implements store.Config.Listen.
+func (s *subscription) awaitLeaderUpdate(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error) {
 	timer := time.NewTimer(wait.ClockAlignedPause(timeout))
 	defer timer.Stop()
 	for timedOut := false; ; {
@@ -114,15 +118,16 @@ func (s *subscription) awaitLeaderUpdate(ctx context.Context, news int64, timeou
 		s.listener.mu.Unlock()
 		switch {
 		case timedOut:
-			return polled == news && !failed, nil
-		// polled and news are revisions of the store's state on the leader. If polled is lower, the
-		// poll lags behind the leader's last answer to the store. Revisions of different leaders
-		// are not comparable, so each revision wakes the store at most once.
-		case polled > news && polled != s.delivered:
+			return polled == knownRevision && !failed, nil
+		// Wake the store only if the long poll has seen a newer revision than the store has. An
+		// older one means only that the poll lags behind. After a change of leader, revisions are
+		// not comparable and an old one can look newer, so each revision wakes the store at most
+		// once.
+		case polled > knownRevision && polled != s.delivered:
 			s.delivered = polled
 			return false, nil
 		case failed:
-			return false, s.pollSingleStore(ctx, news, timeout)
+			return false, s.pollSingleStore(ctx, knownRevision, timeout)
 		}
 		select {
 		case <-changed:
@@ -134,9 +139,9 @@ func (s *subscription) awaitLeaderUpdate(ctx context.Context, news int64, timeou
 	}
 }
 
-func (s *subscription) pollSingleStore(ctx context.Context, news int64, timeout time.Duration) error {
+func (s *subscription) pollSingleStore(ctx context.Context, knownRevision int64, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout+record.ReportEvery)
 	defer cancel()
-	_, err := s.node.Execute(ctx, "/api/stores/"+url.PathEscape(s.store.Name)+"/listen", api.ListenStore{News: news, Timeout: timeout})
+	_, err := s.node.Execute(ctx, "/api/stores/"+url.PathEscape(s.store.Name)+"/listen", api.ListenStore{News: knownRevision, Timeout: timeout})
 	return err
 }

@@ -55,7 +55,8 @@ type Set struct {
 	open    sync.Map           // its keys are the stores that are built and not closed; see checkCycle
 }
 
-// Parts are the external systems that stores use. Tests replace them.
+// Parts holds the functions through which stores reach the database, the targets and Kafka. Tests
+// replace them.
 type Parts struct {
 	// NewLoader returns the loader that runs the stores' queries. Outside tests it is
 	// database.NewLoader.
@@ -155,8 +156,8 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	}), nil
 }
 
-// ValidateQuery returns an error if the database rejects the query, or the store's embed setting
-// does not fit the query's columns.
+// ValidateQuery returns an error if the database rejects the query, or if the store's settings for
+// vector embeddings do not fit the query's columns.
 func (o *Store) ValidateQuery(ctx context.Context) error {
 	err := o.Documents.Load(ctx, nil, nil)
 	if err == nil {

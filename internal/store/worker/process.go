@@ -15,9 +15,11 @@ import (
 
 // Process runs the stores of a config, and replaces them at a reload.
 type Process struct {
-	// Warnings returns warnings that are reported for every store. It may be nil.
+	// Warnings returns warnings about the whole process, which are added to the status of every
+	// store. It may be nil.
 	Warnings func() []kafkasync.Fault
-	// Parts may be replaced before Run.
+	// Parts provides access to the database, the targets and Kafka. A test may replace it with
+	// fakes before it calls Run.
 	Parts Parts
 
 	cfg  config.Config

@@ -130,8 +130,8 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 	}
 }
 
-// reportSetupError reports why a store cannot be set up until ctx ends, so that the status shows
-// the error. The other stores keep running.
+// reportSetupError keeps sending the error that prevented a store's setup to the leader, so that
+// the status shows it. It returns when ctx ends. The other stores keep running.
 func (o *Store) reportSetupError(ctx context.Context, node *client.Client, process string, why error) {
 	lastError := api.LastErrorOf(why).Fault
 	lastError.Fix = strings.TrimPrefix(lastError.Fix+"; then run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process", "; then ")
