@@ -16,7 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// storeCommand is an operator's command for a store that has a record.
+// storeCommand is one 'kafkasync store' command, with the store's Raft state and the latest status
+// reports of the processes that run the store.
 type storeCommand struct {
 	api.SteerStore
 	leader *Leader
@@ -121,8 +122,10 @@ func (o *storeCommand) retryRejected(ctx context.Context) (api.Result, error) {
 	})
 }
 
-// confirmBlockedAction confirms the blocked action that status displays, such as a mass delete. If
-// nothing is blocked, adopt approves a resend or a new index in advance.
+// confirmBlockedAction implements 'store adopt', with which an operator approves the risky action
+// that the status shows as blocked, such as a mass delete. If nothing is blocked yet, the command
+// approves in advance the outcome of a running load: the switch to a new index, or the deletes
+// after all rows were resent.
 func (o *storeCommand) confirmBlockedAction(ctx context.Context) (api.Result, error) {
 	if o.awaitsTakeover() {
 		return o.takeOver(ctx)
@@ -158,7 +161,8 @@ func (s *Leader) pendingConfirmation(name string, known *record.Record) *kafkasy
 	h, live := s.stateOf(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The error of a blocked action remains until the first report after 'store adopt'.
+	// The stored errors are refreshed only by a process's next status report. Until then, ignore
+	// the errors of actions that the operator has already approved.
 	foreign := known.Next != nil && !s.mayTakeOver(name, known)
 	adopted := known.NewestGeneration() != nil && known.NewestGeneration().Adopt
 	if hold, ok := errors.AsType[record.HoldError](h.lastError); ok && !adopted {

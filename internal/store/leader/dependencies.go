@@ -18,9 +18,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// coverTimeout is how long an initial load or reindex waits for the pipeline to capture the other
-// tables of its query. A load that starts without one of those tables needs a reconciliation pass
-// afterwards.
+// coverTimeout is how long an initial load or reindex waits for the pipeline to capture the tables
+// that its query joins. If the load starts earlier, it can miss changes to those tables, so all
+// documents must be compared with the query afterwards.
 const coverTimeout = 10 * time.Second
 
 // decodedRecords caches the stores' records for readers that do not change them. The pipeline reads
@@ -48,8 +48,8 @@ func (d *decodedRecords) decodeAll(texts map[string]string) map[string]*record.R
 	return byName
 }
 
-// Generations returns the active index generations of a pipeline's stores, sorted by store. Their
-// query dependencies (traces) are read-only.
+// Generations returns the live indexes and the indexes being built of a pipeline's stores, sorted
+// by store. The caller must not modify their Trace, which is shared with a cache.
 func (s *Leader) Generations(pipeline string) (all []dependency.Generation) {
 	records := s.decoded.decodeAll(s.records.Stores())
 	for _, name := range slices.Sorted(maps.Keys(records)) {
@@ -74,8 +74,9 @@ func (s *Leader) Targets(pipeline string) []string {
 // Changed returns a channel that is closed when this node has changed the record of a store.
 func (s *Leader) Changed() <-chan struct{} { return s.changed.Next() }
 
-// RequestPass requests a reconciliation pass for a generation after a commit, and returns once the
-// request is stored in Raft.
+// RequestPass requests a full comparison of an index with its query. The comparison starts once the
+// source transaction after is visible to queries. RequestPass returns when the request is stored in
+// Raft.
 func (s *Leader) RequestPass(ctx context.Context, f *dependency.Generation, why string, after source.Commit) error {
 	h, _ := s.stateOf(f.Store, nil)
 	h.recordMu.Lock()
@@ -88,9 +89,11 @@ func (s *Leader) RequestPass(ctx context.Context, f *dependency.Generation, why 
 	return err
 }
 
-// dropDependenciesIfNodeTooOld removes the dependencies from an event while any node is too old to
-// track them. If such a node became leader, it would also wait for table rules for the tables that
-// only stores need. Meanwhile a new index is kept up to date by periodic reconciliation.
+// dropDependenciesIfNodeTooOld discards the list of the query's tables (e.Trace) that a store
+// process has reported, if any node runs a release that cannot use the list. If such a node became
+// leader, it would wait for the config file to have rules for tables that are captured only because
+// a store reads them. Until all nodes are upgraded, periodic reconciliation keeps a new index up to
+// date.
 func (s *Leader) dropDependenciesIfNodeTooOld(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
@@ -108,8 +111,9 @@ func (s *Leader) dropDependenciesIfNodeTooOld(ctx context.Context, name string, 
 	}
 }
 
-// recordTrackedDependencies records which of the tables that the store's query reads are tracked by
-// the running pipeline.
+// recordTrackedDependencies notes in the store's state when the running pipeline has switched to
+// the latest analysis of the query. From then on, the pipeline maps changes in the query's tables
+// to the affected documents.
 func (s *Leader) recordTrackedDependencies(name string, known *record.Record) {
 	for _, f := range known.Generations() {
 		if m := s.pipelines.Find(f.Definition.Pipeline); m != nil && f.Trace != nil {
@@ -120,9 +124,10 @@ func (s *Leader) recordTrackedDependencies(name string, known *record.Record) {
 	}
 }
 
-// mustWaitForTableTracking reports whether it is too early for a generation to load documents: a
-// change that the pipeline reads before it tracks the generation's dependencies would never reach
-// the documents. r is the report of the process in charge.
+// mustWaitForTableTracking reports whether an index must not start loading yet, because the
+// pipeline does not yet map changes in the query's tables to the affected documents. A change that
+// the pipeline reads before then would never reach a document that is already loaded. r is the
+// status report of the process that runs the store's singleton tasks.
 func (s *Leader) mustWaitForTableTracking(name string, f *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
 	if f.Trace == nil {
 		return r.Derives && f.Passes.Regular == ""
@@ -134,14 +139,15 @@ func (s *Leader) mustWaitForTableTracking(name string, f *record.Generation, r *
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(f.Definition.Table) || slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
-	// The record must show that a table is captured before the generation starts, or
-	// MarkDependenciesTracked would request a reconciliation pass for the table.
+	// Also wait until the store's Raft state shows the tables as captured. If that were recorded
+	// after the load has started, MarkDependenciesTracked would request a needless reconciliation.
 	outdated := f.Passes.Regular != dependency.WhyReconcileContinuously(f.Trace, s.classifyQueryTables(f, m))
 	return (joining || outdated) && time.Since(since) < coverTimeout
 }
 
-// classifyQueryTables returns, for each table that the generation's analyzed query reads, how its
-// changes reach the documents.
+// classifyQueryTables returns, for each table that the index's query reads, whether a change is
+// mapped directly to the affected documents, or is found only by reconciliation. f.Trace must not
+// be nil.
 func (s *Leader) classifyQueryTables(f *record.Generation, m *supervisor.Pipeline) []dependency.Table {
 	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.CaptureProblems()
 	return dependency.ClassifyTables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
@@ -156,10 +162,11 @@ func (s *Leader) classifyQueryTables(f *record.Generation, m *supervisor.Pipelin
 	})
 }
 
-// warnIfQueryTablesUntracked warns if the pipeline does not track the tables that the live index's
-// query reads.
+// warnIfQueryTablesUntracked adds a warning to a store's status if the pipeline does not yet update
+// documents when a table that the query joins changes.
 func warnIfQueryTablesUntracked(one *api.Store, known *record.Record, live []record.Report) {
-	// A process of an earlier release reports its own warning.
+	// Warn only if some process analyzes the query. Processes of earlier releases do not, and send
+	// their own warning about joined tables.
 	derives := slices.ContainsFunc(live, func(r record.Report) bool { return r.Derives })
 	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{

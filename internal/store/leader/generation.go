@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// storeCoordinator advances one store's loads and backfills on the leader. It runs while the leader
-// handles a report from the process that runs the store's singleton tasks.
+// storeCoordinator starts and monitors the backfills of one store. The leader creates one each time
+// it handles a status report from the process in charge of the store (see record.Answer.InCharge).
 type storeCoordinator struct {
 	*Leader
 
@@ -53,8 +53,9 @@ func (d *storeCoordinator) updateGeneration(ctx context.Context, generation stri
 	return err
 }
 
-// advanceIndexLoadStage starts the backfill of an initial load, reindex or resend, or checks
-// whether that backfill has finished.
+// advanceIndexLoadStage takes the next step for an index that needs all rows: a new index, or the
+// live index after a broker restart. In the stage Created it starts the backfill. In the stage
+// Backfilling it checks whether the backfill has finished.
 func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, f *record.Generation) error {
 	switch {
 	case f != d.known.Next && !f.Resending:
@@ -67,15 +68,17 @@ func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, f *record.
 }
 
 const (
-	// stepTimeout bounds a step that calls Kafka, because a process's report waits for that step.
+	// stepTimeout bounds the Kafka calls that the leader makes while it handles a status report,
+	// because the store process is waiting for the response.
 	stepTimeout = 5 * time.Second
 	// maxStarting is how many initial loads or reindexes set their consumer group's offsets at
 	// once. Hundreds would all time out.
 	maxStarting = 16
 )
 
-// resetOffsetsAndStartBackfill sets the offsets of a generation's consumer group, and then starts
-// the backfill. In the opposite order, the messages in between would be lost.
+// resetOffsetsAndStartBackfill sets the offsets of the consumer group that loads an index, and then
+// starts the backfill. In the opposite order, the group would skip the messages published in
+// between.
 func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *record.Generation) error {
 	m, table := d.pipeline, f.Definition.Table
 	view := m.Backfills.View()
@@ -97,8 +100,9 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *
 		return d.resumeOnNewBroker(ctx, f)
 	}
 	group, topic := record.GroupName(d.cfg.Name, d.name, f.Name), f.Definition.Topic
-	// At its first start, a pipeline publishes an initial snapshot. If the topic still has all of
-	// its messages, a second backfill would only make the store load each row twice.
+	// A new pipeline publishes a snapshot of all rows anyway. If the topic still has that snapshot
+	// from its first message on, read the topic from the beginning. Starting a backfill as well
+	// would only make the store load each row twice.
 	if snapshotPending(m, &view, table) && !f.ReadsInheritingTables() && !startedOnPreviousBroker(d.known, &view, table) {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil {
@@ -111,14 +115,16 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *
 	if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
 		return err
 	}
-	// Cancel any backfill that was sending to a previous broker.
+	// The embedded broker loses its messages in a restart. If a backfill for this index began
+	// before a restart, its first rows are gone, so cancel it and start again.
 	if err := d.cancelBackfills(ctx, d.name, []string{f.Name}, m); err != nil {
 		return err
 	}
 	return d.resendAllRows(ctx, f, (*record.Generation).RecordResendBackfill)
 }
 
-// finishBackfill moves a generation to the stage Sent once Kafka has all of its rows.
+// finishBackfill checks whether the backfill has published all rows of an index to Kafka. If so, it
+// sets the stage record.Sent, which lets the store purge its stale documents.
 func (d *storeCoordinator) finishBackfill(ctx context.Context, f *record.Generation) error {
 	view, table, id := d.pipeline.Backfills.View(), f.Definition.Table, f.Backfill
 	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
@@ -142,9 +148,11 @@ func (d *storeCoordinator) finishBackfill(ctx context.Context, f *record.Generat
 	return d.updateGeneration(ctx, f.Name, func(r *record.Record, f *record.Generation) { f.Stage, r.Rows = record.Sent, b.Rows })
 }
 
-// mayPurgeStaleDocuments asks the delete guard whether a generation with the given number of rows
-// may delete all other documents that applications read. The baseline is the target's size if that
-// is known, so a store that has applied a TRUNCATE never waits.
+// mayPurgeStaleDocuments reports whether the documents that a backfill did not resend may be
+// deleted. rows is how many rows the backfill sent. If that is less than half of the previous
+// number, an operator must confirm the deletes. For an in-place reindex, the target's current size
+// counts if it is known and smaller, so a store that has already applied a TRUNCATE needs no
+// confirmation.
 func (d *storeCoordinator) mayPurgeStaleDocuments(f *record.Generation, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
 	p, runs := d.report.Generations[f.Name]
@@ -171,8 +179,8 @@ func snapshotPending(m *supervisor.Pipeline, view *backfill.View, table string) 
 	})
 }
 
-// startedOnPreviousBroker reports whether a backfill of the table for all consumers has sent rows
-// to a broker that is gone.
+// startedOnPreviousBroker reports whether the pipeline's unfinished snapshot of a table began
+// before the embedded broker was restarted. The rows that it sent before the restart are lost.
 func startedOnPreviousBroker(known *record.Record, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Backfills, func(b backfill.Backfill) bool {
 		return b.Table == table && b.Why == backfill.Closing && b.Since != 0 && b.State != backfill.Done && b.Began.Before(known.BrokerSince)

@@ -1,6 +1,7 @@
-// Package leader coordinates the stores on the Raft leader. It maintains their records, responds to
-// the reports of their processes, and starts the consumer group and the backfill of each generation
-// (an initial load or a reindex).
+// Package leader is the part of the Raft leader that coordinates the stores. A store keeps a
+// target, such as a search index, equal to a SQL query. The processes that run a store send status
+// reports to the leader. The leader keeps each store's state (record.Record) in Raft, and starts
+// the consumer group and the backfill for each initial load or reindex.
 package leader
 
 import (
@@ -36,9 +37,10 @@ type Records interface {
 	ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error
 }
 
-// Leader coordinates the stores. It answers the reports of their processes, maintains their
-// records, and performs the two steps of a generation that must not run twice: setting the consumer
-// group's initial offsets, and starting the backfill. It never contacts a target.
+// Leader coordinates the stores. It handles the status reports of the processes that run them, and
+// keeps each store's state in Raft. It also performs the two steps of an initial load or reindex
+// that must not run twice: setting the consumer group's initial offsets, and starting the backfill.
+// It never contacts a target.
 type Leader struct {
 	cfg *config.Config
 	// The config with the stores from the last reload of the config file; nil before the first.
@@ -51,7 +53,7 @@ type Leader struct {
 	changed        wait.Signal // see Changed
 	announced      wait.Signal // signaled when the news of any store changes
 	decoded        decodedRecords
-	starting       chan struct{} // a semaphore for driver.resetOffsetsAndStartBackfill
+	starting       chan struct{} // a semaphore for resetOffsetsAndStartBackfill
 	installationMu wait.Mutex    // held while the installation's id is created
 
 	mu         sync.Mutex
@@ -80,7 +82,7 @@ type storeState struct {
 	news      int64       // see record.Answer.News
 	announced wait.Signal // signaled when news changes
 
-	// recordMu is held while the record is changed. It also guards groupDeleteAttempts.
+	// recordMu is held while the store's Raft state is changed. It also guards groupDeleteAttempts.
 	recordMu            wait.Mutex
 	groupDeleteAttempts map[string]int // by retired generation
 }
@@ -126,8 +128,8 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 		if known {
 			h.embedded.AddIncrease(before.Embedded, latest.Embedded)
 		}
-		// The singleton tasks may move to another process now. Wake the long polls, because an idle
-		// process would not send a report to find out.
+		// A new or changed process can alter which process is in charge of the store. Wake the long
+		// polls, because an idle process would otherwise not ask the leader for a while.
 		if len(h.reports) > 0 && (!known || before.Ready != latest.Ready || before.Definition.Hash != latest.Definition.Hash) {
 			s.wakeLongPollsLocked(h)
 		}
@@ -184,7 +186,8 @@ func (s *Leader) updateRecord(ctx context.Context, name string, edit func(*recor
 	return r, cluster.RefusalIfNoLeader(err)
 }
 
-// Report answers the report of a store process.
+// Report handles the periodic status report of a process that runs a store. The result holds a
+// record.Answer with the store's current state and the leader's instructions.
 func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, error) {
 	var r record.Report
 	if err := json.Unmarshal(o.Report, &r); err != nil {
@@ -220,9 +223,10 @@ func (s *Leader) answerReport(ctx context.Context, name string, r *record.Report
 		e.Removed = s.tryDeleteRetiredGroup(ctx, h, name, e.Generation)
 	}
 	s.dropDependenciesIfNodeTooOld(ctx, name, r.Event)
-	// During a deployment, processes with the old and the new config file would keep starting
-	// reindexes that replace each other's index generations. A new leader therefore waits
-	// for reports from all processes, unless there is no generation to replace.
+	// Reindex with a changed definition only when all processes have it. During a deployment,
+	// processes with the old and the new config file would otherwise keep canceling each other's
+	// reindex. A new leader first waits until it has heard from every process, unless the store has
+	// no index yet.
 	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Store(name) == "")
 	var err error
 	answer.Record, err = s.updateRecord(ctx, name, func(known *record.Record) {
@@ -268,9 +272,9 @@ func configsDiffer(live []record.Report) bool {
 	return slices.ContainsFunc(live, func(r record.Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
 }
 
-// chooseSingletonTaskProcess selects the process that runs the singleton tasks. It prefers a
-// process that has the newest generation's definition, then one that is ready, then the first by
-// name.
+// chooseSingletonTaskProcess returns the process that is in charge of the store: it runs the tasks
+// that only one process should run, such as reconciliation. The first choice is a process whose
+// config matches the newest index, then a process that is ready, then the first by name.
 func chooseSingletonTaskProcess(live []record.Report, known *record.Record) string {
 	rank := func(r record.Report) (n int) {
 		if newest := known.NewestGeneration(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
@@ -284,9 +288,11 @@ func chooseSingletonTaskProcess(live []record.Report, known *record.Record) stri
 	return slices.MaxFunc(live, func(a, b record.Report) int { return cmp.Compare(rank(a), rank(b)) }).Process
 }
 
-// addPipelineProgress adds the pipeline's lag and running backfills of related rows (touches) to an
-// answer. If number is set, it also reserves a sequence number.
-func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, number bool) {
+// addPipelineProgress tells a store process what the pipeline has not published yet: it adds the
+// pipeline's lag, and the running backfills that republish rows after a change in another table. If
+// reserveSeq is set, it also reserves a message sequence number, from which the process derives a
+// document version.
+func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, reserveSeq bool) {
 	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
 		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.Behind()
 	}
@@ -295,8 +301,9 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 			answer.TouchBackfills = append(answer.TouchBackfills, j.ID)
 		}
 	}
-	if out := m.Outlet.Load(); out != nil && number {
-		// After an error, which also stops the pipeline, Seq is 0 and the process asks again.
+	if out := m.Outlet.Load(); out != nil && reserveSeq {
+		// The error can be ignored, because it also stops the pipeline. answer.Seq then stays 0,
+		// and the store process requests a number again.
 		answer.Seq, _ = out.Number(ctx, 1)
 	}
 }

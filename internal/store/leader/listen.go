@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Listen is a long poll for one store: it returns once the answer to a report would differ, or
-// after the timeout. Processes of earlier releases use it; current ones fall back to it while
-// ListenAll fails.
+// Listen is a long poll by a store process. It returns when the leader's state of one store has
+// changed, or after the timeout. Processes of earlier releases use it, and current processes fall
+// back to it while ListenAll fails.
 func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, error) {
 	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
@@ -38,9 +38,10 @@ func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, err
 	return api.Result{}, nil
 }
 
-// ListenAll is a long poll for all stores of a process: it returns once the revision
-// (record.Answer.News) of any of them differs, or after record.ReportEvery. It also keeps the
-// process's reports from expiring, so that an idle store need not repeat its report.
+// ListenAll is a long poll by a store process for all of its stores. The request has the revision
+// number that the process last saw for each store. ListenAll returns when one of those numbers is
+// outdated, or after record.ReportEvery. The poll also counts as a heartbeat, so the process need
+// not keep repeating the status of an idle store.
 func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.Result, err error) {
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return result, err
@@ -67,8 +68,9 @@ func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.
 	return result, err
 }
 
-// keepProcessReportsAlive counts a long poll as a sign of life for the process's reports, and
-// returns the revisions of the stores that have changed (record.Bulletin.News).
+// keepProcessReportsAlive records a heartbeat of the polling process for each of its stores, so
+// that the process does not count as dead. It returns the current revision number of each store for
+// which the process has sent an outdated number.
 func (s *Leader) keepProcessReportsAlive(o api.ListenStores) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

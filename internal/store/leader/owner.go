@@ -12,9 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Ownership stores the data that decides who owns a target. It is separate from the records,
-// because a leader of an earlier release drops unknown fields, and 'store drop' deletes a record.
-// It is implemented by *raftstate.Node.
+// Ownership is a key-value map in Raft that holds this installation's id, and the permissions to
+// overwrite an index or other target that someone else owns. These values are not part of a store's
+// record.Record, because a leader of an earlier release drops unknown fields there, and 'store
+// drop' deletes the whole Record. Ownership is implemented by *raftstate.Node.
 type Ownership interface {
 	Ownership(key string) string
 	ChangeOwnership(ctx context.Context, key string, change func(value string) string) error
@@ -24,8 +25,9 @@ const (
 	// installationKey holds the installation's random id. No value from the config file or the
 	// database would work, because staging is cloned from production.
 	installationKey = "installation"
-	// takeoverKey, followed by a store's name, holds the Definition.Place that the store may take
-	// from another owner, or anyPlace. It is deleted once the store is served.
+	// The key takeoverKey + store name holds an operator's permission to overwrite a target that
+	// belongs to another store or installation. The value names the target, such as "index
+	// products", or is anyPlace. The key is deleted once the store's new index is live.
 	takeoverKey = "takeover/"
 	anyPlace    = "*"
 )
@@ -41,25 +43,28 @@ func (s *Leader) installationID(ctx context.Context) (string, error) {
 	return s.records.Ownership(installationKey), cluster.RefusalIfNoLeader(err)
 }
 
-// mayTakeOver reports whether an operator has allowed the store's new index to replace the
-// documents of another owner.
+// mayTakeOver reports whether an operator has allowed the store's new index to replace documents
+// that another store or another kafkasync installation has written.
 func (s *Leader) mayTakeOver(name string, known *record.Record) bool {
 	place := s.records.Ownership(takeoverKey + name)
 	return !s.cfg.Ephemeral && known.Next != nil && (place == anyPlace || place == known.Next.Definition.Place)
 }
 
-// allowTakeover records the target (Definition.Place) that a store may take over; "" revokes the
+// allowTakeover records that a store may overwrite a target that belongs to another store or
+// installation. targetName is a Definition.Place, such as "index products"; "" revokes the
 // permission.
-func (s *Leader) allowTakeover(ctx context.Context, name, place string) error {
-	if s.records.Ownership(takeoverKey+name) == place {
+func (s *Leader) allowTakeover(ctx context.Context, name, targetName string) error {
+	if s.records.Ownership(takeoverKey+name) == targetName {
 		return nil
 	}
-	err := s.records.ChangeOwnership(ctx, takeoverKey+name, func(string) string { return place })
+	err := s.records.ChangeOwnership(ctx, takeoverKey+name, func(string) string { return targetName })
 	s.wakeLongPolls(name)
 	return cluster.RefusalIfNoLeader(err)
 }
 
-// addOwner adds the store's identity to an answer, and whether the store may replace another owner.
+// addOwner tells a store process which installation id to record as the owner of its target, and
+// whether it may overwrite a target that someone else owns. It revokes that permission once the
+// store's index is live.
 func (s *Leader) addOwner(ctx context.Context, name string, answer *record.Answer) (err error) {
 	if known := &answer.Record; known.Served != nil && known.Next == nil {
 		if err := s.allowTakeover(ctx, name, ""); err != nil {
@@ -71,9 +76,10 @@ func (s *Leader) addOwner(ctx context.Context, name string, answer *record.Answe
 	return err
 }
 
-// AdoptTargets lets the stores of a pipeline that have never completed a load replace their
-// targets' owners. After 'recover --adopt-slot', the former owner is this installation before it
-// lost its state.
+// AdoptTargets allows a pipeline's stores to overwrite targets that belong to another installation.
+// It applies only to stores that have never completed a load. 'recover --adopt-slot' needs this:
+// after losing its state, this installation has a new id, so its own targets look like someone
+// else's.
 func (s *Leader) AdoptTargets(ctx context.Context, pipeline string) error {
 	places := map[string]string{}
 	for _, one := range s.currentConfig().Stores {
@@ -100,7 +106,8 @@ func (o *storeCommand) awaitsTakeover() bool {
 	return o.known.Next != nil && slices.ContainsFunc(o.live, func(r record.Report) bool { return r.Foreign })
 }
 
-// takeOver is 'store adopt' for a target that belongs to another owner.
+// takeOver records the operator's permission ('store adopt') for the store to overwrite a target
+// that belongs to another store or installation.
 func (o *storeCommand) takeOver(ctx context.Context) (api.Result, error) {
 	if o.leader.cfg.Ephemeral {
 		return api.Result{}, api.Refuse(api.Conflict, "an ephemeral run never replaces a normal run's documents", "",

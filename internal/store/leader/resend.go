@@ -15,9 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// resendAllRows sends all rows to one generation, using a backfill addressed to the generation's
-// consumer group. A reindex, too many rejected documents, and the pass or repair of an HTTP store
-// all use this function. recordBackfill stores the backfill's ID in the generation.
+// resendAllRows starts a backfill of the whole table that only the consumer group of index f
+// applies. It is used for a reindex, after too many rejected documents, and to reconcile or repair
+// a write-only target such as an HTTP endpoint. recordBackfill saves the backfill's ID in the
+// index's Raft state.
 func (d *storeCoordinator) resendAllRows(ctx context.Context, f *record.Generation, recordBackfill func(*record.Generation, uint64)) error {
 	if err := d.pipeline.Backfills.RequireReady(ctx); err != nil {
 		return err
@@ -30,9 +31,10 @@ func (d *storeCoordinator) resendAllRows(ctx context.Context, f *record.Generati
 	return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { recordBackfill(f, started[0].ID) })
 }
 
-// awaitResend returns the backfill if it is done, an error if it is stuck, and nil while it runs.
-// It calls resendAllRows if the backfill was never started, or its record expired while no process
-// was reporting.
+// awaitResend checks the backfill with the given ID, without blocking. It returns the backfill if
+// it is done, an error if it is stuck, and nil while it runs. If there is no such backfill, it
+// starts a new one. Either the backfill was never started, or it ended and was dropped from the
+// list while no store process was running.
 func (d *storeCoordinator) awaitResend(ctx context.Context, f *record.Generation, id uint64, recordBackfill func(*record.Generation, uint64)) (*backfill.Backfill, error) {
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
@@ -55,8 +57,9 @@ func (d *storeCoordinator) awaitResend(ctx context.Context, f *record.Generation
 }
 
 // resendAfterMassRejection resends all rows if the target has rejected more documents than the Raft
-// state can list. It waits until the listed documents are accepted, which shows that the cause is
-// fixed.
+// state can list, because the unlisted ones cannot be retried by ID. The listed ones are retried
+// periodically. The resend starts only once those retries have succeeded, which shows that the
+// cause is fixed.
 func (d *storeCoordinator) resendAfterMassRejection(ctx context.Context, f *record.Generation) error {
 	if !f.MoreRefused || len(f.Refused) > 0 {
 		return nil
@@ -92,18 +95,19 @@ func (s *Leader) cancelBackfills(ctx context.Context, name string, generations [
 }
 
 const (
-	// resendInterval is the minimum time between two periodic reconciliation passes that send every
-	// document.
+	// resendInterval is the minimum time between two periodic resends of all rows to a write-only
+	// target.
 	resendInterval = time.Hour
-	// maxWorkPerRow caps, per row, how much of a reconciliation pass's duration counts as work when
-	// the pause before the next pass is computed.
+	// maxWorkPerRow limits the pause after a resend of all rows. The pause is proportional to how
+	// long the resend took, but at most this much time is counted for each row.
 	maxWorkPerRow = time.Millisecond
-	// caughtUp is the lag below which a process counts as having written the rows of a backfill.
+	// caughtUp is the consumer lag below which the store is taken to have written all rows of a
+	// finished backfill.
 	caughtUp = 2 * time.Second
 )
 
-// reconcileByResending runs the reconciliation passes of a target that cannot be read back: each
-// pass resends all rows.
+// reconcileByResending keeps a write-only target, such as an HTTP endpoint, equal to the query. Its
+// documents cannot be read back and compared, so each reconciliation resends all rows.
 func (d *storeCoordinator) reconcileByResending(ctx context.Context) error {
 	f, r := d.known.Served, d.report
 	if f == nil || f.Resending || r.Verifiable || f.Definition.Queue || f.Definition.Hash != r.Definition.Hash {
@@ -114,8 +118,9 @@ func (d *storeCoordinator) reconcileByResending(ctx context.Context) error {
 		if !isFullResendDue(f, cmp.Or(r.PassShare, record.DefaultShare), now) {
 			return nil
 		}
-		// Store the pass first, because a stored pass postpones the purge (sweep) that follows its
-		// backfill.
+		// Record the reconciliation now, and start its backfill on the next call. The purge of
+		// stale documents after the backfill waits for the mass-delete check only if a running
+		// reconciliation is recorded.
 		return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { f.Passes.Apply(event, now) })
 	}
 	b, err := d.awaitResend(ctx, f, f.Passes.Current.Backfill, func(f *record.Generation, id uint64) {
@@ -137,20 +142,23 @@ func (d *storeCoordinator) reconcileByResending(ctx context.Context) error {
 	})
 }
 
-// isFullResendDue reports whether the next reconciliation by backfill may start. A backfill cannot
-// be slowed to the store's share of time, so the pause after it enforces that share.
-func isFullResendDue(f *record.Generation, runShared float64, now time.Time) bool {
+// isFullResendDue reports whether all rows may be resent to a write-only target again. timeShare is
+// the fraction of the time that such resends may take. A backfill cannot be slowed to that
+// fraction, so the pause after it is made long enough: at 5%, a resend of one minute is followed by
+// a pause of 19 minutes.
+func isFullResendDue(f *record.Generation, timeShare float64, now time.Time) bool {
 	p := &f.Passes
-	// A new pass would postpone the purge (sweep) that the last pass has left pending.
+	// Let the purge of stale documents after the last resend finish first, because a new resend
+	// would postpone that purge.
 	if !p.Due(now) || f.Sweep > f.Swept && p.WithheldDeletes() == 0 {
 		return false
 	}
 	ended, pause := f.Began(), time.Duration(0) // the generation itself has sent every document
 	if p.Last != nil {
-		// A pass's duration includes outages of the receiver, which are not work and must not
-		// lengthen the pause.
+		// Cap the duration of the last resend. It includes any time in which the target was down,
+		// which must not lengthen the pause before the next resend.
 		worked := min(p.Last.Ended.Sub(p.Last.Began), time.Second+time.Duration(p.Last.Checked)*maxWorkPerRow)
-		ended, pause = p.Last.Ended, time.Duration(float64(worked)*(1/runShared-1))
+		ended, pause = p.Last.Ended, time.Duration(float64(worked)*(1/timeShare-1))
 	}
 	if p.Requested == nil {
 		pause = max(pause, resendInterval)

@@ -14,16 +14,19 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The embedded broker starts empty. How a store's live index catches up then depends on how the
-// node stopped:
+// The embedded broker is empty after each start, so unread messages are lost. A store's live index
+// catches up in one of three ways:
 //
-//	stop                         target        start
-//	clean (record.CleanStop)     any           resumes at the first offset
-//	any other                    readable      one pass writes what differs
-//	any other                    write-only    a backfill resends all rows
+//   - If the store had applied all messages before the shutdown (record.CleanStop), it resumes at
+//     the new broker's first offset.
+//   - Otherwise, if documents can be read back from the target, the store compares them all with
+//     the query, and writes those that differ.
+//   - Otherwise a backfill resends all rows.
 
-// UseBroker makes all records refer to the node's new embedded broker, which clears their
-// record.CleanStop. It must return before a pipeline acquires its lease, or no store resumes.
+// UseBroker records in each store's Raft state that the node has started a new embedded broker, and
+// decides whether the store can resume without a repair. It must return before a pipeline acquires
+// its lease. A new lease raises the pipeline's epoch, which invalidates the note of a clean
+// shutdown (record.CleanStop), so every store would need a repair.
 func (s *Leader) UseBroker(ctx context.Context) error {
 	return s.forEachStore(func(name string) error { return s.lockAndUpdateRecord(ctx, name, s.recordCurrentBroker) })
 }
@@ -60,16 +63,19 @@ func (s *Leader) lockAndUpdateRecord(ctx context.Context, name string, edit func
 	return err
 }
 
-// resumeOnNewBroker sets the offsets of the live index's consumer group on a new broker. The store
-// then resumes, or repairs what the lost messages would have changed.
+// resumeOnNewBroker sets the offsets of a store's consumer group after the broker was restarted or
+// replaced. After a clean shutdown, the store simply continues. Otherwise unread messages may have
+// been lost, so the store compares all documents with the query, or has all rows resent.
 func (d *storeCoordinator) resumeOnNewBroker(ctx context.Context, f *record.Generation) error {
-	// Only a process that runs the generation can tell whether its target can be read back.
+	// The code below needs to know whether this index's documents can be read back. A process that
+	// is configured with another target cannot tell.
 	if d.report.Definition.Place != f.Definition.Place {
 		return nil
 	}
 	group, topic := record.GroupName(d.cfg.Name, d.name, f.Name), f.Definition.Topic
-	// The pipeline has already published the changes of the downtime. A pass would find them too,
-	// but its delete guard would withhold a mass delete that the WAL or binlog confirms.
+	// If possible, read the new topic from its beginning, where the pipeline has already published
+	// the changes made during the downtime. Reconciliation would find those changes too, but it
+	// would block a mass delete for confirmation, even one that really is in the WAL or binlog.
 	replays := d.cfg.BrokerID != "" && (f.Resuming || d.report.Verifiable)
 	if replays {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
@@ -100,16 +106,18 @@ func firstMessagesExpired(lags []consumer.PartitionLag) bool {
 	return slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 })
 }
 
-// StoppedBroker is the embedded broker after the pipelines and the delayers have stopped.
+// StoppedBroker is the embedded broker during a shutdown, after the pipelines and the senders of
+// delayed redeliveries have stopped.
 type StoppedBroker interface {
-	// HasPendingDelays reports whether a topic has delay messages that were not sent.
+	// HasPendingDelays reports whether a topic has delayed redeliveries that were not sent yet.
 	HasPendingDelays(topic string) bool
 	// Err returns an error if the broker may have lost messages that it has acknowledged.
 	Err() error
 }
 
-// DrainStores waits until the stores have handled all messages, and records a record.CleanStop for
-// each store that has, so that the next start resumes it. Nothing may publish any more.
+// DrainStores waits during a shutdown until the stores have applied all messages. For each store
+// that has, it saves a record.CleanStop, so that the store needs no repair at the next start. The
+// caller must have stopped everything that publishes messages.
 func (s *Leader) DrainStores(ctx context.Context, broker StoppedBroker) {
 	_ = s.forEachStore(func(name string) error { // it returns only nil
 		if err := s.drainStore(ctx, name, broker); err != nil {
@@ -152,9 +160,10 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	})
 }
 
-// mayLoadBeforeCommitVisible reports whether a generation may load a row before its change is
-// visible, so that only the delay message repairs the document. The query that finds related rows
-// (touches) does not wait for the commit to become visible.
+// mayLoadBeforeCommitVisible reports whether the store may query a changed row before the
+// transaction is visible to queries. It would then write a stale document, which only the delayed
+// redelivery of the message repairs. One such case is a touches setting: the query that finds the
+// rows to republish does not wait for the transaction to become visible.
 func (s *Leader) mayLoadBeforeCommitVisible(f *record.Generation) bool {
 	m := s.pipelines.Find(f.Definition.Pipeline)
 	if m == nil || m.Router.HasRelatedRowRules() && m.Router.RepublishesRows(f.Definition.Table) {

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// SetStores replaces the stores of the config file.
+// SetStores gives the leader the new list of stores after the config file was reloaded.
 func (s *Leader) SetStores(stores []config.Store) {
 	s.reloaded.Store(&config.Config{Stores: stores})
 	s.mu.Lock()
@@ -29,9 +29,9 @@ func (s *Leader) inConfig(name string) bool {
 	return slices.ContainsFunc(s.currentConfig().Stores, func(one config.Store) bool { return one.Name == name })
 }
 
-// AddStoresToStatus adds the configured stores, and those that only have a record, to the leader's
-// status. It removes their consumer groups from the list of consumers, because each store shows its
-// own lag.
+// AddStoresToStatus adds all stores to the leader's status, including those that were removed from
+// the config file but still have Raft state. It removes the stores' consumer groups from the list
+// of consumers, because each store shows its own lag.
 func (s *Leader) AddStoresToStatus(status *api.Status) {
 	records, shown := s.records.Stores(), map[string]api.Store{}
 	for name := range records {
@@ -50,8 +50,9 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestGeneration(), status.Repairs, time.Now()))
 		addPipelineStatus(&one, status.Pipelines)
 		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
-			// A process knows only the age of the messages that it is handling, and a process that
-			// cannot reach a node reports nothing.
+			// If the store's consumer group has stalled, count that time as lag. The lag that store
+			// processes report can be too low: it covers only the messages that they have fetched,
+			// and a process that cannot reach a node reports nothing.
 			if known.Served != nil && c.Group == record.GroupName(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
 				one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
 			}
@@ -99,8 +100,9 @@ func estimateTotalRows(all []api.Backfill, f *record.Generation) int64 {
 	return -1
 }
 
-// addStoreStatus completes the status of one store. decodeErr is the error from decoding its
-// record, or nil.
+// addStoreStatus fills in one store's state, progress, warnings and error, from its Raft state
+// (known) and the status reports of its processes. decodeErr is the error from decoding known, or
+// nil.
 func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr error) {
 	h, live := s.stateOf(one.Name, nil)
 	s.mu.Lock()
@@ -167,7 +169,8 @@ func whyStale(name string, known *record.Record) error {
 	return nil
 }
 
-// addGenerationStatus adds the state of the generations, from the record and the reports.
+// addGenerationStatus adds the document count, the lag and the progress of the live index and of
+// the index being built to a store's status.
 func addGenerationStatus(one *api.Store, known *record.Record, live []record.Report) {
 	one.State = api.StoreStarting
 	if newest := known.NewestGeneration(); newest != nil {
@@ -175,7 +178,8 @@ func addGenerationStatus(one *api.Store, known *record.Record, live []record.Rep
 	}
 	for _, f := range known.Generations() {
 		p := mergeProgress(f.Name, known, live)
-		// What the applications see, or will see first.
+		// Show the size and lag of the live index. During the initial load there is none yet, so
+		// show those of the index being built.
 		if f == known.Served || known.Served == nil {
 			one.Documents, one.Target, one.Generation = p.Documents, f.Definition.Place, f.Name
 			if len(live) > 0 {
@@ -203,13 +207,15 @@ func addGenerationStatus(one *api.Store, known *record.Record, live []record.Rep
 	}
 }
 
-// mergeProgress merges the processes' reports about a generation.
+// mergeProgress combines what a store's processes report about one index: the highest lag of any
+// process, and the counts of the process in charge.
 func mergeProgress(generation string, known *record.Record, live []record.Report) record.Progress {
 	all := record.Progress{Documents: -1}
 	for i := range live {
 		p, has := live[i].Generations[generation]
 		all.Behind = max(all.Behind, p.Behind)
-		// A process that is no longer in charge reports stale counts.
+		// Only the process in charge of the store updates these counts. A process that has lost
+		// that role still reports its old counts.
 		if has && live[i].Process == chooseSingletonTaskProcess(live, known) {
 			all.Documents, all.Checked, all.PendingVectors = p.Documents, p.Checked, p.PendingVectors
 		}
@@ -217,9 +223,10 @@ func mergeProgress(generation string, known *record.Record, live []record.Report
 	return all
 }
 
-// missedDeletesWarning returns a warning, for a day, if the consumers of a queue may have missed
-// deletes. A resend covers all existing rows, but cannot name the deleted rows. f is the store's
-// newest generation, or nil.
+// missedDeletesWarning returns a warning if the target is a queue, such as a Redis stream, whose
+// consumers may have missed deletes. After changes were lost, all existing rows are sent again, but
+// the rows deleted meanwhile are unknown. The warning is shown for a day after the loss. f is the
+// state of the store's latest load, or nil.
 func missedDeletesWarning(f *record.Generation, repairs []api.Repair, now time.Time) []kafkasync.Fault {
 	if f == nil || !f.Definition.Queue {
 		return nil
@@ -241,8 +248,8 @@ func missedDeletesWarning(f *record.Generation, repairs []api.Repair, now time.T
 	}}
 }
 
-// ChartSamples returns, for the charts, the write counter and the lag of each store that has a
-// process.
+// ChartSamples returns the number of written documents and the lag of each store, for the charts on
+// the status page. The lag is -1 if no process is running the store.
 func (s *Leader) ChartSamples(now time.Time) map[string]pipeline.MetricsSample {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// addTableStatus adds the tables of the newest generation's query to a store's status, whose lag is
-// already set.
+// addTableStatus lists in a store's status each table that the store's newest query reads, and how
+// long the table's changes take to reach the documents. one.BehindSeconds must already be set.
 func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 	f := known.NewestGeneration()
 	if f == nil || f.Trace == nil || f.Followed == "" {
@@ -43,7 +43,8 @@ type delays struct {
 	now        time.Time
 }
 
-// replicationLagOfTable returns how long a change to a table may have been waiting.
+// replicationLagOfTable returns the maximum age of a change to the table that has not reached the
+// store's documents yet.
 func (d *delays) replicationLagOfTable(t *dependency.Table, lookups []source.Lookup) time.Duration {
 	if t.Reason == "" && !slices.ContainsFunc(lookups, func(l source.Lookup) bool { return !l.Direct }) {
 		return d.lag

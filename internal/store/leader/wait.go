@@ -19,11 +19,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// waits is the state that all 'store wait' calls for one store share. Leader.mu guards all fields
-// except turn.
+// waits is the state that all 'store wait' calls for one store share, so that concurrent calls do
+// not repeat each other's work. Leader.mu guards all fields except turn.
 type waits struct {
-	turn chan struct{} // held during a phase; queued waits share the phase's next run
-	// The start of the last complete run of each phase.
+	turn chan struct{} // a lock, held by the call that runs a phase of Leader.Wait
+	// published is when the last completed wait for the pipeline to publish began. searchable is
+	// when the last completed wait for the documents to become searchable began.
 	published, searchable time.Time
 	step                  string // what the running phase is waiting for
 
@@ -34,8 +35,12 @@ type waits struct {
 }
 
 // Wait returns once searches in a store reflect all changes that were committed before the call. It
-// has three phases: the pipeline publishes the changes, a reconciliation pass applies the changes
-// that have no message, and the processes make the documents searchable.
+// waits for three phases in turn:
+//
+//  1. The pipeline publishes the changes to Kafka.
+//  2. If some changes produce no message, as in a table that is not captured, the store compares
+//     all documents with the query.
+//  3. The store applies the messages, and makes the documents searchable.
 func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) {
 	timeout, err := o.Timeout()
 	if err := cmp.Or(err, cluster.RequireLeader(s.records)); err != nil {
@@ -65,7 +70,8 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) 
 
 var errReplaced = errors.New("a reindex has replaced the store's documents")
 
-// catchUpWaiter is one call of Wait.
+// catchUpWaiter holds the state of one 'store wait' request while it waits for the store to apply
+// all earlier changes.
 type catchUpWaiter struct {
 	*Leader
 
@@ -97,14 +103,15 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	return w.runPhaseOrReuseResult(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
 }
 
-// runPhaseOrReuseResult runs a phase of Wait, unless a concurrent Wait call has completed a run of
-// that phase that started later than the time after. last is the start of the phase's last complete
-// run.
-func (w *catchUpWaiter) runPhaseOrReuseResult(ctx context.Context, last *time.Time, after time.Time, phase func() error) error {
+// runPhaseOrReuseResult calls phase, which performs one step of 'store wait', such as waiting for
+// the pipeline to publish. Concurrent requests take turns, and share their results: *lastStart is
+// when the step last began in a call that succeeded. If that is later than notBefore, the step has
+// already covered this request's changes, and phase is not called.
+func (w *catchUpWaiter) runPhaseOrReuseResult(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
 	covered := func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		return last.After(after)
+		return lastStart.After(notBefore)
 	}
 	if w.step = ""; covered() {
 		return nil
@@ -124,11 +131,12 @@ func (w *catchUpWaiter) runPhaseOrReuseResult(ctx context.Context, last *time.Ti
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	*last = began
+	*lastStart = began
 	return nil
 }
 
-// pollUntil polls done with the store's record. step describes the wait for a timeout error.
+// pollUntil calls done repeatedly with the store's current Raft state, until done returns true or
+// an error. step says what is being waited for, and appears in the error after a timeout.
 func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
 	w.mu.Lock()
 	w.step, w.state.step = step, step
@@ -194,7 +202,9 @@ func (w *catchUpWaiter) needsOperatorError(what, fix string) error {
 	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
 }
 
-// result returns the result of a completed wait, which lists what the wait does not cover.
+// result builds the response of a successful 'store wait'. The response lists what may still be
+// stale, such as rejected documents. In strict mode, missing documents, vectors or changes are an
+// error instead.
 func (w *catchUpWaiter) result() (api.Result, error) {
 	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
 	known, err := decodeRecord(w.records.Store(w.name))

@@ -16,13 +16,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxTouchDepth is how many generations of touch backfills (which republish the rows related to a
-// changed row) a 'store wait' follows. One touch can cause another, and under load some touch
-// backfill is always running.
+// maxTouchDepth is how many rounds of cascading backfills 'store wait' waits for. A changed row can
+// start a backfill that republishes rows of another table (the touches setting), which can start a
+// further backfill. Without a limit the wait might never end, because under load some such backfill
+// is always running.
 const maxTouchDepth = 5
 
-// awaitLoaded waits until any reindex or repair is over, and the live index is fully loaded with
-// the query and settings that the processes report.
+// awaitLoaded waits until the store's index is completely loaded, and matches the query and
+// settings in the config file of the store's processes. It also waits for the end of a reindex, and
+// of a recovery from a broker restart.
 func (w *catchUpWaiter) awaitLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
@@ -37,16 +39,18 @@ func (w *catchUpWaiter) awaitLoaded(ctx context.Context) error {
 	})
 }
 
-// mayBeReloading reports whether a process may be about to load the config file that the node has
-// just accepted. A process on another machine may never be reloaded, so this applies only briefly.
+// mayBeReloading reports whether the store process that sent r has probably not yet loaded the
+// config file that this node has just reloaded. It returns false once record.ProcessTimeout has
+// passed since the reload, because a process on another machine may never be told to reload.
 func (w *catchUpWaiter) mayBeReloading(r *record.Report) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return r.Started.Before(w.reloadedAt) && time.Since(w.reloadedAt) < record.ProcessTimeout
 }
 
-// awaitMessages returns once each earlier commit has its messages in Kafka, or has requested a
-// reconciliation pass.
+// awaitMessages waits until the pipeline has handled all transactions that were committed before
+// the call. Each change is then either in Kafka, or covered by a request to compare all documents
+// with the query.
 func (w *catchUpWaiter) awaitMessages(ctx context.Context, m *supervisor.Pipeline) error {
 	token := w.issueRequestID(&w.state.analyze) // the process checks the catalog meanwhile
 	defer func() {
@@ -63,25 +67,28 @@ func (w *catchUpWaiter) awaitMessages(ctx context.Context, m *supervisor.Pipelin
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
 }
 
-// issueRequestID stores a new request ID (token) in field and wakes the store's processes. The
-// process in charge reports the ID back once it has carried out the request.
-func (w *catchUpWaiter) issueRequestID(field *int64) int64 {
+// issueRequestID asks the store's processes to do something: to analyze the query, to catch up or
+// to drain. requestField points to the matching field of w.state. The method stores a new ID there,
+// wakes the processes, and returns the ID. The process that carries out the request echoes the ID
+// in its next status report.
+func (w *catchUpWaiter) issueRequestID(requestField *int64) int64 {
 	w.mu.Lock()
 	w.state.token = max(time.Now().UnixNano(), w.state.token+1)
 	token := w.state.token
-	*field = token
+	*requestField = token
 	w.mu.Unlock()
 	w.wakeLongPolls(w.name)
 	return token
 }
 
-// awaitQueryAnalysis waits until the record has the query's current dependencies, and any DDL has
-// requested its reconciliation pass. The analysis is needed because no WAL record announces a
-// replaced view.
-func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, token int64) error {
+// awaitQueryAnalysis waits until a store process has checked again which tables the query reads,
+// and the pipeline uses the result. If the check has found a schema change, a reconciliation is
+// requested by then. The check is needed because the WAL does not show that a view was replaced.
+// requestID is the result of issueRequestID.
+func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.reportOfProcessInCharge(known)
-		return r != nil && (r.Analyzed == nil || *r.Analyzed == token), nil
+		return r != nil && (r.Analyzed == nil || *r.Analyzed == requestID), nil
 	})
 	if err != nil {
 		return err
@@ -94,7 +101,8 @@ func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, token int64) err
 	})
 }
 
-// reportOfProcessInCharge returns nil if no process runs the store.
+// reportOfProcessInCharge returns the latest status report of the process that runs the store's
+// singleton tasks, such as reconciliation; nil if no process runs the store.
 func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Report {
 	_, live := w.stateOf(w.name, nil)
 	if len(live) == 0 {
@@ -104,8 +112,8 @@ func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Re
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
-// updateLiveIndexRecord changes the Raft state of the live index, after bringing its dependencies
-// up to date as a report does.
+// updateLiveIndexRecord applies edit to the Raft state of the live index. It first calls
+// recordTrackedDependencies, which would otherwise run only at a process's next status report.
 func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Generation)) error {
 	h, _ := w.stateOf(w.name, nil)
 	h.recordMu.Lock()
@@ -142,8 +150,9 @@ func (w *catchUpWaiter) awaitPublished(ctx context.Context, m *supervisor.Pipeli
 	})
 }
 
-// awaitBackfills waits for the backfills that republish related rows (touches), and for those that
-// resend the table's missed changes (gaps).
+// awaitBackfills waits for two kinds of backfill: those that republish rows after a change in
+// another table, such as all products of a renamed brand, and those that resend table after the
+// pipeline has missed changes.
 func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool {
 		return b.Why == backfill.Touched && (b.State == backfill.Running || b.State == backfill.Paused)
@@ -179,8 +188,9 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 	})
 }
 
-// makeSearchable waits until searches reflect the messages that Kafka has now. It delegates to the
-// processes, because only they can reach the target.
+// makeSearchable waits until searches reflect the messages that Kafka has now. The leader has no
+// connection to the target, so it asks the 'kafkasync stores' processes to catch up and to refresh
+// the index.
 func (w *catchUpWaiter) makeSearchable(ctx context.Context) error {
 	for before, after := int64(0), int64(-1); before != after; {
 		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
@@ -199,7 +209,8 @@ func (w *catchUpWaiter) makeSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// The consumers may meanwhile have read a request to purge stale documents (sweep), whose
+		// While catching up, the store may have read the last message of a backfill, which starts a
+		// purge of stale documents. Sweep has then changed, and the loop repeats, because those
 		// deletes need another index refresh.
 		known, err := decodeRecord(w.records.Store(w.name))
 		if err != nil || known.Served == nil {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// quickPass is the longest reconciliation pass, in work time, that a non-strict 'store wait'
-	// waits for.
+	// quickPass is the longest that a comparison of all documents with the query may take, without
+	// throttling, for 'store wait' to wait for it. With --strict, the command waits in any case.
 	quickPass = 5 * time.Second
 	// quickRows is the most rows for which a reconciliation pass counts as quick if its duration
 	// was never measured.
@@ -24,17 +24,19 @@ const (
 	maxNeededPasses = 3
 )
 
-// neededPass is a reconciliation pass that one or more 'store wait' calls depend on.
+// neededPass identifies a comparison of all documents with the query that one or more 'store wait'
+// calls are waiting for.
 type neededPass struct {
 	generation string
 	pass       int
 	covers     time.Time // the pass applies everything that was committed before this time
 }
 
-// urgentReconciliationID returns the ID of the last pass that must run unthrottled: see
-// record.Answer.Hurry. The caller holds Leader.mu.
-func (w *waits) urgentReconciliationID(served *record.Generation) int {
-	if last := len(w.neededPasses) - 1; last >= 0 && served != nil && w.neededPasses[last].generation == served.Name {
+// urgentReconciliationID returns the highest ID of a reconciliation of the live index that a 'store
+// wait' call has asked for, or 0. Reconciliations up to that ID run without throttling. The caller
+// holds Leader.mu.
+func (w *waits) urgentReconciliationID(liveIndex *record.Generation) int {
+	if last := len(w.neededPasses) - 1; last >= 0 && liveIndex != nil && w.neededPasses[last].generation == liveIndex.Name {
 		return w.neededPasses[last].pass
 	}
 	return 0
@@ -73,9 +75,10 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 	})
 }
 
-// whyReconciliationNeeded returns why messages alone may leave documents stale, or "". always is
-// set if such changes do not request a pass themselves, so that a new pass is required.
-func (w *catchUpWaiter) whyReconciliationNeeded(f *record.Generation, m *supervisor.Pipeline) (why string, always bool) {
+// whyReconciliationNeeded returns why documents may still be stale after the store has applied all
+// Kafka messages, or "". If needsNewRun is set, the caller must request a new reconciliation.
+// Otherwise the one that is already requested or running is enough.
+func (w *catchUpWaiter) whyReconciliationNeeded(f *record.Generation, m *supervisor.Pipeline) (why string, needsNewRun bool) {
 	w.mu.Lock()
 	traced := w.state.traced
 	w.mu.Unlock()
@@ -89,14 +92,15 @@ func (w *catchUpWaiter) whyReconciliationNeeded(f *record.Generation, m *supervi
 	case polls && poller.CoverageReadAt().Before(traced):
 		return "a table that the query reads may have been replaced", true
 	case f.Trace != nil && dependency.WhyReconcileContinuously(f.Trace, w.classifyQueryTables(f, m)) != "":
-		// Passes.Regular in the Raft state does not reflect the uncaptured table yet.
+		// The table has only just stopped being captured: the Raft state does not ask for
+		// continuous reconciliation yet, so the first case has not matched.
 		return "a table that the query reads is not captured", true
 	}
 	return f.Passes.ReasonForPendingPass(), false
 }
 
-// isReconciliationQuick reports whether a reconciliation pass is short enough for a non-strict wait
-// to include.
+// isReconciliationQuick reports whether comparing all documents with the query is expected to take
+// at most quickPass. If not, 'store wait' skips the comparison, unless --strict is given.
 func (w *catchUpWaiter) isReconciliationQuick(known *record.Record) bool {
 	r, f := w.reportOfProcessInCharge(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
@@ -109,8 +113,9 @@ func (w *catchUpWaiter) isReconciliationQuick(known *record.Record) bool {
 	return work <= quickPass && (work > 0 || known.Rows <= quickRows)
 }
 
-// requestedReconciliationID returns the ID of the pass that an earlier attempt or another wait has
-// requested for this call's commits, or 0.
+// requestedReconciliationID returns the ID of an already requested reconciliation that covers
+// everything committed before this 'store wait' began, or 0. The request may come from a concurrent
+// 'store wait', or from this client before it retried.
 func (w *catchUpWaiter) requestedReconciliationID() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -122,9 +127,10 @@ func (w *catchUpWaiter) requestedReconciliationID() int {
 	return 0
 }
 
-// requestReconciliation returns the ID of a reconciliation pass that applies the published changes,
-// and lifts its throttle.
-func (w *catchUpWaiter) requestReconciliation(ctx context.Context, always bool) (id int, err error) {
+// requestReconciliation makes sure that an unthrottled comparison of all documents with the query
+// runs, and returns its ID. The comparison sees all changes that the pipeline has published. It
+// reuses a comparison that is already requested or running, unless needsNewRun is set.
+func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
 	err = w.updateLiveIndexRecord(ctx, func(f *record.Generation) {
@@ -140,14 +146,14 @@ func (w *catchUpWaiter) requestReconciliation(ctx context.Context, always bool) 
 		if r := w.reportOfProcessInCharge(&record.Record{Served: f}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
 			p.Abort()
 		}
-		if always || p.Current == nil && p.Requested == nil {
+		if needsNewRun || p.Current == nil && p.Requested == nil {
 			f.RequestPass("'kafkasync store wait' needs all changes", source.Commit{})
 		}
 		if id = p.NextID(); p.Current != nil && p.Requested != nil {
 			id++
 		}
-		// The process must receive Answer.Hurry together with the request, or it would start a
-		// throttled pass.
+		// Mark the reconciliation as urgent before the request is saved. Otherwise a store process
+		// could see the request first, and start the reconciliation throttled.
 		w.trackAwaitedReconciliation(neededPass{generation: f.Name, pass: id})
 	})
 	if err != nil {

@@ -16,21 +16,23 @@ import (
 // aliases holds the definitions (filter, routing, is_write_index) of aliases by name.
 type aliases map[string]map[string]any
 
-// aliasesKey is the key of an aliasPlan in _meta. It is separate from the key of the data-loss
-// watermark, which earlier releases overwrite as a whole.
+// aliasesKey is the key in an index's _meta that lists the aliases to add when the index goes live.
+// The list is not nested under the key "kafkasync", because earlier releases overwrite that key's
+// whole value.
 const aliasesKey = "kafkasync_aliases"
 
 // aliasPlan holds the aliases that an index gets when it goes live. On an index that is still
 // loading, those aliases would return every hit twice.
 type aliasPlan struct {
 	Aliases aliases `json:"aliases"` // from the settings file and from index templates
-	// Unchecked is set until Create has removed the aliases of index templates from the index.
+	// Unchecked is set on a new index until Create has checked whether index templates gave it any
+	// aliases, and has moved those from the index to Aliases.
 	Unchecked bool `json:"unchecked,omitempty"`
 }
 
 func (i *indexInfo) plannedAliases() aliasPlan {
 	var plan aliasPlan
-	// An index of an earlier release has none.
+	// Ignore the error: an index that an earlier release created lacks this key.
 	_ = json.Unmarshal(i.Mappings.Meta[aliasesKey], &plan)
 	if plan.Aliases == nil {
 		plan.Aliases = aliases{}
@@ -101,8 +103,9 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 	return all, err
 }
 
-// Serve implements store.Switch. All aliases of the indexes that it replaces move to the new index
-// in the same request.
+// Serve implements store.Switch. It points the store's alias at the new index. The other aliases of
+// the previous index move in the same atomic request. Unless adopt is set, Serve refuses to replace
+// an index that is newer, or that kafkasync did not create.
 func (x *Index) Serve(ctx context.Context, generation string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
@@ -157,9 +160,10 @@ func (x *Index) checkMayMoveAliasFrom(previous *indexInfo, own string) error {
 	}
 }
 
-// detachAliases returns the actions that remove the aliases from an index, and adds the manually
-// created aliases to wanted. An alias from a settings file or an index template is not inherited:
-// the new index has its own plan, from which the alias may have been removed.
+// detachAliases returns the actions that remove the aliases from the previous index. It adds those
+// that someone created by hand to wanted, so that they move to the new index. Aliases from the
+// settings file or an index template are not carried over: the new index gets those from the
+// current file and templates, from which the user may have removed an alias.
 func (x *Index) detachAliases(previous *indexInfo, wanted aliases) (actions []aliasAction) {
 	planned := previous.plannedAliases().Aliases
 	for _, name := range slices.Sorted(maps.Keys(previous.Aliases)) {
@@ -190,8 +194,9 @@ func (x *Index) addAliasActions(index *indexInfo, wanted aliases) (actions []ali
 	return actions
 }
 
-// Watch implements store.Switch. It restores deleted aliases. It does not move the store's alias
-// back from another index, because an operator may have moved it on purpose, as a rollback.
+// Watch implements store.Switch. It checks that the live index still has its aliases, and restores
+// deleted ones. If the store's alias points to some other index, Watch returns an error and changes
+// nothing, because an operator may have moved the alias on purpose, as a rollback.
 func (x *Index) Watch(ctx context.Context, generation, next string) error {
 	// Without the lock, Serve could move the alias between the read and the restore, which would
 	// put the alias on two indexes.

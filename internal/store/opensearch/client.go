@@ -46,7 +46,8 @@ const (
 	// requestTimeout bounds a request. An overloaded engine may take a long time for a bulk
 	// request.
 	requestTimeout = time.Minute
-	// connectTimeout is shorter, so that an unreachable engine is not mistaken for a slow one.
+	// connectTimeout is shorter than requestTimeout, so that an unreachable engine is not mistaken
+	// for a slow one.
 	connectTimeout = 15 * time.Second
 )
 

@@ -117,7 +117,7 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	case f.status < http.StatusBadRequest:
 		fault.Fix = "redirects are not followed: set the store's url to the engine's own address"
 		if to, err := response.Location(); err == nil {
-			// The rest may hold a token.
+			// Show only the scheme and the host, because the URL's path or query may hold a token.
 			fault.Fix += fmt.Sprintf("; this redirect leads to %s://%s", to.Scheme, to.Host)
 		}
 	case fault.Fix == "":

@@ -26,9 +26,10 @@ type numberSamples struct {
 	integer  bool        // some value has no decimal point, so the engine may guess long
 }
 
-// CheckTruncatedDecimals returns a warning for each field inside a JSON column that has fractions
-// in the sample documents, and that the live index maps as an integer. Before there is a live
-// index, a temporary index shows what the engine would guess.
+// CheckTruncatedDecimals warns about fields inside JSON columns whose decimals the engine would
+// ignore: the sample documents have a value such as 9.90 in the field, but the index maps the field
+// as an integer. If the store has no index yet, a temporary index shows which type the engine would
+// guess.
 func (x *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error) {
 	columns, err := x.columns(ctx)
 	if err != nil {
@@ -71,8 +72,9 @@ func truncatedFractionWarnings(index *indexInfo, subject string, fields map[stri
 	return found
 }
 
-// fieldsWithDecimals returns the fields with fractions, by their path. CheckMapping covers the
-// columns whose type has fractions.
+// fieldsWithDecimals returns, by path, the fields that have a non-integer number in some document.
+// It looks only at columns of unknown type, such as JSON, because CheckMapping checks the float and
+// decimal columns.
 func fieldsWithDecimals(documents [][]byte, columns []source.ResultColumn) map[string]numberSamples {
 	all := map[string]numberSamples{}
 	for _, body := range documents {
@@ -112,8 +114,10 @@ func collectNumbers(all map[string]numberSamples, path string, value any) {
 	}
 }
 
-// probeMapping returns the mapping of a temporary index whose first document has an integer
-// wherever the sample has one. Only the engine knows the effect of its index templates.
+// probeMapping finds out which types the engine would guess for the fields in the worst case. It
+// writes one document to a temporary index, and returns that index's mapping. The document has an
+// integer in each field in which any sample document had one. A real index is needed, because only
+// the engine knows the effect of its index templates.
 func (x *Index) probeMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
 	document := map[string]any{}
 	for path, n := range fields {

@@ -51,13 +51,15 @@ func (x *Index) Target() store.Target {
 	return store.Target{Writer: x, Marker: x, Owners: x, Reader: x, Switch: x, Mapper: x}
 }
 
-// indexName returns the name of a generation's index.
+// indexName returns the name of the index that one initial load or reindex builds, such as
+// products-20261121-103000.
 func (x *Index) indexName(generation string) string { return x.alias + "-" + generation }
 
 const writeSuffix = "-write"
 
-// writeAlias returns the alias through which an index generation is written. After the index
-// was deleted, a write to the index name would silently recreate the index with guessed settings.
+// writeAlias returns the name of the alias through which an index is written. Writes do not use the
+// index's own name: if someone had deleted the index, such a write would silently recreate it with
+// guessed settings.
 func (x *Index) writeAlias(generation string) string { return x.indexName(generation) + writeSuffix }
 
 func indexPath(name, rest string) string { return "/" + url.PathEscape(name) + rest }
@@ -72,7 +74,9 @@ type meta struct {
 	Mark int64 `json:"mark"`
 }
 
-// Create implements store.Marker.
+// Create implements store.Marker. It creates the index for an initial load or reindex from the
+// settings file, and records the owner in the index's _meta. Until the index goes live, it has only
+// its write alias.
 func (x *Index) Create(ctx context.Context, generation string, owner store.Owner) error {
 	columns, err := x.columns(ctx)
 	if err != nil {
@@ -202,7 +206,9 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 	return x.client.send(ctx, http.MethodPut, indexPath(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
 }
 
-// CheckAndRaiseMark implements store.Marker.
+// CheckAndRaiseMark implements store.Marker. The mark is a counter in the index's _meta. If it is
+// below least, the index was restored from a backup, and the error is store.ErrLost. Otherwise the
+// counter is raised to next.
 func (x *Index) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()

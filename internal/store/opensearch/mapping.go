@@ -79,7 +79,8 @@ func isDerivedTemplate(template any) bool {
 	return false
 }
 
-// StarterSettings returns a settings file to edit, with a line for each column whose type is known.
+// StarterSettings returns the JSON of an index's settings and mappings, as a starting point for the
+// user's own settings file. It maps each vector, and each column whose type is known.
 func StarterSettings(columns []source.ResultColumn, vectors ...VectorField) string {
 	var lines []string
 	settings := "{}"
@@ -143,7 +144,8 @@ func isInteger(fieldType string) bool {
 	return slices.Contains([]string{"long", "integer", "short", "byte", "unsigned_long"}, fieldType)
 }
 
-// hasDerivedTemplate reports whether the index was created with a derived template for the column.
+// hasDerivedTemplate reports whether the index has the dynamic template that addDerivedTemplates
+// generates from the column's SQL type.
 func (i *indexInfo) hasDerivedTemplate(column string) bool {
 	return slices.ContainsFunc(i.Mappings.Templates, func(named map[string]any) bool { return named[derivedPrefix+column] != nil })
 }

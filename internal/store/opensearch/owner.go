@@ -10,8 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// ownerKey is the key of the store.Owner in _meta. It is separate from the key of the data-loss
-// watermark, which earlier releases overwrite as a whole.
+// ownerKey is the key in an index's _meta that says which installation and store own the index. The
+// owner is not nested under the key "kafkasync", because earlier releases overwrite that key's
+// whole value.
 const ownerKey = "kafkasync_owner"
 
 // generationName distinguishes the alias's own indexes from those of a longer alias, such as
@@ -23,7 +24,8 @@ func (i *indexInfo) owner() (owner store.Owner) {
 	return owner
 }
 
-// Claims implements store.Owners.
+// Claims implements store.Owners. It lists the indexes that any kafkasync installation has created
+// for this alias, each with its owner.
 func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
@@ -55,9 +57,9 @@ func (x *Index) Claim(ctx context.Context, generation string, owner store.Owner)
 	return x.putMeta(ctx, index, ownerKey, owner)
 }
 
-// requireOwner returns store.ErrLost if another owner has created the generation's index. A
-// generation is named after its start time in seconds, so two installations that start together
-// choose the same name.
+// requireOwner checks that an existing index was not created by another store or installation. That
+// can happen because an index is named after the second in which its load began. The error is then
+// store.ErrLost, which makes the store start a reindex under a new name.
 func (x *Index) requireOwner(ctx context.Context, generation string, owner store.Owner) error {
 	index, err := x.describeGenerationIndex(ctx, generation)
 	if err == nil && index.owner().Conflicts(owner) {

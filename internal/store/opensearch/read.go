@@ -91,12 +91,12 @@ func (h *hit) storedVersionAndHash() store.Stored {
 
 // List implements store.Reader. It uses a scroll, the only way to page through a whole index that
 // both engines support.
-func (x *Index) List(ctx context.Context, generation string, below int64, after string) (ids []string, next string, err error) {
-	result := searchResult{Scroll: after}
-	if after == "" {
-		err = x.openScroll(ctx, generation, below, &result)
+func (x *Index) List(ctx context.Context, generation string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
+	result := searchResult{Scroll: pageToken}
+	if pageToken == "" {
+		err = x.openScroll(ctx, generation, belowVersion, &result)
 	} else {
-		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollKeepAlive, "scroll_id": after}, &result)
+		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollKeepAlive, "scroll_id": pageToken}, &result)
 		// A partial page would look like the last.
 		err = cmp.Or(err, result.requireComplete(x.indexName(generation)))
 	}
@@ -114,17 +114,19 @@ func (x *Index) List(ctx context.Context, generation string, below int64, after 
 	return ids, "", nil
 }
 
-// openScroll returns the first page of a listing.
-func (x *Index) openScroll(ctx context.Context, generation string, below int64, result *searchResult) error {
+// openScroll starts a scroll over the documents whose version is missing or lower than
+// belowVersion, and stores the first page in result.
+func (x *Index) openScroll(ctx context.Context, generation string, belowVersion int64, result *searchResult) error {
 	if err := x.Refresh(ctx, generation); err != nil {
 		return err
 	}
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"query":{"bool":{"must_not":{"range":{"kafkasync.v":{"gte":%d}}}}}}`,
-		scrollPageSize, below)
+		scrollPageSize, belowVersion)
 	return x.search(ctx, generation, "/_search?allow_partial_search_results=false&scroll="+scrollKeepAlive, body, result)
 }
 
-// EndList implements store.ListEnder. A node allows 500 open scrolls, which all clients share.
+// EndList implements store.ListEnder. It clears the scroll that List has opened. Scrolls must not
+// be left to expire, because an engine node allows only 500 open scrolls for all its clients.
 func (x *Index) EndList(ctx context.Context, next string) {
 	if next == "" {
 		return
@@ -164,8 +166,8 @@ func (x *Index) ListHashes(ctx context.Context, generation string, ids []string)
 	return stored, err
 }
 
-// docValues remembers whether the index of a generation has doc values for the hash. The indexes of
-// earlier releases have none.
+// docValues caches whether one index has doc values for kafkasync.h, the field with each document's
+// content hash. Indexes that earlier releases created have none.
 type docValues struct {
 	generation string
 	present    bool
@@ -185,18 +187,21 @@ func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, erro
 	return known.present, nil
 }
 
-// versionAndHash combines the engine's version of a document with the two values in its kafkasync
-// field. A write by another program raises the engine's version above the version in that field.
-func versionAndHash(version, ours int64, hash string) store.Stored {
-	stored := store.Stored{Version: version}
-	if ours == version {
+// versionAndHash returns a document's version and content hash. kafkasync stores ownVersion and
+// hash inside each document that it writes. If the engine's _version differs from ownVersion,
+// another program has changed the document since, so the hash is outdated and 0 is returned for it.
+func versionAndHash(engineVersion, ownVersion int64, hash string) store.Stored {
+	stored := store.Stored{Version: engineVersion}
+	if ownVersion == engineVersion {
 		stored.Hash, _ = strconv.ParseUint(hash, hashBase, 64) // 0 if kafkasync did not write it
 	}
 	return stored
 }
 
-// searchDocValues returns the versions and hashes of documents as of the last refresh. request says
-// which stored fields the engine loads. ok is false if the index does not support that search.
+// searchDocValues reads the versions and hashes of documents from doc values, as of the last
+// refresh. request holds additional keys for the search body, with which the caller turns off
+// _source or all stored fields. ok is false if the index has no doc values for the hash, or the
+// engine rejects the search.
 func (x *Index) searchDocValues(ctx context.Context, generation string, ids []string, request map[string]any) (found []hit, ok bool, err error) {
 	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isValidID(id) }); len(ids) == 0 {
 		return nil, true, nil

@@ -79,8 +79,9 @@ func childObject(of map[string]any, key string) map[string]any {
 	return inner
 }
 
-// Settings returns the normalized settings file. It is part of the definition's hash, so it
-// contains nothing derived.
+// Settings returns the content of the settings file, without whitespace and with sorted keys. Any
+// change to this text starts a reindex, so it excludes what kafkasync adds itself, such as the
+// dynamic templates for column types.
 func (x *Index) Settings() string { return string(x.settings) }
 
 // settingsFileBody returns a copy of the settings file as the body of a create index request. The

@@ -37,8 +37,9 @@ func (x *Index) metadataMapping() json.RawMessage {
 	return json.RawMessage(`{"properties": {` + fields + `}}`)
 }
 
-// appendVectorState appends to the metadata field kafkasync the hashes of the embedded texts (key
-// e), and whether vectors still have to be computed (key p).
+// appendVectorState appends two keys to a document's "kafkasync" metadata object. "e" holds the
+// hashes of the texts that the vectors were computed from. "p" is true if some vectors still have
+// to be computed.
 func appendVectorState(body []byte, doc *store.Document) []byte {
 	if len(doc.Vectors) > 0 {
 		body = doc.AppendVectorSources(append(body, `,"e":`...))
@@ -71,7 +72,8 @@ func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []st
 	})
 }
 
-// ListPending implements store.VectorReader.
+// ListPending implements store.VectorReader. It searches for the documents whose vectors still have
+// to be computed.
 func (x *Index) ListPending(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
 	var result searchResult
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)

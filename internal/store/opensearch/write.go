@@ -159,9 +159,10 @@ func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, re
 	var failed error
 	for _, actions := range all.Items {
 		for _, item := range actions {
-			// require_alias does not apply to deletes: if the alias is gone, the engine creates an
-			// index of that name for the tombstones. A failed item also names the alias, because
-			// Elasticsearch then echoes the name in the request.
+			// Detect that the index was deleted. require_alias does not apply to deletes, so the
+			// engine then creates a new index with the alias's name for the tombstones. Remove that
+			// index, and report the loss. Only a successful item proves this case, because
+			// Elasticsearch puts the alias's name in every failed item too.
 			if item.Index == alias && item.Error.Type == "" {
 				return cmp.Or(x.client.send(ctx, http.MethodDelete, indexPath(alias, ""), nil, nil), store.ErrLost)
 			}
@@ -205,8 +206,9 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 	}
 }
 
-// DeleteOlder implements store.Writer. Each delete carries the version, so that no older write
-// resurrects the document.
+// DeleteOlder implements store.Writer. It deletes all documents whose version is lower than the
+// given version. The deletes use that version as their external version, so that a delayed older
+// write cannot bring a document back.
 func (x *Index) DeleteOlder(ctx context.Context, generation string, version int64) error {
 	for after := ""; ; {
 		ids, next, err := x.List(ctx, generation, version, after)

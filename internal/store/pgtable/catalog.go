@@ -19,8 +19,9 @@ type column struct {
 	Name string
 	OID  uint32 // of the type
 	Type string // with its length or precision
-	// Unlimited is Type without the length. An explicit cast to Type would truncate a value, but
-	// an assignment from Unlimited rejects the value.
+	// Unlimited is Type without the length, such as varchar for varchar(10). Values are cast to
+	// Unlimited, so that Postgres rejects a value that is too long for the column. A cast to Type
+	// would silently truncate the value.
 	Unlimited string
 	Category  string // pg_type.typcategory
 	Required  bool   // NOT NULL, without a default
@@ -86,7 +87,8 @@ func (t *target) newLayout(generation generationRow, table []column) *columnLayo
 	return l
 }
 
-// reloadLayout reads the current generation's state row (generationRow) and the table's columns.
+// reloadLayout reads the target table's columns from the catalog, and the list of columns that the
+// store writes from kafkasync's own metadata table. It caches and returns the resulting layout.
 func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) {
 	var table []column
 	var generation generationRow
@@ -109,7 +111,9 @@ func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) 
 	return l, nil
 }
 
-// cachedLayout returns the latest layout. CheckAndRaiseMark refreshes the layout every few seconds.
+// cachedLayout returns the cached columns and SQL statements for the target table, and loads them
+// on first use. The periodic check for data loss (CheckAndRaiseMark) reloads them every few
+// seconds.
 func (t *target) cachedLayout(ctx context.Context) (*columnLayout, error) {
 	if l := t.layout.Load(); l != nil {
 		return l, nil
@@ -124,8 +128,9 @@ func tableColumnRef(_ int, c column) string { return "t." + quoteName(c.Name) }
 
 func documentColumnRef(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Unlimited) }
 
-// keyTextSQL returns the expression for the key of the versions table. The server formats the text,
-// so that a row and a document ID give the same text.
+// keyTextSQL returns the SQL expression that turns a primary key into one text value. That text is
+// the key of NAME_versions, the side table with each row's version. Postgres does the formatting,
+// so a table row and a document ID give the same text.
 func (l *columnLayout) keyTextSQL(ref func(int, column) string) string {
 	text := joinFormatted(l.key, func(i int, c column) string {
 		if l.kinds[i] == source.Float { // an ID has 0 for -0
@@ -139,8 +144,9 @@ func (l *columnLayout) keyTextSQL(ref func(int, column) string) string {
 	return "(" + text + ` COLLATE "C")`
 }
 
-// keyJoinSQL returns the condition that joins t and d. It also compares the text, because the index
-// may treat the keys of two documents as equal, such as A and a in a citext column.
+// keyJoinSQL returns the condition that joins the target table (alias t) with the documents (alias
+// d) by primary key. It also compares the keys as text, because the index may treat the keys of two
+// documents as equal, such as A and a in a citext column.
 func (l *columnLayout) keyJoinSQL() string {
 	var all strings.Builder
 	for i, c := range l.key {
@@ -151,8 +157,8 @@ func (l *columnLayout) keyJoinSQL() string {
 
 // rowTextSQL returns the expression for the text of the written columns. Unlike =, a comparison of
 // this text works for every type, and distinguishes 1.0 from 1.00.
-func (l *columnLayout) rowTextSQL(ref func(int, column) string) string {
-	return "(ROW(" + joinFormatted(l.columns, ref) + `)::text COLLATE "C")`
+func (l *columnLayout) rowTextSQL(columnRef func(int, column) string) string {
+	return "(ROW(" + joinFormatted(l.columns, columnRef) + `)::text COLLATE "C")`
 }
 
 func (l *columnLayout) rowDigestSQL(ref func(int, column) string) string {

@@ -38,8 +38,10 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	return t.wrapWithRemedy("writing the sample document "+doc.ID+" to", err)
 }
 
-// schemaMismatchError returns the error for a table that cannot hold a generation's documents. If
-// the configured query has the same problem, the error includes the SQL that fixes the problem.
+// schemaMismatchError returns the error for a target table that does not fit the documents being
+// written. If the table does not fit the query in the config file either, the error includes the
+// SQL that fixes the table. Otherwise the documents come from an older query, and the error says to
+// wait for the reindex.
 func (t *target) schemaMismatchError(ctx context.Context, what string) error {
 	if _, err := t.checkSchema(ctx); err != nil {
 		return err
@@ -244,13 +246,15 @@ func canStoreType(c column, sqlType string) bool {
 	case at >= 0: // MySQL's BOOL is an integer
 		return slices.Index(integers, have) > at || have == "boolean" && at == 0
 	}
-	// The user has chosen a type that parses the text: a string, an enum, or a type such as uuid.
+	// A text value may also go into a string, enum or user-defined column, such as a uuid. The user
+	// has chosen that column type, and Postgres rejects a text that the type cannot parse.
 	return slices.Contains([]string{"text", "character varying"}, unlimited) && strings.Contains("SEU", c.Category)
 }
 
-// constraintsSQL returns the primary key, the foreign keys that reference the table, and the unique
-// or exclusion indexes that two documents can violate. Rows are written one by one and in any
-// order, so two rows that exchange a unique value would be rejected forever.
+// constraintsSQL lists the constraints that can get in the way of the store's writes: the primary
+// key, the foreign keys that reference the table, exclusion indexes, and unique indexes that do not
+// include the primary key. The store writes rows one by one and in any order, so with such an
+// index, two rows that swap a unique value would be rejected forever.
 const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrable THEN 'd' ELSE 'p' END, conname::text,
 		format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
 	FROM pg_constraint WHERE conparentid = 0 AND (contype = 'f' AND confrelid = $1::text::regclass OR contype = 'p' AND conrelid = $1::text::regclass)
@@ -263,9 +267,9 @@ const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrab
 		AND NOT (i.indkey::int2[])[0:i.indnkeyatts - 1] @> (k.indkey::int2[])[0:k.indnkeyatts - 1])
 	ORDER BY 1, 2`
 
-func (t *target) checkConstraints(ctx context.Context, conn *pgx.Conn, p *schemaProblems, hasKey, wantsKey string) error {
+func (t *target) checkConstraints(ctx context.Context, conn *pgx.Conn, p *schemaProblems, tableKey, queryKey string) error {
 	var kind, name, drop string
-	wrongKey := hasKey != wantsKey
+	wrongKey := tableKey != queryKey
 	rows, _ := conn.Query(ctx, constraintsSQL, t.table) // rows has the error, too
 	_, err := pgx.ForEachRow(rows, []any{&kind, &name, &drop}, func() error {
 		switch {
@@ -279,7 +283,7 @@ func (t *target) checkConstraints(ctx context.Context, conn *pgx.Conn, p *schema
 		return nil
 	})
 	if wrongKey {
-		p.add("the primary key must be ("+wantsKey+"), and not deferrable", "ALTER TABLE %s ADD PRIMARY KEY (%s)", t.table, wantsKey)
+		p.add("the primary key must be ("+queryKey+"), and not deferrable", "ALTER TABLE %s ADD PRIMARY KEY (%s)", t.table, queryKey)
 	}
 	return err
 }

@@ -21,7 +21,7 @@ type generationRow struct {
 	Owner   store.Owner
 	Mark    int64
 	Columns []string // the fields of the documents
-	// Identity is the result of tableFingerprint at the last call of Create or DetectBulkChange.
+	// Identity is the result of tableFingerprint at the last call of Create or Watch.
 	Identity string
 }
 
@@ -58,8 +58,9 @@ func ownerText(owner store.Owner) string {
 	return string(text)
 }
 
-// requireCurrentGeneration returns an error unless the caller's generation is the current
-// one, whose name the state table has stored.
+// requireCurrentGeneration checks that the caller writes for the table's latest initial load or
+// reindex. generation names the caller's load, and stored names the load that the database has
+// recorded. If stored is older, the database has lost data. If it is newer, the caller is outdated.
 func (t *target) requireCurrentGeneration(generation, stored string) error {
 	switch {
 	case stored == generation:
@@ -79,8 +80,9 @@ func (t *target) dataLostError() error {
 	return fmt.Errorf("checking %s: %w", t.generationTableName(), store.ErrLost)
 }
 
-// Create implements store.Marker. A reindex keeps the table's rows, and fences the writers
-// of the previous generation.
+// Create implements store.Marker. It records the start of an initial load or reindex in kafkasync's
+// metadata tables, and creates those if necessary. The target table keeps its rows, but writes for
+// any earlier load are rejected from now on.
 func (t *target) Create(ctx context.Context, generation string, owner store.Owner) error {
 	const doing = "starting a reindex in"
 	l, err := t.checkSchema(ctx)
@@ -113,8 +115,9 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	return t.wrapWithRemedy(doing, err)
 }
 
-// createStateTables creates the schema and the state tables if they are missing, and drops the
-// functions of earlier layouts. Write creates the function that it needs.
+// createStateTables creates the schema kafkasync and the metadata tables NAME_fill and
+// NAME_versions if they are missing. It also drops the target's SQL write functions, which may be
+// for other columns. Write creates the function that it needs.
 func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 	// CREATE SCHEMA IF NOT EXISTS would need a privilege on the database even if the schema exists.
 	block := fmt.Sprintf(`DECLARE old regprocedure; BEGIN
@@ -131,8 +134,12 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// CheckAndRaiseMark implements store.Marker. When it raises the data-loss watermark, it also
-// forgets the keys that were deleted over an hour ago; no write is delayed for that long.
+// CheckAndRaiseMark implements store.Marker. The mark is a counter in the metadata table. If it is
+// below least, the database was restored from a backup, and the error is store.ErrLost. Otherwise
+// the counter is raised to next.
+//
+// Raising the counter also removes the tombstones of rows that were deleted over an hour ago. A
+// tombstone only has to stop a delayed older write, and no write arrives an hour late.
 func (t *target) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
@@ -157,11 +164,13 @@ func (t *target) exec(ctx context.Context, sql string, args ...any) error {
 	})
 }
 
-// Claims implements store.Owners.
+// Claims implements store.Owners. It returns which store and installation own the target table. A
+// table that has rows but no kafkasync metadata counts as another program's.
 func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		// Check for rows before reading the generation, so that the rows of a generation that
-		// starts meanwhile are not mistaken for another program's.
+		// Check for rows first, and read the metadata second. In the other order, an initial load
+		// could start in between: its rows would be seen without its metadata, and be mistaken for
+		// another program's.
 		var hasRows bool
 		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+t.table+")").Scan(&hasRows); err != nil && sqlState(err) != undefinedTable {
 			return err
@@ -175,7 +184,7 @@ func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 	return claims, t.wrapWithRemedy("reading the owner of", err)
 }
 
-// Claim implements store.Owners.
+// Claim implements store.Owners. It records the table's owner, unless one is recorded already.
 func (t *target) Claim(ctx context.Context, generation string, owner store.Owner) error {
 	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", generation, ownerText(owner))
 	if sqlState(err) == undefinedTable { // CheckAndRaiseMark reports the loss
@@ -184,10 +193,10 @@ func (t *target) Claim(ctx context.Context, generation string, owner store.Owner
 	return t.wrapWithRemedy("recording the owner of", err)
 }
 
-// tableFingerprint returns a hash that changes when rows may have changed without a write of the
-// store. TRUNCATE and a restored dump give a table a new file. A failover or a point-in-time
-// recovery can lose writes that are newer than the data-loss watermark, and gives the server a new
-// start time.
+// tableFingerprint returns a hash that changes when the table's rows may have changed without a
+// write by the store. It covers the written columns, the table's files, which TRUNCATE and a
+// restored dump replace, and the server's start time. The start time reveals a failover or a
+// point-in-time recovery, which can lose writes too recent for CheckAndRaiseMark to notice.
 func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *columnLayout) (string, error) {
 	var files string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),
@@ -195,7 +204,8 @@ func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *column
 	return shortHash(files + joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + c.Type })), err
 }
 
-// Watch implements store.Watcher.
+// Watch implements store.Watcher. It requests a full comparison of the table with the query if,
+// since the last call, the table was truncated, altered or restored, or its server has restarted.
 func (t *target) Watch(ctx context.Context, generation string, requestPass func(why string) error) error {
 	const doing = "checking for a TRUNCATE of"
 	l, err := t.reloadLayout(ctx)
@@ -216,9 +226,10 @@ func (t *target) Watch(ctx context.Context, generation string, requestPass func(
 	return t.wrapWithRemedy(doing, t.exec(ctx, "UPDATE "+t.generationTableName()+" SET identity = $2 WHERE name = $1", generation, identity))
 }
 
-// addNewFields makes the generation write the fields of body that are new, as when the query has a
-// * and its table has gained a column. The new layout changes the tableFingerprint, so a
-// reconciliation pass updates the other rows.
+// addNewFields adds any unknown fields of the document body to the columns that the store writes.
+// Such a field appears when the query uses SELECT * and the source table gains a column. Watch then
+// notices the changed columns, and requests a reconciliation that fills the new column in the other
+// rows.
 func (t *target) addNewFields(ctx context.Context, l *columnLayout, generation string, body []byte) (*columnLayout, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // the server rejects a malformed document

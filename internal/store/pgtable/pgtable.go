@@ -4,8 +4,9 @@
 // of strings in Postgres's text format: see source.Query.Exact. Each target has three objects in
 // the schema kafkasync, whose names begin with the table's name and a hash:
 //
-//	NAME_fill          one row: the newest generation's name, owner, mark and columns, the floor below
-//	                   which all versions were deleted, and the table's tableFingerprint
+//	NAME_fill          one row about the latest initial load or reindex: its name, owner and columns,
+//	                   a counter that reveals a restored backup (mark), the lowest version that may
+//	                   still be written (floor), and a hash that reveals a TRUNCATE (identity)
 //	NAME_versions      for each key: the version, the document's hash, and a digest of the written
 //	                   row, which reveals manual edits. Deleted keys stay for an hour
 //	NAME_write_HASH()  writes a batch: see write.go
@@ -39,13 +40,14 @@ type Config struct {
 	Columns func(ctx context.Context) ([]source.ResultColumn, error)
 	// Keys converts between document IDs and the values of the key columns.
 	Keys source.KeyCodec
-	// Vectors are the columns in the store's embed setting.
+	// Vectors names the columns that hold embedding vectors, from the embed key in the config file.
 	Vectors []string
 }
 
 const (
-	// connections is the pool size per store and process: one for each of the store's writers, and
-	// one for the small transactions that are written ahead of a backlog.
+	// connections is the pool size per store and process. Each of the store's concurrent writers
+	// needs one. One more lets a lagging store write recent small changes at once, without waiting
+	// for its backlog.
 	connections = 5
 	// timeout bounds one use of a connection. It exceeds the session's statement_timeout.
 	timeout = 30 * time.Second
@@ -62,8 +64,9 @@ type target struct {
 	table        string // with quotes
 	// prefix begins the names of the target's objects, and needs no quotes.
 	prefix string
-	// lockID is an advisory lock. Writes share the lock, and a change of the current generation or
-	// of the minimum version (floor) takes it exclusively.
+	// lockID is the key of the table's advisory lock. Writes hold the lock in shared mode. Starting
+	// a reindex and raising the lowest writable version take it exclusively, so they wait for the
+	// writes in progress.
 	lockID int64
 
 	layout atomic.Pointer[columnLayout] // the latest one; nil before the first

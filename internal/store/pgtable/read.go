@@ -38,8 +38,9 @@ const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.dige
 	LEFT JOIN LATERAL (SELECT * FROM %s s WHERE s.key = %s AND s.hash IS NOT NULL OFFSET 0) s ON true
 	WHERE t.digest IS NOT NULL OR s.version IS NOT NULL`
 
-// readRows calls each for the IDs that have a row or a version. each may be called twice for an ID.
-func (t *target) readRows(ctx context.Context, ids []string, withValues bool, each func(id string, l *columnLayout, row storedRow)) error {
+// readRows calls visit for every ID that has a row in the target table or an entry in the side
+// table of versions. After a retry, visit may be called twice for the same ID.
+func (t *target) readRows(ctx context.Context, ids []string, withValues bool, visit func(id string, l *columnLayout, row storedRow)) error {
 	l, err := t.cachedLayout(ctx)
 	if err != nil {
 		return t.wrapWithRemedy("reading", err)
@@ -60,7 +61,7 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, ea
 			rows, _ := conn.Query(ctx, sql, keys...) // rows has the error, too
 			_, err := pgx.ForEachRow(rows, []any{&n, &row.Version, &hash, &row.exists, &row.values, &row.sources}, func() error {
 				row.Hash = uint64(hash)
-				each(docs[n-1].ID, l, row)
+				visit(docs[n-1].ID, l, row)
 				return nil
 			})
 			return err
@@ -121,9 +122,9 @@ const blocksSQL = `SELECT max(pg_relation_size(relid)) / current_setting('block_
 
 // List implements store.Reader. It includes the rows that another program has inserted. It reads
 // the table in block order, which is sequential and needs no ordering operators for the key.
-func (t *target) List(ctx context.Context, _ string, below int64, after string) (ids []string, next string, err error) {
+func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
 	const doing = "listing the rows of"
-	from, err := strconv.ParseInt(cmp.Or(after, "0"), 10, 64)
+	from, err := strconv.ParseInt(cmp.Or(pageToken, "0"), 10, 64)
 	if err != nil {
 		return nil, "", t.wrapWithRemedy(doing, err)
 	}
@@ -140,7 +141,7 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 		if to < blocks {
 			next = strconv.FormatInt(to, 10)
 		}
-		rows, _ := conn.Query(ctx, sql, fmt.Sprintf("(%d,0)", from), fmt.Sprintf("(%d,0)", to), below) // rows has the error, too
+		rows, _ := conn.Query(ctx, sql, fmt.Sprintf("(%d,0)", from), fmt.Sprintf("(%d,0)", to), belowVersion) // rows has the error, too
 		ids, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (string, error) {
 			var id *string
 			var key []string

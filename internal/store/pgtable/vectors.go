@@ -38,7 +38,8 @@ func bodyWithVectors(d *store.Document) []byte {
 	return append(body, '}')
 }
 
-// encodeBody returns a document as the write function reads it.
+// encodeBody returns the JSON that is passed to the SQL function that writes a batch (see
+// writeBody): the document's fields, its vectors, and the vectors' metadata.
 func encodeBody(d *store.Document) []byte {
 	body := bodyWithVectors(d)
 	if len(d.Vectors) == 0 {
@@ -94,7 +95,8 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 	})
 }
 
-// ListPending implements store.VectorReader.
+// ListPending implements store.VectorReader. It returns the IDs of up to limit rows whose embedding
+// vectors still have to be computed, and the total number of such rows.
 func (t *target) ListPending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	sql := fmt.Sprintf("SELECT ARRAY(SELECT coalesce(id, key) FROM %s WHERE pending LIMIT $1), count(*) FROM %[1]s WHERE pending", t.versionsTable())
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {

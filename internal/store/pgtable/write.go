@@ -45,9 +45,9 @@ BEGIN
 	RETURN f.name;
 END`
 
-// buildWriteFunction returns the name and the definition of a layout's function. The name contains
-// a hash of the body, so processes with different layouts or releases never replace each other's
-// function.
+// buildWriteFunction returns the name and the CREATE FUNCTION statement of the PL/pgSQL function
+// that writes a batch to the columns in l. The name contains a hash of the body, so processes with
+// different columns or releases never replace each other's function.
 func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 	body := strings.NewReplacer(
 		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.generationTableName(), "{versions}", t.versionsTable(), "{table}", t.table,
@@ -79,7 +79,8 @@ func (l *columnLayout) documentRowsSQL(first int) string {
 		columnAliases(l.key), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("field", i) }))
 }
 
-// upsertSQL returns the statement that writes the rows of d. It does not update an unchanged row.
+// upsertSQL returns the statement that upserts documents into the target table. It reads them from
+// a CTE named d, which the caller must define. It does not update an unchanged row.
 func (t *target) upsertSQL(l *columnLayout, filter string) string {
 	name := func(_ int, c column) string { return quoteName(c.Name) }
 	excluded := func(_ int, c column) string { return "excluded." + quoteName(c.Name) }
@@ -94,7 +95,8 @@ type badKeyError struct{ error }
 // keyArgs returns one array for each key column, with the values in Postgres's text format.
 func (t *target) keyArgs(l *columnLayout, docs []store.Document) ([]any, error) {
 	arrays := make([][]string, len(l.key))
-	// The server validates the values, and knows more formats than the message key.
+	// Parse every key column except binary ones as plain text, and let Postgres validate the
+	// values. Postgres accepts more input formats than ParseKey does.
 	kinds := slices.Clone(l.kinds)
 	for i := range kinds {
 		if kinds[i] != source.Binary {

@@ -6,29 +6,33 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// CleanStop records that a store's live index had applied all messages of the embedded broker after
-// the node had stopped its pipeline.
+// CleanStop records that a node with the embedded Kafka broker shut down without losing a store's
+// messages: the node first stopped the pipeline, and the store then applied every message.
 type CleanStop struct {
-	// Epoch is that of the pipeline's last lease. Every run of the pipeline raises the epoch, so
-	// the CleanStop expires even under a release that does not clear it.
+	// Epoch is the epoch of the pipeline's last lease before the shutdown. Every run of the
+	// pipeline raises the epoch, so an outdated CleanStop is recognized even if an older kafkasync
+	// version has run in between and has not cleared it.
 	Epoch uint64 `json:"epoch"`
-	// Delayed is set if delayed redeliveries (delay messages) were still unsent at the stop, so
-	// that a reconciliation pass must replace them.
+	// Delayed is set if the broker still held unsent delayed redeliveries at the shutdown. They are
+	// lost with the broker, so the store must be reconciled with its query after the restart.
 	Delayed bool `json:"delayed,omitempty"`
 }
 
-// The reasons for a reconciliation pass after a restart.
+// The reasons for comparing all documents with the query after a restart of the embedded broker.
 const (
 	whyDelayed = "delay messages were pending when the node stopped"
-	// WhyRepair is also shown while a target that cannot be read back gets all rows.
+	// WhyRepair is also the reason that the status shows for a write-only target, which recovers by
+	// receiving all rows again.
 	WhyRepair = "the embedded broker was restarted or replaced before the store had applied all messages"
 )
 
-// UseBroker records the ID of the embedded broker, or "" for external Kafka, and the node's start
-// time. If the ID has changed, the unread messages and the offsets of all generations are gone.
-// Each generation then returns to the stage Created, where no process consumes, and the leader
-// resets its group. The documents stay, and applications keep reading them. epoch returns the epoch
-// of a pipeline's last lease.
+// UseBroker records which Kafka broker the store uses. id is the ID of the embedded broker, or ""
+// for external Kafka. since is the node's start time. epoch returns the epoch of a pipeline's last
+// lease.
+//
+// A changed ID means that the store's unread messages and consumer offsets are gone. The live index
+// and the index being built then return to the stage Created, in which no process consumes until
+// the leader has set new offsets. The documents stay, and applications keep reading them.
 func (r *Record) UseBroker(id string, since time.Time, epoch func(pipeline string) uint64) {
 	if r.Broker == id {
 		return
@@ -51,12 +55,13 @@ func (r *Record) UseBroker(id string, since time.Time, epoch func(pipeline strin
 	}
 }
 
-// ResumeWithoutResend marks the generation as loaded again after a broker restart, without
-// resending its rows: its consumer group starts at the new broker's first offset.
+// ResumeWithoutResend ends the recovery from a broker restart, and marks the index as fully loaded.
+// No rows are resent: the index's consumer group starts at the new broker's first offset.
 func (f *Generation) ResumeWithoutResend() { f.Stage, f.Resending, f.Resuming = Sent, false, false }
 
-// ReconcileLostMessages recovers from a broker restart without resending all rows: a reconciliation
-// pass makes up for the lost messages. The target must be readable.
+// ReconcileLostMessages recovers from a restart of the embedded broker, which loses all unread
+// messages. Instead of resending all rows, it requests a full comparison of the target with the
+// query. The target must therefore support reading documents back.
 func (f *Generation) ReconcileLostMessages() {
 	f.ResumeWithoutResend()
 	if f.Passes.Current != nil { // it may have passed the rows of the lost messages
@@ -66,8 +71,11 @@ func (f *Generation) ReconcileLostMessages() {
 	f.Passes.Repair, f.Retried = true, time.Time{} // a pass skips the rejected documents
 }
 
-// RecordResendBackfill records the backfill that sends all rows to a generation. After a restart,
-// that backfill and its guard replace any reconciliation pass that runs as a backfill.
+// RecordResendBackfill records the ID of the backfill that sends all rows to this index.
+//
+// A write-only target is also reconciled by backfills. After a broker restart, the new backfill
+// supersedes them, and is itself checked against the limit on mass deletes. So a running
+// reconciliation of that kind is dropped, and so are the deletes that the last one withheld.
 func (f *Generation) RecordResendBackfill(backfill uint64) {
 	f.Stage, f.Backfill, f.Resuming = Backfilling, backfill, false
 	if pass := f.Passes.Current; pass != nil && pass.Backfill != 0 {

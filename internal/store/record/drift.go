@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// Drift describes the stale documents that background reconciliation has found in an index, and
-// that no change in flight, DDL statement or known loss of changes (gap) explains.
+// Drift describes the unexplained stale documents that background reconciliation has found in an
+// index. A stale document is unexplained if it is not due to a change in flight, a DDL statement,
+// or changes that the pipeline is known to have missed.
 type Drift struct {
 	Documents int64     `json:"documents"` // since the generation began
 	Found     time.Time `json:"found"`
 	Repaired  time.Time `json:"repaired,omitzero"` // when a repair last succeeded
 
-	// The fields below describe the last pass that found drift.
+	// The fields below describe the last reconciliation that found such documents.
 
 	// Unrepaired counts the documents that still differed after the repair.
 	Unrepaired int64    `json:"unrepaired,omitempty"`
@@ -24,7 +25,8 @@ const (
 	// DriftFor is how long a store must have no unexplained stale documents (drift) before
 	// incremental updates are trusted again, and reconciliation slows down.
 	DriftFor = time.Hour
-	// The pause between two background passes grows from the minimum to the maximum.
+	// The pause between two background reconciliations grows from the minimum to the maximum while
+	// they find no stale documents.
 	minBackgroundGap, maxBackgroundGap = time.Minute, 10 * time.Minute
 )
 
@@ -33,14 +35,18 @@ func (f *Generation) DriftedRecently(now time.Time) bool {
 	return !f.isDriftFreeSince(f.Drift.Found, now)
 }
 
-// RepairedDriftRecently reports whether passes run at the store's reconcile_share because of drift.
-// More passes would not help against drift that survives its repair.
+// RepairedDriftRecently reports whether unexplained stale documents (drift) were repaired recently.
+// If so, the store is reconciled more often, at the rate that its reconcile_share setting allows.
+// Only a successful repair counts, because reconciling more often would not help a document that
+// stays stale after its repair.
 func (f *Generation) RepairedDriftRecently(now time.Time) bool {
 	return !f.isDriftFreeSince(f.Drift.Repaired, now)
 }
 
-func (f *Generation) isDriftFreeSince(drift, now time.Time) bool {
-	return drift.IsZero() || now.Sub(drift) >= DriftFor && f.Passes.Last != nil && f.Passes.Last.Began.After(drift)
+// isDriftFreeSince reports whether the index counts as healthy again after stale documents were
+// seen at driftAt: DriftFor has passed, and a reconciliation that began later has completed.
+func (f *Generation) isDriftFreeSince(driftAt, now time.Time) bool {
+	return driftAt.IsZero() || now.Sub(driftAt) >= DriftFor && f.Passes.Last != nil && f.Passes.Last.Began.After(driftAt)
 }
 
 // BackgroundPassDue reports whether a background reconciliation of the live index should start.

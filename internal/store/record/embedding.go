@@ -20,16 +20,18 @@ type Embed struct {
 type Embedding struct {
 	// Probes holds, by Embed.Model, a fingerprint of the model's first vector for a fixed text.
 	Probes map[string][]byte `json:"probes,omitempty"`
-	// Spent holds, by Embed.To, the tokens used on Day. Only daily limits are tracked.
+	// Spent holds the embedding provider's tokens that were used on Day, by vector field. Only the
+	// tokens of fields with a daily limit are counted.
 	Spent map[string]int64 `json:"spent,omitempty"`
 	Day   string           `json:"day,omitempty"`
 }
 
-// DayOf returns the value of Embedding.Day for a time.
+// DayOf returns the UTC date of t, such as "2026-11-21". Daily token limits apply per UTC date.
 func DayOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
-// applyEmbeddingEvent records new model fingerprints (Probes), and adds spent tokens. A repeated
-// event counts its tokens twice, which only makes a daily limit stricter.
+// applyEmbeddingEvent adds the tokens that a process has spent on embeddings, and stores the
+// fingerprint of each embedding model that is used for the first time. A duplicate event counts its
+// tokens twice, which only makes a daily limit stricter.
 func (r *Record) applyEmbeddingEvent(e *Embedding, now time.Time) {
 	state := &r.Embedding
 	if len(e.Probes) > 0 {
@@ -52,8 +54,9 @@ func (r *Record) usesModel(model string) bool {
 	})
 }
 
-// FieldWithChangedModel returns a field in which a generation with the definition d would overwrite
-// the vectors of another model while applications search them, or "".
+// FieldWithChangedModel returns a vector field whose embedding model the new definition d changes,
+// if the reindex would overwrite that field in place. Applications would then search a mix of two
+// models' vectors. It returns "" if there is no such field.
 func (r *Record) FieldWithChangedModel(d *Definition) string {
 	newest := r.NewestGeneration()
 	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {
@@ -61,7 +64,9 @@ func (r *Record) FieldWithChangedModel(d *Definition) string {
 	}
 	for _, old := range newest.Definition.Embeds {
 		replaced := slices.ContainsFunc(d.Embeds, func(e Embed) bool { return e.To == old.To && e.Model != old.Model })
-		// A model without a recorded fingerprint has never answered, as after a typo in its name.
+		// A model's probe is stored when the model first returns a vector. Without a probe the old
+		// model has never worked, as after a typo in its name, so it has left no vectors to
+		// protect.
 		if replaced && r.Embedding.Probes[old.Model] != nil {
 			return old.To
 		}

@@ -6,8 +6,10 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// MinGuarded is the number of documents from which deleting more than half of a store needs an
-// operator's consent. A smaller table halves in ordinary use. A reindex is guarded at any size.
+// MinGuarded is the smallest store, in documents, to which the safety limit on mass deletes
+// applies: deleting more than half of such a store needs an operator's consent. Smaller stores are
+// exempt, because a small table can halve in ordinary use. A reindex is checked whatever the
+// store's size.
 const MinGuarded = 100
 
 // WouldDeleteMost is the delete guard: it reports whether a store would shrink to less than half of
@@ -34,23 +36,26 @@ func NewDeleteGuardError(store, cause string) HoldError {
 	}}
 }
 
-// DeleteGuard is the delete guard's baseline for reconciliation passes and the weekly repair, which
-// delete incrementally.
+// DeleteGuard holds the counts with which the safety limit on mass deletes is enforced over 24
+// hours. Reconciliation and the weekly repair delete a few documents at a time, so their deletes
+// must be added up.
 type DeleteGuard struct {
 	Since   time.Time `json:"since,omitzero"`    // the start of the 24-hour window
 	Peak    int64     `json:"peak,omitempty"`    // the highest number of documents since then
 	Deleted int64     `json:"deleted,omitempty"` // by passes since then
 }
 
-// Allows reports whether n more deletes, which leave left documents, are allowed. The guard trips
-// only if both the deletes and the result cross the limit: a store of the last hour's orders
-// deletes many times its size in a day, and an application may delete most of a table.
+// Allows reports whether n more documents may be deleted, after which left documents remain. It
+// returns false only if the deletes in the window exceed half of Peak, and fewer than half of Peak
+// remain. Either condition alone can be normal: a store of the last hour's orders deletes many
+// times its size in a day, and an application may delete most of a table.
 func (g *DeleteGuard) Allows(n, left int64) bool {
 	return !WouldDeleteMost(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
 }
 
-// DeleteGuardBaselineAt returns the mass-delete guard's baseline for a scan of a target with the
-// given number of documents. The 24-hour window does not expire while deletes are withheld.
+// DeleteGuardBaselineAt returns the counts against which a scan that starts now checks its deletes.
+// documents is the target's current size. The counts restart after 24 hours, unless deletes are
+// waiting for an operator's confirmation.
 func (p *Passes) DeleteGuardBaselineAt(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
 	if now.Sub(g.Since) >= 24*time.Hour && p.WithheldDeletes() == 0 {
@@ -60,8 +65,8 @@ func (p *Passes) DeleteGuardBaselineAt(now time.Time, documents int64) DeleteGua
 	return g
 }
 
-// ApproveWithheldDeletes approves the mass delete that reconciliation of the live index is
-// withholding.
+// ApproveWithheldDeletes records an operator's consent to the deletes from the live index that the
+// safety limit on mass deletes has blocked.
 func (r *Record) ApproveWithheldDeletes(now time.Time) {
 	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // its sweep is waiting
 		r.Rows = p.Last.Checked
@@ -71,7 +76,8 @@ func (r *Record) ApproveWithheldDeletes(now time.Time) {
 	}
 }
 
-// resetDeleteGuard clears the withheld deletes of the passes, and starts a new baseline.
+// resetDeleteGuard restarts the 24-hour count for the safety limit on mass deletes, and forgets the
+// deletes that the limit has blocked.
 func (p *Passes) resetDeleteGuard(now time.Time) {
 	p.Guard = DeleteGuard{Since: now}
 	for _, one := range []*Pass{p.Last, p.Current} {

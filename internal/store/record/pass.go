@@ -6,24 +6,24 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Passes is the reconciliation state of an index generation. A pass scans the table, and
+// Passes tracks the reconciliation of an index. One reconciliation (a pass) scans the table, and
 // writes or deletes the documents that differ from the query. Only the live index is reconciled, so
 // a request for an index that is still loading waits until it goes live.
 type Passes struct {
 	// Regular is why the index needs continuous reconciliation passes; "" if it needs only
 	// requested passes.
 	Regular string `json:"regular,omitempty"`
-	// Requested is the request for one more pass; nil if there is none. A pass that is already
-	// running does not satisfy it.
+	// Requested is the pending request for a reconciliation; nil if there is none. A reconciliation
+	// that is already running does not satisfy the request.
 	Requested *Request `json:"requested,omitempty"`
-	// Repair is set until a complete reconciliation pass has made up for the lost messages of the
-	// embedded broker.
+	// Repair is set when a restart of the embedded broker has lost unread messages. It is cleared
+	// once a full comparison with the query has made up for them.
 	Repair bool `json:"repair,omitempty"`
 
 	Current *Pass `json:"current,omitempty"` // nil between passes
 	Last    *Pass `json:"last,omitempty"`    // the last complete pass
-	// Rewritten is the start of the last complete pass that also rewrote the nondeterministic
-	// documents (Pass.Rewrite).
+	// Rewritten is when the last complete reconciliation began that also rewrote the documents that
+	// differ on every load, such as those that contain now().
 	Rewritten time.Time   `json:"rewritten,omitzero"`
 	Guard     DeleteGuard `json:"guard,omitzero"`
 }
@@ -31,14 +31,15 @@ type Passes struct {
 // Request is a request for a reconciliation pass, with its reason.
 type Request struct {
 	Why string `json:"why"`
-	// The transaction that has to be visible before the pass reads, as in source.Commit. All three
-	// may be zero.
+	// These fields identify a transaction, as in source.Commit. The reconciliation reads nothing
+	// until that transaction is visible to queries. All three may be zero.
 	Pos       string    `json:"pos,omitempty"`
 	Xid       uint32    `json:"xid,omitempty"`
 	Committed time.Time `json:"committed,omitzero"`
 }
 
-// CommitsToAwait returns the transactions that a pass waits for.
+// CommitsToAwait returns the transactions that must be visible to queries before the requested
+// reconciliation reads any rows.
 func (r *Request) CommitsToAwait() []source.Commit {
 	if r.Pos == "" && r.Xid == 0 {
 		return nil
@@ -53,19 +54,20 @@ type Pass struct {
 	Request
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended,omitzero"`
-	// Rewrite is set if the pass also writes the nondeterministic (unstable) documents, which
-	// differ on every load.
+	// Rewrite is set if this reconciliation also writes the documents that differ on every load,
+	// such as those that contain now().
 	Rewrite bool `json:"rewrite,omitempty"`
-	// Backfill is the ID of the backfill that replaces the table scan for a target that cannot be
-	// read back.
+	// Backfill is set only for a write-only target, such as an HTTP endpoint. Its documents cannot
+	// be compared with the query, so the backfill with this ID resends all rows instead.
 	Backfill uint64 `json:"backfill,omitempty"`
 	PassProgress
 }
 
-// PassProgress is the progress of a reconciliation pass, as reported by the process that runs it.
+// PassProgress is how far a comparison of all documents with the query has got. The store process
+// that runs the comparison reports it.
 type PassProgress struct {
-	Cursor string `json:"cursor,omitempty"` // where the walk resumes: see source.Documents.Keys
-	Walked bool   `json:"walked,omitempty"` // the walk has reached the end of the table
+	Cursor string `json:"cursor,omitempty"` // where the scan resumes: see source.Documents.Keys
+	Walked bool   `json:"walked,omitempty"` // the scan has reached the end of the table
 
 	Checked int64 `json:"checked,omitempty"` // documents that the query returns
 	Written int64 `json:"written,omitempty"`
@@ -75,35 +77,39 @@ type PassProgress struct {
 	// field.
 	Unstable      int64  `json:"unstable,omitempty"`
 	UnstableField string `json:"unstable_field,omitempty"`
-	// Work is the time that the pass has spent in the database and the target, without its pauses.
+	// Work is the time that the reconciliation has spent in the database and the target. It
+	// excludes the pauses for throttling.
 	Work time.Duration `json:"work,omitempty"`
 }
 
-// PassEvent starts, advances or ends the pass with an ID.
+// PassEvent tells the leader that a reconciliation has started, made progress or ended.
 type PassEvent struct {
 	ID int `json:"id"`
-	// Documents is the number of documents in the target at the start of the pass.
+	// Documents is the number of documents in the target when the reconciliation starts.
 	Documents int64         `json:"documents,omitempty"`
 	Progress  *PassProgress `json:"progress,omitempty"` // nil starts the pass
 	Ended     bool          `json:"ended,omitempty"`
-	// Began distinguishes the pass from an aborted pass with the same ID. Earlier releases leave it
-	// zero.
+	// Began tells this reconciliation from an aborted one, whose ID it has inherited. Earlier
+	// releases leave Began zero.
 	Began time.Time `json:"began,omitzero"`
-	// Aborted is set with Ended if the pass is incomplete.
+	// Aborted is set together with Ended if the reconciliation stopped before it was complete.
 	Aborted bool `json:"aborted,omitempty"`
 }
 
 const (
-	// PassGap is the minimum time between two passes.
+	// PassGap is the minimum pause between two reconciliations of a store.
 	PassGap = 5 * time.Second
-	// RewriteEvery is how often periodic passes rewrite the documents that differ on every load.
+	// RewriteEvery is how often periodic reconciliation rewrites the documents whose content is
+	// different each time the query runs, such as those that contain now().
 	RewriteEvery = time.Hour
-	// DefaultShare is the default share of one connection's time that passes take.
+	// DefaultShare is the default fraction of one database connection's time that reconciliation
+	// may use.
 	DefaultShare = 0.05
 )
 
-// RequestPass asks for a pass that starts after this call, and after the commit is visible. The
-// commit may be zero. Requests merge until the pass starts.
+// RequestPass requests a full comparison of the index with the query. The comparison starts after
+// this call, and only once the source transaction commit is visible to queries. commit may be zero.
+// All requests that arrive before the comparison starts are merged into one.
 func (f *Generation) RequestPass(why string, commit source.Commit) {
 	if f.Definition.Queue { // its consumers load the rows
 		return
@@ -120,7 +126,8 @@ func (f *Generation) RequestPass(why string, commit source.Commit) {
 // IsBackground reports whether the pass runs only as a routine check for stale documents (drift).
 func (p *Pass) IsBackground() bool { return p.Why == "" }
 
-// Abort ends the current pass without a result. The next pass inherits its ID and its request.
+// Abort ends the running reconciliation without a result. The next reconciliation gets the same ID.
+// If the aborted one had been requested, that request becomes pending again.
 func (p *Passes) Abort() {
 	if p.Requested == nil && !p.Current.IsBackground() {
 		p.Requested = &p.Current.Request
@@ -128,7 +135,8 @@ func (p *Passes) Abort() {
 	p.Current = nil
 }
 
-// ReasonForPendingPass returns why a requested pass is running or due; "" if none is.
+// ReasonForPendingPass returns the reason for the requested reconciliation that is running or
+// waiting to start; "" if there is none.
 func (p *Passes) ReasonForPendingPass() string {
 	switch {
 	case p.Requested != nil:
@@ -139,14 +147,14 @@ func (p *Passes) ReasonForPendingPass() string {
 	return ""
 }
 
-// Due reports whether a pass should start now. Passes repeat while deletes are held, because the
-// rows may come back.
+// Due reports whether a reconciliation should start now. While the safety limit on mass deletes is
+// blocking deletes, reconciliation repeats, because the missing rows may come back.
 func (p *Passes) Due(now time.Time) bool {
 	wanted := p.Requested != nil || p.Regular != "" || p.WithheldDeletes() > 0
 	return wanted && p.Current == nil && (p.Last == nil || p.Repair || now.Sub(p.Last.Ended) >= PassGap)
 }
 
-// NextID returns the ID of the pass that starts next.
+// NextID returns the ID of the running reconciliation, or of the next one if none is running.
 func (p *Passes) NextID() int {
 	if p.Last == nil {
 		return 1
@@ -154,7 +162,8 @@ func (p *Passes) NextID() int {
 	return p.Last.ID + 1
 }
 
-// WithheldDeletes returns how many deletes wait for an operator.
+// WithheldDeletes returns how many documents reconciliation has not deleted, because the safety
+// limit on mass deletes requires an operator's confirmation.
 func (p *Passes) WithheldDeletes() (n int64) {
 	for _, one := range []*Pass{p.Last, p.Current} {
 		if one != nil {
@@ -164,13 +173,15 @@ func (p *Passes) WithheldDeletes() (n int64) {
 	return n
 }
 
-// BlocksStaleDocumentPurge reports whether the purge of stale documents (sweep) in a target that
-// cannot be read back has to wait: the table may have been emptied by mistake, and that is known
-// only when the pass's backfill has ended.
+// BlocksStaleDocumentPurge reports whether a write-only target must not purge its stale documents
+// yet. Such a target is reconciled by a backfill, after which the documents that were not resent
+// are purged. If the table was emptied by mistake, the purge would delete everything. So the purge
+// waits until the backfill's row count is known, and until an operator has confirmed any mass
+// delete.
 func (p *Passes) BlocksStaleDocumentPurge() bool { return p.Current != nil || p.WithheldDeletes() > 0 }
 
-// Apply updates the passes with an event. A duplicate event, or an event of another pass, has no
-// effect.
+// Apply records that a reconciliation has started, made progress or ended. It ignores a duplicate
+// event, and an event of any reconciliation but the current one.
 func (p *Passes) Apply(e *PassEvent, now time.Time) {
 	switch {
 	case e.ID != p.NextID():

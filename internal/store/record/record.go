@@ -25,19 +25,21 @@ type Record struct {
 	Verification *Verification `json:"verification,omitempty"` // the latest one
 	// Rows is the table's row count at the last complete backfill.
 	Rows int64 `json:"rows,omitempty"`
-	// Broker is the ID of the embedded broker that has held the generations' messages and offsets
-	// since BrokerSince; "" for external Kafka.
+	// Broker is the ID of the embedded broker that has held the store's messages and consumer
+	// offsets since BrokerSince; "" for external Kafka.
 	Broker      string    `json:"broker,omitempty"`
 	BrokerSince time.Time `json:"broker_since,omitzero"`
-	// Adopted is the hash of a definition that an operator has allowed to delete most documents in
-	// place. It is cleared when that definition's generation starts.
+	// Adopted records an operator's consent to a changed query that deletes most of the documents
+	// that applications are reading. It holds the new Definition.Hash, and is cleared when the
+	// reindex with that query starts.
 	Adopted string `json:"adopted,omitempty"`
 
 	Embedding Embedding `json:"embedding,omitzero"`
 }
 
-// Definition describes the documents of a store. Each index generation keeps a copy, so that
-// it stays up to date after the config file has changed.
+// Definition holds the settings that determine a store's documents. Each index keeps the definition
+// that it was built with. After the config file has changed, the live index can thus still be
+// updated with its old query while the new index is built.
 type Definition struct {
 	// Hash covers everything that the documents depend on, including what is not stored here, such
 	// as the settings of an index.
@@ -54,16 +56,19 @@ type Definition struct {
 	// InPlace is set if a reindex overwrites the existing documents instead of building a new
 	// index.
 	InPlace bool `json:"in_place,omitempty"`
-	// Queue is set if the target gets the messages themselves, and its own consumers load the rows.
+	// Queue is set if the target is a queue, such as a Redis stream. The store then forwards the
+	// Kafka messages instead of writing documents, and the applications that read the queue load
+	// the rows.
 	Queue bool `json:"queue,omitempty"`
-	// Embeds are the vectors of the documents.
+	// Embeds are the settings for each embedding vector that is added to the documents.
 	Embeds []Embed `json:"embeds,omitempty"`
 }
 
-// Stage is the state of a generation's initial load or resend.
+// Stage says how far the sending of all rows to an index has got: in an initial load, in a reindex,
+// or after a restart of the embedded broker.
 type Stage string
 
-// The stages of a generation, in order.
+// The stages of loading an index, in order.
 const (
 	Planned     Stage = "planned" // a process must create the generation in the target
 	Created     Stage = "created" // the leader must set the offsets and start the backfill
@@ -79,22 +84,23 @@ type Generation struct {
 	Definition Definition `json:"definition"`
 	Why        string     `json:"why,omitempty"` // why it replaces another generation
 	Stage      Stage      `json:"stage"`
-	// Backfill is the ID of the backfill that sends the generation's rows; 0 if the generation
-	// relies on the pipeline's initial snapshot.
+	// Backfill is the ID of the backfill that sends all rows to this index; 0 if the index gets
+	// them from the pipeline's initial snapshot.
 	Backfill uint64 `json:"backfill,omitempty"`
-	// Adopt is set once an operator has allowed this generation to replace the documents that the
-	// applications see.
+	// Adopt is set once an operator has overridden the safety checks for this index, usually with
+	// 'store adopt'. The index may then go live even if it has far fewer documents than
+	// applications see now.
 	Adopt bool `json:"adopt,omitempty"`
-	// Resending is set while the live index recovers from a restart of the embedded broker: from
-	// UseBroker until ResumeWithoutResend or ReconcileLostMessages, or else until all rows are
-	// resent and the stale documents are purged. Resuming is set with it if the generation has lost
-	// no messages.
+	// Resending is set while the live index recovers from a restart of the embedded broker. The
+	// recovery ends when the index's consumer group has new offsets. If all rows have to be resent,
+	// it ends only once they are written and the stale documents are purged. Resuming is set as
+	// well if the shutdown was clean, so that no messages were lost.
 	Resending bool `json:"resending,omitempty"`
 	Resuming  bool `json:"resuming,omitempty"`
-	// CleanStop is set on the live index from a clean shutdown of the node until the next embedded
-	// broker starts (UseBroker).
+	// CleanStop is set if the live index had applied all messages when the node shut down, so that
+	// the restart needs no repair. It is cleared when the next embedded broker starts.
 	CleanStop *CleanStop `json:"clean_stop,omitempty"`
-	// Outdated is why a reindex must replace this generation; "" if it need not be.
+	// Outdated is the reason why this index must be rebuilt; "" if it need not be.
 	Outdated string `json:"outdated,omitempty"`
 	// Losses counts the consecutive earlier index generations that lost data within an hour
 	// of their start.
@@ -105,9 +111,9 @@ type Generation struct {
 	Mark   int64     `json:"mark,omitempty"`
 	Marked time.Time `json:"marked,omitzero"`
 
-	// A sweep is the message that ends a backfill, and orders a purge of stale documents. Sweep is
-	// the highest one that the generation's consumers have read, and Swept the highest completed
-	// one.
+	// A backfill ends with a message (a sweep) that tells consumers to delete the documents that
+	// were not resent. Sweep is the highest sequence number of such a message that this index's
+	// consumers have read. Swept is the highest one whose deletes are complete.
 	Sweep int64 `json:"sweep,omitempty"`
 	Swept int64 `json:"swept,omitempty"`
 
@@ -117,34 +123,34 @@ type Generation struct {
 	MoreRefused bool      `json:"more_refused,omitempty"`
 	Retried     time.Time `json:"retried,omitzero"` // time of the last retry; zero if one is due
 
-	// Fields are the sorted field names of the documents; nil until a process has reported them,
-	// and for an in-place generation.
+	// Fields are the sorted field names of the documents. They are nil until a store process has
+	// reported them, and always nil if Definition.InPlace is set.
 	Fields []string `json:"fields,omitempty"`
 
 	Passes Passes `json:"passes,omitzero"`
 	Drift  Drift  `json:"drift,omitzero"`
-	// LoadWork is the time that the process in charge spent on loading the generation's first
-	// documents.
+	// LoadWork is the time that the process in charge (see Answer.InCharge) spent on first loading
+	// this index. It serves as an estimate of how long a reconciliation takes.
 	LoadWork time.Duration `json:"load_work,omitempty"`
 
-	// Trace holds the query's dependencies; nil until a process has derived them, and after an
-	// older leader has rewritten the record.
+	// Trace describes the tables that the query reads. It is nil until a store process has analyzed
+	// the query. A leader of an earlier release drops this field when it saves the store's state.
 	Trace *source.Trace `json:"trace,omitempty"`
-	// Followed is the fingerprint of the dependencies that the pipeline was last seen to track; ""
-	// if none.
+	// Followed identifies the analysis of the query (Trace.Fingerprint) that the pipeline was last
+	// seen to use for finding the documents that a changed row affects; "" if there is none.
 	Followed string `json:"followed,omitempty"`
-	// Identity is the last fingerprint of the query's tables (Trace.Identity) that the pipeline has
-	// tracked; "" until a process has reported one, and after an older leader has rewritten the
-	// record.
+	// Identity is the value of Trace.Identity, a fingerprint of the query's table definitions, at
+	// the last MarkDependenciesTracked. It is "" until a store process has reported one. A leader
+	// of an earlier release drops this field when it saves the store's state.
 	Identity string `json:"identity,omitempty"`
 }
 
-// Ordered is the value of Generation.Outdated after 'store rebuild'. Any other value means data
-// loss. The text is frozen: it is stored in Raft and compared like an enum value, so it must never
-// be reworded.
+// Ordered is the reason for a reindex (Generation.Outdated) after the command 'store rebuild'. Any
+// other non-empty reason means that data was lost. The text is stored in Raft and compared like an
+// enum value, so it must never be reworded.
 const Ordered = "an operator has ordered it"
 
-// Lost reports whether the generation lacks documents or changes.
+// Lost reports whether the index has lost documents or changes, and so must be rebuilt.
 func (f *Generation) Lost() bool { return f.Outdated != "" && f.Outdated != Ordered }
 
 // Began returns the generation's start time, which its name encodes.
@@ -153,9 +159,9 @@ func (f *Generation) Began() time.Time {
 	return at
 }
 
-// ReplaceableAt returns the earliest time at which a reindex replaces a generation that has lost
-// data. The backoff keeps a target that repeatedly loses its documents, such as a cache that the
-// application flushes, from causing constant backfills.
+// ReplaceableAt returns the earliest time at which this index may be rebuilt after it has lost
+// data. The delay doubles with each consecutive loss. Otherwise a target that keeps losing its
+// documents, such as a cache that the application flushes, would cause constant backfills.
 func (f *Generation) ReplaceableAt() time.Time {
 	if f.Losses == 0 {
 		return time.Time{}
@@ -170,8 +176,8 @@ type Refusal struct {
 	Why string `json:"why"`
 }
 
-// MaxRefused limits the rejected documents that a generation lists. If there are more, the cause is
-// the query or the mapping.
+// MaxRefused is how many rejected documents are listed for an index. If more are rejected, the
+// cause is the query or the mapping rather than individual rows.
 const MaxRefused = 100
 
 // Generations returns the live index generation and the one that is loading, if they exist, oldest
@@ -203,14 +209,14 @@ func (r *Record) Generation(name string) *Generation {
 	return nil
 }
 
-// GroupName returns the name of a generation's consumer group. cluster is the name in the config
-// file.
+// GroupName returns the name of the consumer group that keeps one index of a store up to date.
+// cluster is the name of the kafkasync cluster, from the config file.
 func GroupName(cluster, store, generation string) string {
 	return cluster + "-store-" + store + "-" + generation
 }
 
-// IsStoreGroup reports whether a consumer group belongs to any generation of a store, even one that
-// the record no longer lists.
+// IsStoreGroup reports whether a consumer group belongs to a store. It also recognizes the groups
+// of indexes that were replaced long ago, because it looks only at the name.
 func IsStoreGroup(group, cluster, store string) bool {
 	generation, found := strings.CutPrefix(group, GroupName(cluster, store, ""))
 	_, err := time.Parse(nameLayout, generation)
@@ -226,8 +232,9 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
 		case newest.Outdated == Ordered:
-			// The command 'store rebuild' counts as consent to a mass delete (Adopt) only in place.
-			// It does not allow a much smaller new index to replace the live index.
+			// If the reindex overwrites the existing documents, 'store rebuild' also counts as
+			// consent to a mass delete. If it builds a separate index, a much smaller result still
+			// needs confirmation before it replaces the live index.
 			next.Why, next.Adopt = Ordered, d.InPlace
 		case newest.Lost() && !now.Before(newest.ReplaceableAt()):
 			next.Why = newest.Outdated
@@ -265,8 +272,9 @@ func (r *Record) scheduleGenerationDeletion(f *Generation) {
 	r.Retired = r.Retired[max(0, len(r.Retired)-maxRetired):]
 }
 
-// Apply updates the record with an event. An event of a replaced generation has no effect, except
-// for Event.Removed and Event.Embedding.
+// Apply updates the store's state with an event that a store process has reported. If the event is
+// about an index that a reindex has since replaced, only Event.Removed and Event.Embedding take
+// effect.
 func (r *Record) Apply(e *Event, now time.Time) {
 	if e.Removed {
 		r.Retired = slices.DeleteFunc(r.Retired, func(name string) bool { return name == e.Generation })

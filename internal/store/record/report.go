@@ -35,44 +35,51 @@ type Report struct {
 	Derives bool `json:"derives,omitempty"`
 	// Started is when the process last loaded its config file, by its own clock.
 	Started time.Time `json:"started,omitzero"`
-	// PassShare is the share of time that reconciliation passes may take; 0 means DefaultShare.
+	// PassShare is the fraction of one database connection's time that the store may spend on
+	// comparing its documents with the query; 0 means DefaultShare.
 	PassShare float64 `json:"pass_share,omitempty"`
-	// Shrinks is set while the query would delete more than half of the documents in place. The
-	// process is not ready until an operator consents (Record.Adopted).
+	// Shrinks is set while a changed query would delete more than half of the documents that
+	// applications are reading, in a target that a reindex overwrites. Ready stays false until an
+	// operator consents with 'store adopt'.
 	Shrinks bool `json:"shrinks,omitempty"`
 
-	// Held is set if LastError waits for an operator's confirmation (see HoldError).
+	// Held is set if LastError says that a risky action, such as a mass delete, is blocked until an
+	// operator confirms it (see HoldError).
 	Held bool `json:"held,omitempty"`
 	// Foreign is set if LastError says that the target belongs to another owner.
 	Foreign bool `json:"foreign,omitempty"`
 	// LastError is the error that blocks the process, or nil.
 	LastError *kafkasync.Fault `json:"trouble,omitempty"`
-	// Warnings say which changes do not reach the documents.
+	// Warnings describe problems that do not block the process, such as database changes that the
+	// store cannot detect.
 	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
 	// Written counts the documents that the process has written or deleted since its start.
 	Written uint64 `json:"written,omitempty"`
-	// Embedded holds the counters of the embedding step since the process last loaded its config
-	// file.
+	// Embedded counts the process's work on vector embeddings since it last loaded its config file.
 	Embedded EmbedCounts `json:"embedded,omitzero"`
-	// Generations holds the progress of each generation, by name.
+	// Generations holds the progress of the live index and of the index being built, by
+	// Generation.Name.
 	Generations map[string]Progress `json:"fills,omitempty"`
 
 	// Event is stored in Raft before the leader answers. It may be nil.
 	Event *Event `json:"event,omitempty"`
-	// CaughtUp is the ID of the last catch-up request (Answer.CatchUp) that this process has
-	// completed.
+	// CaughtUp echoes Answer.CatchUp once this process has seen that all messages in Kafka are
+	// applied and searchable. The command 'store wait' waits for that.
 	CaughtUp int64 `json:"caught_up,omitempty"`
-	// Drained is the ID of the last drain request (Answer.Drain) that this process has completed.
+	// Drained echoes Answer.Drain once this process has seen that all messages in Kafka are
+	// applied. A node with the embedded broker waits for that before it shuts down.
 	Drained int64 `json:"drained,omitempty"`
-	// Analyzed is the ID of the last request to analyze the query (Answer.Analyze) that this
-	// process has completed. It is nil for a process of an earlier release, which also ignores
-	// Answer.Hurry.
+	// Analyzed echoes Answer.Analyze once this process has checked again which tables the query
+	// reads. A process of an earlier release leaves it nil. The leader then knows that the process
+	// also cannot run a reconciliation unthrottled (Answer.Hurry).
 	Analyzed *int64 `json:"analyzed,omitempty"`
-	// Number requests a sequence number in Answer.Seq.
+	// Number asks the leader to reserve one of the pipeline's message sequence numbers, and to
+	// return it in Answer.Seq. The process derives from it the version of documents that it writes
+	// without a message, as in a repair.
 	Number bool `json:"number,omitempty"`
 }
 
-// Progress is one process's progress with an index generation.
+// Progress is a store process's progress with one index: the live index or the one being built.
 type Progress struct {
 	Behind    time.Duration `json:"behind"`    // age of the oldest unfinished message
 	Documents int64         `json:"documents"` // in the target; -1 if not counted
@@ -81,7 +88,8 @@ type Progress struct {
 	PendingVectors int64 `json:"pending_vectors,omitempty"`
 }
 
-// Event is a change to the Raft state of an index generation. Events are idempotent.
+// Event is something that happened to one of a store's indexes. A store process reports it, and the
+// leader records it in Raft. Events are idempotent.
 type Event struct {
 	Generation string `json:"fill"`
 
@@ -102,8 +110,9 @@ type Event struct {
 	Verified *Verification `json:"verified,omitempty"`
 
 	Fields []string `json:"fields,omitempty"` // see Generation.Fields
-	// TakeOver switches the live index, whose query is broken, to the query of the running reindex.
-	// It is the hash of that reindex's definition.
+	// TakeOver is set if the old query has started to fail during a reindex, as after a column was
+	// dropped. It holds the Definition.Hash of the index being built. The live index is then
+	// updated with that index's query until the reindex is complete.
 	TakeOver string `json:"take_over,omitempty"`
 
 	Trace *source.Trace `json:"trace,omitempty"` // the query's dependencies
@@ -117,69 +126,75 @@ type Event struct {
 	Embedding *Embedding `json:"embedding,omitempty"` // new probes, and tokens to add
 }
 
-// Answer is the leader's response to a report.
+// Answer is the leader's response to the status report that a store process sends periodically.
 type Answer struct {
 	Record Record    `json:"record"`
 	Now    time.Time `json:"now"` // by the leader's clock, like all times in the record
 	// InCharge is set for the one process that runs the store's singleton tasks. If two processes
 	// briefly run them, that only wastes work.
 	InCharge bool `json:"in_charge"`
-	// Processes is the number of live processes; 0 from a leader of an earlier release.
+	// Processes is how many processes are running this store; 0 from a leader of an earlier
+	// release.
 	Processes int `json:"processes,omitempty"`
 
-	// Installation is the random id that marks the targets; "" from a leader of an earlier release.
+	// Installation is the random id of this kafkasync installation. Stores write it into their
+	// targets' metadata to show who owns the data. It is "" from a leader of an earlier release.
 	Installation string `json:"installation,omitempty"`
 	// Ephemeral is set under 'run --ephemeral'.
 	Ephemeral bool `json:"ephemeral,omitempty"`
-	// TakeOver is set if an operator has allowed the index that is loading to replace another
-	// owner's documents.
+	// TakeOver is set if an operator has allowed the index being built to replace documents that
+	// another store or another kafkasync installation has written.
 	TakeOver bool `json:"take_over,omitempty"`
 
-	// Position is the pipeline's checkpoint. It determines which server the documents are loaded
-	// from.
+	// Position is the pipeline's checkpoint, which also identifies the primary server that the
+	// pipeline reads. After a failover, the process uses it to load documents from that server.
 	Position source.Position `json:"position"`
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
 	// pipeline is not streaming.
 	Unpublished time.Duration `json:"unpublished"`
-	// TouchBackfills are the IDs of the backfills that still have to publish the rows related to
-	// changed rows.
+	// TouchBackfills are the IDs of the running backfills that republish rows because a row of
+	// another table has changed, such as all products of a renamed brand.
 	TouchBackfills []uint64 `json:"lookups,omitempty"`
 	// CatchUp is a request ID that changes with each 'store wait' command. The process in charge
 	// then waits until the live index has applied all messages that Kafka has, and makes them
 	// searchable.
 	CatchUp int64 `json:"catch_up,omitempty"`
-	// Drain is a request ID that is set while a node with the embedded broker stops. It is like
-	// CatchUp, except that the documents need not be searchable or have their vectors.
+	// Drain is set while a node with the embedded broker shuts down. It asks the process in charge
+	// to wait until all messages in Kafka are applied, and then to echo this ID in Report.Drained.
+	// Unlike with CatchUp, the documents need not be searchable or have their vectors.
 	Drain int64 `json:"drain,omitempty"`
 	// Analyze is a request ID. It is not 0 while a 'store wait' command needs a new analysis of
 	// which tables the live index's query reads.
 	Analyze int64 `json:"analyze,omitempty"`
-	// Hurry is the ID of the last reconciliation pass that must run unthrottled, because a 'store
-	// wait' command waits for it.
+	// Hurry asks the process to run all reconciliations up to this ID without throttling, because a
+	// 'store wait' command is waiting for them.
 	Hurry int `json:"hurry,omitempty"`
-	// Background is set if the leader supports background passes.
+	// Background is set if the leader supports background reconciliation, the slow routine
+	// comparison of all documents with the query.
 	Background bool `json:"background,omitempty"`
 	// News is the revision number on which a process long-polls. The leader changes it whenever one
 	// of the fields Record, CatchUp, Drain and Analyze changes: see api.ListenStore. A leader of an
 	// earlier release leaves it 0.
 	News int64 `json:"news,omitempty"`
-	// Seq is higher than the sequence number of every message so far, and lower than that of every
-	// later change; 0 while the pipeline is not streaming.
+	// Seq is the sequence number that Report.Number asked for; 0 while the pipeline is not
+	// streaming. All messages published so far have lower numbers. Any change that is committed
+	// after this answer is published with a higher number.
 	Seq int64 `json:"seq,omitempty"`
 }
 
 // Bulletin is the leader's response to a process's long poll for all of its stores
 // (api.ListenStores).
 type Bulletin struct {
-	// News holds the current revision number (Answer.News) of each store for which the request had
-	// another one. It is 0 if the leader has no recent report of the store from this process.
+	// News lists the stores whose state has changed since the process last heard from the leader,
+	// each with its new revision number (see Answer.News). The number is 0 if the leader has no
+	// recent status report for the store from this process.
 	News      map[string]int64           `json:"news,omitempty"`
 	Positions map[string]source.Position `json:"positions"` // Answer.Position, by pipeline
 }
 
-// Idle reports whether the store only follows its table, so that nothing depends on the leader
-// receiving a report within seconds. A background pass does not count, because it can rest for
-// hours.
+// Idle reports whether the store does nothing but apply new changes, so that its processes may
+// report their status less often. A running background reconciliation still counts as idle, because
+// it can pause for hours.
 func (a *Answer) Idle() bool {
 	r, f := &a.Record, a.Record.Served
 	if f == nil || r.Next != nil || len(r.Retired) > 0 || r.Verification.IsRunning() {

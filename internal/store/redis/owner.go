@@ -8,13 +8,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// A Redis hash describes the store's newest generation (an initial load or reindex, and the updates
-// after it). Its field "owner" holds the generation's name, a space and the store.Owner as JSON.
-// The name exposes a stale owner: an earlier release starts a new generation without updating the
-// field.
+// A Redis hash holds the metadata of the store's latest initial load or reindex. Its field "owner"
+// says which installation and store started that load. The value is the load's name, a space, and
+// the store.Owner as JSON. The name is included because an earlier release starts a new load
+// without updating the field. If the name does not match the current load, the owner is outdated
+// and is ignored.
 
-// FormatOwnerField returns the value for the hash field "owner": the generation's name and the
-// owner as JSON, or "" for no owner.
+// FormatOwnerField returns the value that records in Redis which installation and store started a
+// load: the load's name (generation), a space, and owner as JSON. It returns "" if owner is zero.
 func FormatOwnerField(generation string, owner store.Owner) string {
 	if owner == (store.Owner{}) {
 		return ""
@@ -23,16 +24,20 @@ func FormatOwnerField(generation string, owner store.Owner) string {
 	return generation + " " + string(text)
 }
 
-// RequireOwner is the Lua prelude of a script that starts a generation (a load of all documents)
-// named ARGV[1] in the hash KEYS[1]. ARGV[mine] is the caller's FormatOwnerField. If another owner
-// has a generation of the same name, the prelude returns "", which the caller treats as data loss.
+// RequireOwner is Lua code for the beginning of a script that starts an initial load or reindex.
+// Loads are named after their start time, so two installations can choose the same name. If someone
+// else has already started a load of this name, the script returns "", which the caller treats as
+// data loss.
+//
+// KEYS[1] is the metadata hash, and ARGV[1] is the load's name. The script must first set the Lua
+// variable mine to the index in ARGV of the caller's FormatOwnerField value.
 const RequireOwner = `
 local named, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if named == ARGV[1] and ARGV[mine] ~= '' and owner and owner ~= ARGV[mine] and owner:sub(1, #named) == named then return '' end
 `
 
-// claimScript sets the hash field "owner" to ARGV[2], if ARGV[1] names the current generation and
-// that generation has no owner yet.
+// claimScript records which installation and store own the keys (ARGV[2]), unless an owner is
+// already recorded. It does nothing unless ARGV[1] names the latest initial load or reindex.
 const claimScript = `
 local fill, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if fill == ARGV[1] and (owner or ''):sub(1, #fill) ~= fill then redis.call('HSET', KEYS[1], 'owner', ARGV[2]) end
@@ -45,8 +50,8 @@ type owners struct {
 	key    string
 }
 
-// OwnerRegistry returns a store.Owners that records which installation and store own a target's
-// data. key is the Redis hash that describes the target's newest generation.
+// OwnerRegistry returns a store.Owners that records which kafkasync cluster and store own the data,
+// so that two stores do not overwrite each other. key is the Redis hash with the target's metadata.
 func (s *Server) OwnerRegistry(key string) store.Owners { return owners{s.target, key} }
 
 // Claims implements store.Owners.

@@ -17,8 +17,9 @@ const (
 	scanCount = 1000
 )
 
-// Hashes implements store.Reader. It hashes the value that an application reads, so a document that
-// another program has changed has a different hash, not 0.
+// Hashes implements store.Reader. Other targets store a hash with each document, and return 0 if
+// another program has changed the document. This method hashes the actual value instead, so such a
+// document simply has a different hash. Only a key that the store did not write has the hash 0.
 func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	hashes := make(map[string]uint64, len(ids))
 	return hashes, t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
@@ -66,12 +67,12 @@ func (t *target) readValuesAndScores(ctx context.Context, ids []string, each fun
 // List implements store.Reader. It lists only what the store has written: other keys with the same
 // prefix may belong to another program, and a repair would delete them. It uses ZSCAN, because
 // paging by score cannot resume among many documents of one version.
-func (t *target) List(ctx context.Context, _ string, below int64, after string) (ids []string, next string, err error) {
-	cursor, err := strconv.ParseUint(cmp.Or(after, "0"), 10, 64)
+func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageToken string) (ids []string, next string, err error) {
+	cursor, err := strconv.ParseUint(cmp.Or(pageToken, "0"), 10, 64)
 	if err != nil {
 		return nil, "", fmt.Errorf("listing the documents in Redis: %w", err)
 	}
-	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", versionToScore(below))).Result()
+	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", versionToScore(belowVersion))).Result()
 	if err != nil || left == 0 { // the usual case after a generation: skip the scan
 		return nil, "", t.wrapWithFix("listing the documents in", err)
 	}
@@ -80,7 +81,7 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 		return nil, "", t.wrapWithFix("listing the documents in", err)
 	}
 	for pair := range slices.Chunk(pairs, 2) { // an ID and its score
-		if stored, err := strconv.ParseFloat(pair[1], 64); err != nil || stored < float64(versionToScore(below)) {
+		if stored, err := strconv.ParseFloat(pair[1], 64); err != nil || stored < float64(versionToScore(belowVersion)) {
 			ids = append(ids, pair[0])
 		}
 	}

@@ -1,15 +1,16 @@
 // Package redis keeps the documents of a store in Redis 6.2 or later.
 //
-// A document is plain JSON at the key PREFIX + ID, so an application reads it with GET. The other
-// keys also begin with the prefix, so that one ACL pattern matches all keys, and deleting all keys
-// with the prefix also deletes the watermark (mark) that detects data loss. A generation is an
-// initial load or reindex, and the updates after it. The keys are:
+// A document is plain JSON at the key PREFIX + ID, so an application reads it with GET. The store's
+// metadata keys begin with the same prefix. One ACL pattern therefore matches all keys, and anyone
+// who deletes all keys with the prefix also deletes the metadata, which is how the store notices
+// the loss. The metadata keys are:
 //
-//	PREFIXkafkasync:fill        hash: the newest generation's name, owner and mark, the write count,
-//	                            and the floor, below which all versions were deleted
+//	PREFIXkafkasync:fill        hash: the name and owner of the latest initial load or reindex,
+//	                            two counters that reveal lost data (mark and writes), and the
+//	                            lowest version that may still be written (floor)
 //	PREFIXkafkasync:versions    sorted set: each document's ID, with its version as the score
 //	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour
-//	PREFIXkafkasync:pending     set: the IDs of the documents whose vectors are pending
+//	PREFIXkafkasync:pending     set: the IDs of the documents that still need an embedding
 //
 // One script updates a document and these keys atomically. Redis Cluster cannot run it, because the
 // keys are in different slots.
@@ -43,7 +44,7 @@ type Config struct {
 }
 
 const (
-	// reserved follows the prefix in the keys that hold no document.
+	// reserved comes after Config.Prefix in the store's metadata keys: products:kafkasync:versions.
 	reserved = "kafkasync:"
 	// connections is the pool size per store and process. Redis runs one script at a time, so more
 	// would not be faster.

@@ -33,8 +33,9 @@ if (tonumber(writes) or 0) < tonumber(ARGV[#ARGV]) then return '' end
 floor = tonumber(floor) or -math.huge
 `
 
-// createScript makes ARGV[1] the current generation, with the owner ARGV[2], unless
-// Redis has that generation or a newer one.
+// createScript records the start of an initial load or reindex. ARGV[1] is the load's name, and
+// ARGV[2] says which installation and store started it. The script changes nothing if Redis has
+// already recorded that load or a newer one.
 const createScript = `local mine = 2` + RequireOwner + `
 if (named or '') < ARGV[1] then redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0', 'owner', ARGV[2]) end
 ` + generationPrelude + `return 0`
@@ -48,11 +49,15 @@ if not mark or below(mark, ARGV[2]) then return 0 end
 if below(mark, ARGV[3]) then redis.call('HSET', KEYS[1], 'mark', ARGV[3]) end
 return 1`
 
-// writeScript takes the tombstone TTL in seconds, followed by the ID, score and body of each
-// document; an empty body deletes the document. Then comes a string with a 'p' at the position of
-// each document whose embeddings are still to be computed. KEYS has each document's key and
-// tombstone key, and then the set of IDs that await embeddings. The script returns the new write
-// count.
+// writeScript writes and deletes a batch of documents, and skips those of which Redis has a newer
+// version. It increments the count of batches that Redis has applied, and returns that count.
+// Besides the keys and arguments of generationPrelude, it takes:
+//
+//	KEYS  for each document, its key and its tombstone key
+//	      the set of IDs that still need an embedding
+//	ARGV  the tombstone TTL in seconds
+//	      for each document, its ID, its version as a score, and its body ("" deletes it)
+//	      a string with one character per document: 'p' if it still needs an embedding
 const writeScript = generationPrelude + `
 local states, pending = ARGV[#ARGV - 1], KEYS[#KEYS]
 local tracked = string.find(states, 'p') or redis.call('EXISTS', pending) == 1
@@ -74,10 +79,13 @@ for n = 1, #states do
 end
 return redis.call('HINCRBY', KEYS[1], 'writes', 1)`
 
-// deleteOlderScript takes a score and IDs, whose keys are in KEYS. It deletes the documents that
-// are still below the score, and returns how many others remain below it. It stores the score as
-// the floor, the lowest version that may still be written, so no tombstones are needed. The floor
-// is set last, because a full Redis rejects a script that adds data before it deletes any.
+// deleteOlderScript deletes those of the listed documents whose version is still below a limit.
+// ARGV[2] is the limit as a sorted-set score, the following ARGV are the IDs, and KEYS has their
+// keys. It returns how many documents below the limit are left for further calls.
+//
+// The script saves the limit in the field floor. Writes with a lower version are ignored from then
+// on, so the deletes need no tombstones. The field is set last, because a full Redis rejects a
+// script that adds data before it deletes any.
 const deleteOlderScript = generationPrelude + `
 for i = 3, #KEYS do
 	local stored = redis.call('ZSCORE', KEYS[2], ARGV[i])
@@ -114,18 +122,20 @@ const (
 // -2^53 to 2^53, and versions go up to 2^54.
 func versionToScore(version int64) int64 { return version - 1<<53 }
 
-// writeCounter tracks the highest write count that Redis has returned to this process. It detects
-// small losses, which the stored watermark misses because the watermark is raised only once a
-// minute.
+// writeCounter detects that Redis has lost recent writes, as in a failover. Redis counts the
+// batches that it has applied, and writeCounter remembers the highest count that this process has
+// seen. A lower count in Redis means a loss. CheckAndRaiseMark alone would miss the loss of the
+// last few writes, because its counter is raised only once a minute.
 type writeCounter struct {
 	mu         sync.Mutex
 	generation string // the newest generation; its count may restart in an empty Redis
 	number     int64
 }
 
-// recordAndGetMax records a write count that Redis returned, and returns the highest count seen for
-// that generation.
-func (w *writeCounter) recordAndGetMax(generation string, number int64) int64 {
+// recordAndGetMax notes how many batches Redis says it has applied, and returns the highest such
+// count so far. Each initial load or reindex (generation) is tracked afresh, and the result for an
+// older one is 0.
+func (w *writeCounter) recordAndGetMax(generation string, count int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -134,7 +144,7 @@ func (w *writeCounter) recordAndGetMax(generation string, number int64) int64 {
 	case generation > w.generation:
 		w.generation, w.number = generation, 0
 	}
-	w.number = max(w.number, number)
+	w.number = max(w.number, count)
 	return w.number
 }
 
@@ -148,7 +158,8 @@ func (t *target) runScript(ctx context.Context, doing, script, generation string
 	if n, ok := result.(int64); ok {
 		return n, nil
 	}
-	// A generation that began later has a name that sorts higher.
+	// The script has returned the name of another initial load or reindex. Names are timestamps, so
+	// a greater name means that a newer reindex has replaced the caller's.
 	if other, _ := result.(string); other > generation {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -173,7 +184,9 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	return err
 }
 
-// CheckAndRaiseMark implements store.Marker.
+// CheckAndRaiseMark implements store.Marker. The mark is a counter in the metadata hash. If it is
+// missing or below least, Redis was flushed or restored from a snapshot, and the error is
+// store.ErrLost. Otherwise the counter is raised to next.
 func (t *target) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
 	found, err := t.runScript(ctx, "checking for lost writes in", markScript, generation, nil, least, next)
 	if err == nil && found == 0 {
@@ -212,7 +225,8 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 	return rejected, nil
 }
 
-// DeleteOlder implements store.Writer.
+// DeleteOlder implements store.Writer. It deletes, in batches, all documents whose version is lower
+// than the given version. Afterwards Redis ignores writes with such a version.
 func (t *target) DeleteOlder(ctx context.Context, generation string, version int64) error {
 	const doing = "deleting stale documents from"
 	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", versionToScore(version)), Count: maxDocuments}

@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// Server is a Redis client for a target in another package. It has the same settings, limits and
-// errors as this package's target.
+// Server is a handle to a Redis server, for other packages that write to Redis, such as redstream.
+// It gives them this package's connection settings, timeouts and error messages.
 type Server struct {
 	*goredis.Client
 

@@ -10,11 +10,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// A document with vectors is stored as the query's fields, the vectors, and the field kafkasync:
+// A document with embedding vectors is stored as one JSON object. The fields from the query come
+// first, then the vectors, and then metadata:
 //
-//	{"id":1,"embedding":[0.5,...],"kafkasync":{"e":{"embedding":"SOURCE"},"query_bytes":7}}
+//	{"id":1,"embedding":[0.5,...],"kafkasync":{"e":{"embedding":"HASH"},"query_bytes":7}}
 //
-// query_bytes is the length of the query's part, so that it is hashed without parsing the value.
+// "e" holds, for each vector, a hash of the model and the text that it was computed from.
+// "query_bytes" is the length of the leading part that came from the query, here {"id":1, so that
+// this part can be hashed without parsing the JSON.
 const (
 	lengthKey  = `,"query_bytes":`
 	refusedKey = `,"refused":true`
@@ -36,8 +39,9 @@ func encodeValue(doc *store.Document) []byte {
 	return append(strconv.AppendInt(append(value, lengthKey...), int64(length), 10), "}}"...)
 }
 
-// decodeValue is the inverse of encodeValue. The vectors remain JSON: an object with their fields
-// and the field kafkasync, or nil if the value has none.
+// decodeValue is the inverse of encodeValue: it splits a stored value into the query's document and
+// the rest. vectors is the rest as unparsed JSON, such as {"embedding":[0.5],"kafkasync":{...}}. It
+// is nil if the value has no vectors.
 func decodeValue(value []byte) (doc store.Document, vectors []byte) {
 	digits := bytes.TrimSuffix(value, []byte("}}"))
 	rest := bytes.TrimRight(digits, "0123456789")
@@ -75,7 +79,8 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 	})
 }
 
-// ListPending implements store.VectorReader.
+// ListPending implements store.VectorReader. It returns the IDs of up to limit random documents
+// whose embedding vectors still have to be computed, and the total number of such documents.
 func (t *target) ListPending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	total, err = t.client.SCard(ctx, t.pendingVectorsKey()).Result()
 	if err == nil && total > 0 && limit > 0 {

@@ -5,13 +5,14 @@
 //	stream:NAME               an entry per message, with the single field payload; with shards,
 //	                          NAME-0, NAME-1 and so on
 //	offset:NAME:CONSUMER      the last entry that a consumer has processed; the gem writes it
-//	kafkasync:fill:NAME       hash: the newest generation's name, owner and mark, and write counts
+//	kafkasync:fill:NAME       hash: the name and owner of the latest initial load or reindex, and
+//	                          the counters described below
 //	kafkasync:truncated:NAME  exists for a day after a truncate
 //
 // Redis may lose writes that it has acknowledged, in a crash or a failover. Each write therefore
-// increments a counter in the hash. A process that reads a lower count than Redis last returned has
-// detected a loss, however small. The watermark (mark) detects the losses that no running process
-// can see.
+// increments its process's counter in the hash. A process that reads a lower count than Redis last
+// returned has detected a loss, however small. A process forgets its count when it restarts, so
+// the hash has one more counter (mark), which is raised periodically and also kept in Raft.
 package redstream
 
 import (
@@ -54,10 +55,12 @@ type streams struct {
 	keys    []string // the KEYS of each script: the generation hash, then the streams
 	process string   // the hash field that counts this process's writes
 
-	// turn is held while a script runs, and guards the fields below. With two concurrent writes,
-	// one write's increment could hide the loss of the other write.
+	// turn is a lock that lets this process run only one script at a time. It also guards the
+	// fields below. Each write increments a counter in Redis, and a count that is too low reveals a
+	// lost write. With two concurrent writes, the second one's increment could hide the loss of the
+	// first.
 	turn       chan struct{}
-	generation string // the generation that writes refers to
+	generation string // the load for which the field writes counts
 	writes     int64  // the last write count that Redis returned
 }
 
@@ -96,8 +99,8 @@ func (c *Config) streamNames() []string {
 	return names
 }
 
-// shardOf returns the shard of a row as the gem's README computes it: the first four hex digits of
-// the SHA-1 of its id, modulo the shards.
+// shardOf returns the shard of a row: the first four hex digits of the SHA-1 of its id, modulo the
+// number of shards. This is the formula in the README of the Ruby gem redstream.
 func (s *streams) shardOf(id string) int {
 	if len(s.names) == 1 {
 		return 0
@@ -111,7 +114,8 @@ func (s *streams) truncateWarningKey() string {
 	return s.prefix + "kafkasync:truncated:" + s.cfg.Stream
 }
 
-// TryWrite implements store.Writer. Redis accepts any entry.
+// TryWrite implements store.Writer. Redis accepts any entry, so it only checks that the server is
+// usable.
 func (s *streams) TryWrite(ctx context.Context, _ store.Document) error {
 	return s.server.CheckUsable(ctx)
 }

@@ -10,9 +10,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 )
 
-// The KEYS of each script are streams.keys. ARGV begins with the name of the generation, the field
-// that counts this process's writes, and the minimum expected value of that field. A script returns
-// the name of the other generation if Redis has one, and "" if Redis has lost data.
+// All scripts take the same leading parameters:
+//
+//	KEYS[1]   the metadata hash; the other KEYS are the streams
+//	ARGV[1]   the name of the initial load or reindex that the caller writes for
+//	ARGV[2]   the hash field that counts this process's writes
+//	ARGV[3]   the lowest value that this field can have if no write was lost
+//
+// If Redis has recorded a different load, a script returns that load's name. If Redis has lost
+// data, it returns "".
 
 // lossCheck is the script prelude that detects data loss. A fully trimmed stream still exists, so a
 // missing stream was deleted.
@@ -22,9 +28,9 @@ if fill ~= ARGV[1] then return fill or '' end
 if (tonumber(writes) or 0) < tonumber(ARGV[3]) or redis.call('EXISTS', unpack(KEYS)) < #KEYS then return '' end
 `
 
-// createScript makes ARGV[1] the current generation, unless Redis has
-// that generation or a newer one. It creates the streams through a temporary group, which adds no
-// entry. ARGV[4] is the owner.
+// createScript records the start of the initial load or reindex ARGV[1], unless Redis has already
+// recorded that load or a newer one. ARGV[4] says which installation and store started it. The
+// script creates missing streams by creating and destroying a consumer group, which adds no entry.
 const createScript = `local mine = 4` + redis.RequireOwner + `
 if (named or '') < ARGV[1] then
 	for i = 2, #KEYS do
@@ -39,16 +45,20 @@ end
 local fill = redis.call('HGET', KEYS[1], 'name')
 return fill == ARGV[1] and 0 or fill`
 
-// markScript reports data loss if the stored watermark is below ARGV[4], and otherwise raises the
-// watermark to ARGV[5].
+// markScript detects that Redis was restored to an older state. The hash field mark is a counter
+// that only grows. If it is below ARGV[4], the value that Redis last confirmed, the script reports
+// data loss. Otherwise it raises the counter to ARGV[5].
 const markScript = lossCheck + `
 if (tonumber(mark) or -1) < tonumber(ARGV[4]) then return '' end
 if tonumber(mark) < tonumber(ARGV[5]) then redis.call('HSET', KEYS[1], 'mark', ARGV[5]) end
 return 0`
 
-// writeScript takes the maximum stream length, followed by the shard and the payload of each entry.
-// It returns the new write count. If one of the shards is full, it returns -1 - shard and appends
-// nothing; otherwise each retry would append to the other shards again.
+// writeScript appends entries to the streams. ARGV[4] is the maximum stream length. It is followed
+// by two arguments for each entry: the number of its stream (shard), and its payload. The script
+// returns how many writes this process has made.
+//
+// If stream n is full, the script returns -1 - n, and appends nothing to any stream. If it appended
+// to the other streams, each retry would duplicate their entries.
 const writeScript = lossCheck + `
 local fits = {}
 for i = 5, #ARGV, 2 do
@@ -61,8 +71,9 @@ for i = 5, #ARGV, 2 do
 end
 return redis.call('HINCRBY', KEYS[1], ARGV[2], 1)`
 
-// runScript runs a script, and returns its integer result. A positive result is this process's
-// write count.
+// runScript runs a script, and returns its integer result. Only writeScript returns a positive
+// number: how many writes Redis has counted for this process. runScript passes that count to later
+// scripts, which report data loss if Redis has a lower one.
 func (s *streams) runScript(ctx context.Context, doing, script, generation string, args ...any) (int64, error) {
 	select {
 	case s.turn <- struct{}{}:
@@ -97,14 +108,16 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 	return 0, fmt.Errorf("checking %s: %w", where, store.ErrLost)
 }
 
-// Create implements store.Marker. It starts a new generation. Existing
-// stream entries stay, but appends for the previous generation are rejected from now on.
+// Create implements store.Marker. It records the start of an initial load or reindex, and creates
+// missing streams. Existing entries stay, but appends for any earlier load are rejected from now
+// on.
 func (s *streams) Create(ctx context.Context, generation string, owner store.Owner) error {
 	_, err := s.runScript(ctx, "creating the streams in", createScript, generation, redis.FormatOwnerField(generation, owner))
 	return err
 }
 
-// CheckAndRaiseMark implements store.Marker.
+// CheckAndRaiseMark implements store.Marker. It returns store.ErrLost if Redis has lost data: see
+// markScript.
 func (s *streams) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
 	_, err := s.runScript(ctx, "checking for lost writes in", markScript, generation, least, next)
 	return err
@@ -123,8 +136,8 @@ func (s *streams) Write(ctx context.Context, generation string, docs []store.Doc
 	return nil, err
 }
 
-// truncateWarningFor is how long Trim warns that the source table was truncated. The status shows
-// repaired gaps (missed changes) for the same time.
+// truncateWarningFor is how long the status warns that the source table was truncated. It matches
+// how long the status shows other cases in which consumers may have missed deletes.
 const truncateWarningFor = 24 * time.Hour
 
 // DeleteOlder implements store.Writer. No entry type can represent a truncate, so Trim warns the

@@ -28,13 +28,13 @@ type Config struct {
 }
 
 const (
-	// connections is how many requests a process sends concurrently. Each occupies one of the
-	// application's few threads.
+	// connections is how many requests a process sends concurrently. It is low because each request
+	// occupies a thread of the receiving web application, which may have only a few.
 	connections = 4
 	// timeout bounds a request, from when it gets a slot to the end of the response.
 	timeout = 30 * time.Second
-	// maxResponseBytes is how much of a response is read: enough to reject every document of a
-	// request with a long reason.
+	// maxResponseBytes is how much of a response is read. It suffices even if the receiver rejects
+	// every document of a request, and gives a long reason for each.
 	maxResponseBytes = 4 << 20
 )
 

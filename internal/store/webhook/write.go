@@ -98,7 +98,8 @@ func (r *receiver) DeleteOlder(ctx context.Context, generation string, version i
 	return err
 }
 
-// TryWrite implements store.Writer.
+// TryWrite implements store.Writer. It sends doc as a dry run, which the receiver may reject but
+// must not store. If doc has no body, the request is empty, and tests only the URL and the token.
 func (r *receiver) TryWrite(ctx context.Context, doc store.Document) error {
 	entries := []entry{}
 	if doc.Body != nil {

@@ -64,7 +64,8 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 	if got := listDocumentIDs(t, target.Reader); !slices.Equal(got, ids) {
 		t.Errorf("%s: got the IDs %.100q, want %.100q", table, got, ids)
 	}
-	// Without versions, the rows look like those of another program, and their keys give the IDs.
+	// Empty kafkasync's table of row versions. The rows then look as if another program had
+	// inserted them, so DeleteOlder has to compute their document IDs from their primary keys.
 	_, err = conn.Exec(ctx, "TRUNCATE "+route.StoreStateTablePrefix("copy", name)+"_versions")
 	must(t, err)
 	must(t, target.Writer.DeleteOlder(ctx, generation, 2))
