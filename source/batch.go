@@ -98,5 +98,6 @@ func (g *BatchLinger) IsBatchReady(b *Batch, now time.Time) bool {
 // IsWaiting reports whether the batch contains changes and waits for more.
 func (g *BatchLinger) IsWaiting() bool { return !g.until.IsZero() }
 
-// Deadline returns when the wait ends; the zero time if there is no wait.
+// Deadline returns when the stream stops waiting for more changes and returns the batch. It is the
+// zero time if the stream is not waiting for more.
 func (g *BatchLinger) Deadline() time.Time { return g.until }

@@ -7,9 +7,9 @@ import (
 
 // Bookmarker is a Source that can tell when a pipeline has read everything that is committed now.
 type Bookmarker interface {
-	// MarkLogEnd marks the current end of the WAL or binlog on the server that checkpoint belongs
-	// to. passed reports whether a position is past every transaction that was committed before the
-	// call. MarkLogEnd may be called while a stream is open.
+	// MarkLogEnd reads the current end of the WAL or binlog on the server that checkpoint was read
+	// from. The returned function reports whether a position is past every transaction that was
+	// committed before this call. MarkLogEnd may be called while a stream is open.
 	MarkLogEnd(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
 }
 
@@ -24,7 +24,8 @@ type CoveragePoller interface {
 
 // EarlyLoader is a Source whose Documents.AwaitVisible can return just before a commit is visible.
 type EarlyLoader interface {
-	// MayLoadBeforeVisible reports whether a query that runs after AwaitVisible may still miss the
-	// awaited commit, on the server that checkpoint belongs to.
+	// MayLoadBeforeVisible reports whether AwaitVisible is unreliable on the server that checkpoint
+	// was read from. If so, a query that runs after AwaitVisible can still miss the commit. An
+	// example is MySQL without GTIDs, which does not show whether a transaction is visible.
 	MayLoadBeforeVisible(checkpoint Position) bool
 }

@@ -5,9 +5,9 @@ package source
 type DeniedError struct {
 	// Tables are those that the query reads, as far as they are known.
 	Tables []string
-	// Trace holds the query's dependencies, derived from the catalog alone; nil if the user cannot
-	// read the catalog either. It is only for advice. A store must not use it, because the server
-	// has not validated its lookup queries.
+	// Trace describes the tables and columns that the query depends on, derived from the database
+	// catalog alone. It is nil if the user may not even read the catalog. Use it only to give
+	// advice, never to sync a store: the database server has not validated the SQL in it.
 	Trace *Trace
 	Err   error
 }

@@ -8,7 +8,7 @@ import (
 // Notation says how a field of a document becomes JSON.
 type Notation uint8
 
-// The notations of a field.
+// The ways to write a field's value as JSON.
 const (
 	Plain   Notation = iota // as docs/messages.md describes for the value's kind
 	Decimal                 // digits, which become a number; NaN and the infinities become null
@@ -25,16 +25,17 @@ type Field struct {
 // ResultColumn is a column of a query's result.
 type ResultColumn struct {
 	Name string
-	// Type is the element type if the column is an array. TypeDecimal is any decimal that can have
-	// a fractional part. JSON, and decimals without a fractional part, which may have any number of
-	// digits, are TypeUnknown.
+	// Type is the column's type or, for an array, the type of its elements. A decimal that can have
+	// a fractional part is TypeDecimal. A decimal without one is TypeUnknown, because it is an
+	// integer with any number of digits. JSON is TypeUnknown too.
 	Type Base
 	Key  bool // part of the document's key
 
-	// The remaining fields are set only for Query.Exact.
+	// The remaining fields are set only if the query asks for its values in Postgres's lossless
+	// text format (Query.Exact).
 
-	// SQLType is the Postgres type that holds the column's values, such as "numeric(10,2)". A type
-	// that is not built in has its schema.
+	// SQLType is the Postgres type that holds the column's values, such as "numeric(10,2)". The
+	// name of a user-defined type is schema-qualified.
 	SQLType  string
 	KeyOrder int // the 1-based position in the key; 0 for other columns
 }
@@ -81,18 +82,20 @@ func (e *QueryError) Unwrap() error { return e.Err }
 type KeyCodec interface {
 	// AppendKey appends the message key for the values of the key columns.
 	AppendKey(dst []byte, values []Value) ([]byte, error)
-	// ParseKey parses a message key whose columns have the given kinds. The values belong to b.
+	// ParseKey parses a message key whose columns have the given kinds. The returned values are
+	// allocated in b, so they are valid only until b is reset.
 	ParseKey(b *Batch, key string, kinds []Kind) ([]Value, error)
 }
 
 // Loader loads documents over two connections, which all of its Documents share.
 type Loader interface {
-	// Documents returns the documents of a query. It does not connect.
+	// Documents returns an object that reads the documents of a query. It does not connect.
 	Documents(q Query) Documents
-	// Columns returns the columns of a query's result.
+	// Columns returns the names and types of the columns that a query returns.
 	Columns(ctx context.Context, q Query) ([]ResultColumn, error)
-	// SessionDifferences returns the settings that differ from a client's, with their effects on
-	// the documents of a few keys.
+	// SessionDifferences returns the session settings, such as the time zone, that have another
+	// value on the Loader's connections than in an ordinary client such as psql. It loads the
+	// documents of the given keys to find out whether each difference changes the query's result.
 	SessionDifferences(ctx context.Context, q Query, keys []string) ([]SessionDifference, error)
 	// Close closes the connections.
 	Close(ctx context.Context)
@@ -104,11 +107,13 @@ type Documents interface {
 	// AwaitVisible returns once these transactions are visible to other sessions: a message can
 	// arrive before its row is visible. It holds no connection while it waits.
 	AwaitVisible(ctx context.Context, commits []Commit) error
-	// Load calls each with the index of every key that has a document; fields are valid only during
-	// the call. refused says why a key has no usable document. each may be called more than once
-	// for a key, and the last call wins. If each fails, Load returns that error unchanged. each
-	// must not block, since the statement holds locks. Without keys, Load only prepares the
-	// statement, which validates the query.
+	// Load runs the query for the given keys, and passes every document to the callback each. The
+	// argument i is the key's index in keys, and fields is valid only during the callback. If the
+	// query cannot produce a usable document for the key, refused says why.
+	//
+	// The callback may run more than once for a key, and the last call wins. It must not block,
+	// because the statement holds locks. If it fails, Load returns that error unchanged. Without
+	// keys, Load only prepares the statement, which validates the query.
 	Load(ctx context.Context, keys []string, each func(i int, fields []Field, refused error) error) error
 	// Keys returns the keys of up to limit rows of the table, including the rows of child tables if
 	// the query reads them. No other key has a document. after is "" in the first call, and then
@@ -116,7 +121,8 @@ type Documents interface {
 	Keys(ctx context.Context, after string, limit int) (keys []string, next string, err error)
 }
 
-// Replicated is implemented by the Documents of a source that has a read replica.
+// Replicated loads documents from a read replica instead of the primary. A Documents value
+// implements this interface if a read replica is configured.
 type Replicated interface {
 	// OnReplica reads the primary's position, and waits up to timeout for the replica to replay it.
 	// Each statement of the result sees at least the commits that were visible before the call, or

@@ -18,7 +18,9 @@ type Memory interface {
 	Tenure
 }
 
-// Intent records that a run was about to prepare the server. See Source.PrepareFirstStart.
+// Intent records that the pipeline is about to create its objects, such as a replication slot, on
+// the database server. After a crash, the record shows that an existing slot is the pipeline's own.
+// See Source.PrepareFirstStart.
 type Intent interface {
 	// SetupStarted reports whether an earlier run has called MarkSetupStarted, and so may have
 	// created objects on the database server.
@@ -30,14 +32,16 @@ type Intent interface {
 
 // Register stores which tables are captured, and which of their changes were missed (gaps).
 type Register interface {
-	// CapturedTables returns since which position each table is captured, including tables whose
-	// capture is interrupted. The slice belongs to the caller.
+	// CapturedTables returns the list of captured tables, each with the position at which its
+	// capture began. The list includes tables whose capture is interrupted. The caller may modify
+	// the slice.
 	CapturedTables() []Coverage
 	// SaveCapturedTables replaces the list of captured tables and adds gaps (missed changes), in
 	// one atomic step.
 	SaveCapturedTables(ctx context.Context, covered []Coverage, gaps []Gap) error
-	// SourceState returns the last value passed to SetSourceState, or "": on MySQL the last binlog
-	// file position, on Postgres the name of the slot. Earlier releases stored a position here.
+	// SourceState returns the last value passed to SetSourceState, or "". The MySQL source saves
+	// its last binlog file position here, and the Postgres source the name of its slot. A value
+	// that an earlier release saved is a position for either database.
 	SourceState() Position
 	// EarlierPosition returns the pipeline's position of a few minutes ago, or its current position
 	// if no older one is known. A server that has lost only its newest WAL or binlog still has that
@@ -54,8 +58,8 @@ type Tenure interface {
 	Cluster() string
 	// Epoch returns the number of this grant of the pipeline's lease.
 	Epoch() uint64
-	// Verify asks a quorum. It returns nil if the lease had not been granted to another run when
-	// Verify was called.
+	// Verify asks a Raft quorum whether this node may still run the pipeline. A nil result means
+	// that, at the time of the call, the pipeline's lease had not been granted again.
 	Verify(ctx context.Context) error
 }
 
@@ -77,15 +81,16 @@ type Coverage struct {
 // space, and the table's previous ID.
 const droppedID = "dropped@"
 
-// AsDropped returns the entry that stays in the list of captured tables after the table is dropped.
-// If a table of that name appears again, consumers may still hold rows of the old one, so the new
-// table gets a gap (a need to resend all rows) even if it is empty. until is a position at which
+// AsDropped marks a table as dropped, for the list of captured tables. until is a position at which
 // the table no longer existed.
 //
-// Earlier releases read the entry as an interrupted capture, and record the same gap.
-func (c Coverage) AsDropped(at time.Time, until Position) Coverage {
+// The table stays in the list because consumers may still hold its rows. If a table with the same
+// name is created later, the entry causes a Gap for it even if it is empty, so that a backfill
+// replaces the old rows. Earlier releases do not know the mark. They take the entry for a table
+// whose capture is interrupted, which also causes that Gap.
+func (c Coverage) AsDropped(droppedAt time.Time, until Position) Coverage {
 	if _, dropped := c.DroppedAt(); !dropped {
-		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedID, at.Unix(), c.ID), until
+		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedID, droppedAt.Unix(), c.ID), until
 	}
 	return c
 }
@@ -124,14 +129,14 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 	})
 }
 
-// Existing is the Cause of a Gap (a need to resend a table's rows) that has no missing changes: it
-// stands for the rows that the table had when its pipeline first started. The text is frozen: it is
-// stored in Raft and compared like an enum value, so it must never be reworded.
+// Existing is the Gap.Cause that requests the initial snapshot of a table. No change was missed in
+// this case: the rows to send are those that the table had when its pipeline first started. Never
+// reword the text, because it is stored in Raft and compared like an enum value.
 const Existing = "the rows that were there at the first start"
 
-// Recreated is the prefix of the Cause of a gap whose table was dropped and created again. The
-// table may still be loading, so the backfill that closes the gap postpones its sweep, the message
-// that makes consumers remove stale rows. The text is frozen, like that of Existing.
+// Recreated starts the Gap.Cause of a table that was dropped and created again. The new table may
+// still be loading, so its backfill waits before it tells consumers to remove stale rows. Never
+// reword the text, because it is stored in Raft and compared like an enum value.
 const Recreated = "the table was dropped and created again"
 
 // Gap records that changes of a table may not have been published, so all of its rows must be

@@ -25,8 +25,8 @@ type Readable interface {
 // separate short read, so that the server need not retain old row versions.
 type Reader interface {
 	// AwaitOpenTransactions returns once every transaction that was open at the time of the call
-	// has ended. Their rows are then visible, including rows whose changes are missing from the WAL
-	// or binlog.
+	// has ended. Later pages then include the rows of those transactions. This matters for a row
+	// that the stream does not deliver, such as one written before its table was published.
 	AwaitOpenTransactions(ctx context.Context) error
 	// Next resets b and fills it with the rows after page.After, as changes with Op Refreshed and
 	// the same values that the stream would decode. It returns a Fault if the table cannot be read
@@ -44,7 +44,8 @@ type Reader interface {
 type EndReader interface {
 	// UpToLastRowCondition returns a condition for Page.Where that matches the table's current last
 	// row and every row before it in page order, but no row after it. It is "" if the table is
-	// empty. The condition is valid only for pages whose Progress.Shape equals shape.
+	// empty. shape identifies the table's current key and columns. The condition is invalid for a
+	// page that reports another value in Progress.Shape, because the table was altered in between.
 	UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error)
 }
 

@@ -114,7 +114,8 @@ type Form string
 // The text formats that code outside the database-specific packages relies on. Values of FormInt
 // and FormBigInt differ only in their Kind.
 const (
-	// equal values may differ as text, even within the column: 1.0 and 1.00, A and a
+	// FormUnknown guarantees nothing: equal values may have different text even within one column,
+	// like the numbers 1.0 and 1.00, or A and a in a case-insensitive collation.
 	FormUnknown Form = ""
 	FormInt     Form = "int"
 	FormBigInt  Form = "bigint"

@@ -16,8 +16,8 @@ type Server interface {
 	// pipeline that has been paused or stopped since the given time. If not, it returns an error of
 	// class Stop.
 	CheckLogRetained(ctx context.Context, at Position, since time.Time) (RetainedLog, error)
-	// CaptureProblems returns, by table, why changes of it may be missing although a rule captures
-	// it.
+	// CaptureProblems returns the tables that the config file selects but whose changes may not all
+	// reach Kafka. The map holds the reason for each table name.
 	CaptureProblems() map[string]error
 	// UnpublishUnwritableTables stops publishing tables for which publishing blocks the
 	// application's writes, such as a Postgres table that has lost its primary key. from is the
@@ -35,16 +35,18 @@ type slots interface {
 	// UnpublishTableSQL returns the statement that stops publishing a table; "" if the database
 	// needs none.
 	UnpublishTableSQL(table string) string
-	// RequireOwnSlot returns an error if the slot was not created by the pipeline, whose position
-	// is at. The config file may have pointed to another server before, and this server may have a
-	// slot of the same name that belongs to another client.
+	// RequireOwnSlot returns an error if the pipeline did not create the configured slot. The
+	// argument at is the pipeline's position, which identifies the server that it has read. The
+	// config file may point to a different server by now, on which another client has a slot of the
+	// same name.
 	RequireOwnSlot(ctx context.Context, at Position) error
 	// DropOldSlotsSQL returns the statements that drop slots which the pipeline may have used under
 	// an earlier config.
 	DropOldSlotsSQL(ctx context.Context) (statements []string, err error)
-	// UsesSlotOfPipeline reports whether the source reads the slot of a removed pipeline. at is the
-	// position of the removed pipeline, and own that of the source's pipeline.
-	UsesSlotOfPipeline(pipeline string, at, own Position) bool
+	// UsesSlotOfPipeline reports whether this source reads the slot of another pipeline, which was
+	// removed from the config file. The two positions, of the removed pipeline and of this source's
+	// pipeline, show whether both read the same server.
+	UsesSlotOfPipeline(removedPipeline string, removedPos, ownPos Position) bool
 	// DropObjectsOfPipeline removes the slot and the publication of a removed pipeline, if they are
 	// on this server.
 	DropObjectsOfPipeline(ctx context.Context, pipeline string, at Position, covered []Coverage) (here bool, left []string, err error)

@@ -25,8 +25,9 @@ type Table struct {
 	Columns    []string // the columns of the rows in a Change, in their order
 	Types      []Type   // by index in Columns
 	PrimaryKey []string // in the order of the key; empty if the table has none
-	// LacksOld is set if the WAL or binlog lacks old values of the columns that ReferenceColumns
-	// returns. Such a column may then have changed although Change.Old is nil.
+	// LacksOld is set if the WAL or binlog lacks the old values of columns that reference parent
+	// rows, which a change of this table republishes. An update may then have moved the row to
+	// another parent although Change.Old is nil.
 	LacksOld bool
 	// Optional is the number of columns at the end of Columns that are decoded only because the
 	// queries of stores read them: see StoreSelector.
@@ -96,25 +97,30 @@ type Source interface {
 	// PrepareFirstStart returns a Fault of class Stop. PrepareFirstStart also registers the
 	// captured tables (Postgres: between publication and slot).
 	PrepareFirstStart(ctx context.Context, memory Memory) (Position, error)
-	// Open starts reading at a durable position that PrepareFirstStart or a Batch returned. Open
-	// also confirms this position to the server, which may then discard older WAL. This covers a
-	// run that was interrupted between committing a position and confirming it. The caller does not
-	// confirm the position, because only the source knows whether that is safe (it is not on
-	// another timeline). Canceling ctx does not close an open stream. While it is open, the stream
-	// registers new and dropped tables, and the gaps in their changes.
+	// Open starts reading the WAL or binlog at from, a position that PrepareFirstStart or a Batch
+	// returned and that the caller has stored durably. Canceling ctx does not close an open stream.
+	// While the stream is open, it saves new tables, dropped tables and missed changes through the
+	// argument memory.
+	//
+	// Open also confirms from to the server, which may then discard older WAL. The previous run may
+	// have crashed between storing that position and confirming it. The caller must not confirm
+	// from itself, because only the source knows whether that is safe. It is unsafe, for example,
+	// if a failover has moved the server to another timeline.
 	Open(ctx context.Context, from Position, memory Memory) (Stream, error)
 }
 
 // Repairable is a source that can resume after a loss of WAL or binlog, and supports admin commands
 // such as recover. Its methods are called under the pipeline's lease, while no run is active.
 type Repairable interface {
-	// RecoverFromLogLoss prepares the server for reading after a LostError without After, and
-	// returns the position at which reading resumes: the current end of the WAL or binlog, or a
-	// later position. The caller then records the range since `from` as missed changes (a gap) of
-	// every captured table; until it has done so, Open fails as before. RecoverFromLogLoss rejects
-	// a server whose history lacks `earlier`, a position that the pipeline had a few minutes before
-	// `from`. Otherwise a stale standby or a restored copy would be mistaken for the original
-	// server.
+	// RecoverFromLogLoss makes the server readable again after the WAL or binlog that the pipeline
+	// needs was lost. It is for a LostError that offers no position to skip to (LostError.After).
+	// It returns the position at which reading resumes: the current end of the WAL or binlog, or a
+	// later position. The caller must then record, for every captured table, that the changes since
+	// `from` were missed. Until it has done so, Open fails as before.
+	//
+	// `earlier` is the position that the pipeline had a few minutes before `from`. A server whose
+	// history lacks it is rejected, so that a stale standby or a restored copy is not mistaken for
+	// the original server.
 	RecoverFromLogLoss(ctx context.Context, from, earlier Position, memory Memory) (Position, error)
 	// ValidateSeek returns nil if the server can be read from `to` on, and reports whether
 	// that skips changes which reading from `from` would have published.
@@ -123,9 +129,10 @@ type Repairable interface {
 	// the slot). A missing slot is not an error. Release refuses to drop a slot that another
 	// program has created or is reading.
 	Release(ctx context.Context) error
-	// DropServerObjects does the same as Release, and removes everything else that was created on
-	// the server. It returns the statements that it has not run, because the role lacks the
-	// privileges or another program may need what they remove.
+	// DropServerObjects removes everything that the pipeline has created on the database server
+	// (Postgres: the slot and the publication). It leaves an object in place if the role may not
+	// drop it or another program may need it, and returns the statements that would drop it. The
+	// slot is treated as in Release.
 	DropServerObjects(ctx context.Context) (left []string, err error)
 }
 

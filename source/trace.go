@@ -8,12 +8,16 @@ import (
 
 // Tracer is a source that can derive which documents of a query a changed row affects.
 type Tracer interface {
-	// Trace analyzes a query without running it. As for a Loader, documents are identified by the
-	// table's message key. A query that a Loader would refuse fails with the same Fault. SQL that
-	// the analysis does not understand is no error: its tables are marked Dependency.Untraced.
+	// Trace works out which tables and columns a query reads, and how to find the documents that a
+	// changed row affects. It does not run the query. A document's ID is the Kafka message key of
+	// its row in q.Table, as in a Loader. An invalid query fails with the same error as in a
+	// Loader. Valid SQL that the analysis does not understand is no error: its tables are marked
+	// with Dependency.Untraced.
 	Trace(ctx context.Context, q Query) (*Trace, error)
-	// NewFinder returns a Finder with its own connections; it does not connect. checkpoint returns
-	// the committed position of the pipeline, or "" if any primary will do.
+	// NewFinder returns a Finder, which queries the database for the documents that changed rows
+	// affect. The Finder opens its own connections on first use. It connects to the primary that
+	// the pipeline reads, which it identifies by the committed position that checkpoint returns. If
+	// checkpoint returns "", it accepts any primary.
 	NewFinder(checkpoint func() Position) Finder
 }
 
@@ -23,29 +27,33 @@ type SessionTracer interface {
 	NewTraceSession() TraceSession
 }
 
-// TraceSession runs Tracer.Trace on one connection, which avoids reconnecting and keeps the
-// server's catalog caches warm. It is not safe for concurrent use.
+// TraceSession analyzes queries like a Tracer, but on one connection, which avoids reconnecting and
+// keeps the server's catalog caches warm. It is not safe for concurrent use.
 type TraceSession interface {
 	Trace(ctx context.Context, q Query) (*Trace, error)
 	Close(ctx context.Context)
 }
 
-// Trace holds the dependencies of a query. It is stored as JSON.
+// Trace holds the dependencies of a query. It is stored as JSON. The query's root table is
+// Query.Table, which has one row for each document.
 type Trace struct {
 	// Fingerprint changes when a view, function, column or enum label that the query uses is
 	// redefined, since documents can then change although no row does.
 	Fingerprint string `json:"fingerprint"`
-	// Identity changes with DDL on the query's tables that the WAL does not report. It is "" for a
-	// source that sets Batch.Altered instead, and in the traces of earlier releases.
+	// Identity is a hash of the catalog rows of the query's tables. A new value reveals DDL, which
+	// the Postgres WAL does not report. It is "" if the source reports DDL in Batch.Altered
+	// instead, or if an earlier release stored this Trace.
 	Identity string `json:"identity,omitempty"`
-	// Earlier lists previous values of Identity after which no document has changed: one from
-	// before the creation of each of the newest partitions that are still empty.
+	// Earlier lists older hashes of the tables (see Identity) that differ from the current hash
+	// only because empty partitions were added since. Such DDL changes no document. There is one
+	// hash for each of the newest empty partitions.
 	Earlier []string `json:"earlier,omitempty"`
 
 	Key    []string     `json:"key"`    // the key columns of the root table
 	Tables []Dependency `json:"tables"` // sorted by name; includes the root table
-	// Children is set if the query reads a table that inherits from the root table. The rows of
-	// such tables have documents too, although their messages carry other table names.
+	// Children is set if the query also reads tables that inherit from its main table, Query.Table.
+	// The rows of these child tables have documents too, although their messages carry the child's
+	// table name.
 	Children bool `json:"children,omitempty"`
 	// Volatile lists the reasons why documents can change without a WAL or binlog entry, such as
 	// "the query calls now()". Such a query needs regular reconciliation passes.
@@ -59,16 +67,16 @@ type Trace struct {
 type Dependency struct {
 	Table string `json:"table"` // as the source names it: a partitioned table, not its partitions
 	Reads Reads  `json:"reads"` // the union over all occurrences in the query
-	// Mentioned lists the columns whose names occur in the query, in its views, or in the
-	// expression of a generated column that they use, regardless of what the name is bound to
-	// there. See WatchedColumns.
+	// Mentioned lists every column of the table whose name appears in the query, in a view that it
+	// uses, or in the expression of a generated column that they use. Only the name is compared, so
+	// an occurrence counts even if it means a column of another table. See WatchedColumns.
 	Mentioned []string `json:"mentioned,omitempty"`
 	// Lookups map a changed row to the affected documents. There is one for each analyzable
 	// occurrence of the table in the query, except where a row of the root table affects only its
 	// own document.
 	Lookups []Lookup `json:"lookups,omitempty"`
-	// Untraced is the reason why Lookups can miss documents; "" if they find every document that a
-	// change of the table affects.
+	// Untraced explains why some documents that a change of this table affects cannot be found. It
+	// is "" if the queries in Lookups find all of them.
 	Untraced string `json:"untraced,omitempty"`
 	// Unlogged is set if the table's changes do not appear in the WAL or binlog, as for a
 	// materialized view. Such a table has Untraced set, and is named in Trace.Volatile.
@@ -100,21 +108,24 @@ type Reads struct {
 type Lookup struct {
 	Reads  Reads    `json:"reads"`  // of this occurrence
 	Inputs []string `json:"inputs"` // the columns whose values the lookup needs
-	// Direct is set if the Inputs are the root key, in key order and with the same text format, so
-	// that no SQL has to run. The Kind of an integer may differ. A row with a NULL input affects no
-	// document.
+	// Direct is set if the input columns of the changed row already are the affected document's
+	// key, so that no SQL has to run. An example is order_lines.order_id for documents of orders.
+	// The columns are in key order and have the key's text format, although an integer may have
+	// another width. A row with NULL in one of them affects no document.
 	Direct bool `json:"direct,omitempty"`
-	// LacksOld is set if the WAL or binlog lacks the old value of an input. The lookup then works
-	// only for new rows, and an update or delete needs a reconciliation pass.
+	// LacksOld is set if the WAL or binlog lacks the old value of a column in Inputs. The affected
+	// documents can then be found only for an insert. An update or a delete needs a full comparison
+	// of the target with the query.
 	LacksOld bool `json:"lacks_old,omitempty"`
-	// Scans is set if the statement scans a large table, so that looking up many rows costs little
-	// more than looking up one.
+	// Scans is set if the query for the affected documents scans a large table. Running it for many
+	// changed rows then costs little more than running it for one.
 	Scans bool `json:"scans,omitempty"`
-	// Equals is set if the lookup is a plain equality join: the root table's column Equals[i] must
-	// equal the changed row's column Inputs[i], for each i.
+	// Equals is set if a plain equality join finds the affected documents: for each i, the column
+	// Equals[i] of the documents' main table equals the column Inputs[i] of the changed row.
 	Equals []string `json:"equals,omitempty"`
 
-	// The other fields are for the Finder. A Direct lookup has them too.
+	// The fields below define the query that finds the affected documents. They are set even if
+	// Direct makes that query unnecessary.
 	SQL   string   `json:"sql"`
 	Types []string `json:"types"` // of the inputs
 	// for a recursive query: the recursive SELECT that walks the tree from the changed rows
@@ -137,27 +148,31 @@ const (
 type Advice struct {
 	Kind AdviceKind `json:"kind"`
 	What string     `json:"what"`
-	// for AdviceIndex and AdviceIdentity, SQL that runs as printed; "" if none is known
+	// Fix is the suggested remedy, as shown to the operator. For a missing index or missing old
+	// values (AdviceIndex, AdviceIdentity), it is SQL that can be run as printed. It is "" if no
+	// remedy is known.
 	Fix string `json:"fix,omitempty"`
 	SQL string `json:"-"` // the statements in Fix; not stored
 }
 
-// ErrLookupFailed is in the chain of the error for a lookup that the server refuses, or that times
-// out even for few rows. A retry will not help: the documents need a reconciliation pass, and the
-// query a new Trace.
+// ErrLookupFailed means that the server rejects the query for the affected documents, or that this
+// query times out even for few rows. A retry will not help. Instead, all documents must be compared
+// with the store's query, and that query's dependencies must be analyzed again.
 var ErrLookupFailed = errors.New("the query that finds the affected documents failed")
 
 // Finder runs lookups, the queries that find the documents affected by changed rows, over read-only
 // connections with a statement timeout. Its methods may be called concurrently.
 type Finder interface {
-	// AwaitVisible returns once these transactions are visible to other sessions. A lookup that
-	// runs earlier may miss documents.
+	// AwaitVisible returns once these transactions are visible to other sessions. Call it before
+	// Find, which could otherwise miss affected documents.
 	AwaitVisible(ctx context.Context, commits []Commit) error
-	// Find runs a lookup of the query for a root table. Each row holds the values of l.Inputs as
-	// the stream decoded them, and none is Absent. found receives the keys in batches of bounded
-	// size, with the values and kinds that the stream would give them; a key may be repeated in
-	// another batch. found may block and may keep the keys. If found fails, Find returns that error
-	// unchanged.
+	// Find runs the query l to get the keys of the documents that some changed rows affect. table
+	// is the documents' main table. Each element of rows holds the columns l.Inputs of one changed
+	// row, as decoded from the WAL or binlog. No value may be missing (kind Absent).
+	//
+	// The callback found receives the keys in batches of bounded size, decoded as the stream would
+	// decode them. A key may be repeated in another batch. found may block and may keep the keys.
+	// If found fails, Find returns that error unchanged.
 	Find(ctx context.Context, table string, l *Lookup, rows [][]Value, found func(keys [][]Value) error) error
 	// Close closes the connections.
 	Close(ctx context.Context)

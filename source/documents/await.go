@@ -12,8 +12,10 @@ import (
 const (
 	// The interval at which AwaitVisible polls doubles from minPollInterval up to maxPollInterval.
 	minPollInterval, maxPollInterval = time.Millisecond, 200 * time.Millisecond
-	// lostAfter is how long AwaitVisible waits for a transaction that is unknown to the server. It
-	// is several times the delay with which a loader learns of a new checkpoint.
+	// lostAfter is how long AwaitVisible waits for a transaction that the server does not know,
+	// before it assumes that a failover lost the transaction. The server may be the old primary,
+	// which the Loader leaves only when it sees the pipeline's new checkpoint. So the wait is
+	// several times as long as a checkpoint takes to reach the Loader.
 	lostAfter = 15 * time.Second
 )
 
@@ -58,8 +60,9 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	}
 }
 
-// areLostInFailover reports whether all commits that the server lacks count as lost in a failover,
-// for a wait that started at began.
+// areLostInFailover reports whether AwaitVisible should give up on the commits that the server does
+// not know, because a failover has lost them. It gives up lostAfter after began, the start of the
+// AwaitVisible call, or at once if all the commits predate an earlier call that gave up.
 func (l *Loader[C]) areLostInFailover(missing []source.Commit, began time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

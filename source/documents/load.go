@@ -34,21 +34,22 @@ type Statement interface {
 	KeyKinds() []source.Kind
 	// Columns returns the columns of the query, in the order of the fields.
 	Columns() []source.ResultColumn
-	// Scope says which keys can have a document.
+	// Scope says how to restrict the query's result to the keys that exist in its main table.
 	Scope() Scope
-	// Run calls found for each row, with the index of the key that matches the row's key exactly
-	// (see SameText). It returns a RowError if the statement might succeed for other keys, and the
-	// connection is still usable.
+	// Run runs the query for the given keys. For each result row, it calls found with the index of
+	// the key that has exactly the same text as the row's key (see SameText). If the statement
+	// fails in a way that a single row may have caused and that leaves the connection usable, the
+	// error is a RowError.
 	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
 }
 
-// Scope restricts a query to its table: only a row of the table has a document. Reindexing,
-// reconciliation and verification list the table's keys, so they would never see any other
-// document.
+// Scope restricts a query's result to the keys that exist in its main table, source.Query.Table. A
+// UNION, for example, can return other keys. These must not become documents: reindexing,
+// reconciliation and verification list the keys of the main table, so they would never see them.
 type Scope struct {
-	Children bool // see source.Page
-	// KeysSQL is a query for the key columns of the table. It is "" if the key of each row of the
-	// query is known to come from the table.
+	Children bool // the rows of tables that inherit from the main table count too
+	// KeysSQL selects the key columns of the main table, to check which keys exist. It is "" if
+	// that check is unnecessary, because the user's query can return only keys of the main table.
 	KeysSQL string
 }
 
@@ -92,7 +93,7 @@ type documents[C Conn] struct {
 	admit func(context.Context, C) error
 }
 
-// Documents implements source.Loader.
+// Documents implements source.Loader. It does not connect.
 func (l *Loader[C]) Documents(q source.Query) source.Documents {
 	d := &documents[C]{Loader: l, query: q}
 	d.maxBatch.Store(maxKeys)
@@ -189,12 +190,12 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	return err
 }
 
-// loadRange loads keys[from:to]. If that fails with a RowError, it bisects the range, down to a
+// loadRange loads keys[start:end]. If that fails with a RowError, it bisects the range, down to a
 // single key.
-func (l *load[C]) loadRange(ctx context.Context, from, to int) error {
+func (l *load[C]) loadRange(ctx context.Context, start, end int) error {
 	var failed *RowError
-	err := l.withConnForKeys(ctx, to-from, func(ctx context.Context, k *pooledConn[C]) error {
-		err := l.runStatement(ctx, k, from, to)
+	err := l.withConnForKeys(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
+		err := l.runStatement(ctx, k, start, end)
 		if !errors.As(err, &failed) {
 			return err
 		}
@@ -203,7 +204,7 @@ func (l *load[C]) loadRange(ctx context.Context, from, to int) error {
 		}
 		return nil
 	})
-	switch half := (to - from) / 2; {
+	switch half := (end - start) / 2; {
 	case l.callbackErr != nil:
 		return l.callbackErr
 	case err != nil:
@@ -215,10 +216,10 @@ func (l *load[C]) loadRange(ctx context.Context, from, to int) error {
 		if failed.Slow {
 			l.maxBatch.Store(int64(half))
 		}
-		if err := l.loadRange(ctx, from, from+half); err != nil {
+		if err := l.loadRange(ctx, start, start+half); err != nil {
 			return err
 		}
-		return l.loadRange(ctx, from+half, to)
+		return l.loadRange(ctx, start+half, end)
 	case failed.Slow:
 		if l.slow++; l.slow >= maxSlow {
 			return &kafkasync.Fault{
@@ -227,7 +228,7 @@ func (l *load[C]) loadRange(ctx context.Context, from, to int) error {
 			}
 		}
 	}
-	return l.each(from, nil, failed)
+	return l.each(start, nil, failed)
 }
 
 // runStatement runs the statement once.
@@ -266,9 +267,11 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	})
 }
 
-// filterExistingKeys returns the keys for which a query has a row, with their indexes. The load
-// needs no common snapshot with this query: an insert or a delete in between has its own message.
-func (k *pooledConn[C]) filterExistingKeys(ctx context.Context, q source.Query, keys []Key, indexes []int) ([]Key, []int, error) {
+// filterExistingKeys removes the keys for which q returns no row. keyIndexes runs parallel to keys,
+// and is filtered in the same way. This check and the query for the documents need not see the same
+// snapshot: a row that is inserted or deleted in between causes a change message, which loads its
+// document again.
+func (k *pooledConn[C]) filterExistingKeys(ctx context.Context, q source.Query, keys []Key, keyIndexes []int) ([]Key, []int, error) {
 	statement, err := k.cachedStatement(ctx, q)
 	if err != nil {
 		return nil, nil, err
@@ -278,11 +281,11 @@ func (k *pooledConn[C]) filterExistingKeys(ctx context.Context, q source.Query, 
 	kept := 0
 	for n := range keys {
 		if exists[n] {
-			keys[kept], indexes[kept] = keys[n], indexes[n]
+			keys[kept], keyIndexes[kept] = keys[n], keyIndexes[n]
 			kept++
 		}
 	}
-	return keys[:kept], indexes[:kept], err
+	return keys[:kept], keyIndexes[:kept], err
 }
 
 // emitDocument calls each, unless an earlier call failed. In that case the remaining rows are read

@@ -49,8 +49,8 @@ type Conn interface {
 type Database[C Conn] struct {
 	// Connect connects to the primary that the checkpoint refers to, or to any primary for "".
 	Connect func(ctx context.Context, checkpoint source.Position) (C, error)
-	// Watch returns a function that checks whether other sessions can see the commits, or nil if
-	// the server can check none of them.
+	// Watch returns a function that checks whether the given transactions are visible to other
+	// sessions yet. It returns nil if the database has no way to check that for any of them.
 	Watch func(commits []source.Commit) VisibilityCheck[C]
 	// Explain adds the context that an operator needs to an error.
 	Explain  func(error) error
@@ -58,7 +58,8 @@ type Database[C Conn] struct {
 	Replica  *Replica[C] // nil without a read replica
 }
 
-// Loader implements source.Loader.
+// Loader runs the queries of stores to load their documents, over a small pool of read-only
+// connections. It implements source.Loader.
 type Loader[C Conn] struct {
 	db         Database[C]
 	checkpoint func() source.Position
@@ -119,8 +120,8 @@ var (
 
 // withConnForKeys is like withPooledConn, for a statement with the given number of keys. Large
 // statements first queue among themselves, so a small one gets the next free connection.
-func (l *Loader[C]) withConnForKeys(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
-	if keys > maxSmallKeys {
+func (l *Loader[C]) withConnForKeys(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
+	if keyCount > maxSmallKeys {
 		select {
 		case l.bulkSlots <- struct{}{}:
 			defer func() { <-l.bulkSlots }()
@@ -175,8 +176,9 @@ func (l *Loader[C]) takeIdleConn() (k *pooledConn[C], err error) {
 	return k, nil
 }
 
-// runOnConn calls do if the server is still the checkpoint's primary. Afterwards it returns the
-// connection to the pool, or closes it if there was an error.
+// runOnConn calls do with the connection k, unless the checkpoint shows that the pipeline now reads
+// from a different server, as after a failover. Afterwards it returns the connection to the pool,
+// or closes it if there was an error.
 func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint source.Position, do func(context.Context, *pooledConn[C]) error) error {
 	kept := false
 	defer func() { // also runs on a panic, which the store recovers from

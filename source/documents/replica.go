@@ -47,8 +47,9 @@ func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {
 	}, func() source.Position { return "" })
 }
 
-// labelAsReplicaError attributes an error to the replica. The sources' error messages name the
-// config key url, so it substitutes read_url.
+// labelAsReplicaError rewrites an error so that the operator sees that it is about the read
+// replica. Connection errors name the config key of the primary, url, so it replaces that key with
+// the replica's, read_url.
 func (r *Replica[C]) labelAsReplicaError(err error) error {
 	switch {
 	case err == nil:
@@ -64,7 +65,8 @@ func (r *Replica[C]) labelAsReplicaError(err error) error {
 	return &fault
 }
 
-// replicated implements source.Replicated.
+// replicated is a document reader that can also read from the configured read replica. It
+// implements source.Replicated.
 type replicated[C Conn] struct{ *documents[C] }
 
 // OnReplica implements source.Replicated.
@@ -102,8 +104,8 @@ func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (so
 	}
 }
 
-// isReplicaRejected reports whether err rejects a replica's position, which a later attempt may
-// accept.
+// isReplicaRejected reports whether err says that the replica lags behind the primary or has
+// diverged from it. Either state may be temporary, so the caller retries.
 func isReplicaRejected(err error) bool {
 	return errors.Is(err, errBehind) || errors.Is(err, errDiverged)
 }
@@ -163,6 +165,6 @@ func (d *documents[C]) withPooledConn(ctx context.Context, do func(context.Conte
 
 // withConnForKeys is like Loader.withConnForKeys, but first checks that a read replica has caught
 // up.
-func (d *documents[C]) withConnForKeys(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
-	return d.Loader.withConnForKeys(ctx, keys, d.withReplicaCheck(do))
+func (d *documents[C]) withConnForKeys(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
+	return d.Loader.withConnForKeys(ctx, keyCount, d.withReplicaCheck(do))
 }

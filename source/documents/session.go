@@ -11,11 +11,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Override is a session setting whose value differs from a client's default.
+// Override is a session setting, such as the time zone, that has another value on the Loader's
+// connections than the default that an ordinary client gets.
 type Override struct {
 	Name, Value, Default string
-	// Trials are values to try in addition to Default, whose effect may not show in a small sample.
-	// For example, a time zone changes a date only near midnight.
+	// Trials are extra values of the setting with which to run the query, to see whether the
+	// setting changes the result. Trying Default alone may show no difference in a few rows. For
+	// example, a time zone changes a date only near midnight.
 	Trials []string
 	// Formats are the types whose output format the setting changes. Documents use their own format
 	// for these types, so such a change is not reported.
@@ -129,19 +131,20 @@ func (d *documents[C]) loadSample(ctx context.Context, k *pooledConn[C], keys []
 	return docs, statement.Columns(), l.runStatement(ctx, k, 0, len(keys))
 }
 
-// valuesEqual compares a value of a sample with the same value under a trial setting. Timestamps
-// with an offset are compared as instants, because date_trunc('day', ...) returns a different
-// instant in each time zone.
-func (o *Override) valuesEqual(t source.Base, ours, trial string) bool {
-	if ours == trial || !slices.Contains(o.Formats, t) {
-		return ours == trial
+// valuesEqual reports whether a field has the same value after the session setting was changed for
+// a test. A mere change of output format is no difference. Timestamps are still compared, as
+// instants, because a time zone can also change the value: date_trunc('day', ...) returns a
+// different instant in each zone.
+func (o *Override) valuesEqual(t source.Base, before, after string) bool {
+	if before == after || !slices.Contains(o.Formats, t) {
+		return before == after
 	}
-	utc, err := time.Parse("="+time.RFC3339Nano, ours)
-	if err != nil || strings.HasSuffix(trial, "Z") {
+	utc, err := time.Parse("="+time.RFC3339Nano, before)
+	if err != nil || strings.HasSuffix(after, "Z") {
 		return true
 	}
 	for _, offset := range []string{"-07", "-07:00"} {
-		if local, err := time.Parse("=2006-01-02T15:04:05.999999"+offset, trial); err == nil {
+		if local, err := time.Parse("=2006-01-02T15:04:05.999999"+offset, after); err == nil {
 			return local.Equal(utc)
 		}
 	}

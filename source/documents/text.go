@@ -58,8 +58,9 @@ func Parse(q source.Query, syntax Syntax) (Text, error) {
 	sql := syntax.blankSelectOptions(q.SQL)
 	var t Text
 	var open []bracket
-	// last is the last token other than a comment, end is the end of the query, and cut is the
-	// start of the next piece.
+	// last is the latest token other than a comment, and end is the offset at which the query ends.
+	// cut is the offset at which the latest /*ids*/ list ends: the SQL from there on is not in
+	// t.pieces yet.
 	last, end, cut := "", 0, 0
 	for at := 0; at < len(sql); {
 		token, comment := syntax.nextToken(sql[at:])
@@ -97,7 +98,8 @@ func (s Syntax) blankSelectOptions(sql string) string {
 		case "select":
 			options = true
 		case "sql_cache", "sql_no_cache", "sql_calc_found_rows", "sql_buffer_result", "high_priority":
-			// Not all of these words are reserved, so a column can have such a name.
+			// Not all of these SELECT options are reserved words. In "SELECT sql_cache, b", for
+			// example, sql_cache is a column and must stay.
 			if options = options && !afterColumn.MatchString(rest); options {
 				copy(result[at:], strings.Repeat(" ", len(token)))
 			}
@@ -149,14 +151,14 @@ func prefixThroughDelimiter(sql string, from int, end string) string {
 	return sql
 }
 
-// quotedPrefix returns sql up to and including the quote that closes sql[at]. If backslash is set,
-// a backslash escapes the next byte.
-func quotedPrefix(sql string, at int, backslash bool) string {
-	for i := at + 1; i < len(sql); i++ {
+// quotedPrefix returns sql up to and including the quote that closes sql[openQuote]. If
+// backslashEscapes is set, a backslash escapes the next byte.
+func quotedPrefix(sql string, openQuote int, backslashEscapes bool) string {
+	for i := openQuote + 1; i < len(sql); i++ {
 		switch {
-		case backslash && sql[i] == '\\', sql[i] == sql[at] && i+1 < len(sql) && sql[i+1] == sql[at]:
+		case backslashEscapes && sql[i] == '\\', sql[i] == sql[openQuote] && i+1 < len(sql) && sql[i+1] == sql[openQuote]:
 			i++
-		case sql[i] == sql[at]:
+		case sql[i] == sql[openQuote]:
 			return sql[:i+1]
 		}
 	}

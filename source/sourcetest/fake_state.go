@@ -32,8 +32,9 @@ type clusterState struct {
 // NewState returns the state of a new cluster, which has not started to set up the database.
 func NewState() *FakeState { return &FakeState{epoch: 1, state: &clusterState{}} }
 
-// NewResumedState returns the state after an earlier run has recorded the start of the database
-// setup, and done nothing else.
+// NewResumedState returns the state after a crash during the first start. The crashed run had
+// recorded that it was about to create its slot and other server objects, and had saved nothing
+// else.
 func NewResumedState() *FakeState {
 	return &FakeState{epoch: 1, before: true, state: &clusterState{declared: true}}
 }
@@ -92,15 +93,15 @@ func (n *FakeState) EarlierPosition() source.Position {
 	return n.state.earlier
 }
 
-// SetEarlierPosition sets what EarlierPosition returns.
+// SetEarlierPosition sets the position that the pipeline supposedly had a few minutes ago.
 func (n *FakeState) SetEarlierPosition(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.earlier = p
 }
 
-// SetSourceState implements source.Register. Later runs see the position at once, because this fake
-// does not wait for a checkpoint to be committed.
+// SetSourceState implements source.Register. The real implementation persists the value only with
+// the next checkpoint, but in this fake it survives a restart of the pipeline at once.
 func (n *FakeState) SetSourceState(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()

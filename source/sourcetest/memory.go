@@ -58,8 +58,9 @@ type change struct {
 	text     string
 }
 
-// NewMemory returns an empty database with at most limit changes in a batch. The hook is called at
-// every HookPoint; if it returns an error, the method fails with that error. The hook may be nil.
+// NewMemory returns an empty database whose batches have at most limit changes. hook, which may be
+// nil, injects failures. It is called before and after operations such as Open and Next, and an
+// error from it makes that operation fail with the same error.
 func NewMemory(limit int, hook func(HookPoint) error) *Memory {
 	if hook == nil {
 		hook = func(HookPoint) error { return nil }

@@ -125,7 +125,8 @@ func testResumeAfterConfirm(t *testing.T, h Harness) {
 	}
 }
 
-// testConfirmDuringNext confirms while Next waits, which is the pipeline's normal state.
+// A position must be confirmable while another goroutine is blocked in Next, because a pipeline
+// normally does both at once.
 func testConfirmDuringNext(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.head)

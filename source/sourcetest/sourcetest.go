@@ -25,8 +25,8 @@ type Database interface {
 
 // Harness provides databases to the suite, and describes the source.
 type Harness struct {
-	// New returns a database in which Schema was run, whose tables are empty,
-	// and on which no source has prepared anything. It ends with the test.
+	// New returns a database that has the suite's tables, all empty, and on which no source has
+	// prepared anything. It ends with the test.
 	New func(t *testing.T) Database
 	// Prefix is the prefix of table names in the source, such as "public.".
 	Prefix string
@@ -84,4 +84,4 @@ func (s Selector) Captures(table string) bool {
 func (s Selector) Key(_ string, primaryKey []string) []string { return primaryKey }
 
 // Columns implements source.Selector.
-func (s Selector) Columns(_ string, columns, _ []string) ([]string, error) { return columns, nil }
+func (s Selector) Columns(_ string, all, _ []string) ([]string, error) { return all, nil }

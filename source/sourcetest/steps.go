@@ -126,10 +126,10 @@ func keyStrings(key []int64) []string {
 	return all
 }
 
-func keyEqualsSQL(table string, key []int64, between string) string {
+func keyEqualsSQL(table string, key []int64, separator string) string {
 	var all []string
 	for i, column := range keyColumnsOf(table) {
 		all = append(all, fmt.Sprintf("%s = %d", column, key[i]))
 	}
-	return strings.Join(all, between)
+	return strings.Join(all, separator)
 }
