@@ -107,7 +107,7 @@ type Description struct {
 	Padded []string
 }
 
-// Form identifies the text format of a column's values. If two columns have the same Form, equal
+// Form identifies the text format of a column's values. If it is the same for two columns, equal
 // values have the same text.
 type Form string
 

@@ -9,9 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// heap is a relation that stores rows: an ordinary table or a leaf partition. The server logs its
-// changes with the heap's own replica identity, even if the publication sends them under the name
-// of the partition root.
+// heap is a table or a partition. The server logs the changes of a partition with the partition's
+// own replica identity, even if the publication sends them under the name of the partition root.
 type heap struct {
 	OID         uint32
 	Schema, Rel string
@@ -20,8 +19,9 @@ type heap struct {
 	Persistence byte   // p permanent, u unlogged
 	Identity    byte   // d default, n nothing, f full, i index
 	Owned       bool   // the current role has the privileges of its owner
-	// Unsent is set on Postgres 18 and later if the replica identity includes a generated column: s
-	// for stored, v for virtual. UPDATE and DELETE fail unless the publication sends the column.
+	// Unsent is nonzero if the replica identity includes a generated column that the publication is
+	// not known to send. On Postgres 18 and later, that makes UPDATE and DELETE fail; on older
+	// servers the field is always 0. The value is the column's kind: s for stored, v for virtual.
 	Unsent byte
 	// UnsentIfFull is set if a publication has a column list for the table or, on Postgres 18 and
 	// later, if the table has a generated column, which a publication may omit. REPLICA IDENTITY
@@ -324,10 +324,10 @@ const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, at
 	WHERE attrelid = ANY($1::oid[]) AND attnum > 0 AND NOT attisdropped
 	ORDER BY attrelid, attnum`
 
-func addColumns(ctx context.Context, conn *pgx.Conn, found []table, at map[uint32]int) error {
-	oids := make([]uint32, len(found))
-	for i := range found {
-		oids[i] = found[i].OID
+func addColumns(ctx context.Context, conn *pgx.Conn, tables []table, indexByOID map[uint32]int) error {
+	oids := make([]uint32, len(tables))
+	for i := range tables {
+		oids[i] = tables[i].OID
 	}
 	rows, err := conn.Query(ctx, columnsSQL, oids)
 	if err != nil {
@@ -339,7 +339,7 @@ func addColumns(ctx context.Context, conn *pgx.Conn, found []table, at map[uint3
 	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated}
 	_, err = pgx.ForEachRow(rows, into, func() error {
 		a.Generated = generatedKind(generated)
-		t := &found[at[oid]]
+		t := &tables[indexByOID[oid]]
 		t.Columns = append(t.Columns, a)
 		return nil
 	})

@@ -26,7 +26,7 @@ type catalogClient struct {
 
 	mu        sync.Mutex
 	open      *pgx.Conn   // nil: the next query connects
-	idleTimer *time.Timer // closes kept
+	idleTimer *time.Timer // closes the idle connection
 }
 
 // withConn calls query with a connection and a context limited to queryTimeout. If query fails on a
@@ -92,8 +92,10 @@ func (c *catalogClient) LastKey(table uint32, fits func([]string) bool) []string
 	return c.keys.lastKey(table, fits)
 }
 
-// rolledBackSQL widens each transaction ID to 64 bits using the newest ID, which is less than 2^31
-// away. A savepoint of a commit that is not visible yet is reported as in progress.
+// rolledBackSQL asks whether any of the given transactions was rolled back. pg_xact_status needs
+// 64-bit IDs, so each 32-bit ID is widened using the server's newest ID, which is less than 2^31
+// away. Only the status aborted, or none, counts: a savepoint is still "in progress" until the
+// commit of its transaction becomes visible.
 const rolledBackSQL = `SELECT coalesce(bool_or(coalesce(pg_xact_status((newest + ((id - newest + 2147483648) & 4294967295) - 2147483648)::text::xid8), 'aborted') = 'aborted'), false)
 	FROM unnest($1::bigint[]) id, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS newest) now`
 
@@ -108,7 +110,8 @@ func (c *catalogClient) AnyRolledBack(ctx context.Context, ids []uint32) (rolled
 	return rolledBack, err
 }
 
-// Describe implements source.Describer.
+// Describe returns the current columns, column types and primary key of each named table that
+// exists. It implements source.Describer.
 func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
 	conn, err := connect(ctx, s.conn)
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 const standbyTimeout = 3 * time.Second
 
 // checkFailover checks that the slot survives a failover, and that no change is published before
-// the future primary has it. If the URL lists only one server, a slot without the failover option
-// is only a hint, because failover may not be in use.
+// the future primary has it. A slot without the failover option normally causes a warning. If the
+// URL lists only one server, the severity is lowered to a hint, because failover may not be in use.
 func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	if c.HasProblem("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
@@ -111,8 +111,9 @@ func (c *checker) checkSynchronizedSlots(replicated bool, physical []physicalSlo
 			alive = append(alive, p.Name)
 		}
 	}
-	// waitFor returns the advice to list the live standbys in synchronized_standby_slots. If none
-	// is alive, the list is empty, so that the server sends changes again.
+	// waitFor returns the advice to make the server wait for exactly the connected standbys, by
+	// listing them in synchronized_standby_slots. If no standby is connected, the advice is an
+	// empty list, with which the server stops waiting and sends changes again.
 	waitFor := func(remark string) string {
 		return c.server.adviseSettingChange(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark}).Text
 	}
@@ -256,9 +257,10 @@ const (
 const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)
 	OR EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL)`
 
-// hintAtUnlistedStandbys gives a hint if a server before Postgres 17 has standbys that the URL does
-// not list: the host name may point to one after a failover. It is not a warning, because the
-// primary does not show whether the standbys have a copy of the slot.
+// hintAtUnlistedStandbys points out that a server before Postgres 17 does not copy the slot to its
+// standbys. It is for standbys that source.postgres.url does not list, since the host name in that
+// URL may still point to one of them after a failover. The severity is only a hint, because an
+// external tool may copy the slot, which cannot be seen from the primary.
 func (c *checker) hintAtUnlistedStandbys(ctx context.Context, conn *pgx.Conn) {
 	var followed bool
 	if err := conn.QueryRow(ctx, hasStandbySQL).Scan(&followed); err != nil {

@@ -12,8 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// tablesToRead returns the captured tables that the pipeline SELECTs from: all that produce
-// messages if backfills are enabled, otherwise only those that a table rule has to query.
+// tablesToRead returns the captured tables that the pipeline SELECTs from. If backfills are
+// enabled, these are all tables that have messages of their own. Otherwise they are only the tables
+// whose rows are read in order to be republished when a row of another table changes.
 func (c *checker) tablesToRead() []table {
 	rules, knows := c.sel.(interface{ PublishesOnlyRelatedRows(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
@@ -38,10 +39,12 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkFanOutWherePrivileges checks the WHERE conditions of the touches setting, which select the
-// related rows to republish when a row changes. It requests an empty page, to test that the role
-// can read all that they refer to, such as a table in a subquery. Only privilege errors are
-// reported: others may be caused by the NULL that replaces the values of the changed row.
+// checkFanOutWherePrivileges checks that the role may run each touches[].where condition of the
+// config file. Such a condition selects the parent rows that a change republishes, and may read
+// other tables in a subquery.
+//
+// Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
+// can cause errors of its own, so only privilege errors are reported.
 func (c *checker) checkFanOutWherePrivileges(ctx context.Context, found []table) {
 	rules, ok := c.sel.(interface{ RelatedRowConditions(table string) []string })
 	if !ok {

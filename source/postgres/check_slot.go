@@ -148,8 +148,8 @@ func (c *checker) fetchCheckpoint(ctx context.Context) (walPosition, bool) {
 }
 
 // withPipelineName replaces the placeholder in a suggested remedy with the pipeline's name.
-func (c *checker) withPipelineName(fix string) string {
-	return faults.InsertPipelineName(fix, c.opts.Pipeline)
+func (c *checker) withPipelineName(remedy string) string {
+	return faults.InsertPipelineName(remedy, c.opts.Pipeline)
 }
 
 // formatBytes formats a size with a unit.
@@ -197,10 +197,12 @@ func (c *checker) reportOpenTransaction(t openTransaction) {
 	c.Warnf("P27", "the slot cannot be created until the transaction ends", fix, "a transaction is open: %s", t.Holder)
 }
 
-// checkInactiveSlots reports slots that a removed pipeline may have left behind. They may also
-// belong to another kafkasync instance that is being upgraded, so the fix is not SQL but `pipeline
-// drop`, which drops only slots of its own cluster. A slot without a default name is only a hint:
-// most belong to other programs, some of which connect only a few times a day.
+// checkInactiveSlots reports inactive slots that a removed pipeline may have left behind.
+//
+// A slot named kafkasync_<pipeline> causes a warning. It may also belong to another kafkasync
+// instance that is being upgraded, so the suggested remedy is not SQL but `pipeline drop`, which
+// drops only slots of its own cluster. A slot with any other name causes just a hint: most such
+// slots belong to other programs, some of which connect only a few times a day.
 func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
 	names, err := inactiveSlots(ctx, conn, c.source.cfg.Slot, c.opts.Slots)
 	if err != nil {

@@ -43,9 +43,11 @@ func (c *checker) checkDecodingSpill(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	if spilled > total/10 && !raised {
-		// The spill counters persist after logical_decoding_work_mem is raised, and only a
-		// superuser can reset them. We also accept that setting as a URL parameter, but only the
-		// options parameter works with every client.
+		// There is no warning once logical_decoding_work_mem has been raised, because the spill
+		// counters keep their old values, and only a superuser can reset them.
+		//
+		// The advice puts the setting into the URL's options parameter. kafkasync would also accept
+		// it as a parameter of its own, but other Postgres clients that use the same URL may not.
 		c.Warnf("P25", "large transactions are decoded more slowly, and fill the server's disk while they are read",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
@@ -63,7 +65,9 @@ const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 // checkHeartbeatDelivery writes a heartbeat and waits until the slot delivers it, either to a
 // running node or to this check. The heartbeat takes the same path as every change.
 func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
-	// If one of these checks has already failed, the heartbeat would only time out.
+	// Skip this test if an earlier check found a problem with the server, the connection, the
+	// publication or the slot, or if a standby holds back the changes. The test message could not
+	// arrive, so waiting for it would only time out.
 	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby {
 		return
 	}

@@ -102,7 +102,7 @@ func (c *checker) checkForeignPartitions(t *table) {
 }
 
 // hintAtPostgres18Upgrade names the tables whose UPDATE and DELETE will fail once the server is
-// upgraded to 18: see heap.Unsent.
+// upgraded to 18: see relation.Unsent.
 func (c *checker) hintAtPostgres18Upgrade() {
 	var names []string
 	for i := range c.tables {

@@ -210,8 +210,10 @@ func fixedParameters(application string) map[string]string {
 	}
 }
 
-// dropClientParameters removes libpq options from the startup parameters if they have no effect
-// here or request the default behavior. The server rejects any remaining ones by name.
+// dropClientParameters removes options from the URL that only libpq understands, if kafkasync does
+// not need them or they request the default behavior. pgx would otherwise send them to the server
+// as settings. Any other such option stays, so that the server rejects it with an error that names
+// the option.
 func dropClientParameters(conn *pgx.ConnConfig) {
 	for name, value := range conn.RuntimeParams {
 		switch name {

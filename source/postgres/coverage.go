@@ -21,7 +21,7 @@ import (
 const (
 	// refreshEvery is the minimum interval between catalog polls, which detect new tables.
 	refreshEvery = 2 * time.Second
-	retryEvery   = 30 * time.Second // pause before a table that could not be covered is tried again
+	retryEvery   = 30 * time.Second // pause before a table that could not be published is tried again
 )
 
 // Reasons shown to the user for a gap, a range of a table's changes that is missing from Kafka.
@@ -30,32 +30,32 @@ const (
 	causeInterrupted = "the table was temporarily missing from the publication, or the publication temporarily omitted some operations"
 )
 
-// coverageTracker keeps the coverage, the stored list of tables whose changes are all captured, in
-// sync with the database's tables and the publication. It compares them when the stream opens, and
-// every few seconds while streaming.
+// coverageTracker keeps the list of captured tables, which is stored in Raft, in sync with the
+// database's tables and the publication. It compares them when the stream opens, and every few
+// seconds while streaming.
 //
-// A table is recorded as covered only once all its changes are known to be published, and stays
-// covered until the tracker finds an interruption. So every missed change lies in a recorded gap (a
-// range of missed changes), even after a crash at any point.
+// A table enters the list only once all its changes are known to be published, and counts as
+// captured until the tracker finds an interruption. So every missed change is recorded in a
+// source.Gap, even after a crash at any point.
 type coverageTracker struct {
 	source *Source
 	memory *lockedPipelineState
 	// origin is where streaming starts. All positions of this run share its server and timeline.
 	origin walPosition
 
-	last tableInventory // of the last refresh
+	last tableInventory // of the last poll
 	// compared holds the database's tables as last compared with the stored list of captured
 	// tables.
 	compared []inventoryEntry
-	shape    string                           // inventory.shape of the same comparison
+	shape    string                           // tableInventory.shape of the same comparison
 	joining  map[string]*tableAwaitingCapture // by membership
-	// problems holds, by table, why its changes are not all captured, as of the last call to
-	// inspectTables.
+	// problems maps the name of each table whose changes are not all captured to the reason. Each
+	// call to inspectTables starts it afresh.
 	problems    map[string]error
-	uncoverable map[string]bool // published tables that cannot be covered
+	uncoverable map[string]bool // tables in the publication that cannot be captured
 	skipped     *skippedTables
-	retryAt     time.Time     // when to try again to cover the remaining tables
-	refreshTook time.Duration // how long the last refresh read the catalog
+	retryAt     time.Time     // when to try again to publish the remaining tables
+	refreshTook time.Duration // how long the last poll read the catalog
 	// confirmed returns the confirmed LSN, before which no later run reads. It is nil while the
 	// stream is being opened.
 	confirmed func() pglogrepl.LSN
@@ -221,9 +221,9 @@ func (ct *coverageTracker) inventoryChanged(inv *tableInventory) bool {
 	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.shape != ct.shape || !slices.Equal(inv.entries, ct.compared)
 }
 
-// isPublishRetryDue reports whether it is time to retry publishing the captured tables that are not
-// in the publication. The inventory does not show whether the obstacle, such as a missing
-// privilege, is gone.
+// isPublishRetryDue reports whether it is time to try again to add the configured tables that are
+// still missing from the publication. The retry runs on a timer, because polling the list of tables
+// does not reveal when the obstacle, such as a missing privilege, is gone.
 func (ct *coverageTracker) isPublishRetryDue(inv *tableInventory, now time.Time) bool {
 	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
 		return !e.Published && ct.source.selector.Captures(e.Name)
@@ -261,15 +261,16 @@ func (ct *coverageTracker) syncCapturedTables(ctx context.Context, conn *pgx.Con
 		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
-		ct.skipped.invalidateSkipDecisions() // rows of a table that is no longer covered may have to be skipped
+		ct.skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
 		ct.unpublishUnneededTables(ctx, conn, before)
 	}
 	return incomplete
 }
 
-// updateTableCaptureState updates c, the stored capture state of one table, from the catalog, and
-// reports whether to keep the entry. complete is false if the publication omits operations.
-func (ct *coverageTracker) updateTableCaptureState(ctx context.Context, c source.Coverage, inv *tableInventory, complete bool) (_ source.Coverage, stays bool, _ error) {
+// updateTableCaptureState updates c, one entry of the list of captured tables, if the catalog shows
+// that the table was dropped, renamed or not published without interruption. It reports whether to
+// keep the entry.
+func (ct *coverageTracker) updateTableCaptureState(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
 	membership, _ := splitMembershipAndPrimaryKey(c.ID)
 	e := inv.findByMembershipID(membership)
 	if e == nil || c.Until != "" {
@@ -306,9 +307,9 @@ func (ct *coverageTracker) updateTableCaptureState(ctx context.Context, c source
 		log.WarnContext(ctx, "a previously captured table now matches a rule with skip: true; its changes are no longer published",
 			"table", c.Table)
 		return c, false, nil
-	case c.Until != "": // it stays left out until the table has joined again
+	case c.Until != "": // the interruption lasts until the table is captured again
 		return c, true, nil
-	case e.Membership != membership || !complete:
+	case e.Membership != membership || !publishesAllOps:
 		c.Until = ct.origin.walStart()
 		log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
 			"table", c.Table)

@@ -11,21 +11,24 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// tableInventory lists every table that a rule could match, with its membership in the publication.
+// tableInventory is the result of one catalog poll: all user tables of the database, and whether
+// each is in the Postgres publication.
 type tableInventory struct {
-	// lsn is the end of the WAL, read before everything else: all changes that committed
-	// before it were published as the inventory shows.
+	// lsn is the end of the WAL, read before the other fields. So if the publication changed before
+	// lsn, the other fields already show that change.
 	lsn         pglogrepl.LSN
 	publication *publication // nil: there is none
 	entries     []inventoryEntry
 	// shape is a hash of the keys, replica identities, columns and partitions of all tables. These
-	// determine whether a table can be published, but are not part of the entries.
+	// properties decide whether a table can be added to the publication. An inventoryEntry does not
+	// hold them, so only the hash reveals that one of them has changed.
 	shape string
 
 	names, memberships map[string]int // indexes in entries
 }
 
-// inventoryEntry is a table of the inventory.
+// inventoryEntry is one user table, and whether it is in the publication, as seen by a catalog
+// poll.
 type inventoryEntry struct {
 	OID        uint32
 	Name       string
@@ -121,20 +124,21 @@ func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *publication) 
 	})
 }
 
-// publicationMembershipID returns the ID of a table's membership in the publication. It consists
-// of:
+// publicationMembershipID returns an ID for one uninterrupted stay of a table in the publication.
+// If two catalog polls see the same ID, the table was published all the time in between. The ID
+// consists of:
 //
 //   - the OID that makes the table a member (of its pg_publication_rel row, its schema's row, or
 //     the publication), which changes if the table is removed and added again;
 //   - the OID of the table, which changes if the table is dropped and recreated;
 //   - the version of the publication, which changes when its options are altered, because the
-//     publication may have omitted operations between two inventories.
-func publicationMembershipID(kind byte, by, table uint32, version string) string {
-	return string(kind) + strconv.FormatUint(uint64(by), 10) + "." + strconv.FormatUint(uint64(table), 10) + "@" + version
+//     publication may have omitted operations between two polls.
+func publicationMembershipID(addedAs byte, addedByOID, tableOID uint32, publicationVersion string) string {
+	return string(addedAs) + strconv.FormatUint(uint64(addedByOID), 10) + "." + strconv.FormatUint(uint64(tableOID), 10) + "@" + publicationVersion
 }
 
-// parseTableOIDFromEntryID extracts the table's OID from the ID of a stored entry (see
-// publicationMembershipID).
+// parseTableOIDFromEntryID extracts the table's OID from source.Coverage.ID, the ID under which a
+// captured table is stored. For t16411.16385@742["id"], it returns 16385.
 func parseTableOIDFromEntryID(id string) uint32 {
 	// Avoid splitMembershipAndPrimaryKey, which also parses the key: with many tables this is a hot
 	// path.
@@ -148,8 +152,9 @@ func parseTableOIDFromEntryID(id string) uint32 {
 	return uint32(oid)
 }
 
-// findByMembershipID returns the table with that publication membership ID (see
-// publicationMembershipID), or nil.
+// findByMembershipID returns the table for which publicationMembershipID gave id. It returns nil if
+// that table has since been dropped or removed from the publication, or the publication's options
+// have changed.
 func (inv *tableInventory) findByMembershipID(id string) *inventoryEntry {
 	return inv.lookupEntry(inv.memberships, id)
 }

@@ -16,8 +16,8 @@ import (
 // The WAL marks the primary key columns of a table, but not their order. It does not identify the
 // key at all if the table has a different replica identity, or while a migration has dropped the
 // key. The catalog cannot help if the table was dropped before its last changes were read. So the
-// last known key is stored in the table's coverage ID, after the membership:
-// t16411.16385["tenant","id"].
+// last known key is stored with each captured table, as a suffix of source.Coverage.ID:
+// t16411.16385@742["tenant","id"]. The part before the key comes from publicationMembershipID.
 
 // joinMembershipAndPrimaryKey builds the ID under which a captured table is stored, from its
 // publication membership ID and its primary key columns.
@@ -32,8 +32,10 @@ func joinMembershipAndPrimaryKey(membership string, key []string) (string, error
 	return membership + string(order), nil
 }
 
-// splitMembershipAndPrimaryKey splits the stored ID of a captured table into its publication
-// membership ID and its primary key columns. The key is nil if it is not known, or cannot be read.
+// splitMembershipAndPrimaryKey splits the stored ID of a captured table, such as
+// t16411.16385@742["id"], into two parts. The first identifies the table's entry in the
+// publication. The second lists the primary key columns, and is nil if they are missing or
+// malformed.
 func splitMembershipAndPrimaryKey(id string) (membership string, key []string) {
 	at := strings.IndexByte(id, '[')
 	if at < 0 {
@@ -67,8 +69,9 @@ func (o *primaryKeyHistory) setNewest(table uint32, key []string) {
 	o.byTable[table] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
-// addIfUnknown is like setNewest, for a key that may be older than the known ones: it does not
-// reorder a key that is already known.
+// addIfUnknown adds a primary key to a table's history, unless the history already has a key with
+// the same columns. It is for a key that may be outdated, so a known key keeps its place in the
+// history and does not become the newest.
 func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
 	if o.lastKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
 		o.setNewest(table, key)
@@ -90,8 +93,9 @@ func (o *primaryKeyHistory) lastKey(table uint32, fits func(key []string) bool) 
 	return nil
 }
 
-// loadPrimaryKeys loads the keys stored by earlier runs. It discards the cached attribute numbers,
-// because another node may have been the leader since and stored later key changes.
+// loadPrimaryKeys loads the primary key definitions that are stored in Raft with the captured
+// tables. It also forgets the keys' cached attribute numbers. They may be outdated, because a key
+// may have changed while another node ran the pipeline.
 func (ct *coverageTracker) loadPrimaryKeys() {
 	ct.source.keys.clearAttnums()
 	for _, c := range ct.memory.CapturedTables() {
@@ -144,12 +148,12 @@ func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn,
 	return nil
 }
 
-// appendGapUnlessTableEmpty appends a gap (a record of missed changes) for a captured table whose
-// rows changed without row changes in the WAL. An empty table gets no gap, because the removal of
-// its rows is in the WAL.
+// appendGapUnlessTableEmpty records in gaps that a captured table must be resent, because DDL has
+// changed its rows or their keys without writing row changes to the WAL. An empty table need not be
+// resent: any rows that it once had were deleted, and the WAL does report that.
 func (ct *coverageTracker) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
-		return gaps, nil // its coverage is interrupted; the gap is recorded when it joins again
+		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
 	}
 	empty, err := isTableEmpty(ctx, conn, parseTableOIDFromEntryID(c.ID))
 	if err != nil || empty {

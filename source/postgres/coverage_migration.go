@@ -29,7 +29,8 @@ func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, b
 	complete, registered := make([]source.Coverage, 0, len(after)), map[string]bool{}
 	for _, c := range after {
 		if id, taken := renamed[c.Table]; taken && id != c.ID {
-			// Omit the entry of a dropped table whose name a renamed table has taken.
+			// A table was dropped, and another table was renamed to its name. Keep only the renamed
+			// table in the list.
 			continue
 		}
 		complete = append(complete, c)
@@ -47,9 +48,11 @@ func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, b
 	return complete, gaps, nil
 }
 
-// withoutTopicConflicts removes renamed tables whose topic belongs to another table: one that was
-// already captured, or one that now has the old name, as when an application archives its events
-// table and creates a new one. From then on the rows of the removed tables are skipped.
+// withoutTopicConflicts stops capturing a renamed table if its new name maps to the Kafka topic of
+// another table. It removes such tables from after, the updated list of captured tables, so their
+// rows are skipped from then on. The topic's owner is a table that was already captured, or one
+// that has taken over the old name. For example, an application moves events to archive.events and
+// creates a new events table, which keeps the topic.
 func (ct *coverageTracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
 	known, ok := ct.source.selector.(topicAssigner)
@@ -61,9 +64,10 @@ func (ct *coverageTracker) withoutTopicConflicts(inv *tableInventory, before, af
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 
-// restoreOriginalTableNames gives a renamed table its old name back in the list of captured tables,
-// if a new table has taken that name and needs the same topic. The rename and the CREATE TABLE may
-// be seen by different catalog polls; this way the next comparison sees both changes together.
+// restoreOriginalTableNames undoes a recorded rename in the list of captured tables, if a new table
+// has since taken the old name and both tables map to the same Kafka topic. The caller then detects
+// the rename again, this time together with the new table, and gives the topic to the new table.
+// This is needed when one catalog poll sees the rename and a later one the CREATE TABLE.
 func (ct *coverageTracker) restoreOriginalTableNames(inv *tableInventory, covered []source.Coverage) []source.Coverage {
 	known, ok := ct.source.selector.(topicAssigner)
 	for i := range covered {
@@ -80,9 +84,10 @@ func (ct *coverageTracker) restoreOriginalTableNames(inv *tableInventory, covere
 	return covered
 }
 
-// renamedTables returns, by name, the stored ID of each captured table that was renamed since the
-// last comparison. A name with two entries counts too: earlier releases stored both tables under
-// it.
+// renamedTables compares two versions of the list of captured tables, and maps the new name of each
+// renamed table to its stored ID. It also includes a table that shares its name with another entry
+// of the list. Earlier releases left such duplicates when a table was renamed to the name of a
+// dropped one.
 func renamedTables(before, after []source.Coverage) map[string]string {
 	was, entries := make(map[string]string, len(before)), make(map[string]int, len(after))
 	for _, c := range before {
@@ -136,19 +141,20 @@ const (
 // and truncation of single partitions. Both assign a new relfilenode, and neither appears in
 // logical decoding.
 type rewriteState struct {
-	// files holds the relfilenode of each table as of the last refresh, except for tables that
-	// still have their first one.
+	// files maps table OIDs to their relfilenodes, as of the last catalog poll. It omits a table
+	// that was never rewritten or truncated, whose relfilenode still equals its OID.
 	files  map[uint32]uint32
-	oldest int64     // oldest open transaction just before the last refresh
-	at     time.Time // of that refresh
+	oldest int64     // oldest open transaction just before the last poll
+	at     time.Time // of that poll
 	server walPosition
 }
 
-// restoreTableRewriteState takes over the state of the previous run if it is recent. A rewrite can
-// itself end a run, for example by changing a column's type.
+// restoreTableRewriteState continues the detection of table rewrites across a restart of the
+// pipeline, by reusing the relfilenodes that the previous stream saw last. An ALTER TABLE that
+// rewrites a table can itself cause the restart, for example by changing a column's type.
 func (ct *coverageTracker) restoreTableRewriteState() {
-	// Older state is not used: over a longer time, VACUUM FULL followed by ANALYZE may look like
-	// TRUNCATE.
+	// Relfilenodes that were read more than a minute ago are not reused. Over a longer time, a
+	// table may have had both VACUUM FULL and ANALYZE, which together look like a TRUNCATE.
 	const moment = time.Minute
 	last := ct.source.rewrites.Load()
 	if last != nil && last.server.system == ct.origin.system && last.server.timeline == ct.origin.timeline && time.Since(last.at) < moment {
@@ -170,11 +176,14 @@ func queryRelfilenodes(ctx context.Context, conn *pgx.Conn) (map[uint32]uint32, 
 	return files, err
 }
 
-// queryRewrittenTables returns the covered tables that ALTER TABLE has rewritten, wholly or in one
-// partition, since the transaction lastInspection: both a column definition and the rows are at
-// least that new. files lists the tables and partitions with a new relfilenode. TRUNCATE alters no
-// column. VACUUM FULL and CLUSTER may, to clear the default stored by ADD COLUMN ... DEFAULT, but
-// the rows keep their xmin.
+// queryRewrittenTables returns the captured tables that ALTER TABLE has rewritten, wholly or in one
+// partition, since the transaction lastInspection. covered holds the OIDs of the captured tables,
+// and files those of the tables and partitions with a new relfilenode.
+//
+// A table counts as rewritten if both a column definition and the rows were written since that
+// transaction. This excludes the other causes of a new relfilenode. TRUNCATE changes no column
+// definition. VACUUM FULL and CLUSTER can change one, because they clear the default stored by ADD
+// COLUMN ... DEFAULT, but the rows keep their xmin.
 func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []uint32, lastInspection int64) (map[uint32]bool, error) {
 	rows, err := conn.Query(ctx, `SELECT root, format('%I.%I', n.nspname, c.relname)
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -195,8 +204,9 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 		switch {
 		case found[root]:
 		case time.Since(began) > coverTimeout/3:
-			// Assume a rewrite: probing thousands of empty partitions of a distant server is too
-			// slow.
+			// Time is running out, so assume that the table was rewritten without checking the age
+			// of its rows. One query for each of thousands of empty partitions is too slow on a
+			// distant server.
 			found[root] = true
 		default:
 			if found[root], err = isFirstRowWrittenSinceXID(ctx, conn, name, lastInspection); err != nil {
@@ -226,14 +236,17 @@ func isFirstRowWrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string
 	return len(rows) > 0 && string(rows[0][0]) == "t", nil
 }
 
-// queryTruncatedPartitions returns the partition roots of those tables that were truncated
-// individually. All of tables have received a new relfilenode since the last refresh, which started
-// the duration ago before now. VACUUM FULL and CLUSTER also assign one, but they set reltuples,
-// which after TRUNCATE is unknown until the next ANALYZE. A table that was analyzed in the meantime
-// counts as truncated.
+// queryTruncatedPartitions returns the partitioned tables of which a partition was truncated on its
+// own, which logical decoding does not report. The argument tables lists the relations with a new
+// relfilenode since the previous catalog poll, and ago is the time since that poll began.
 //
-// TRUNCATE of the root is decoded normally, and truncates all partitions in one transaction. With
-// only one partition the two cases are indistinguishable, so both cause a gap.
+// VACUUM FULL and CLUSTER also assign a new relfilenode. They set reltuples, whereas TRUNCATE
+// leaves it unknown until the next ANALYZE. A partition that was analyzed since the previous poll
+// could be either case, and counts as truncated.
+//
+// TRUNCATE of the whole table is decoded normally, and is recognized by all partitions being
+// truncated in one transaction. If there is only one partition, the two cases look the same, so
+// both are returned.
 func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, tables []uint32, ago time.Duration) (map[uint32]bool, error) {
 	rows, err := conn.Query(ctx, `SELECT root FROM (
 			SELECT pg_partition_root(oid)::oid AS root, xmin::text AS changed, oid = ANY($1::oid[]) AND (reltuples < 0 OR
@@ -279,8 +292,9 @@ func (ct *coverageTracker) detectTableRewrites(ctx context.Context, conn *pgx.Co
 		if err != nil {
 			return classifyError(err, "looking for rewritten tables")
 		}
-		// Add a second, because a busy server reads its clock later than we do and could miss an
-		// ANALYZE right after the last refresh.
+		// A partition that was analyzed since the previous poll counts as truncated, because
+		// ANALYZE erases the evidence of a TRUNCATE. Look back one second further: a busy server
+		// reads its clock later than we do, and could miss an ANALYZE right after that poll.
 		truncated, err := queryTruncatedPartitions(ctx, conn, other, time.Since(ct.rewrites.at)+time.Second)
 		if err != nil {
 			return classifyError(err, "looking for truncated partitions")

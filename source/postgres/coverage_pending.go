@@ -18,8 +18,8 @@ import (
 // send, and may commit at any later time. So capture is complete only from the LSN where all such
 // transactions have ended. Earlier changes are published if the server sends them.
 type tableAwaitingCapture struct {
-	// barrier is a transaction ID allocated after the table was published. All transactions with a
-	// lower ID must end first.
+	// barrier is a transaction ID allocated after the table was added to the publication. The table
+	// counts as captured once all transactions with a lower ID have ended.
 	barrier      int64
 	since        time.Time
 	loggedHolder string // the open transaction that was last logged as the reason for waiting
@@ -38,7 +38,8 @@ func (ct *coverageTracker) startCapturingNewTables(ctx context.Context, conn *pg
 		clear(ct.joining)
 		return nil
 	}
-	// The transaction ID must be allocated after the catalog has shown the tables as published.
+	// Allocate a transaction ID only now that the catalog shows the tables in the publication.
+	// Every transaction that wrote to them before they were added then has a lower ID.
 	oldest, own, err := ct.xidsForNewTableWait(ctx, conn, pending)
 	if err != nil {
 		return err
@@ -79,8 +80,8 @@ func (ct *coverageTracker) startCapturingNewTables(ctx context.Context, conn *pg
 		empty[e.OID] = !ct.skipped.takeRowsSkippedFlag(e.OID) && empty[e.OID]
 	}
 	ct.skipped.invalidateSkipDecisions()
-	// The end of the WAL is read after all transactions older than the tables' publication have
-	// ended, so no change that commits after that LSN is missing.
+	// The transactions that were open when the tables were added have now ended. So the server
+	// sends every change of these tables that commits after the current end of the WAL.
 	end, err := endOfWAL(ctx, conn)
 	if err != nil {
 		return err
@@ -91,34 +92,35 @@ func (ct *coverageTracker) startCapturingNewTables(ctx context.Context, conn *pg
 	return ct.recordGapsForSkippedRows(ctx, conn, ready)
 }
 
-// recordGapsForSkippedRows records a gap (missed changes) for each table whose rows the decoder
-// skipped while it was being stored as captured. That happens if it loses its key at that moment.
-func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) error {
+// recordGapsForSkippedRows records missed changes if the decoder skipped rows of a table just while
+// its capture was starting. That happens if the table loses its primary key at that moment.
+func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
 	ct.skipped.invalidateSkipDecisions()
-	ready = slices.DeleteFunc(ready, func(e inventoryEntry) bool { return !ct.skipped.takeRowsSkippedFlag(e.OID) })
-	if len(ready) == 0 {
+	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.skipped.takeRowsSkippedFlag(e.OID) })
+	if len(newTables) == 0 {
 		return nil
 	}
 	end, err := endOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
-	gaps := make([]source.Gap, len(ready))
-	for i, e := range ready {
+	gaps := make([]source.Gap, len(newTables))
+	for i, e := range newTables {
 		gaps[i] = source.Gap{Table: e.Name, To: ct.positionAt(end), Cause: causeInterrupted}
 	}
 	return ct.memory.SaveCapturedTables(ctx, ct.memory.CapturedTables(), gaps)
 }
 
-// invalidateWalsenderCache drops the tables from the publication and adds them again, which
-// invalidates the walsender's cache entries. It returns the tables with their new memberships, and
-// the tables that have to wait.
+// invalidateWalsenderCache works around a Postgres bug that loses changes of a newly published
+// table. It drops each table from the publication and adds it again, which clears the table from
+// the walsender's cache. It returns the tables that can be captured now, with their new publication
+// entries, and the tables that must wait for a new replication connection.
 //
-// Minor releases before May 2025 need this workaround ("Fix data loss when DDL operations that
-// don't take a strong lock affect tables that are being logically replicated"). Decoding a
-// transaction older than the membership caches the table as unpublished, and later transactions use
-// that entry. Transactions that are open now saw the previous membership, so their changes are
-// published either way.
+// The bug is in minor releases before May 2025 ("Fix data loss when DDL operations that don't take
+// a strong lock affect tables that are being logically replicated"). When the walsender decodes a
+// transaction that began before the table was added, it caches the table as unpublished, and uses
+// that for later transactions too. The workaround cannot trigger the bug again, because
+// transactions that are open now have already seen the table as published.
 //
 // If our role cannot alter the publication, or the publication does not list tables by name, the
 // stream has to reconnect instead, because the cache is per connection. The stream ends once the
@@ -143,7 +145,8 @@ func (ct *coverageTracker) invalidateWalsenderCache(ctx context.Context, conn *p
 		err := execPublicationDDL(ctx, conn, readdTableSQL(ct.source.cfg.Publication, quoteTable(e.Name)))
 		switch {
 		case hasSQLState(err, "42501"), hasSQLState(err, "55000"), hasSQLState(err, "42704"):
-			// The role may not alter the publication, or it is for all tables or a whole schema.
+			// Our role is not allowed to alter the publication, or the publication does not list
+			// this table by name. So only a new connection can clear the cache.
 			end, err := endOfWAL(ctx, conn)
 			if err != nil {
 				return nil, ready, err
@@ -176,8 +179,8 @@ func (ct *coverageTracker) invalidateWalsenderCache(ctx context.Context, conn *p
 // errStaleCache ends the stream to force a new replication connection.
 var errStaleCache = errors.New("the pipeline must reconnect before the server sends the changes of a new table")
 
-// hasWalsenderCacheBug reports whether a server_version_num has the bug described at
-// invalidateWalsenderCache.
+// hasWalsenderCacheBug reports whether a server of this version can keep omitting the changes of a
+// table that was just added to the publication (see invalidateWalsenderCache).
 func hasWalsenderCacheBug(version int) bool {
 	switch version / 10000 {
 	case 14:
@@ -192,7 +195,8 @@ func hasWalsenderCacheBug(version int) bool {
 	return false
 }
 
-// capturedMembershipIDs returns the publication membership IDs of the tables now being captured.
+// capturedMembershipIDs returns the IDs of the captured tables' entries in the publication. It
+// omits tables whose capture is interrupted.
 func capturedMembershipIDs(covered []source.Coverage) map[string]bool {
 	list := make(map[string]bool, len(covered))
 	for _, c := range covered {
@@ -204,8 +208,8 @@ func capturedMembershipIDs(covered []source.Coverage) map[string]bool {
 	return list
 }
 
-// tablesAwaitingCapture returns the published tables that can be captured but are not stored as
-// such yet.
+// tablesAwaitingCapture returns the tables that are in the Postgres publication and can be
+// captured, but are not yet in the pipeline's list of captured tables.
 func (ct *coverageTracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
 	known := capturedMembershipIDs(covered)
 	var pending []inventoryEntry
@@ -217,8 +221,8 @@ func (ct *coverageTracker) tablesAwaitingCapture(covered []source.Coverage) []in
 	return pending
 }
 
-// storeTablesAsCaptured stores the tables in ready as captured from the position since, with a gap
-// (a record of missed changes) for each table that may lack earlier changes.
+// storeTablesAsCaptured adds the ready tables to the list of captured tables, and saves the list.
+// For each table that may have had earlier changes, it records that those up to since were missed.
 func (ct *coverageTracker) storeTablesAsCaptured(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, since source.Position) error {
 	// Both maps are keyed by table name; joining holds the OIDs.
 	gaps, joining := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
@@ -271,9 +275,10 @@ func (ct *coverageTracker) storeTablesAsCaptured(ctx context.Context, covered []
 	return nil
 }
 
-// xidsForNewTableWait returns the ID of the oldest open transaction. If a table in pending is seen
-// for the first time, it also allocates a transaction ID, own; otherwise own is 0.
-func (ct *coverageTracker) xidsForNewTableWait(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, own int64, err error) {
+// xidsForNewTableWait returns the ID of the oldest open transaction. If a table has just appeared
+// in the publication, it also allocates a new ID: capture of that table must wait for all
+// transactions with a lower one. Otherwise newXID is 0.
+func (ct *coverageTracker) xidsForNewTableWait(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
 	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.joining[e.Membership] == nil }) {
 		return oldestAndNewXID(ctx, conn)
 	}
@@ -292,9 +297,9 @@ func oldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error
 // higher than all earlier ones. pg_snapshot_xmax is no substitute: it is only one past the newest
 // finished transaction, and may itself be the ID of an open one. Each allocation writes a small WAL
 // record, so call this only when an ID is needed.
-func oldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldest, own int64, err error) {
-	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldest, &own)
-	return oldest, own, classifyError(err, "allocating a transaction id")
+func oldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
+	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldestOpen, &allocated)
+	return oldestOpen, allocated, classifyError(err, "allocating a transaction id")
 }
 
 // emptySQL sums the sizes of a table and its partitions. Inheritance children are separate tables
@@ -328,7 +333,7 @@ func (ct *coverageTracker) logBlockingTransaction(ctx context.Context, conn *pgx
 	}
 	holder, err := describeOldestTransaction(ctx, conn)
 	if err != nil || holder == "" || holder == c.loggedHolder {
-		return // the next refresh tries again
+		return // the next poll tries again
 	}
 	c.loggedHolder = holder
 	ct.source.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",

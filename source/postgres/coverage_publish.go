@@ -21,8 +21,9 @@ func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn,
 		switch {
 		case e == nil:
 		case e.Published && covered[e.Membership]:
-			// The application's updates may already be failing, which only the table's owner can
-			// fix. publishTables reports other problems.
+			// The table is already captured. If it has lost its replica identity, the application's
+			// updates are failing, which only the table's owner can fix. publishTables reports
+			// other problems.
 			err = ct.source.requirePublishable(inv.publication, t)
 		case e.Published:
 			ct.uncoverable[t.Name], fit[t.OID] = err != nil, err == nil
@@ -49,8 +50,9 @@ func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn,
 	if err != nil {
 		return err
 	}
-	// The next catalog poll detects any other change since inv was read, because it compares
-	// against the earlier list of tables.
+	// Replace inv, the list of tables, with one that shows the added tables as published. An
+	// unrelated schema change in the new list is not overlooked: the next catalog poll compares
+	// against the list from before this call.
 	now.lsn = inv.lsn
 	*inv = now
 	if now.publication == nil {

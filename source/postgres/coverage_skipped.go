@@ -16,15 +16,16 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// skippedTables implements pgoutput.Skipped. The decoder skips the rows of a table that is in the
-// publication, through FOR ALL TABLES or its schema, but cannot be captured. An example is a table
-// that a dump restore loads before adding its key. Its rows must not block other tables, and are
-// missing until its capture starts.
+// skippedTables implements pgoutput.SkipPolicy. The decoder skips the rows of a table that is in
+// the publication, through FOR ALL TABLES or its schema, but cannot be captured. An example is a
+// table that a dump restore loads before adding its key. Its rows must not block other tables, and
+// are missing from Kafka until its capture starts.
 //
-// The decoder and the coverageTracker run concurrently. The tracker increments generation, so that
-// the decoder decides again, and only then reads the position at which capture starts. So rows
-// skipped earlier fall in the table's gap (its recorded range of missed changes). Rows skipped
-// between then and the storing of the table as captured get a separate gap.
+// The decoder runs concurrently with the coverageTracker, which starts a table's capture in three
+// steps. First it makes the decoder discard its cached decisions to skip tables. Then it reads the
+// end of the WAL. Last it saves the table as captured, with all changes up to that position
+// recorded as missed. That record includes the rows skipped before the first step. Rows that are
+// skipped between the first and the last step are recorded as missed separately.
 type skippedTables struct {
 	source  *Source
 	memory  *lockedPipelineState
@@ -39,19 +40,19 @@ type skippedTables struct {
 	coverable map[uint32]bool
 	skipped   map[uint32]bool // tables of which rows were skipped
 
-	// Only the stream's goroutine uses the fields below. covered caches the names of the captured
-	// tables, and coveredIn is the value of generation at which it was built.
+	// Only the stream's goroutine uses the fields below. capturedNames caches the names of the
+	// captured tables by OID. The cache is valid while capturedNamesVersion equals decisionVersion.
 	covered   map[uint32]string
 	coveredIn uint64
-	// gaveUp holds, for each uncaptured table whose rows were skipped, the value of the generation
-	// counter at that time, plus 1 so that 0 means never.
+	// gaveUp remembers the uncaptured tables whose undecodable rows are skipped. Each entry holds
+	// decisionVersion plus 1, so that it expires when that counter changes and 0 means no entry.
 	gaveUp map[uint32]uint64
 	lost   lostRows
 }
 
-// capturedTableName returns the name under which a table is stored as captured, or "". The names
-// are cached until o.generation changes, because listing them for each table would be quadratic.
-// The tracker increments o.generation when a table stops being captured.
+// capturedTableName returns a table's name in the list of captured tables, or "" if it is not in
+// the list. The names are cached, because reading the whole list for each table would take
+// quadratic time. The cache is invalidated when a table stops being captured.
 func (o *skippedTables) capturedTableName(oid uint32) string {
 	now := o.generation.Load()
 	if o.coveredIn == now && o.covered[oid] != "" {
@@ -61,8 +62,8 @@ func (o *skippedTables) capturedTableName(oid uint32) string {
 	return o.covered[oid]
 }
 
-// capturedNamesByOID returns the names of the tables that are stored as captured, whose changes
-// have to be published.
+// capturedNamesByOID returns the names in the pipeline's list of captured tables, except for tables
+// whose capture is interrupted. Changes of the returned tables must be published.
 func (o *skippedTables) capturedNamesByOID() map[uint32]string {
 	all := map[uint32]string{}
 	for _, c := range o.memory.CapturedTables() {
@@ -73,7 +74,7 @@ func (o *skippedTables) capturedNamesByOID() map[uint32]string {
 	return all
 }
 
-// OnUndecodableRow implements pgoutput.Skipped. A row of a captured table is skipped only if a
+// OnUndecodableRow implements pgoutput.SkipPolicy. A row of a captured table is skipped only if a
 // backfill can resend the table.
 func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	now := o.generation.Load() + 1 // never 0
@@ -83,7 +84,7 @@ func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name s
 	if covered := o.capturedTableName(oid); covered != "" {
 		return o.skipUndecodableRow(ctx, oid, covered, why)
 	}
-	if !o.markSkipped(ctx, oid, name, why) { // it has just been covered
+	if !o.markSkipped(ctx, oid, name, why) { // its capture has just started
 		return o.skipUndecodableRow(ctx, oid, o.capturedNamesByOID()[oid], why)
 	}
 	o.gaveUp[oid] = now
@@ -103,10 +104,11 @@ func (o *skippedTables) SkipsTable(ctx context.Context, oid uint32, name string)
 	return skips, err
 }
 
-// shouldSkipTable implements SkipsTable for a table that is not stored as captured under its
-// current name. registered is the name under which it is stored, or "".
+// shouldSkipTable queries the catalog to decide whether the decoder should skip the rows of a table
+// that is new or was just renamed. registered is the table's old name in the list of captured
+// tables, or "" if the table is not in the list.
 func (o *skippedTables) shouldSkipTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
-	var others []string // captured tables that may be covered first, and take the same topic
+	var others []string // configured tables that may be captured first, and take the same topic
 	exist := map[string]bool{}
 	found, err := listTables(ctx, conn, func(other string) bool {
 		exist[other] = true
@@ -141,7 +143,7 @@ func (o *skippedTables) requireNoTopicConflict(name string, exist map[string]boo
 	exists := func(other string) bool { return exist[other] }
 	others := slices.DeleteFunc(storedTableNames(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
 	if why := known.Refused(append(others, name))[name]; why != nil {
-		// Do not wrap the error why: it is a Fault, which would keep the pipeline from restarting.
+		// Use %s and not %w: a wrapped Fault would keep the pipeline from restarting.
 		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
 			"the pipeline restarts and skips the table: %s", name, why.Error())
 	}
@@ -161,9 +163,10 @@ func (o *skippedTables) setCapturableTables(fit map[uint32]bool) {
 	o.coverable = fit
 }
 
-// markSkipped records that rows of a table are skipped, and returns false if the table's capture
-// has started meanwhile. It writes the record before it reads the list of captured tables, so a
-// coverageTracker that adds the table after that read sees the record.
+// markSkipped flags a table as having skipped rows. It returns false if the table's capture has
+// started meanwhile, so that its rows must not be skipped. It sets the flag before it reads the
+// list of captured tables. So if the table is added to the list concurrently, either this function
+// sees the table, or the coverageTracker sees the flag and records the rows as missed.
 func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
 	o.mu.Lock()
 	first := !o.skipped[oid]
@@ -182,7 +185,8 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 	return true
 }
 
-// Generation implements pgoutput.Skipped.
+// Generation returns a counter that changes whenever the decoder must decide again which tables to
+// skip. It implements pgoutput.SkipPolicy.
 func (o *skippedTables) Generation() uint64 { return o.generation.Load() }
 
 // invalidateSkipDecisions makes the decoder decide again about the tables that it skips.
@@ -202,9 +206,10 @@ func (o *skippedTables) takeRowsSkippedFlag(oid uint32) bool {
 const minGapInterval = time.Second
 
 // lostRows tracks rows of captured tables that were skipped because they cannot be decoded. The
-// stream's position does not pass them until the loss is stored as a gap, for a backfill to repair.
+// stream's position does not pass such a row until the loss is saved in Raft, so that a backfill is
+// certain to resend the table.
 type lostRows struct {
-	tables       map[string]string // since the last registration: by name, the cause
+	tables       map[string]string // table name to decoding error, for losses not yet saved
 	readable     map[uint32]bool   // tables that a backfill can read
 	registeredAt time.Time
 }
@@ -236,8 +241,9 @@ func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name
 	return nil
 }
 
-// cannotSkipRowFault returns the Fault for a row that would be skipped if a backfill could read its
-// table.
+// cannotSkipRowFault returns the Fault that stops the pipeline at an undecodable row. Such a row is
+// normally skipped and resent by a backfill, but here the table cannot be queried. why is the
+// decoding error, and refused the query's error.
 func cannotSkipRowFault(why, refused error) error {
 	doing, fault := kafkasync.FaultOf(why)
 	fault.What = doing + fault.What
@@ -258,8 +264,9 @@ func (s *Source) probeTableRead(ctx context.Context, table string) error {
 	return err
 }
 
-// nextSaveTime returns when the skipped rows may next be stored as gaps (missed changes), or the
-// zero time if there are none.
+// nextSaveTime returns the earliest time at which the tables with undecodable rows may be saved as
+// having missed changes. Saves are rate-limited, because each is a Raft write. It returns the zero
+// time if there is nothing to save.
 func (l *lostRows) nextSaveTime() time.Time {
 	if len(l.tables) == 0 {
 		return time.Time{}
@@ -267,15 +274,15 @@ func (l *lostRows) nextSaveTime() time.Time {
 	return l.registeredAt.Add(minGapInterval)
 }
 
-// register stores a gap (a record of missed changes) for each table with rows skipped since the
-// last call. to is the end of the last transaction read.
-func (o *skippedTables) register(ctx context.Context, to source.Position) error {
+// register records missed changes for each table with rows skipped since the last call. upTo is the
+// end of the last transaction read.
+func (o *skippedTables) register(ctx context.Context, upTo source.Position) error {
 	if len(o.lost.tables) == 0 {
 		return nil
 	}
 	var gaps []source.Gap
 	for _, table := range slices.Sorted(maps.Keys(o.lost.tables)) {
-		gaps = append(gaps, source.Gap{Table: table, To: to, Cause: o.lost.tables[table]})
+		gaps = append(gaps, source.Gap{Table: table, To: upTo, Cause: o.lost.tables[table]})
 	}
 	if err := o.memory.addGaps(ctx, gaps); err != nil {
 		return err

@@ -68,10 +68,12 @@ func (c *documentConn) queryVisibleWALPosition(ctx context.Context) (walPosition
 	return parsePosition(source.Position(row[0]))
 }
 
-// primaryPosition implements documents.Replica.Mark: it returns the position that a replica must
-// replay to see all commits so far. That is the insert LSN, because the flush LSN would omit
-// asynchronous commits. An idle server sends WAL up to that LSN only with the next commit, so the
-// function allocates a transaction ID, whose commit waits for neither the disk nor a standby.
+// primaryPosition returns the position that a replica must replay to see all commits so far. That
+// is the insert LSN, because the flush LSN would omit asynchronous commits.
+//
+// An idle primary sends unflushed WAL only with its next commit, so the replica might not reach the
+// position for a long time. The function therefore commits an empty transaction, by allocating a
+// transaction ID. That commit waits for neither the disk nor a standby.
 func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
 	at, err := c.queryVisibleWALPosition(ctx)
 	if err != nil {
@@ -82,9 +84,9 @@ func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, er
 }
 
 // replicaPosition implements documents.Replica.Replayed. It returns how far the replica has
-// replayed the WAL, and whether that includes the position mark.
-func (c *documentConn) replicaPosition(ctx context.Context, mark source.Position) (source.Position, bool, error) {
-	wanted, err := parsePosition(mark)
+// replayed the WAL, and whether that includes the position target.
+func (c *documentConn) replicaPosition(ctx context.Context, target source.Position) (source.Position, bool, error) {
+	wanted, err := parsePosition(target)
 	if err != nil {
 		return "", false, err
 	}

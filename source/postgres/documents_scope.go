@@ -19,10 +19,11 @@ const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inher
 		UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace`
 
-// decideIfChildTablesIncluded decides whether listing the keys of t includes its inheritance
-// children. It does, unless the user's query reads none of them, as with FROM ONLY: listing their
-// keys could then scan a large table without an index. A table without children is listed without
-// ONLY, so that a child created later is not missed.
+// decideIfChildTablesIncluded decides whether the rows of t's inheritance children have documents
+// too, and so must be included when all document keys are listed. They are left out only if the
+// user's query reads no child, as with FROM ONLY. Listing their keys could then scan a large table
+// without an index. If t has no children yet, they count as included, so that a child created later
+// is not missed.
 func (s *documentStatement) decideIfChildTablesIncluded(ctx context.Context, t *table) error {
 	if s.scope.Children = true; t.Kind == 'p' {
 		return nil

@@ -15,7 +15,7 @@ import (
 // Texts of errors shown to the operator: what is at risk, and the suggested remedy.
 const (
 	riskSlotGone        = "changes made after the last checkpoint and before a new slot is created can no longer be read"
-	pipelinePlaceholder = faults.Pipeline // replaced by Source.explain
+	pipelinePlaceholder = faults.Pipeline // replaced with the pipeline's name in errors
 	fixNewSlot          = faults.NewSlot
 	fixAdoptSlot        = "kafkasync recover " + pipelinePlaceholder + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
 		"the affected tables are then resent, unless backfills are disabled"
@@ -247,8 +247,9 @@ func faultForSQLState(code string) kafkasync.Fault {
 }
 
 // faultForSQLState55000 distinguishes the causes of SQLSTATE 55000 (object not in prerequisite
-// state) by words of the message. Names of settings and terms of the protocol are not translated.
-// For an unknown cause, the pipeline waits (class Wait).
+// state) by words of the message. The server may send the message in another language, so the
+// function looks for setting names and protocol terms, which stay the same. For an unknown cause,
+// the pipeline waits (class Wait).
 func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 	text := pg.Message + " " + pg.Detail
 	has := func(words ...string) bool {

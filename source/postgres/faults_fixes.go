@@ -46,7 +46,7 @@ func (h *heap) adviseReplicaIdentity(columns []string) faults.Fix {
 }
 
 // brokenByFull is the warning for a table on which REPLICA IDENTITY FULL may break UPDATE and
-// DELETE (see heap.UnsentIfFull).
+// DELETE (see relation.UnsentIfFull).
 const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
 	"omits a generated column"
 

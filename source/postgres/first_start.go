@@ -89,23 +89,27 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 // tablesRequiredForNewSlot returns the tables that must be in the publication before a new slot is
 // created: those already captured, or all tables if none is. The others are added once streaming
 // has started. Otherwise a missing privilege on a new table would block the creation of the slot.
-func tablesRequiredForNewSlot(found []table, before []source.Coverage) []table {
-	covered := make(map[uint32]bool, len(before))
-	for _, c := range before {
+func tablesRequiredForNewSlot(configured []table, alreadyCaptured []source.Coverage) []table {
+	covered := make(map[uint32]bool, len(alreadyCaptured))
+	for _, c := range alreadyCaptured {
 		if c.Until == "" {
 			covered[parseTableOIDFromEntryID(c.ID)] = true
 		}
 	}
-	if known := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return !covered[t.OID] }); len(known) > 0 {
+	if known := slices.DeleteFunc(slices.Clone(configured), func(t table) bool { return !covered[t.OID] }); len(known) > 0 {
 		return known
 	}
-	return found
+	return configured
 }
 
-// storeInitialCapturedTables stores the published tables in found as captured. If a list is already
-// stored, by an interrupted run or from before `recover` skipped changes, it adds no table: an
-// unlisted table lacks more than the skipped changes, so it is added later, with its whole history
-// recorded as missed. An interrupted or dropped table keeps that state until it is added again.
+// storeInitialCapturedTables saves the list of captured tables before the slot is created. At the
+// very first start, the list gets every table of found that is in the publication.
+//
+// A list may exist already, after a crash or after `recover` has skipped changes. Then no table is
+// added to it. `recover` marks only the skipped range as missed, but all changes of an unlisted
+// table are missing from Kafka. So that table is added later like a new one, with its whole history
+// recorded as missed. A listed table that was dropped, or whose capture was interrupted, keeps that
+// state until it is added again.
 func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
@@ -128,8 +132,9 @@ func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn,
 	return memory.SaveCapturedTables(ctx, covered, nil)
 }
 
-// buildCapturedTableList returns the list of captured tables to store, limited to those that wants
-// accepts. before is the list stored so far. See storeInitialCapturedTables.
+// buildCapturedTableList builds the new list of captured tables from the previous list, before, and
+// the publication. It includes only tables for which the callback wants returns true. See
+// storeInitialCapturedTables.
 func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, before []source.Coverage, wants func(table string) bool) (covered []source.Coverage, err error) {
 	inv, err := readTableInventory(ctx, conn, s.cfg.Publication)
 	if err != nil {
@@ -173,10 +178,12 @@ func (s *Source) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// initialTables returns the configured tables that can be published at the first start. The others
-// are logged when the stream opens, and added later. It fails if no table can be published, or if a
-// rule names a missing table, which is usually a typo. A missing table is accepted if a list of
-// captured tables is already stored, because the table may have been dropped.
+// initialTables returns the configured tables that can be published at the first start. A table
+// that cannot be published yet is reported when the stream opens, and is added later.
+//
+// The function fails if no table can be published. It also fails if the config file names a table
+// that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
+// tables before, because the table may have been dropped since.
 func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
 	all, err := listTables(ctx, conn, func(string) bool { return true })
 	if err != nil {
@@ -301,10 +308,11 @@ func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState,
 	return at.position(), s.storeTablesAsNotYetCaptured(ctx, conn, memory, at)
 }
 
-// storeTablesAsNotYetCaptured stores the published tables as not captured since the start of the
-// WAL. Each is later added like a new table, and its changes until then are recorded as missed.
-// This is needed because an adopted slot may be older than a table's entry in the publication, and
-// the server sends no changes from before that entry.
+// storeTablesAsNotYetCaptured saves each table of the publication with its capture marked as
+// interrupted from the very beginning. Each is later added like a new table, and all its changes
+// until then are recorded as missed. This is needed when taking over an existing slot: a table may
+// have been added to the publication after the slot's position, and the server sends none of its
+// changes from before that.
 func (s *Source) storeTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn, memory source.Memory, at walPosition) error {
 	covered, err := s.buildCapturedTableList(ctx, conn, nil, s.selector.Captures)
 	if err != nil {
@@ -326,9 +334,10 @@ func (s *Source) connectReplication(ctx context.Context, w *messageReader, appli
 	if isProxied(conn) {
 		err = requireDedicatedBackends(ctx, s.conn)
 	}
-	// The server has no encoding to convert from. With client_encoding UTF8 it would refuse to send
-	// a row with invalid UTF-8 in any column, even one that no rule wants. Unconverted, only a
-	// wanted column fails, and the error names it.
+	// A SQL_ASCII database can contain text that is not valid UTF-8. With client_encoding UTF8, the
+	// server would refuse to send a row with such text in any column, even one that we do not
+	// publish. So ask for the raw bytes. Then only a published column can fail, and the error names
+	// it.
 	if err == nil && conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
 		err = classifyError(conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
 	}

@@ -25,9 +25,9 @@ const (
 )
 
 // monitor polls the server on its own connection while a stream is open. It reads the end of the
-// WAL and the slot's state, refreshes the coverage, and writes heartbeats while the stream's
-// position is not advancing. Correctness does not depend on it, so it logs each error once and
-// retries.
+// WAL and the slot's state, looks for new, changed and dropped tables, and writes heartbeats while
+// the stream's position is not advancing. Correctness does not depend on it, so it logs each error
+// once and retries.
 type monitor struct {
 	conn *pgx.ConnConfig
 	log  *slog.Logger
@@ -55,8 +55,8 @@ func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
 	return max(0, int64(m.head.Load()-uint64(lsn)))
 }
 
-// timeSinceResponse returns the time since the server last answered. A query may have been pending
-// for only part of that time.
+// timeSinceResponse returns the time since the server last answered the monitor. This includes the
+// pause between two polls, so it can be longer than the server has kept a query waiting.
 func (m *monitor) timeSinceResponse() time.Duration { return time.Since(*m.answeredAt.Load()) }
 
 // updateCaughtUpTime sets caughtUpAt if the stream, whose position is at, has reached the end of
@@ -67,12 +67,12 @@ func (m *monitor) updateCaughtUpTime(at pglogrepl.LSN) {
 	}
 }
 
-// run watches the server until ctx ends. at returns the LSN that the stream has reached.
-func (m *monitor) run(ctx context.Context, at func() pglogrepl.LSN) {
+// run watches the server until ctx ends. streamLSN returns the LSN that the stream has reached.
+func (m *monitor) run(ctx context.Context, streamLSN func() pglogrepl.LSN) {
 	defer close(m.done)
 	logged := ""
 	for ctx.Err() == nil {
-		err := m.pollUntilError(ctx, at)
+		err := m.pollUntilError(ctx, streamLSN)
 		if ctx.Err() != nil {
 			return
 		}
@@ -110,8 +110,8 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			if err := m.refreshCapturedTables(ctx, conn); err != nil {
 				return err
 			}
-			// Only the time for reading the catalog counts, not the wait for a lock to change the
-			// publication.
+			// The slower the catalog is to read, the longer the pause before the next poll. Time
+			// spent waiting for a lock to change the publication does not lengthen the pause.
 			refreshAt = time.Now().Add(max(refreshEvery, refreshes.Pause(m.tracker.refreshTook)))
 		}
 		if time.Since(slotCheckedAt) >= slotEvery {
@@ -195,8 +195,9 @@ func emitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pg
 
 const (
 	watchdogEvery = time.Second
-	// probeAfter is the silence after which the watchdog tries a new connection. A live server
-	// answers within half of this time, on the stream or to the monitor.
+	// probeAfter is how long the server may be silent on all our connections before a new
+	// connection tests whether it is reachable. A healthy server sends something within half of
+	// this time, on the replication connection or in reply to a status query.
 	probeAfter = 5 * time.Second
 	// giveUpAfter is the silence after which the stream ends if the server does not answer a new
 	// connection either.
@@ -270,8 +271,9 @@ func ping(ctx context.Context, to *pgx.ConnConfig) error {
 }
 
 // isWalsenderDecoding reports whether the walsender with this PID is busy, rather than waiting for
-// WAL or for us. While decoding a huge transaction, a walsender may be silent for a long time. If
-// only its connection is dead, it has exited or is waiting for us.
+// WAL or for us. This tells two causes of a silent stream apart. A walsender that is decoding a
+// huge transaction is busy. A walsender whose connection is broken has exited, or is waiting for
+// us.
 func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()

@@ -130,8 +130,9 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 //     the server finds neither the old table nor the new one.
 //
 // Nothing is lost: on a connection without the streaming option, the server sends the transaction
-// again after it ends. So the run ends, and Source.unstreamed holds the LSN up to which later runs
-// must disable streaming. monitor.reenableStreaming ends the last of those runs.
+// again after it ends. So the pipeline reconnects without that option. Source.unstreamed holds the
+// LSN up to which the option must stay off. Once the slot has passed that LSN,
+// monitor.reenableStreaming makes the pipeline reconnect with the option on.
 
 // streamSoonerSQL lowers the size threshold for streaming, unless the user has configured it.
 // Whatever has not been sent by COMMIT is decoded only then, which takes up to a second with the
@@ -203,7 +204,8 @@ func (s *stream) unsendableTxFault(err error) error {
 	}
 	const doing = "reading the WAL: "
 	if hasInvalidationOverflowBug(s.serverVersion) && isAllocOverflow(pg) {
-		// Stop, because each retry is expensive for the server and fails until it is updated.
+		// Stop instead of retrying: each attempt is expensive for the server, and fails until
+		// Postgres is upgraded to a release without this bug.
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, Fix: fixOverflow, Err: oneLineError{pg},
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",

@@ -53,7 +53,7 @@ type Config struct {
 
 // Options holds the settings of a Source that are not in its section of the config file.
 type Options struct {
-	Pipeline string // name, for commands in fixes
+	Pipeline string // its name, for the commands that error messages suggest
 	// Application is the application_name of our connections. The server shows at most 63 bytes.
 	Application string
 	Node        string // id of this node; "" outside of a cluster
@@ -77,10 +77,10 @@ type Source struct {
 	selector    source.Selector
 	log         *slog.Logger
 	conn        *pgx.ConnConfig
-	// reconnectAt holds the tables whose stale entry in the walsender's cache only a new connection
-	// can clear, because our role could not drop them from the publication and add them again. It
-	// maps the publication membership ID to the LSN from which to reconnect (see
-	// invalidateWalsenderCache). Only the coverageTracker of the running stream uses it.
+	// reconnectAt lists the new tables that the walsender may have wrongly cached as unpublished,
+	// and for which only a new connection can clear that cache (see invalidateWalsenderCache). The
+	// key identifies the table's entry in the publication. The value is the LSN that must be
+	// confirmed before reconnecting. Only the coverageTracker of the running stream uses the map.
 	reconnectAt map[string]pglogrepl.LSN
 	// originalNames holds, by OID, the names under which renamed tables were first captured. Only
 	// the coverageTracker of the running stream uses it.

@@ -37,7 +37,7 @@ const (
 )
 
 // providers returns the providers that can be detected by a role or a host name. See
-// serverFacts.provider for Aurora and Patroni.
+// serverFacts.detectProvider for Aurora and Patroni.
 func providers() []provider {
 	return []provider{
 		{
@@ -61,7 +61,8 @@ func providers() []provider {
 	}
 }
 
-// providerRoles returns the roles that identify providers.
+// providerRoles returns the names of the database roles by which a hosting provider can be
+// recognized, such as rds_superuser for Amazon RDS.
 func providerRoles() (roles []string) {
 	for _, p := range providers() {
 		roles = append(roles, p.role)

@@ -243,7 +243,7 @@ func withAddTableAdvice(err error, p *publication, t *table) error {
 	return &both
 }
 
-// storePublishedTableNames stores the names of the published tables for Tables.
+// storePublishedTableNames saves the list that the method Source.Tables returns.
 func (s *Source) storePublishedTableNames(found []table) {
 	published := tableNames(found)
 	s.published.Store(&published)

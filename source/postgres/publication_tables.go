@@ -31,9 +31,10 @@ type topicAssigner interface {
 	Release(table string)
 }
 
-// uncapturableTables returns, by name, why tables in found cannot be captured. If several tables
-// map to the same topic, it goes to the first one in before (the tables already captured), or else
-// to the oldest one in found. p is nil if there is no publication yet.
+// uncapturableTables checks the tables in the argument found, and maps the name of each one that
+// cannot be captured to the reason. Only one table can use a Kafka topic. The tables that are
+// already captured, listed in before, have priority, and then the oldest table. p is nil if there
+// is no publication yet.
 func (s *Source) uncapturableTables(p *publication, before []string, found []table) map[string]error {
 	fit, why := s.splitPublishable(p, found)
 	if known, ok := s.selector.(topicAssigner); ok {
@@ -43,8 +44,9 @@ func (s *Source) uncapturableTables(p *publication, before []string, found []tab
 	return why
 }
 
-// splitPublishable returns the tables that can be published if their topics are free, and, by name,
-// why the others cannot. p is nil if there is no publication yet.
+// splitPublishable returns the tables that can be published, and a map from the name of every other
+// table to the reason. It does not check whether two tables need the same Kafka topic. p is nil if
+// there is no publication yet.
 func (s *Source) splitPublishable(p *publication, found []table) (fit []table, why map[string]error) {
 	if p == nil {
 		p = &publication{Name: s.cfg.Publication}
@@ -65,13 +67,12 @@ func (s *Source) splitPublishable(p *publication, found []table) (fit []table, w
 	return fit, why
 }
 
-// storedTableNames returns the names of the tables stored as captured, which keep their topics if
-// another table maps to the same one. A dropped table is omitted, unless another table has its
-// name.
-func storedTableNames(covered []source.Coverage, exists func(name string) bool) []string {
-	names := make([]string, 0, len(covered))
-	for _, c := range covered {
-		if _, dropped := c.DroppedAt(); !dropped || exists(c.Table) {
+// storedTableNames returns the names of the captured tables, which have first claim to their Kafka
+// topics. A dropped table is omitted, unless a table with its name exists again.
+func storedTableNames(captured []source.Coverage, tableExists func(name string) bool) []string {
+	names := make([]string, 0, len(captured))
+	for _, c := range captured {
+		if _, dropped := c.DroppedAt(); !dropped || tableExists(c.Table) {
 			names = append(names, c.Table)
 		}
 	}
@@ -145,8 +146,9 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 	return found
 }
 
-// ruleMismatchFault converts the selector's error for a rule that does not fit its table to a
-// Fault. keyFix is the result of adviseMissingPrimaryKey.
+// ruleMismatchFault returns the Fault for a table whose rule in the config file does not fit it,
+// for example because the rule names a missing column. keyFix, if not "", is the statement that
+// adds a missing primary key, and replaces any other suggested remedy.
 func ruleMismatchFault(t *table, err error, keyFix string) *kafkasync.Fault {
 	fault := faults.WaitFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
@@ -189,7 +191,7 @@ func (s *Source) filterProblems(p *publication, t *table) (found []problem) {
 
 // requiredColumns returns the columns that the publication has to send: those of the rule, and
 // those of the replica identity, without which UPDATE and DELETE fail for the application.
-// Generated columns of the replica identity are left out: heap.Unsent covers them.
+// Generated columns of the replica identity are left out: replicaIdentityProblem reports them.
 func (t *table) requiredColumns(sel source.Selector) []string {
 	columns, err := sel.Columns(t.Name, attributeNames(t.Columns), t.primaryKey())
 	if err != nil {
@@ -232,13 +234,14 @@ func (p *publication) markGeneratedColumnsSent(found []table) {
 	}
 }
 
-func (p *publication) clearUnsentGeneratedFlag(root uint32, h *heap) {
+func (p *publication) clearUnsentGeneratedFlag(rootTableOID uint32, h *heap) {
 	if p == nil {
 		return
 	}
 	sent := h.Unsent == 's' && p.Generated
-	if m, x := p.member(root), h.replicaIdentityIndex(); m != nil && m.Columns != nil {
-		// A column list overrides the publication's option, and rules out REPLICA IDENTITY FULL.
+	if m, x := p.member(rootTableOID), h.replicaIdentityIndex(); m != nil && m.Columns != nil {
+		// A column list overrides publish_generated_columns, and is incompatible with REPLICA
+		// IDENTITY FULL.
 		sent = x != nil && containsAll(m.Columns, x.Columns)
 	}
 	if sent {
@@ -283,15 +286,15 @@ func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, in
 
 // UnpublishUnwritableTables removes tables from the publication if the application's UPDATE and
 // DELETE fail on them, and reports them in CaptureProblems. An open stream does this continuously.
-// UnpublishUnwritableTables changes nothing unless the server matches the position, because another
-// server's publication may belong to someone else.
-func (s *Source) UnpublishUnwritableTables(ctx context.Context, from source.Position) error {
-	if from == "" {
+// Nothing is changed if the checkpoint was read from a different server, because the publication on
+// this server may then belong to someone else.
+func (s *Source) UnpublishUnwritableTables(ctx context.Context, checkpoint source.Position) error {
+	if checkpoint == "" {
 		return nil
 	}
-	at, err := parsePosition(from)
+	at, err := parsePosition(checkpoint)
 	if err != nil {
-		// This is not a Postgres position, so the pipeline has published nothing here.
+		// The pipeline last read another kind of database, so it has no publication on this server.
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, coverTimeout)
@@ -354,7 +357,7 @@ func (ct *coverageTracker) unpublishUnwritableTables(ctx context.Context, conn *
 		*inv = now
 	}
 	if withdrawn || again {
-		inv.shape = "" // so that the next refresh examines all tables again
+		inv.shape = "" // so that the next poll examines all tables again
 	}
 	return nil
 }
@@ -362,7 +365,9 @@ func (ct *coverageTracker) unpublishUnwritableTables(ctx context.Context, conn *
 // unpublishUnwritableTable takes a table out of the publication, or returns a Fault with the
 // statement that an operator has to run.
 func (s *Source) unpublishUnwritableTable(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
-	// Other programs may subscribe to a publication that another role owns.
+	// Leave it to the operator if the table is not listed by name, if our role may not alter the
+	// publication, or if another role owns the publication and we do not capture the table. In the
+	// last case, the table may be there for another subscriber.
 	if !p.includesTableOnlyByName(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
 		return s.mustUnpublishTableFault(p, t)
 	}

@@ -45,15 +45,17 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	}
 	// Fail rather than omit rows that row-level security hides.
 	settings.RuntimeParams["row_security"] = "off"
-	// The user's WHERE conditions for related rows (the touches setting) contain quoted values.
+	// Values of changed rows are inserted into user-written WHERE conditions as string literals,
+	// whose quoting assumes this setting.
 	settings.RuntimeParams["standard_conforming_strings"] = "on"
 	settings.RuntimeParams["lock_timeout"] = strconv.FormatInt(pageLockTimeout.Milliseconds(), 10)
 	conn, err := connectReadOnly(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
-	// Without citext's operators on the search path, the server would sort keys case-insensitively
-	// but compare them with the last key case-sensitively, and rows would be skipped.
+	// Put the schemas of extensions on the search path, so that their operators are found.
+	// Otherwise a citext key would be sorted case-insensitively by ORDER BY, but compared
+	// case-sensitively in "WHERE key > last key of the previous page", and rows would be skipped.
 	const findOperators = `SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), string_agg(DISTINCT quote_ident(n.nspname), ', ')), false)
 		FROM pg_extension e JOIN pg_namespace n ON n.oid = e.extnamespace
 		WHERE n.nspname <> ALL (current_schemas(true)) AND has_schema_privilege(n.oid, 'USAGE') HAVING count(*) > 0`
@@ -104,12 +106,13 @@ func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.B
 		return source.Progress{}, err
 	}
 	progress := source.Progress{Last: page.After, Shape: plan.shape, Total: plan.total}
-	if page.Children { // these are other rows than those of a page without children, or of End
+	if page.Children { // these rows differ from those of the table alone
 		progress.Shape, progress.Total = plan.shape+".children", -1
 	}
 	if plan.unreadable != nil && page.After != "" {
-		// The query might not fail: without access to the operators of the key's type, the server
-		// compares the key as text.
+		// Report the missing privilege without running the page's query, which might succeed and
+		// skip rows: if the role cannot use the operators of the key's type, the server compares
+		// the keys as text.
 		p.plan = nil
 		return progress, plan.unreadable
 	}
@@ -224,7 +227,8 @@ func (q *pagePlan) classifyReadError(err error, page source.Page, role string) e
 		}
 	case refused.Code == notPermitted:
 		return q.permissionDeniedFault(refused, page, role)
-	// With a non-ASCII condition, the condition itself may be what cannot be converted.
+	// An encoding error is blamed on a row only if page.Where is ASCII. Otherwise the server may
+	// have failed to convert the text of page.Where to the database's encoding.
 	case unsendableReason(refused) != "" && isASCII(page.Where):
 		after := "in key order"
 		if page.After != "" {

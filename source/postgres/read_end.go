@@ -10,7 +10,7 @@ import (
 
 var _ source.EndReader = (*pageReader)(nil)
 
-// UpToLastRowCondition implements source.Ending. It returns a WHERE condition that excludes rows
+// UpToLastRowCondition implements source.EndReader. It returns a WHERE condition that excludes rows
 // after the table's current last key.
 func (p *pageReader) UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error) {
 	plan, err := p.cachedPlan(ctx, table)

@@ -21,10 +21,13 @@ func (t *table) paginationColumns(key []string) []string {
 	return t.sharedPartitionIndex(key)
 }
 
-// sharedPartitionIndex returns the columns of a unique index that every partition has; the server
-// merges these indexes. Rows in different partitions may be equal in these columns, and a page that
-// ends between them skips the second. So the columns must include key: such rows then have the same
-// Kafka key.
+// sharedPartitionIndex returns the columns of a unique index that every partition has, or nil. The
+// server can then read the whole table in that order by merging the scans of these indexes.
+//
+// Each index is unique only within its partition, so two rows of the table can be equal in these
+// columns. If a page ends between them, the next page skips the second row. The columns must
+// therefore include the Kafka message key, so that the skipped row has the same key as the sent
+// one.
 func (t *table) sharedPartitionIndex(key []string) []string {
 	heaps := t.storageRelations()
 	if len(heaps) == 0 {

@@ -108,8 +108,9 @@ const countSQL = `WITH RECURSIVE tree (oid) AS (
 
 const fixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"
 
-// findTable returns a table with its columns and indexes, and an estimate of its number of rows; -1
-// if there is none. fixIfMissing is the fix of the Fault for a table that does not exist.
+// findTable returns a table with its columns and indexes, and its estimated number of rows, which
+// is -1 if the server has no estimate. If the table does not exist, the error suggests fixIfMissing
+// as the remedy.
 func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*table, int64, error) {
 	doing := "inspecting table " + name
 	schema, rel := source.SplitName(name)
@@ -182,8 +183,8 @@ func (q *pagePlan) encodeCursor(last [][]byte) (string, error) {
 	return string(key), nil
 }
 
-// blankTypesSQL resolves domains to their base types. The constraints of a domain do not matter for
-// made-up values.
+// blankTypesSQL describes column types, so that a dummy value can be built for each. It resolves a
+// domain to its base type, because a dummy value need not satisfy the domain's constraints.
 const blankTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 		SELECT n, oid FROM unnest($1::oid[]) WITH ORDINALITY made (oid, n)
 		UNION ALL
@@ -205,8 +206,8 @@ func (q *pagePlan) sampleRowSQL(ctx context.Context, conn *pgx.Conn, key []strin
 	_, err = pgx.ForEachRow(rows, []any{&category, &name, &format, &own}, func() error {
 		value := sampleValueText(category, name, own)
 		if value == "" && category != "S" && name != "bytea" {
-			// The type, perhaps from an extension, may reject the placeholder. Its values are
-			// decoded from the WAL as text anyway.
+			// No valid dummy value is known for this type, which may come from an extension. Use an
+			// empty text instead: values of such a type are decoded from the WAL as text anyway.
 			format = "text"
 		}
 		value = quoteText(value)
@@ -226,10 +227,11 @@ func (q *pagePlan) sampleRowSQL(ctx context.Context, conn *pgx.Conn, key []strin
 	return "SELECT " + strings.Join(columns, ", "), nil
 }
 
-// sampleValueText returns a value that every type of the category accepts, "" if none is known. own
-// is the value for an enum or a composite type.
-func sampleValueText(category, name, own string) string {
-	switch category {
+// sampleValueText returns a dummy value that a Postgres type accepts as input, or "" if none is
+// known. typeCategory is pg_type.typcategory, such as N for numbers. An enum or a composite type
+// has no generic value, so the caller supplies one in enumOrRowValue.
+func sampleValueText(typeCategory, typeName, enumOrRowValue string) string {
+	switch typeCategory {
 	case "N", "T", "V":
 		return "0"
 	case "B":
@@ -239,16 +241,16 @@ func sampleValueText(category, name, own string) string {
 	case "I":
 		return "0.0.0.0"
 	case "E", "C":
-		return own
+		return enumOrRowValue
 	case "A":
 		return "{}"
 	case "R":
-		if strings.HasSuffix(name, "multirange") {
+		if strings.HasSuffix(typeName, "multirange") {
 			return "{}"
 		}
 		return "empty"
 	}
-	switch name {
+	switch typeName {
 	case "uuid":
 		return "00000000-0000-0000-0000-000000000000"
 	case "macaddr":

@@ -129,9 +129,9 @@ const fixBypass = "ALTER ROLE %s BYPASSRLS; -- or make the role a member of the 
 // deniedObject extracts the object's kind and name from an English "permission denied" message.
 var deniedObject = regexp.MustCompile(`^permission denied for (table|view|materialized view|foreign table|schema) (.+)$`)
 
-// permissionDeniedFault returns the Fault for a page query that failed for lack of a privilege. If
-// the role can read the table, the condition refers to another object, which only the server's
-// message names.
+// permissionDeniedFault returns the Fault for a SELECT of a table's rows that failed for lack of a
+// privilege. If the role can read the table itself, the user's WHERE condition must refer to some
+// other object, whose name is taken from the server's error message.
 func (q *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Page, role string) *kafkasync.Fault {
 	if q.unreadable != nil {
 		fault := *q.unreadable

@@ -152,23 +152,25 @@ func CleanupStatements(pipeline string, at source.Position) []string {
 }
 
 // UsesSlotOfPipeline reports whether this pipeline uses the slot of a removed pipeline, as after a
-// rename that kept the slot. The two positions show whether both read the same server, since
-// another server may have a slot with that name. A pipeline without a position counts as using the
-// slot.
-func (s *Source) UsesSlotOfPipeline(removed string, at, own source.Position) bool {
-	was, err := parsePosition(at)
-	if err != nil || s.cfg.Slot != defaultSlotName(removed) {
+// rename that kept the slot. Equal slot names are not enough, because the pipelines may read
+// different servers, so it also compares the system identifiers in their positions. If this
+// pipeline has no position yet, it is assumed to read the same server.
+func (s *Source) UsesSlotOfPipeline(removedPipeline string, removedPos, ownPos source.Position) bool {
+	was, err := parsePosition(removedPos)
+	if err != nil || s.cfg.Slot != defaultSlotName(removedPipeline) {
 		return false
 	}
-	now, err := parsePosition(own)
+	now, err := parsePosition(ownPos)
 	return err != nil || now.system == was.system
 }
 
-// DropObjectsOfPipeline is DropServerObjects for another pipeline, which was removed from the
-// config file. It does nothing and returns false if that pipeline did not read this server.
+// DropObjectsOfPipeline drops the slot and the publication of another pipeline, which was removed
+// from the config file. It does nothing and returns false if that pipeline did not read this
+// server.
+//
 // Matching slot and publication names are no proof, because another kafkasync instance may have a
-// pipeline of the same name here. The proof is a table in the publication whose membership ID
-// appears in covered.
+// pipeline of the same name here. So it looks at covered, the removed pipeline's captured tables.
+// At least one of them must be in the publication under the same catalog OIDs.
 func (s *Source) DropObjectsOfPipeline(ctx context.Context, pipeline string, at source.Position, covered []source.Coverage) (here bool, left []string, err error) {
 	was, err := parsePosition(at)
 	if err != nil {
@@ -249,8 +251,9 @@ func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err 
 	return statements, err
 }
 
-// RequireOwnSlot returns an error if the slot exists but the pipeline did not create it. That is
-// the case if at belongs to another server, which the pipeline read before the config file changed.
+// RequireOwnSlot returns an error if the slot exists but the pipeline did not create it. The
+// pipeline's position, at, identifies the server on which it created its slot. If that is not this
+// server, the config file has changed since, and the slot here belongs to someone else.
 func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
 	if at == "" { // the pipeline has read nothing since its slot was created
 		return nil

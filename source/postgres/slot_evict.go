@@ -50,8 +50,9 @@ func parseApplicationName(name string) (base, cluster string, epoch uint64, ok b
 	return name[:space], name[space+1 : dot], epoch, true
 }
 
-// isEarlierRunOfPipeline reports whether the application name reader belongs to an earlier run of
-// the same pipeline as ours. A truncated base is compared as a prefix.
+// isEarlierRunOfPipeline compares two values of application_name: that of the slot's current
+// reader, and ours. It reports whether the reader is the same pipeline of the same cluster, with an
+// older lease epoch. A pipeline name that was cut off at the length limit is compared as a prefix.
 func isEarlierRunOfPipeline(reader, ours string) bool {
 	base, cluster, epoch, ok := parseApplicationName(reader)
 	ourBase, ourCluster, ourEpoch, ourOK := parseApplicationName(ours)
@@ -78,11 +79,12 @@ func (s *slotState) describeReader() string {
 
 // evictStaleWalsender terminates the walsender of an earlier run that still holds the slot because
 // the server has not noticed the disconnect. For any other reader it returns a Fault of class Wait.
-// It verifies the lease first, because our epoch alone does not show whether a newer one has been
-// granted. On success the slot is free, and *slot is updated.
+// It first verifies that this node still holds the pipeline's lease, which may have moved to
+// another node unnoticed. On success the slot is free, and *slot is updated.
 //
-// An earlier run cannot have confirmed anything past the checkpoint, at. A reader that has done so
-// runs on a copy of the cluster's data_dir, and the two instances would evict each other forever.
+// The argument at is the pipeline's checkpoint. An earlier run cannot have confirmed a later
+// position. A reader that has done so is a second instance that runs on a copy of this cluster's
+// data_dir. It is not terminated, because the two instances would evict each other forever.
 func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.Memory) error {
 	if slot.ActivePID == 0 {
 		return nil

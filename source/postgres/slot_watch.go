@@ -32,8 +32,8 @@ const (
 	unreserved slotRisk = "at its next checkpoint, the server removes WAL that the slot still needs"
 )
 
-// slotRiskOf returns the danger of a slot that is not lost. keep is max_slot_wal_keep_size in
-// bytes.
+// slotRiskOf returns whether a still valid slot is about to lose WAL that it needs, or threatens to
+// fill the server's disk. keep is max_slot_wal_keep_size in bytes.
 func slotRiskOf(s *slotState, keep int64) slotRisk {
 	switch {
 	case s.WALStatus == "unreserved":
@@ -57,7 +57,8 @@ func (s *slotState) bytesPinnedByOpenTx() int64 {
 	return int64(s.ConfirmedFlush - s.Restart)
 }
 
-// slotWatch checks the slot, and logs each change of its danger once.
+// slotWatch checks whether the slot is about to lose WAL or to fill the server's disk. It logs only
+// when the answer changes.
 type slotWatch struct {
 	source   *Source
 	log      *slog.Logger

@@ -67,7 +67,7 @@ type stream struct {
 	reportedAt  time.Time
 	receivedAt  time.Time
 	unanswered  int // requests for an answer since the server last sent something
-	// busyAt is when isDecoding last returned true or failed, after a long silence.
+	// busyAt is when isDecoding last found the walsender busy, or failed to find out.
 	busyAt time.Time
 	// pendingErr is an error that followed complete transactions in the same batch; the next call
 	// to Next returns it. If the batch were dropped instead, an error that recurs in every run
@@ -169,7 +169,7 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
-	// Nothing was read since the last request, so measure the silence from now.
+	// No one read the connection between two calls to Next, so restart the server's idle timer.
 	s.markReceived()
 	defer s.received.Store(-1)
 	var g source.BatchLinger
@@ -194,14 +194,13 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 	}
 }
 
-// receive waits for more bytes, up to the deadline until if that is not zero. It sends feedback
-// when due.
+// receive waits for more bytes from the server, and sends feedback when it is due. If the argument
+// until is not zero, the wait ends at that time.
 //
-// A server that does not answer a keepalive request is not reading from the connection either. If
-// it decodes for hours, regular feedback would fill the socket buffers and the connection would
-// time out (see package peer). So in that state only new positions are sent, plus one more request:
-// the server may have read the first without flushing its answer, and it considers us dead if it
-// later finds no message.
+// A server that is busy decoding does not read from the connection. Hours of regular feedback would
+// fill the socket buffers, and the connection would time out (see package peer). So after two
+// unanswered keepalive requests, only new positions are sent. One request is not enough: the server
+// may have read it without flushing its answer, and considers us dead if it later finds no message.
 func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.Time) error {
 	if s.reported != s.confirmedLSN() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
 		if err := s.sendFeedback(); err != nil {
@@ -218,8 +217,8 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 	if err := s.conn.Conn().SetReadDeadline(deadline); err != nil {
 		return fmt.Errorf("reading the WAL: %w", err)
 	}
-	// SetReadDeadline may have undone an earlier interruptRead, but the checks below then see the
-	// reason for it. An interruptRead after these checks does interrupt the read.
+	// SetReadDeadline may have undone an interruptRead, so check for each event that causes one: a
+	// stop, a cancellation or a new confirmed position. A later interruptRead does end the read.
 	select {
 	case <-stop:
 		return errStopped

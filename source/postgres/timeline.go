@@ -52,9 +52,10 @@ func parseTimelineHistory(content []byte) ([]timelineAncestor, error) {
 	return history, nil
 }
 
-// resumePosition returns the position on the server's timeline at which to resume from the
-// checkpoint, at. It returns a Fault of class Stop if the server cannot send everything after the
-// checkpoint. The error is a source.LostError if this may still be the right server.
+// resumePosition translates the checkpoint, at, to the position on the server's current timeline at
+// which to resume. If the server cannot send everything after the checkpoint, it returns a Fault
+// that stops the pipeline. That error is a source.LostError if the server may be the right one and
+// only lacks some WAL, as opposed to being an unrelated server or an old primary.
 func (s *Source) resumePosition(ctx context.Context, replication *pgconn.PgConn, server walPosition, slot *slotState, at walPosition) (walPosition, error) {
 	if server.system != at.system || server.timeline <= at.timeline {
 		return at, requireCheckpointInWAL(server, slot, at)
@@ -227,8 +228,8 @@ func parsePosition(p source.Position) (walPosition, error) {
 // position differs from the pipeline's, as after a failover or a restore, streaming resumes at the
 // slot's position. If the slot's WAL cannot be decoded, the slot is advanced to the end of the WAL.
 //
-// RecoverFromLogLoss does not change the stored coverage. If the publication is new, the next run
-// detects that by comparing it with the coverage.
+// RecoverFromLogLoss does not change the stored list of captured tables. If the publication had to
+// be created again, the next run detects that by comparing it with that list.
 func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
 	at, err := s.recoverFromLogLoss(ctx, from, earlier, memory)
 	return at, s.withPipelineName(err)

@@ -105,7 +105,8 @@ func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*sour
 
 // Explain implements trace.Catalog.
 func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
-	// The subquery hides the length of the arrays from the planner.
+	// Plan the query with empty arrays in place of the changed rows' values. The subquery keeps the
+	// planner from seeing that they are empty and optimizing the table accesses away.
 	plan, err := c.explainTableAccesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
 	return plan, classifyLookupError(err)
 }
@@ -137,20 +138,20 @@ func (s *planStep) relationScans() (all []*planStep) {
 	return all
 }
 
-// isFullScan reports whether a step scans a whole table or index. leading maps each B-tree index to
-// its first column.
-func (s *planStep) isFullScan(alias string, leading map[string]string) bool {
+// isFullScan reports whether a step scans a whole table or index. firstColumnByIndex covers only
+// B-tree indexes.
+func (s *planStep) isFullScan(alias string, firstColumnByIndex map[string]string) bool {
 	if s.Index == "" {
 		return s.Type == "Seq Scan" || slices.ContainsFunc(s.Plans, func(child *planStep) bool {
-			return strings.HasPrefix(child.Type, "Bitmap") && child.Relation == "" && child.isFullScan(alias, leading)
+			return strings.HasPrefix(child.Type, "Bitmap") && child.Relation == "" && child.isFullScan(alias, firstColumnByIndex)
 		})
 	}
 	var names func(t sqltree.Token) bool
 	names = func(t sqltree.Token) bool {
-		return slices.Equal(t.Path, []string{alias, leading[s.Index]}) || slices.ContainsFunc(t.Inner, names)
+		return slices.Equal(t.Path, []string{alias, firstColumnByIndex[s.Index]}) || slices.ContainsFunc(t.Inner, names)
 	}
 	condition, err := sqltree.Lex(s.IndexCond, sqltree.Syntax{})
-	return s.IndexCond == "" || err == nil && leading[s.Index] != "" && !slices.ContainsFunc(condition, names)
+	return s.IndexCond == "" || err == nil && firstColumnByIndex[s.Index] != "" && !slices.ContainsFunc(condition, names)
 }
 
 // scannedSQL also takes the row count from the cumulative statistics, because a table may have been
@@ -211,9 +212,11 @@ func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
-// lookupSQL returns the statement for one page of a lookup, the query that finds the keys of the
-// documents affected by changed rows. It selects each key's cursor and columns. array returns the
-// SQL for the values of one input, as a text[] of at most count elements.
+// lookupSQL returns the statement that finds one page of the keys of the documents that changed
+// rows affect. Each result row holds the whole key as one text, by which pages are ordered,
+// followed by the key columns. The page starts after the key in the SQL expression after. The
+// changed rows are passed as one text[] per column, of at most count elements. The callback array
+// returns the SQL for each of these arrays.
 func lookupSQL(l *source.Lookup, array func(input int) string, count int, after string) string {
 	var arrays, names, typed []string
 	for i, typeName := range l.Types {
@@ -221,16 +224,17 @@ func lookupSQL(l *source.Lookup, array func(input int) string, count int, after 
 		arrays, names, typed = append(arrays, array(i)), append(names, name), append(typed, name+"::"+typeName+" AS "+name)
 	}
 	const cursor = `ROW(k.*)::text COLLATE "C"`
-	// LIMIT makes the server cast each value only once. It also corrects the planner's assumption
-	// of 10 elements per array, which could make it scan a table where an index suits the single
-	// actual value.
+	// LIMIT keeps the planner from inlining this subquery, so each value is cast only once. It also
+	// gives the planner the real number of changed rows. The planner would otherwise assume 10, and
+	// might scan a table although an index is best for a single row.
 	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) LIMIT %d",
 		strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "), count)
 	return trace.WithClause(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, after, trace.PageKeys)
 }
 
-// Find implements trace.Conn.
-func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
+// Find returns one page of the keys of the documents that the changed rows in page affect, and the
+// cursor for the next page. It implements trace.Conn.
+func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, cursor string, err error) {
 	var params [][]byte
 	for i := range page.Lookup.Types {
 		params = append(params, encodeNullableTextArray(page.Rows, i))
@@ -258,9 +262,9 @@ func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]sour
 				}
 			}
 		}
-		keys, last = append(keys, key), string(row[0])
+		keys, cursor = append(keys, key), string(row[0])
 	}
-	return keys, last, nil
+	return keys, cursor, nil
 }
 
 // encodeNullableTextArray returns one column of some rows as a value of type text[].
@@ -280,8 +284,9 @@ func encodeNullableTextArray(rows [][]source.Value, column int) []byte {
 	return append(array, '}')
 }
 
-// classifyLookupError returns a *trace.LookupError if the lookup itself caused err, rather than the
-// connection, a lock or the server's state.
+// classifyLookupError classifies an error of the query for the affected documents. It returns a
+// *trace.LookupError if that query itself is at fault. An error caused by the connection, a lock or
+// the server's state is returned unchanged.
 func classifyLookupError(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" || refused.Code == lockNotAvailable || strings.HasPrefix(refused.Code, "40") {

@@ -112,7 +112,8 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 	}
 	partial := slices.DeleteFunc(t.storageRelations(), func(h heap) bool { return h.Identity == 'f' })
 	r.Identity, r.WholeRow = t.identityColumns(), len(partial) == 0
-	// Do not advise REPLICA IDENTITY FULL where it could make UPDATE and DELETE fail.
+	// Do not advise REPLICA IDENTITY FULL if a publication may omit some of the table's columns.
+	// Postgres would then reject the application's UPDATE and DELETE.
 	if !slices.ContainsFunc(partial, func(h heap) bool { return h.UnsentIfFull }) {
 		for _, h := range partial {
 			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.adviseReplicaIdentityFull().Text)
@@ -122,8 +123,9 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 	return err
 }
 
-// tracedColumnsSQL describes each column by the base type of its domain. The last value has the
-// labels of the enums and the fields of the composite types in that type.
+// tracedColumnsSQL describes the columns of a table. For a column whose type is a domain, it also
+// returns the underlying type. The last result column lists the labels of an enum type and the
+// fields of a composite type, so that a change to them can be detected.
 const tracedColumnsSQL = `SELECT a.attname, format_type(a.atttypid, a.atttypmod), format_type(b.oid, NULL), b.typtype = 'e',
 		CASE WHEN a.attcollation IN (0, t.typcollation) THEN '' ELSE ' COLLATE ' || a.attcollation::regcollation END,
 		coalesce(l.collisdeterministic, true), a.attnotnull AND nn.oid IS NULL,
@@ -195,8 +197,9 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 			f.Volatile = f.Volatile || volatility == "v" || volatility == "s" && reads
 		case trusted && volatility == "i":
 		case compiled:
-			// STABLE allows reading tables, as crosstab does. An extension's function that returns
-			// one value, such as unaccent, is STABLE because it depends on settings.
+			// A STABLE function written in C is assumed to read tables, as crosstab does, so its
+			// result can change unnoticed. The exception is an extension's function that returns a
+			// single value, such as unaccent: it is STABLE only because it depends on settings.
 			f.Volatile = f.Volatile || volatility == "v" || volatility == "s" && (set || !trusted)
 		default:
 			f.Volatile, f.Bodies = f.Volatile || language != "sql" && language != "plpgsql", append(f.Bodies, body)

@@ -18,7 +18,8 @@ import (
 )
 
 // missingGrantsFault returns the Fault for a query that the role may not run. Every role can read
-// the catalog, so the Fault has all missing grants and the advice for the query's tables.
+// the catalog, so the query can still be analyzed. The Fault therefore lists all missing grants at
+// once, and carries other advice for the query's tables, such as missing indexes.
 func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
 	c := &unprivilegedCatalog{traceCatalog: catalog}
 	in, err := s.analysisInputWithoutPlan(ctx, catalog.conn, q)

@@ -11,16 +11,19 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxNewPartitions is how many new, empty partitions count as harmless DDL (source.Trace.Earlier).
-// If more are created between two analyses of a query, all its documents are compared again.
+// maxNewPartitions limits how many new partitions are checked for being empty. DDL on a query's
+// tables normally causes a full comparison of the target with the query, but adding up to this many
+// empty partitions between two checks for DDL does not (see source.Trace.Earlier).
 const maxNewPartitions = 64
 
-// relationRowsSQL describes the catalog rows of some tables and of their partitions and children,
-// the newest relation first. It also reports which of the newest $3 are empty partitions.
+// relationRowsSQL returns one text for each of the given tables and for each of their partitions
+// and children. DDL on a relation changes its text. The most recently created relations come first,
+// and for the first $3 of them a second column says whether the relation is an empty partition.
 //
-// The xmin of a catalog row reveals DDL that was undone again, such as a partition that was
-// detached, loaded and attached. Freezing keeps xmin. pg_class.xmin is left out because CREATE
-// INDEX and GRANT change it. A partition has the columns of its parent.
+// The text includes the xmin of catalog rows, which reveals even DDL that was undone again, such as
+// a partition that was detached, loaded and attached. VACUUM FREEZE does not change that xmin.
+// pg_class.xmin is left out, because the harmless CREATE INDEX and GRANT change it. The columns of
+// a partition are left out, because they are those of its parent.
 const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 		SELECT c.oid, '' FROM unnest($1::text[], $2::text[]) asked (nspname, relname)
 			JOIN pg_namespace n ON n.nspname = asked.nspname::name
@@ -35,8 +38,9 @@ const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 	FROM tree t JOIN pg_class c ON c.oid = t.oid ORDER BY c.oid DESC, t.link`
 
 // fingerprintTables sets t.Identity to a hash of the catalog rows of a query's tables, to detect
-// DDL that the WAL does not report. Tables that the WAL omits are left out: their documents are
-// reconciled regularly anyway, and each refresh of a materialized view gives the view a new file.
+// DDL that the WAL does not report. It leaves out relations whose changes are not in the WAL, such
+// as materialized views. A query that reads one is compared in full with its target regularly
+// anyway, and every REFRESH MATERIALIZED VIEW would change the hash.
 func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error {
 	var schemas, names []string
 	for i := range t.Tables {

@@ -146,11 +146,12 @@ func noticeError(body []byte) error {
 }
 
 // skippedChangesError returns an error for the warning that the server skipped changes, or nil for
-// any other notice. Postgres 18 and later only warn if the publication did not exist at that point
-// in the WAL.
+// any other notice. The server skips changes that were written while the publication did not exist.
+// Postgres 18 and later report that with a warning instead of an error.
 func skippedChangesError(m *pgproto3.NoticeResponse) error {
 	if m.Routine != "LoadPublications" && !strings.Contains(m.Message, "skipped loading publication") {
-		// The message may be translated.
+		// This is some other notice. The routine's name is compared too, because the message may be
+		// in another language.
 		return nil
 	}
 	fault := predatesPublicationFault()
@@ -273,7 +274,7 @@ func (s *stream) awaitReadyForQuery() error {
 	}
 }
 
-// Behind implements source.Watched.
+// Behind implements source.LagReporter.
 func (s *stream) Behind() (bytes int64, since time.Time) {
 	caughtUpAt := s.monitor.caughtUpAt.Load()
 	if caughtUpAt == nil {
@@ -299,8 +300,8 @@ func (s *stream) updateUnreadBytes() {
 }
 
 // unreadBytes returns the size of the WAL whose changes Next has not returned yet. The server sends
-// an ordinary transaction only after its commit. While one is being read, the result is the WAL
-// from its latest change to its commit, plus everything after the commit.
+// an ordinary transaction only after its commit. While such a transaction is being read, the unread
+// WAL therefore starts at the last change received, not at the transaction's commit.
 func (s *stream) unreadBytes() int64 {
 	end := max(s.reached.Load(), s.openEnd.Load())
 	return s.monitor.lagBytes(pglogrepl.LSN(end)) + int64(s.openRest.Load())

@@ -11,7 +11,7 @@ import (
 // FakeState is an in-process source.Memory, the replicated state that a source keeps between runs.
 // Each FakeState belongs to one run of a pipeline, with its own epoch.
 type FakeState struct {
-	// Lost is the error that Verify returns. Set it to simulate losing the lease to another run.
+	// Lost is the error that VerifyLease returns. Set it to simulate losing the lease.
 	Lost error
 
 	epoch  uint64
@@ -45,10 +45,10 @@ func (n *FakeState) NextRun() *FakeState {
 	return &FakeState{epoch: n.epoch + 1, before: n.WasSetupEverStarted(), state: n.state}
 }
 
-// SetupStarted implements source.Intent.
+// SetupStarted implements source.SetupRecord.
 func (n *FakeState) SetupStarted() bool { return n.before }
 
-// MarkSetupStarted implements source.Intent.
+// MarkSetupStarted implements source.SetupRecord.
 func (n *FakeState) MarkSetupStarted(context.Context) error {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
@@ -115,11 +115,11 @@ func (n *FakeState) Gaps() []source.Gap {
 	return slices.Clone(n.state.gaps)
 }
 
-// Cluster implements source.Tenure.
+// Cluster implements source.Lease.
 func (n *FakeState) Cluster() string { return "5eed5eed-0000-4000-8000-000000000000" }
 
-// Epoch implements source.Tenure.
+// Epoch implements source.Lease.
 func (n *FakeState) Epoch() uint64 { return n.epoch }
 
-// Verify implements source.Tenure.
+// Verify implements source.Lease.
 func (n *FakeState) Verify(context.Context) error { return n.Lost }

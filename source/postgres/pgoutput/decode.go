@@ -3,7 +3,7 @@
 //
 // A Decoder has no connection. It asks its Catalog for metadata that the WAL does not contain. The
 // server sends values in text or binary format, and both produce the same source.Value. A change
-// that cannot be decoded is an error, and is never skipped.
+// that cannot be decoded is an error, and is skipped only if the SkipPolicy allows it.
 //
 // The package does not use the parser of pglogrepl, which parses the messages but neither decodes
 // column values nor spools streamed transactions to disk.
@@ -73,8 +73,9 @@ type Decoder struct {
 	// buffered. A connection that starts before that LSN must not enable streaming. It may be nil.
 	Unstreamed *atomic.Uint64
 
-	// Open is true between Begin and Commit, within a chunk of a streamed transaction, and during a
-	// replay.
+	// Open is true while the decoder is inside a transaction: between Begin and Commit, within a
+	// chunk of a streamed transaction, and while it decodes a buffered transaction after its
+	// commit.
 	Open      bool
 	CommitLSN pglogrepl.LSN // of the transaction
 	// End is the end of the last complete transaction, or of later WAL that the caller knows to
@@ -120,8 +121,8 @@ func (d *Decoder) Decode(ctx context.Context, b *source.Batch, message []byte) e
 	return nil
 }
 
-// skipRowOrFail returns nil if the current row can be skipped after the error why, and otherwise
-// the error that ends the stream.
+// skipRowOrFail handles an error from decoding the current row. It returns nil if the row can be
+// skipped, and otherwise the error that ends the stream.
 func (d *Decoder) skipRowOrFail(ctx context.Context, why error) error {
 	if d.Skipped == nil || d.row == nil || kafkasync.ClassOf(why) != kafkasync.Stop {
 		return why
@@ -256,7 +257,7 @@ func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader
 func (d *Decoder) decodeRelation(r *reader) {
 	m := parseRelation(r)
 	if r.broken {
-		return // decode reports it
+		return // Decode reports it
 	}
 	d.streams.arrived++
 	rel := &relation{message: m, arrived: d.streams.arrived}

@@ -7,9 +7,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ignored is the record type that replaces, in a buffered transaction, an update that changed only
-// ignored columns. The replay needs this placeholder to tell a partition's Relation message from
-// its parent's. The server never sends this type.
+// ignored is a message type that the server never sends. In a buffered transaction, it stands in
+// for an update that changed only ignored columns. The first row after a Relation message cannot
+// simply be dropped: the table OID in that row shows whether the message described the table itself
+// or one of its partitions.
 const ignored = 'i'
 
 // ignoredColumnMask returns, for each column, whether changes to it are ignored. It returns nil if

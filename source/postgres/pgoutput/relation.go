@@ -15,9 +15,9 @@ import (
 // before the first row written after a schema change.
 //
 // Rows of a partition are sent under the OID of the partitioned table. Before the first one, the
-// server describes the partitioned table and then the partition, although no row is sent under the
-// partition's own OID. So the configured capture rules are evaluated only at a relation's first row
-// or truncate.
+// server sends a Relation message for that table and another for the partition. The messages do not
+// say which is which, and the config file's table rules must not be applied to a partition. So the
+// rules are evaluated only once a row or a truncate refers to the relation's OID.
 type relation struct {
 	message relationMessage
 	arrived uint64 // its number among the Relation messages of the connection
@@ -105,7 +105,8 @@ func (d *Decoder) applyCaptureRules(ctx context.Context, rel *relation) error {
 	return err
 }
 
-// addPartitions adds partitions whose rows were sent under the relation.
+// addPartitions adds partitions to rel.partitions. The server sends the rows of these partitions
+// with the OID of rel, their partitioned table.
 func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 	for _, oid := range partitions {
 		if oid == rel.message.oid || slices.Contains(rel.partitions, oid) {
@@ -126,7 +127,8 @@ func (d *Decoder) skipsRelation(rel *relation) bool {
 	return rel.skipped && rel.generation == d.Skipped.Generation()
 }
 
-// chooseColumns sets the relation's table and its wanted columns from the selector.
+// chooseColumns decides from the config file's table rules which columns of the relation to decode,
+// and builds rel.table with these columns.
 func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string) error {
 	m := &rel.message
 	columns := make([]string, len(m.columns))
@@ -219,8 +221,9 @@ func (d *Decoder) partitionOrOwnOIDs(rel *relation) []uint32 {
 	return present
 }
 
-// primaryKeyDiffers reports whether the primary key differs from that in before. If so, all
-// partitions have a new key too, and the server describes each again before its next row.
+// primaryKeyDiffers reports whether the table's primary key has changed since an earlier Relation
+// message. If a partitioned table gets a new key, so do all its partitions. The caller can then
+// forget the known partitions, because the server describes each one again before its next row.
 func (m *relationMessage) primaryKeyDiffers(before *relationMessage) bool {
 	was, is := before.identityColumns(), m.identityColumns()
 	return before.identity == 'd' && m.identity == 'd' && len(was) > 0 && !slices.Equal(was, is)
@@ -253,9 +256,9 @@ func (d *Decoder) lacksOldValues(rel *relation, columns []string) bool {
 // IdentifyingColumns returns the columns whose old values a Kafka message needs if a row is deleted
 // or its key changes: the message's key, and the columns of the primary key that are in its
 // payload.
-func IdentifyingColumns(key, primary, wanted []string) []string {
-	columns := slices.Clone(key)
-	for _, name := range primary {
+func IdentifyingColumns(messageKey, primaryKey, wanted []string) []string {
+	columns := slices.Clone(messageKey)
+	for _, name := range primaryKey {
 		if slices.Contains(wanted, name) && !slices.Contains(columns, name) {
 			columns = append(columns, name)
 		}
@@ -302,8 +305,9 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 	case m.identity == 'd' && !sameSet(key, identity):
 		key = d.Catalog.LastKey(m.oid, func(key []string) bool { return sameSet(key, identity) })
 	case len(key) == 0 || !m.hasColumns(key):
-		// If no earlier key fits either, choosing the columns fails, unless the table's
-		// configuration lists the key columns.
+		// The current primary key is missing, or has columns that these rows lack, so look for an
+		// earlier key whose columns they have. If there is none, decoding the table fails, unless
+		// its configuration lists the key columns.
 		key = d.Catalog.LastKey(m.oid, m.hasColumns)
 	}
 	if m.identity == 'd' && !sameSet(key, identity) {

@@ -182,9 +182,10 @@ func (t *transaction) abandonBuffering(why error) {
 	t.savepoints, t.tables, t.abandoned = nil, nil, why
 }
 
-// bufferRelation appends a Relation message and the mask of its buffered columns to record, unless
-// the transaction already has an identical one: after each rollback to a savepoint, the server
-// describes all tables again.
+// bufferRelation encodes a Relation message for the transaction's buffer, and appends it to the
+// slice record. It also stores one flag per column, which says whether buffered rows include that
+// column. It appends nothing if the transaction already has an identical message: after each
+// rollback to a savepoint, the server describes all tables again.
 func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byte {
 	message := r.rest
 	m := parseRelation(r)
@@ -206,9 +207,10 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 	return appendLengthPrefixed(record, message)
 }
 
-// bufferRow appends a packed row to record. Rows of tables that are not captured are omitted,
-// except the first after a Relation message, which shows whether that message described a partition
-// or a standalone table.
+// bufferRow encodes a row for the transaction's buffer, without its unwanted columns, and appends
+// it to the slice record. Rows of tables that are not captured are dropped, except for the first
+// row after a Relation message. If that row has another table OID than the message, the message
+// described a partition, which the decoder needs to know.
 func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, error) {
 	oid := r.uint32()
 	table := t.tables[oid]

@@ -71,8 +71,8 @@ func (l *layout) packRow(dst []byte, kind byte, r *reader) ([]byte, error) {
 	}
 }
 
-// packColumn reads a column, and appends it if it is kept.
-func packColumn(dst []byte, kept bool, r *reader) ([]byte, error) {
+// packColumn reads a column value from r and, if it is wanted, appends it to dst in packed format.
+func packColumn(dst []byte, wanted bool, r *reader) ([]byte, error) {
 	form := r.byte()
 	var packed uint64
 	var value []byte
@@ -92,7 +92,7 @@ func packColumn(dst []byte, kept bool, r *reader) ([]byte, error) {
 			return nil, fmt.Errorf("decoding the WAL: unknown column format %q", form)
 		}
 	}
-	if !kept || r.broken {
+	if !wanted || r.broken {
 		return dst, nil
 	}
 	return append(binary.AppendUvarint(dst, packed), value...), nil

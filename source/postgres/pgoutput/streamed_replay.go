@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// replay decodes a streamed transaction after its commit. The server sends separate Relation
-// messages for such a transaction, so the replay starts with an empty relation cache, and keeps the
-// decoder's cache in relations until it ends.
+// replay is the state of decoding a buffered streamed transaction after its commit. Such a
+// transaction has its own Relation messages, so the decoder starts it with an empty relation cache.
+// The decoder's normal cache is set aside in the field relations, and is restored at the end.
 type replay struct {
 	*transaction
 	end       pglogrepl.LSN
@@ -74,8 +74,8 @@ func (d *Decoder) checkNoRolledBackSavepoints(ctx context.Context, t *transactio
 	return err
 }
 
-// Replaying reports whether a committed transaction is being decoded. Call Replay, and not Decode,
-// until it is false.
+// Replaying reports whether a buffered transaction has committed and is being decoded. Until it is
+// false, call DecodeNextBufferedMessage and not Decode.
 func (d *Decoder) Replaying() bool { return d.streams.replay != nil }
 
 // Left returns how many buffered bytes of the committed transaction remain to be decoded.
