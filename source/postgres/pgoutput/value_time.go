@@ -88,9 +88,9 @@ func decodeTimestamptz(b *source.Batch, wire []byte) (source.Value, error) {
 	return timestampValue(b, wire, "+00", "Z")
 }
 
-// timestampValue decodes microseconds since 2000-01-01. It gives the same value as
-// decodeTimestampText does for the text form. printedZone is the zone as the server prints it, for
-// values that have no ISO 8601 form; zone is the one of ISO 8601.
+// timestampValue decodes microseconds since 2000-01-01 to the same value that decodeTimestampText
+// gives for the text form. The result is normally ISO 8601, and ends in zone, such as "Z". A date
+// before Christ keeps Postgres's own format, and uses printedZone instead, such as "+00".
 func timestampValue(b *source.Batch, wire []byte, printedZone, zone string) (source.Value, error) {
 	if len(wire) != 8 {
 		return source.Value{}, wrongSizeError("timestamp", wire, 8)
