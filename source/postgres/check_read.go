@@ -14,7 +14,7 @@ import (
 
 // tablesToRead returns the captured tables that the pipeline SELECTs from. If backfills are
 // enabled, these are all tables that have messages of their own. Otherwise they are only the tables
-// whose rows are read in order to be republished when a row of another table changes.
+// whose unchanged rows are republished, either periodically or when a related row changes.
 func (c *checker) tablesToRead() []table {
 	rules, knows := c.sel.(interface{ PublishesOnlyRelatedRows(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
