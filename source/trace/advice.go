@@ -56,17 +56,17 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 	}
 }
 
-// missingIndexes returns the CREATE INDEX statements that a table needs for its equality joins with
-// the FROM items that known accepts. Each branch of an OR needs its own index. indexed is set if
-// all indexes exist.
-func (a *analysis) missingIndexes(it *fromItem, terms []expr, resolve func(expr) (columnRef, bool), known func(*fromItem) bool) (fixes []string, indexed bool) {
-	if constants, links := equalityColumns(it, terms, resolve, known); len(links) > 0 {
+// missingIndexes returns the CREATE INDEX statements that a table needs for its equality joins.
+// Only joins with tables that are read earlier count, and isEarlier identifies those tables. Each
+// branch of an OR needs its own index. indexed is set if all indexes exist.
+func (a *analysis) missingIndexes(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (fixes []string, indexed bool) {
+	if constants, links := equalityColumns(it, conditions, resolve, isEarlier); len(links) > 0 {
 		if hasIndex(it.relation, constants, links) {
 			return nil, true
 		}
 		return []string{a.btreeIndexSQL(it.relation, links)}, false
 	}
-	for _, term := range terms {
+	for _, term := range conditions {
 		alternatives := term.stripParens().split("or")
 		if len(alternatives) < 2 || !term.referencesItem(it) {
 			continue
@@ -74,7 +74,7 @@ func (a *analysis) missingIndexes(it *fromItem, terms []expr, resolve func(expr)
 		indexed = true
 		for _, e := range alternatives {
 			if len(e) > 0 && !e[len(e)-1].Is("null") {
-				more, has := a.missingIndexes(it, e.splitConjuncts(), resolve, known)
+				more, has := a.missingIndexes(it, e.splitConjuncts(), resolve, isEarlier)
 				fixes, indexed = append(fixes, more...), indexed && has
 			}
 		}
@@ -85,33 +85,34 @@ func (a *analysis) missingIndexes(it *fromItem, terms []expr, resolve func(expr)
 	return fixes, indexed
 }
 
-// equalityColumns returns the columns of a table that the conditions in terms equate with
-// constants, and those that they equate with columns of the FROM items that known accepts.
-func equalityColumns(it *fromItem, terms []expr, resolve func(expr) (columnRef, bool), known func(*fromItem) bool) (constants, links []string) {
-	for _, term := range terms {
+// equalityColumns returns the columns of a table that the conditions compare with `=`.
+// constantColumns are compared with a constant. joinColumns are compared with a column of a table
+// for which isEarlier returns true.
+func equalityColumns(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (constantColumns, joinColumns []string) {
+	for _, term := range conditions {
 		term.forEqualitySides(func(side, other expr) {
 			r, _ := resolve(side)
 			if r.item != it || other.referencesItem(it) {
 				return
 			}
 			switch name := it.relation.Columns[r.column].Name; {
-			case slices.Contains(constants, name) || slices.Contains(links, name):
+			case slices.Contains(constantColumns, name) || slices.Contains(joinColumns, name):
 			case len(other.columnRefs()) == 0:
-				constants = append(constants, name)
-			case other.referencesAny(known):
-				links = append(links, name)
+				constantColumns = append(constantColumns, name)
+			case other.referencesAny(isEarlier):
+				joinColumns = append(joinColumns, name)
 			}
 		})
 	}
-	return constants, links
+	return constantColumns, joinColumns
 }
 
-// hasIndex reports whether an index can serve a join: it begins with one of the join columns
-// (links), after any number of columns that are compared with constants.
-func hasIndex(r *Relation, constants, links []string) bool {
+// hasIndex reports whether an index can serve a join: it begins with one of the join columns, after
+// any number of columns that are compared with constants.
+func hasIndex(r *Relation, constantColumns, joinColumns []string) bool {
 	return slices.ContainsFunc(r.Indexes, func(index []string) bool {
-		at := slices.IndexFunc(index, func(name string) bool { return !slices.Contains(constants, name) })
-		return at >= 0 && slices.Contains(links, index[at])
+		at := slices.IndexFunc(index, func(name string) bool { return !slices.Contains(constantColumns, name) })
+		return at >= 0 && slices.Contains(joinColumns, index[at])
 	})
 }
 
@@ -146,9 +147,10 @@ func (a *analysis) createIndexSQL(r *Relation, columns string) string {
 	return "CREATE INDEX CONCURRENTLY ON " + r.SQL + " " + columns + ";"
 }
 
-// misplacedIDFilterWarnings warns about each /*ids*/ filter (the condition that restricts the query
-// to the requested document keys) that excludes rows which the query needs. A filter is safe only
-// if every row that affects a document has the document's key in the filtered columns.
+// misplacedIDFilterWarnings returns a warning for each /*ids*/ filter that changes the query's
+// result. Such a filter, `x IN (42 /*ids*/)`, restricts a table to the keys of the documents being
+// loaded. It is wrong if a document also depends on rows with other values of x, as when it
+// contains a rank among all rows.
 func (a *analysis) misplacedIDFilterWarnings() (warnings []source.Advice) {
 	for _, holder := range a.items {
 		if holder.query == nil || holder.inCopy {
@@ -172,9 +174,9 @@ func (a *analysis) misplacedIDFilterWarnings() (warnings []source.Advice) {
 	return warnings
 }
 
-// tableWithUnsafeIDFilter returns the table that the filtered columns belong to, if a row of that
-// table can affect a document whose key differs from the row's values in these columns. Otherwise
-// it returns nil.
+// tableWithUnsafeIDFilter takes the columns on the left of `IN (42 /*ids*/)`. The filter is safe if
+// a row affects only the document whose key is in these columns, and the result is then nil.
+// Otherwise the result is the table of the columns.
 func (a *analysis) tableWithUnsafeIDFilter(columns []expr) *fromItem {
 	for i, e := range columns {
 		r, ok := e.asColumnRef()

@@ -266,9 +266,10 @@ func asOrdinalReference(output int, entry []sqltree.Token) expr {
 	return append(expr{keywordNode(strconv.Itoa(output + 1))}, unresolvedExpr(entry[1:])...)
 }
 
-// bindExprList resolves the names in GROUP BY, ORDER BY or DISTINCT ON. It returns the entries in
-// the form for generated SQL, where an output alias becomes a column number, and the expressions
-// that the entries stand for.
+// bindExprList resolves the names in GROUP BY, ORDER BY or DISTINCT ON, and returns each entry in
+// two forms. written is for generated SQL, and has a column number in place of an alias from the
+// select list. values has the aliased expression instead. For `SELECT a + b AS n ... ORDER BY n`,
+// the two forms are 1 and a + b.
 func (b *blockBinder) bindExprList(entries [][]sqltree.Token, inputs []field) (written, values []expr) {
 	for _, entry := range entries {
 		if at := b.outputIndex(b.names, inputs, entry); at >= 0 {

@@ -8,8 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// scope holds the names that are visible at one position in a query. It is immutable, so that the
-// names of a SELECT can be resolved a second time.
+// scope holds the names that are visible at one position in a query. It is immutable, because the
+// planner may later copy a SELECT by resolving its names again in the same scope (see
+// selectBlock.rebind).
 type scope struct {
 	parent *scope
 	namespace
@@ -31,7 +32,7 @@ type tableName struct {
 	alias  string
 	schema string // of a table or a view
 	fields []field
-	item   *fromItem // nil for a join, and for a table in a join that binder.wrap has wrapped
+	item   *fromItem // nil for a join, and for a table in a join wrapped by wrapInDerivedTable
 	open   bool      // the table may have more columns than those in fields
 }
 
@@ -182,13 +183,14 @@ func (b *binder) bindExpr(s *scope, tokens []sqltree.Token) expr {
 	return e
 }
 
-// bindTokens is like bindExpr, but does not mark columns as read. called is the token before the
-// enclosing parentheses.
+// bindTokens resolves the column names and subqueries in an expression, but does not mark the
+// columns as read. If the tokens are in parentheses, enclosingCall is the token before the opening
+// parenthesis, usually a function name.
 //
 // Expressions are not parsed, so a word can be misclassified in two ways, and both are safe. A
 // keyword that is mistaken for a column produces generated SQL that the server rejects. A column
 // that is mistaken for a keyword still counts as read.
-func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, called *sqltree.Token) expr {
+func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, enclosingCall *sqltree.Token) expr {
 	e := make(expr, 0, len(tokens))
 	for i := range tokens {
 		t, before, after := &tokens[i], tokenAt(tokens, i-1), tokenAt(tokens, i+1)
@@ -197,7 +199,7 @@ func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, called *sqltree.To
 		switch {
 		case t.Is("select", "table") && !before.Is("as", "."):
 			b.markUnsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
-		case t.Is("columns") && called != nil && called.Is("json_table") && b.MySQL:
+		case t.Is("columns") && enclosingCall != nil && enclosingCall.Is("json_table") && b.MySQL:
 			return append(e, unresolvedExpr(tokens[i:])...)
 		case t.IsParenGroup() && sqltree.IsQuery(t.Inner):
 			n.sub = b.bindSubquery(s, t.Inner, before.Is("exists"))
@@ -217,7 +219,7 @@ func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, called *sqltree.To
 			n.opaque = e[i-2 : i-1].zeroDateMatchesIsNull()
 		default:
 			keyword := before.Is("::", "as", "collate", "over", "using", ".", "@") || after.Is("=>") || after.Kind == sqltree.String && !b.MySQL ||
-				i == 0 && called != nil && called.Is("extract", "timestampdiff", "timestampadd") || endsOperand(e)
+				i == 0 && enclosingCall != nil && enclosingCall.Is("extract", "timestampdiff", "timestampadd") || endsOperand(e)
 			n = b.resolveName(s, n, keyword, before)
 		}
 		e = append(e, n)
@@ -225,8 +227,8 @@ func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, called *sqltree.To
 	return e
 }
 
-// tableHasColumn reports whether row, with or without parentheses, names a table that has the
-// column name.
+// tableHasColumn reports whether `(p).f` selects a column: p is a table, and f is one of its
+// columns. row is the token p, with or without parentheses, and name is the token f.
 func (b *binder) tableHasColumn(s *scope, row, name *sqltree.Token) bool {
 	if len(row.Inner) == 1 {
 		row = &row.Inner[0]
@@ -277,28 +279,30 @@ func endsOperand(e expr) bool {
 	}
 }
 
-// resolveName resolves a name that is not a function. keyword is set if the syntax allows no column
-// at this position.
-func (b *binder) resolveName(s *scope, n node, keyword bool, before *sqltree.Token) node {
+// resolveName resolves a name that is not a function. noColumnAllowed is set if the syntax allows
+// no column at this position.
+func (b *binder) resolveName(s *scope, n node, noColumnAllowed bool, previousToken *sqltree.Token) node {
 	var value expr
 	switch {
-	case before.Is("::", "as", "collate", "."):
+	case previousToken.Is("::", "as", "collate", "."):
 	case len(n.Path) > 1:
-		if !keyword || b.findTable(s, n.Path[:len(n.Path)-1]) != nil {
-			// A qualified name in a keyword's position is the type of a literal, unless its
-			// qualifier names a table.
+		// Where the syntax allows no column, a.b is a type name, as in
+		// `pg_catalog.date '2020-01-01'`. It is still resolved as a column if a is a table of the
+		// query.
+		if !noColumnAllowed || b.findTable(s, n.Path[:len(n.Path)-1]) != nil {
 			value = b.resolveQualified(s, &n.Token)
 		}
 	case n.opaque || n.Is("and", "or", "not", "null", "true", "false", "is", "in", "like", "case", "when", "then", "else", "distinct", "from",
 		"order", "asc", "desc", "where", "as", "all", "using", "collate", "limit", "group"):
-	case keyword:
+	case noColumnAllowed:
 		for ; s != nil; s = s.parent {
 			b.findField(s.fields, n.Path[0]).markColumnsRead()
 		}
 	case n.Is("between", "symmetric", "end", "by", "partition", "xor", "ilike", "similar", "regexp", "rlike", "interval", "binary", "array") &&
 		!b.isKnownColumn(s, n.Path[0]):
-		// Never treat these words as columns of a table function, because BETWEEN and END determine
-		// where a condition is split at AND.
+		// BETWEEN, END and the like stay keywords, even next to a table function whose columns are
+		// unknown. If they were taken for its columns, a condition would be split at the wrong AND,
+		// such as the one in `x BETWEEN 1 AND 2`.
 	default:
 		value = b.resolveUnqualified(s, n.Path[0])
 	}

@@ -16,8 +16,8 @@ type Catalog interface {
 	// Function returns the combined description of all functions or operators with a name, or the
 	// zero Function if there is none.
 	Function(ctx context.Context, name *sqltree.Token) (Function, error)
-	// Explain returns the server's plan for a lookup. If the server rejects the lookup, the error
-	// wraps source.ErrLookupFailed.
+	// Explain returns the server's plan for l, a query that finds the documents affected by changed
+	// rows. If the server rejects the query, the error wraps source.ErrLookupFailed.
 	Explain(ctx context.Context, l *source.Lookup) ([]Access, error)
 }
 
@@ -75,8 +75,8 @@ type Relation struct {
 // Column is a column of a relation.
 type Column struct {
 	Name string
-	// Type is the SQL type with which a changed row's value is passed to a lookup query (see
-	// Lookup.Types), or "" if the value cannot be passed.
+	// Type is the SQL type with which a changed row's value is passed to the query that finds the
+	// affected documents (see Lookup.Types), or "" if the value cannot be passed.
 	Type string
 	// Family is the same for columns that compare values in the same way. For text it includes the
 	// collation.

@@ -272,27 +272,27 @@ func (e expr) argumentOfSQLAny() (*node, bool) {
 	return nil, false
 }
 
-// leftOperandOfIn returns the left operand of `x [NOT] IN (subquery)`, `x = ANY (subquery)` or `x
-// <> ALL (subquery)`, where e[at] is the subquery. whole is set if the test is the whole expression
-// and is not negated.
-func (e expr) leftOperandOfIn(at int) (left expr, whole bool) {
-	end, negated := at-1, false
+// leftOperandOfIn returns the left operand of `x [NOT] IN (subquery)`, `x = ANY (subquery)` or
+// `x <> ALL (subquery)`, where e[subqueryAt] is the subquery. isWholeExpr is set if the test is the
+// whole expression and is not negated.
+func (e expr) leftOperandOfIn(subqueryAt int) (left expr, isWholeExpr bool) {
+	end, negated := subqueryAt-1, false
 	switch {
-	case at > 2 && e[at-1].Is("in") && e[at-2].Is("not"), at > 2 && e[at-1].Is("all") && e[at-2].Is("<>", "!="):
-		end, negated = at-2, true
-	case at > 2 && e[at-1].Is("any", "some") && e[at-2].Is("="):
-		end = at - 2
-	case at < 2 || !e[at-1].Is("in"):
+	case subqueryAt > 2 && e[subqueryAt-1].Is("in") && e[subqueryAt-2].Is("not"), subqueryAt > 2 && e[subqueryAt-1].Is("all") && e[subqueryAt-2].Is("<>", "!="):
+		end, negated = subqueryAt-2, true
+	case subqueryAt > 2 && e[subqueryAt-1].Is("any", "some") && e[subqueryAt-2].Is("="):
+		end = subqueryAt - 2
+	case subqueryAt < 2 || !e[subqueryAt-1].Is("in"):
 		return nil, false
 	}
 	from := end
 	for from > 0 && !e[from-1].Is(",", "and", "or", "not", "when", "then", "else") {
 		from--
 	}
-	if left = e[from:end]; !left.isComparisonOperand() || !left.isSubstitutable() || len(left.rowFields()) != len(e[at].sub.query.names) {
+	if left = e[from:end]; !left.isComparisonOperand() || !left.isSubstitutable() || len(left.rowFields()) != len(e[subqueryAt].sub.query.names) {
 		return nil, false
 	}
-	return left, !negated && from == 0 && at == len(e)-1
+	return left, !negated && from == 0 && subqueryAt == len(e)-1
 }
 
 // asSemiJoin recognizes a term that is true only if a subquery returns a row: EXISTS, IN or `=

@@ -73,8 +73,8 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 	return nil
 }
 
-// findAllPages runs a lookup for one batch of rows, page by page. It holds no connection while
-// found runs.
+// findAllPages finds the documents that are affected by one batch of changed rows, and passes their
+// keys to found, page by page. It holds no connection while found runs.
 func (f Finder[C]) findAllPages(ctx context.Context, page Page, found func([][]source.Value) error) error {
 	for {
 		var keys [][]source.Value

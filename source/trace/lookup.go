@@ -68,12 +68,12 @@ func unionColumnsRead(a, b source.Reads) source.Reads {
 }
 
 // joinPaths returns the joins that lead from a table's changed rows to the document key. They use
-// only those columns of the changed rows for which has returns true.
-func (a *analysis) joinPaths(it *fromItem, has func(name string) bool) []*joinPath {
+// only those columns of the changed rows for which canUseColumn returns true.
+func (a *analysis) joinPaths(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
 	return findJoinPathsToKey(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
 		return columns[column].Type != "" && !a.generationExpr(it, column).isUnsafeToCopy() && (!columns[column].Enum || comparesText(term)) &&
-			!slices.ContainsFunc(a.loggedInputColumns(it, column), func(i int) bool { return columns[i].Type == "" || !has(columns[i].Name) })
+			!slices.ContainsFunc(a.loggedInputColumns(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
 	})
 }
 
@@ -95,10 +95,12 @@ func (a *analysis) buildLookupForTable(it *fromItem, table *Relation) *lookup {
 	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {
 		return whole
 	}
-	// The WAL or binlog lacks the old values of some columns that the lookup uses. Dropping the
-	// conditions on them is always correct, but what remains may be as unselective as a tenant id.
-	// So the reduced lookup must take the key directly from the row, identify the row, or keep all
-	// join conditions.
+	// The query needs some columns whose old values are not in the WAL or binlog. Try a query
+	// without the conditions on these columns. It never misses a document, but it may find far too
+	// many, for example if only a condition on a tenant id remains. So use it only if:
+	//   - the changed row itself holds the document key, or
+	//   - the query uses the row's whole primary key or replica identity, or
+	//   - no join condition was dropped.
 	if reduced := a.buildLookupFromColumns(it, hasOld); reduced != nil {
 		identifies := !slices.ContainsFunc(table.Identity, func(name string) bool { return !slices.Contains(reduced.Inputs, name) })
 		if reduced.Direct || identifies || reduced.countJoinConditions() == whole.countJoinConditions() {
@@ -121,8 +123,8 @@ func (l *lookup) countJoinConditions() (n int) {
 	return n
 }
 
-func (a *analysis) buildLookupFromColumns(it *fromItem, has func(name string) bool) *lookup {
-	l := &lookup{paths: a.joinPaths(it, has)}
+func (a *analysis) buildLookupFromColumns(it *fromItem, canUseColumn func(name string) bool) *lookup {
+	l := &lookup{paths: a.joinPaths(it, canUseColumn)}
 	if l.paths == nil {
 		return nil
 	}
@@ -157,22 +159,24 @@ func (a *analysis) buildLookupFromColumns(it *fromItem, has func(name string) bo
 	return l
 }
 
-// rootColumnsEqualToInputs returns the columns of the root table (one row per document) that the
-// join equates with the changed row's columns in inputs, or nil if the join has any other
-// condition.
-func (a *analysis) rootColumnsEqualToInputs(p *joinPath, inputs []int) (names []string) {
+// rootColumnsEqualToInputs recognizes a plain equality join between the changed rows and the
+// store's main table, such as `products.brand_id = brands.id`. For each of changedColumns (here
+// id), it returns the main table's column that must equal it (here brand_id). It returns nil if the
+// join has any other condition.
+func (a *analysis) rootColumnsEqualToInputs(p *joinPath, changedColumns []int) (names []string) {
 	root, others := a.key, 0
 	if len(p.items) == 3 && sameTable(p.items[1], a.key) {
-		// items[1] is the query's own reference to the root table, joined on the document key.
+		// The store's main table is joined twice: items[1] is its occurrence in the query, and
+		// a.key supplies the document key. The equalities between their key columns are expected.
 		root, others = p.items[1], len(a.keys)
 	}
-	if len(p.where) != len(inputs)+others || slices.ContainsFunc(a.keys, func(e expr) bool {
+	if len(p.where) != len(changedColumns)+others || slices.ContainsFunc(a.keys, func(e expr) bool {
 		key, _ := e.asColumnRef()
 		return !slices.Contains(p.columnsEqualTo(key), columnRef{item: root, column: key.column})
 	}) {
 		return nil
 	}
-	for _, input := range inputs {
+	for _, input := range changedColumns {
 		class := p.columnsEqualTo(columnRef{item: p.changed, column: input})
 		at := slices.IndexFunc(class, func(r columnRef) bool { return r.item == root })
 		if at < 0 {
@@ -189,15 +193,17 @@ func formatsLikeKey(c, key *Column) bool {
 	return c.Exact && key.Exact && c.Generated == "" && c.Bits <= key.Bits
 }
 
-// columnsEqualToKey returns, for each key column, a column of the changed rows that equals it in
-// all paths and satisfies fits. It returns nil if a key column has no such match.
-func (a *analysis) columnsEqualToKey(paths []*joinPath, fits func(c, key *Column) bool) []int {
+// columnsEqualToKey finds the columns of the changed rows that hold the document key, as
+// reviews.product_id does in `reviews.product_id = products.id`. It returns one column for each key
+// column. Every one of the joins in paths must equate the two, and isCompatible must accept them.
+// The result is nil if a key column has no such match.
+func (a *analysis) columnsEqualToKey(paths []*joinPath, isCompatible func(c, key *Column) bool) []int {
 	var columns []int
 	for _, key := range a.keys {
 		own, _ := key.asColumnRef()
 		candidates := paths[0].columnsEqualTo(own)
 		at := slices.IndexFunc(candidates, func(r columnRef) bool {
-			return r.item == paths[0].changed && fits(r.columnInfo(), own.columnInfo()) &&
+			return r.item == paths[0].changed && isCompatible(r.columnInfo(), own.columnInfo()) &&
 				!slices.ContainsFunc(paths[1:], func(p *joinPath) bool { return !slices.Contains(p.columnsEqualTo(own), r) })
 		})
 		if at < 0 {

@@ -147,8 +147,9 @@ func (q *query) outerColumnRefs() []columnRef {
 	return q.free
 }
 
-// outputColumnInfo returns the description of an output, or nil unless all operands of a set
-// operation return columns that compare values in the same way (Column.Family).
+// outputColumnInfo describes the query's result column with the given index. It returns nil if that
+// column is computed. For a UNION or other set operation, it also returns nil if the branches'
+// columns compare values in different ways (Column.Family).
 func (q *query) outputColumnInfo(output int) *Column {
 	var merged *Column
 	for _, b := range q.blocks() {

@@ -31,10 +31,10 @@ type joinPath struct {
 	optional []expr
 	used     map[columnRef]bool
 
-	// For each flattened subquery, options holds the number of its operands (as in a UNION), and
-	// choices the index of the operand that this join uses.
+	// A join uses only one branch of each flattened UNION. For the nth flattened subquery,
+	// options[n] is its number of branches, and choices[n] is the branch that this join uses.
 	choices, options []int
-	retry            bool // banned or verbatim has grown, which invalidates this path
+	retry            bool // a table proved impossible to copy or flatten: rebuild the join
 }
 
 // pathFinder builds the joins from the changed rows of one table to the document key.
@@ -48,8 +48,9 @@ type pathFinder struct {
 	verbatim map[*fromItem]bool // must not be inlined
 }
 
-// findJoinPathsToKey returns joins that together find the keys of all documents that the changed
-// rows affect, or nil if one of the joins does not reach the document key.
+// findJoinPathsToKey returns the joins that lead from a table's changed rows to the keys of the
+// affected documents. There can be several, because each branch of a UNION needs its own join. If
+// any of them does not reach the document key, documents could be missed, and the result is nil.
 func findJoinPathsToKey(changed, key *fromItem, available func(expr, int) bool) []*joinPath {
 	f := &pathFinder{changed: changed, available: available, banned: map[*fromItem]bool{}, verbatim: map[*fromItem]bool{}}
 	for _, it := range changed.visibility.hidden {
@@ -88,9 +89,9 @@ func (f *pathFinder) newPath() *joinPath {
 	}
 }
 
-func (f *pathFinder) buildPath(choices []int) *joinPath {
+func (f *pathFinder) buildPath(unionBranches []int) *joinPath {
 	p := f.newPath()
-	p.choices = choices
+	p.choices = unionBranches
 	p.addWhereConditions(f.changed.guards)
 	for !p.retry {
 		if i := slices.IndexFunc(p.optional, func(e expr) bool { return e.referencesAny(p.hasItem) }); i >= 0 {
@@ -102,7 +103,7 @@ func (f *pathFinder) buildPath(choices []int) *joinPath {
 		if len(p.pending) == 0 {
 			break
 		}
-		// Join the items in the reverse of the planned read order, so that all conditions that
+		// Join the items in the reverse of the planner's order, so that all conditions that
 		// reference an item are known by the time it is joined.
 		it := slices.MaxFunc(p.pending, func(a, b *fromItem) int { return a.seq - b.seq })
 		p.pending = slices.DeleteFunc(p.pending, func(other *fromItem) bool { return other == it })
@@ -132,7 +133,7 @@ func (p *joinPath) addWhereCondition(term expr) {
 	}
 }
 
-// canEvaluate reports whether all columns of an expression are available to the path.
+// canEvaluate reports whether the generated join may use all columns that an expression references.
 func (p *joinPath) canEvaluate(e expr) bool {
 	return !slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
 }
@@ -153,7 +154,8 @@ func (p *joinPath) addReferencedItems(e expr) {
 	}
 }
 
-// resolveColumn returns the column that an expression consists of, looking through inlined tables.
+// resolveColumn returns the column if an expression is just a column reference. For a column of a
+// subquery that was flattened into the join, it returns the underlying column.
 func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 	r, ok := e.asColumnRef()
 	if outputs, inlined := p.inlined[r.item]; inlined {
@@ -162,8 +164,9 @@ func (p *joinPath) resolveColumn(e expr) (columnRef, bool) {
 	return r, ok
 }
 
-// joinItem decides how an item is joined. An outer join stays outer, with its whole ON clause,
-// unless WHERE rejects its null-extended rows.
+// joinItem adds a table or subquery to the generated join, either as an inner join or as a left
+// join. A left join of the original query stays one, with its whole ON clause, unless WHERE rejects
+// its null-extended rows.
 func (p *joinPath) joinItem(it *fromItem) {
 	outer, conditions := it.staysOuterJoined() && !slices.Contains(p.changed.visibility.matching, it), it.guards
 	if p.borrowed[it] {
@@ -188,9 +191,9 @@ func (p *joinPath) joinItem(it *fromItem) {
 	p.addReferencedItems(copied)
 }
 
-// inlineDerivedTable replaces a derived table with the tables in its FROM clause, and drops its
-// grouping, windows and LIMIT. That can only add rows, and it lets the server use the tables'
-// indexes.
+// inlineDerivedTable replaces a derived table with the tables in its FROM clause, so that the
+// server can use their indexes. The derived table's grouping, windows and LIMIT are dropped. That
+// is safe, because the join may then find more documents than are affected, but never fewer.
 func (p *joinPath) inlineDerivedTable(it *fromItem) bool {
 	if it.query == nil || p.verbatim[it] {
 		return false
@@ -235,11 +238,11 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 // inlineSetOperand flattens a subquery, or one operand of its set operation, into the join: it adds
 // the SELECT's conditions and returns its outputs. It returns nil if the subquery must be copied
 // unchanged.
-func (p *joinPath) inlineSetOperand(q *query, used []int, rejectsNull bool) []expr {
+func (p *joinPath) inlineSetOperand(q *query, usedColumns []int, outerRejectsNull bool) []expr {
 	blocks := q.blocks()
 	if q.recursion != nil || len(blocks) > maxInlined ||
-		len(blocks) > 1 && slices.ContainsFunc(used, func(i int) bool { return q.outputColumnInfo(i) == nil }) ||
-		slices.ContainsFunc(blocks, func(b *selectBlock) bool { return b.outputsFromOneInputRow(used, rejectsNull) == nil }) {
+		len(blocks) > 1 && slices.ContainsFunc(usedColumns, func(i int) bool { return q.outputColumnInfo(i) == nil }) ||
+		slices.ContainsFunc(blocks, func(b *selectBlock) bool { return b.outputsFromOneInputRow(usedColumns, outerRejectsNull) == nil }) {
 		return nil
 	}
 	if len(p.choices) == len(p.options) {
@@ -251,19 +254,20 @@ func (p *joinPath) inlineSetOperand(q *query, used []int, rejectsNull bool) []ex
 		p.borrowed[it] = true
 	}
 	p.optional = append(p.optional, b.where...)
-	return b.outputsFromOneInputRow(used, rejectsNull)
+	return b.outputsFromOneInputRow(usedColumns, outerRejectsNull)
 }
 
-// outputsFromOneInputRow expresses the used outputs of a result row in terms of a single input row.
-// For example, min(y) becomes y, because some input row has that value. It returns nil if there may
-// be no such input row.
-func (b *selectBlock) outputsFromOneInputRow(used []int, rejectsNull bool) []expr {
+// outputsFromOneInputRow rewrites the given columns of a SELECT list so that they no longer need
+// grouping. Every result row must still be produced by some single input row. For example, min(y)
+// becomes y, because some input row holds the minimum. It returns nil if there is no such rewrite,
+// as for sum(y).
+func (b *selectBlock) outputsFromOneInputRow(usedColumns []int, outerRejectsNull bool) []expr {
 	if b.full || b.rollup {
 		return nil
 	}
 	outputs := make([]expr, len(b.outputs))
 	extremes := 0
-	for _, i := range used {
+	for _, i := range usedColumns {
 		switch e := b.outputs[i].stripParens(); {
 		case e.isSubstitutable():
 			outputs[i] = e
@@ -274,12 +278,13 @@ func (b *selectBlock) outputsFromOneInputRow(used []int, rejectsNull bool) []exp
 		}
 	}
 	switch {
-	case b.synthetic && (!rejectsNull || extremes != 1 || len(used) != 1), extremes > 1:
+	case b.synthetic && (!outerRejectsNull || extremes != 1 || len(usedColumns) != 1), extremes > 1:
 		return nil
 	case extremes == 1:
-		// With min or max, the other outputs must be identical in all rows of a group. Otherwise
-		// the row that holds the minimum or maximum may not have their values.
-		for _, i := range used {
+		// In `SELECT x, min(y)`, the row that holds the minimum must also hold the returned x. That
+		// is certain only if x is identical in all rows of the group, so x must be a grouping
+		// column whose equal values are identical.
+		for _, i := range usedColumns {
 			c := b.outputs[i].columnInfo()
 			if b.outputs[i].isSubstitutable() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].equals)) {
 				return nil

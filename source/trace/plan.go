@@ -4,12 +4,12 @@ import (
 	"slices"
 )
 
-// placement is a FROM item's position in the order in which the planner assumes that the tables are
-// read. The item's guards are the conditions that its rows must satisfy to affect a document.
+// placement is a FROM item's position in the join order: the order in which the planner assumes
+// that nested loops read the tables. The item's guards are the conditions that its rows must
+// satisfy to affect a document.
 //
 // The examples in plan.go and plan_pushdown.go come from ruleCases in rules_test.go, which runs
-// them on real servers; the names in quotes are those of the cases. The root table is r, with the
-// key id. Guards are shown with the key written as r.id.
+// them on real servers. In each, r is the store's main table, and r.id is the document key.
 type placement struct {
 	seq        int    // starts at 1; 0 until the item is placed
 	guards     []expr // conditions that a row must satisfy to affect a document
@@ -19,14 +19,14 @@ type placement struct {
 	walk       *recursiveWalk
 }
 
-// visibility says which FROM items the conditions at one position in the query may use, and whether
-// outer-joined items can be null-extended there.
+// visibility says which tables and subqueries the conditions in one clause of the query may
+// reference, and whether left-joined tables can be null-extended in that clause.
 type visibility struct {
-	// hidden items must not be used, because they are read later or because their columns have
-	// different values at this position.
+	// hidden lists the tables and subqueries that conditions must not reference. Either they come
+	// later in the join order, or their columns have other values in this clause, as after ROLLUP.
 	hidden []*fromItem
-	// matching lists the left-joined items whose own ON clause is being planned. Inside ON they
-	// stand for real rows, not for the null-extended result of the outer join.
+	// matching lists the left-joined tables whose own ON clause contains this clause. ON is
+	// evaluated before the join adds its rows of NULLs, so it sees only real rows of these tables.
 	matching []*fromItem
 }
 
@@ -43,32 +43,33 @@ type term struct {
 	settled bool // it has no subqueries, or they are already placed
 }
 
-// planner chooses the order in which a query's tables count as read, and assigns each table its
-// guards: the conditions that a row must satisfy to affect a document.
+// planner chooses a join order for a query's tables, for the analysis only. It assigns each table
+// the conditions that a row must satisfy to affect a document.
 type planner struct {
 	placed []*fromItem
 }
 
 func isJoinedToDocumentKey(it *fromItem) bool { return it.linked }
 
-// appendToReadOrder makes a FROM item the next one read. The item is linked to the document key if
-// its conditions or its body reference an item that is. Otherwise changed rows cannot be mapped to
-// documents, as for a here ("a table without a link is untraced"):
+// appendToReadOrder appends a FROM item to the join order. The item counts as joined to the
+// document key if its conditions or its subquery reference an item that is. Otherwise its changed
+// rows cannot be mapped to documents, as with table a in this query:
 //
 //	SELECT r.id, (SELECT max(x) FROM a) AS top FROM r
-func (p *planner) appendToReadOrder(it *fromItem, guards []expr, v visibility) {
+func (p *planner) appendToReadOrder(it *fromItem, conditions []expr, v visibility) {
 	p.placed = append(p.placed, it)
-	it.seq, it.guards, it.visibility = len(p.placed), guards, v
-	it.linked = it.linked || it.subqueryOrCall().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(guards, func(g expr) bool { return g.referencesAny(isJoinedToDocumentKey) })
+	it.seq, it.guards, it.visibility = len(p.placed), conditions, v
+	it.linked = it.linked || it.subqueryOrCall().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(conditions, func(g expr) bool { return g.referencesAny(isJoinedToDocumentKey) })
 }
 
-// addItemToReadOrder appends a FROM item to the read order, after the tables of its subqueries.
-func (p *planner) addItemToReadOrder(it *fromItem, guards []expr, v visibility) {
+// addItemToReadOrder appends to the join order first the tables in a FROM item's subqueries, and
+// then the item itself.
+func (p *planner) addItemToReadOrder(it *fromItem, conditions []expr, v visibility) {
 	p.planSubqueries(it.call, false, v)
 	if it.query != nil {
-		p.planQuery(it.query, it, guards, v)
+		p.planQuery(it.query, it, conditions, v)
 	}
-	p.appendToReadOrder(it, guards, v)
+	p.appendToReadOrder(it, conditions, v)
 }
 
 // selectPlanner chooses the order in which the FROM items of one SELECT are read.
@@ -81,24 +82,24 @@ type selectPlanner struct {
 	unplaced   []*fromItem
 }
 
-// planFromClause adds a SELECT's FROM items, and the subqueries in its conditions, to the read
+// planFromClause adds a SELECT's FROM items, and the subqueries in its conditions, to the join
 // order. pushed holds the outer query's conditions that were pushed down into the SELECT.
 //
-// A FULL JOIN keeps the unmatched rows of both sides, so no condition filters either side. Here
-// changes to a and b cannot be mapped to documents ("FULL JOIN guards neither side"):
+// A FULL JOIN keeps the unmatched rows of both sides, so no condition filters either side. In this
+// query, changes to tables a and b cannot be mapped to documents:
 //
 //	SELECT r.id, j.y FROM r
 //	JOIN (SELECT a.x, b.y FROM a FULL JOIN b ON a.z = b.z) j ON j.x = r.id
 //
-// A left join is reduced to an inner join if WHERE rejects its null-extended rows. Here b.x = r.id
-// does, so b is read first, and b.y = a.id links a ("an equality in WHERE reduces an outer join"):
+// A left join is treated as an inner join if WHERE rejects its null-extended rows, as `b.x = r.id`
+// does below. So table b can come first, and table a is joined to it by `b.y = a.id`:
 //
 //	SELECT r.id, (SELECT sum(a.z) FROM a LEFT JOIN b ON b.y = a.id WHERE b.x = r.id) AS s
 //	FROM r
 func (p *planner) planFromClause(b *selectBlock, pushed []expr, v visibility) {
 	if b.full {
 		for _, it := range b.items {
-			// Subqueries in ON see each side of the FULL JOIN as an ordinary, unfiltered table.
+			// Mark each side as an inner join: a subquery in ON sees its real rows, never NULLs.
 			it.reduced = true
 			p.addItemToReadOrder(it, nil, v)
 		}
@@ -124,9 +125,9 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v visibility) {
 	bp.planConditionSubqueries(bp.pool, v)
 }
 
-func newConjuncts(exprs []expr, settled bool) (terms []*term) {
+func newConjuncts(exprs []expr, subqueriesPlanned bool) (terms []*term) {
 	for _, e := range exprs {
-		terms = append(terms, &term{e, settled || !e.hasSubquery()})
+		terms = append(terms, &term{e, subqueriesPlanned || !e.hasSubquery()})
 	}
 	return terms
 }
@@ -143,7 +144,7 @@ func (e expr) rejectsNull(it *fromItem) (rejects bool) {
 
 func (it *fromItem) staysOuterJoined() bool { return it.outer && !it.reduced }
 
-// planConditionSubqueries adds the tables of the conditions' subqueries to the read order.
+// planConditionSubqueries adds the tables of the conditions' subqueries to the join order.
 func (p *selectPlanner) planConditionSubqueries(terms []*term, v visibility) {
 	for _, t := range terms {
 		if !t.settled {
@@ -153,23 +154,22 @@ func (p *selectPlanner) planConditionSubqueries(terms []*term, v visibility) {
 	}
 }
 
-// applicableConditions returns the guards that a FROM item would have if it were read next: the
-// conditions that its rows must satisfy to affect a document.
+// applicableConditions returns the conditions that a row of a FROM item must satisfy to affect a
+// document, if the item comes next in the join order.
 //
-// A guard references no later read. Here a is read before b, so b.y = a.z guards only b. If it also
-// guarded a and both rows were deleted, neither lookup would find the other row ("a guard names no
-// later item"):
+// A condition applies only to the last of its tables in the join order. Below, `b.y = a.z` applies
+// to table b, but not to table a. If it applied to both and both rows were deleted, the search for
+// each row's documents would need the other row, and would find nothing:
 //
 //	SELECT r.id FROM r JOIN a ON a.y = r.x JOIN b ON b.x = r.id AND b.y = a.z
 //
-// The ON clause of a left join guards only the nullable side. Here a row of a is in the document
-// even if a.z = r.z is false ("ON guards only the nullable side"):
+// The ON clause of a left join applies only to the nullable side. Below, a row of table a is in the
+// document even if `a.z = r.z` is false:
 //
 //	SELECT r.id, a.y FROM r JOIN a ON a.id = r.x LEFT JOIN b ON b.id = a.y AND a.z = r.z
 //
-// WHERE never guards the nullable side, because a row that fails WHERE has still replaced the
-// null-extended row. Here a new row of a fails a.id IS NULL, and thereby removes the document
-// ("WHERE never guards the nullable side"):
+// WHERE never applies to the nullable side, because a row that fails WHERE has still replaced the
+// null-extended row. Below, a new row of table a fails `a.id IS NULL`, and so removes the document:
 //
 //	SELECT r.id FROM r LEFT JOIN a ON a.x = r.y WHERE a.id IS NULL
 func (p *selectPlanner) applicableConditions(it *fromItem) (terms []*term) {
@@ -186,12 +186,12 @@ func (p *selectPlanner) applicableConditions(it *fromItem) (terms []*term) {
 }
 
 // referencesUnplannedItem reports whether an expression references another FROM item of the SELECT
-// that is not in the read order yet.
+// that is not in the join order yet.
 func (p *selectPlanner) referencesUnplannedItem(it *fromItem, e expr) bool {
 	return e.referencesAny(func(other *fromItem) bool { return other != it && slices.Contains(p.unplaced, other) })
 }
 
-// Ranks for choosing the FROM item that is read next, best first.
+// Ranks for choosing the next FROM item in the join order, best first.
 const (
 	rankEquality = iota
 	rankOuterEquality
@@ -202,9 +202,9 @@ const (
 	rankWaiting
 )
 
-// rankAsNextRead rates a FROM item as the next one to read. Items with an equality join that leads
-// to the document key come first, whatever the order in FROM. Here the order is r, a, b, c, and the
-// lookup for c joins back through b and a ("a lookup follows the guards of earlier items"):
+// rankAsNextRead rates a FROM item as the next one in the join order; lower is better. Items with
+// an equality join that leads to the document key come first, whatever the order in FROM. Below,
+// the join order is r, a, b, c, so a changed row of c finds its documents through b and then a:
 //
 //	SELECT r.id, c.z FROM c, b, a, r WHERE a.x = r.id AND b.id = a.y AND c.id = b.y
 func (p *selectPlanner) rankAsNextRead(it *fromItem) int {
@@ -236,29 +236,27 @@ func (p *selectPlanner) rankAsNextRead(it *fromItem) int {
 	return rankOuter
 }
 
-// planNextFromItem appends the best-ranked FROM item to the read order, and assigns its guards:
-// the conditions (terms) that its rows must satisfy to affect a document.
+// planNextFromItem appends the best-ranked FROM item to the join order, together with the
+// conditions that its rows must satisfy to affect a document.
 //
-// A term with a subquery is not a guard, because the subquery is read after the item. Here only a.x
-// = r.y guards a, so the lookup still works if the row of b is deleted too ("a term with a subquery
-// is no guard"):
+// A condition with a subquery is left out, because the subquery comes after the item. Below, table
+// a gets only `a.x = r.y`, so its documents are found even if the row of b was deleted too:
 //
 //	SELECT r.id FROM r JOIN a ON a.x = r.y AND EXISTS (SELECT 1 FROM b WHERE b.x = a.y)
 //
-// If such a term is the item's only link, the subquery is read first, without the conditions that
-// reference the item. Here b.x = r.y guards b, and then the EXISTS guards a ("a subquery that is
-// the only link comes first"):
+// If only such a condition joins the item to the document key, the subquery comes first, without
+// its references to the item. Below, table b gets `b.x = r.y`, and then table a gets the EXISTS:
 //
 //	SELECT r.id, (SELECT sum(a.z) FROM a
 //	  WHERE EXISTS (SELECT 1 FROM b WHERE b.y = a.id AND b.x = r.y)) AS s
 //	FROM r
 //
-// That works only for a semi-join. With NOT EXISTS, no row of b leads from a to the key, so a is
-// untraced ("a negated subquery is no link").
+// That works only for a semi-join. With NOT EXISTS, no row of b leads from table a to the document
+// key, so changes to table a cannot be mapped to documents.
 //
 // A subquery in the ON clause of a left join sees the rows of the nullable side before ON filters
-// them. Here a new row of b makes the row of a fail ON, and the lookup for b must still join
-// through that row ("a subquery in ON sees the rows that it rejects"):
+// them. Below, a new row of b makes a row of table a fail ON. The affected document must still be
+// found by joining through that rejected row:
 //
 //	SELECT r.id, a.z FROM r LEFT JOIN a
 //	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))
@@ -284,16 +282,15 @@ func (p *selectPlanner) planNextFromItem() {
 	}
 }
 
-// joinThroughTableFunction links a table to the document key through a function that expands its
-// rows, as JSON_TABLE or unnest do with a list of ids. The function reads nothing else, so both
-// count as one read, and the function's join conditions apply to the table too. Here j.n = r.id
-// links a ("a function that expands a row links its table"):
+// joinThroughTableFunction joins a table to the document key through a function that expands a list
+// of ids in each row, such as JSON_TABLE or unnest. The function reads nothing but that row, so its
+// join conditions apply to the table too. Below, `j.n = r.id` maps rows of table a to documents:
 //
 //	SELECT r.id, (SELECT count(*) FROM a, unnest(ARRAY[a.x, a.y]) j (n) WHERE j.n = r.id) AS s
 //	FROM r
 //
-// A left-joined function does not filter the table's rows, so here a is untraced ("an outer-joined
-// function links nothing"):
+// A left-joined function does not filter the table's rows. So below, changes to table a cannot be
+// mapped to documents:
 //
 //	SELECT r.id, (SELECT count(*) FROM a LEFT JOIN unnest(ARRAY[a.x]) j (n) ON j.n = r.id) AS s
 //	FROM r
@@ -317,9 +314,9 @@ func (p *selectPlanner) joinThroughTableFunction(table *fromItem) {
 	}
 }
 
-// planSubqueries adds the tables of an expression's subqueries to the read order. isTerm is set if
-// the expression is a whole condition of WHERE or ON, where false and NULL have the same effect.
-func (p *planner) planSubqueries(e expr, isTerm bool, v visibility) {
+// planSubqueries adds the tables of an expression's subqueries to the join order. isConjunct is set
+// if the expression is a whole condition of WHERE or ON, where false and NULL have the same effect.
+func (p *planner) planSubqueries(e expr, isConjunct bool, v visibility) {
 	for i := range e {
 		sub := e[i].sub
 		if sub == nil {
@@ -330,7 +327,7 @@ func (p *planner) planSubqueries(e expr, isTerm bool, v visibility) {
 		var guards []expr
 		if left != nil {
 			for n, value := range left.rowFields() {
-				guards = append(guards, conditionForInSubquery(columnExpr(columnRef{item: sub, column: n}), value, isTerm && whole))
+				guards = append(guards, conditionForInSubquery(columnExpr(columnRef{item: sub, column: n}), value, isConjunct && whole))
 			}
 		}
 		p.planQuery(sub.query, sub, guards, v)
@@ -340,13 +337,12 @@ func (p *planner) planSubqueries(e expr, isTerm bool, v visibility) {
 // conditionForInSubquery returns the condition under which a row of a subquery affects the result
 // of IN.
 //
-// If it matters only whether IN is true, that is the equality. Here a.y = r.x guards a ("IN passes
-// its equality"):
+// If it matters only whether IN is true, the condition is the equality, below `a.y = r.x`:
 //
 //	SELECT r.id FROM r WHERE r.x IN (SELECT y FROM a)
 //
-// Otherwise a NULL on either side matters too, because it turns false into NULL. Here the guard is
-// a.y = r.x OR a.y IS NULL OR r.x IS NULL ("a NULL matters to NOT IN"):
+// Otherwise a NULL on either side matters too, because it turns false into NULL. Below, the
+// condition is `a.y = r.x OR a.y IS NULL OR r.x IS NULL`:
 //
 //	SELECT r.id FROM r WHERE r.x NOT IN (SELECT y FROM a WHERE a.x = r.y)
 func conditionForInSubquery(output, value expr, onlyTrue bool) expr {
@@ -359,12 +355,12 @@ func conditionForInSubquery(output, value expr, onlyTrue bool) expr {
 	return joinExprs(cases, "or")
 }
 
-// planSelectListSubqueries adds to the read order the subqueries of the select list and of the
+// planSelectListSubqueries adds to the join order the subqueries of the select list and of the
 // clauses after WHERE.
 //
-// If the SELECT can return a row that matches no input row, these subqueries cannot use its tables.
-// Here ROLLUP adds a row in which a.y is NULL, so b.x = 7 matters although no row of a leads to it,
-// and b is untraced ("a subquery above ROLLUP sees NULLs that no row has"):
+// If the SELECT can return a row that matches no input row, these subqueries cannot be joined
+// through its tables. Below, ROLLUP adds a total in which a.y is NULL. The total counts the rows
+// with `b.x = 7`, which join to no row of table a. So changes to b cannot be mapped to documents:
 //
 //	SELECT r.id, g.n FROM r, LATERAL (
 //	  SELECT (SELECT count(*) FROM b WHERE b.x = coalesce(a.y, 7)) AS n
@@ -374,8 +370,8 @@ func (p *planner) planSelectListSubqueries(b *selectBlock, e expr, v visibility)
 		p.planSubqueries(e, false, v)
 		return
 	}
-	// The arguments of an aggregate see real rows. Anywhere else, a column may be a NULL that is in
-	// no input row.
+	// A subquery inside an aggregate's arguments is evaluated for each input row, so it can be
+	// joined through the SELECT's tables. Any other subquery may see a made-up row of NULLs.
 	for i := range e {
 		switch {
 		case i > 0 && e[i-1].aggregate && !b.rollup && !e[i:].anyNode(func(n *node) bool { return n.Is("over") }):

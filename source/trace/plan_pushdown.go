@@ -2,64 +2,65 @@ package trace
 
 import "slices"
 
-// planQuery adds the tables of a derived table or a subquery to the read order. guards are the
-// outer query's conditions on its result, which they reference as the item self. A guard is pushed
-// down into the query if filtering the input rows has the same effect as filtering the result.
+// planQuery adds the tables of a derived table or a subquery to the join order. outerConditions
+// filter the result of q, which they reference as the FROM item subquery. A condition is pushed
+// down into q if filtering the input rows has the same effect as filtering the result.
 //
-// The store's query is itself such a derived table, guarded by the key. Here the guard becomes a.x
-// = r.id ("the key enters the query"):
+// The store's whole query is treated as such a derived table, with the outer condition that its id
+// equals the document key r.id. For this query, the pushed-down condition is `a.x = r.id`:
 //
 //	SELECT a.x AS id, a.y FROM a
 //
-// A guard is pushed into each operand of a set operation. Here a.x = r.id guards a, and b.y = r.id
-// guards b ("guards enter each operand"):
+// A condition is pushed into each branch of a UNION or other set operation. Below, table a gets
+// `a.x = r.id`, and table b gets `b.y = r.id`:
 //
 //	SELECT r.id, u.z FROM r JOIN (SELECT x, z FROM a UNION SELECT y, z FROM b) u ON u.x = r.id
-func (p *planner) planQuery(q *query, self *fromItem, guards []expr, v visibility) {
+func (p *planner) planQuery(q *query, subquery *fromItem, outerConditions []expr, v visibility) {
 	if q.limited {
-		guards = nil
+		outerConditions = nil
 	}
 	if q.block != nil {
-		p.planSelect(q.block, self, guards, v)
+		p.planSelect(q.block, subquery, outerConditions, v)
 		return
 	}
 	if len(q.operands) > 1 {
-		// The server converts the operands to a common type, and may keep any one of several equal
-		// rows. Do not push down conditions whose result could depend on either.
-		guards = slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
-			return !g.usesColumnsOwnEquality(self) && g.referencesColumn(self, func(output int) bool {
+		// A set operation can change values: it converts its branches to a common type, and of two
+		// equal values, such as 1 and 1.0, it may keep either one. Do not push down a condition
+		// that could have a different result before and after such a change.
+		outerConditions = slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
+			return !g.usesColumnsOwnEquality(subquery) && g.referencesColumn(subquery, func(output int) bool {
 				c := q.outputColumnInfo(output)
 				return c == nil || q.removesDuplicates() && !c.Exact
 			})
 		})
 	}
 	if q.recursion != nil {
-		p.planRecursiveCTE(q, self, guards, v)
+		p.planRecursiveCTE(q, subquery, outerConditions, v)
 		return
 	}
 	for _, operand := range q.operands {
-		p.planQuery(operand, self, guards, v)
+		p.planQuery(operand, subquery, outerConditions, v)
 	}
 	p.planSubqueries(q.tail, false, v)
 }
 
-// referencesColumn reports whether an expression references a column of an item that satisfies a
-// predicate.
-func (e expr) referencesColumn(it *fromItem, is func(column int) bool) bool {
-	return slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return r.item == it && is(r.column) })
+// referencesColumn reports whether an expression references certain columns of a FROM item: those
+// for which matches returns true.
+func (e expr) referencesColumn(it *fromItem, matches func(column int) bool) bool {
+	return slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return r.item == it && matches(r.column) })
 }
 
-// usesColumnsOwnEquality reports whether a condition is `self.column = other column`, and therefore
-// has the same result for all values that self's column treats as equal. A text column with another
-// collation could distinguish them, and so can a cast. Here v is a numeric, and 1 and 1.0 are in
-// one group but differ as text, so the condition is not pushed down ("a cast tells apart what GROUP
-// BY takes for equal"):
+// usesColumnsOwnEquality reports whether a condition is `subquery.column = other column`, and
+// compares values in the same way as a GROUP BY on the subquery's column. Such a condition has the
+// same result for all rows of a group. A cast, or a text column with another collation, could tell
+// these rows apart. Below, v is a numeric. The values 1 and 1.0 are in one group but differ as
+// text, so the condition is not pushed down:
 //
 //	SELECT r.id, g.n FROM r
 //	JOIN (SELECT v, count(*) AS n FROM a GROUP BY v) g ON g.v::text = r.v::text
-func (e expr) usesColumnsOwnEquality(self *fromItem) (alike bool) {
+func (e expr) usesColumnsOwnEquality(subquery *fromItem) (alike bool) {
 	e.forEqualitySides(func(side, other expr) {
-		if r, ok := side.asColumnRef(); ok && r.item == self && !other.referencesItem(self) {
+		if r, ok := side.asColumnRef(); ok && r.item == subquery && !other.referencesItem(subquery) {
 			own, theirs := r.columnInfo(), other.columnInfo()
 			alike = theirs != nil && (!theirs.Textual || own != nil && own.Family == theirs.Family)
 		}
@@ -67,23 +68,22 @@ func (e expr) usesColumnsOwnEquality(self *fromItem) (alike bool) {
 	return alike
 }
 
-// planSelect adds the tables of one SELECT to the read order. It pushes down the outer query's
-// conditions (guards) by replacing each output with its expression, which is impossible for an
-// aggregate. Here a.x = r.x is pushed down to a, but g.y = r.y is not ("an aggregate is not
-// substituted"):
+// planSelect adds the tables of one SELECT to the join order, and pushes the outer query's
+// conditions down into the SELECT. Below, `g.x = r.x` becomes `a.x = r.x`. The condition
+// `g.y = r.y` is not pushed down, because g.y is an aggregate:
 //
 //	SELECT r.id, g.x FROM r
 //	JOIN (SELECT x, sum(y) AS y FROM a GROUP BY x) g ON g.x = r.x AND g.y = r.y
-func (p *planner) planSelect(b *selectBlock, self *fromItem, guards []expr, v visibility) {
+func (p *planner) planSelect(b *selectBlock, subquery *fromItem, outerConditions []expr, v visibility) {
 	var passed []expr
-	for _, g := range guards {
-		if inner, ok := g.substituteOutputs(self, b.outputs); ok && b.canPushDown(g, self) {
+	for _, g := range outerConditions {
+		if inner, ok := g.substituteOutputs(subquery, b.outputs); ok && b.canPushDown(g, subquery) {
 			passed = append(passed, inner.splitConjuncts()...)
 		}
 	}
 	linked := func(e expr) bool { return e.referencesAny(isJoinedToDocumentKey) }
 	if !slices.ContainsFunc(passed, linked) && !slices.ContainsFunc(b.where, linked) {
-		passed = append(passed, p.joinOnGroupingColumns(b, self, guards, v)...)
+		passed = append(passed, p.joinOnGroupingColumns(b, subquery, outerConditions, v)...)
 	}
 	p.planFromClause(b, passed, v)
 	for _, e := range append([]expr{b.head, b.tail}, b.outputs...) {
@@ -95,20 +95,20 @@ func (p *planner) planSelect(b *selectBlock, self *fromItem, guards []expr, v vi
 // rows instead. It can if it has the same value for all input rows that affect each other, such as
 // the rows of one group.
 //
-// Under LIMIT, all rows affect each other. Here a row of a with any y can displace the first row,
-// so only a.x = r.x guards a ("nothing passes LIMIT"):
+// Under LIMIT, all rows affect each other. Below, `l.y = r.id` is not pushed down, because a row
+// with any other y can become the first row, and so displace the one that matched:
 //
 //	SELECT r.id FROM r
 //	JOIN LATERAL (SELECT y FROM a WHERE a.x = r.x ORDER BY z LIMIT 1) l ON l.y = r.id
 //
-// The same holds for ROLLUP, whose total counts every row. Here a is untraced ("nothing passes
-// ROLLUP"):
+// The same holds for ROLLUP, whose total counts every row. Below, nothing is pushed down, so
+// changes to table a cannot be mapped to documents:
 //
 //	SELECT r.id, g.n FROM r JOIN (SELECT x, count(*) AS n FROM a GROUP BY ROLLUP (x)) g
 //	  ON g.x IS NOT DISTINCT FROM r.x
-func (b *selectBlock) canPushDown(g expr, self *fromItem) bool {
-	alike := g.usesColumnsOwnEquality(self)
-	return !g.referencesColumn(self, func(at int) bool {
+func (b *selectBlock) canPushDown(g expr, subquery *fromItem) bool {
+	alike := g.usesColumnsOwnEquality(subquery)
+	return !g.referencesColumn(subquery, func(at int) bool {
 		output := b.outputs[at]
 		c := output.columnInfo()
 		faithful := alike || c != nil && c.Exact
@@ -139,26 +139,27 @@ func (b *selectBlock) commonGroupingExprs() []expr {
 	})
 }
 
-// joinOnGroupingColumns connects a SELECT to the document key if the outer conditions (guards)
-// cannot be pushed below its GROUP BY, DISTINCT ON or windows. A result row that satisfies the
-// guards comes from an input row that does. So a copy of the SELECT reads those input rows first,
-// and the returned conditions restrict the SELECT itself to the groups of those rows.
-//
-// Here a row of a with any y can displace the first row for its x. The copy a2 is guarded by a2.y =
-// r.id, and a by a.x = a2.x ("DISTINCT ON passes only its columns"):
+// joinOnGroupingColumns maps the rows of a SELECT to documents when the outer query's conditions
+// cannot be pushed below its GROUP BY, DISTINCT ON or windows. For example:
 //
 //	SELECT r.id FROM r JOIN (SELECT DISTINCT ON (x) x, y FROM a ORDER BY x, id) l ON l.y = r.id
 //
-// NULLs form one partition, so for a nullable column the term also accepts a.x IS NULL AND a2.x IS
-// NULL ("partitions match NULL with NULL"):
+// `l.y = r.id` cannot be pushed down, because a row with any y can become the first row for its x.
+// But a group matters to a document only if one of its rows satisfies that condition. So the
+// function first adds a copy of the SELECT's tables to the join order, here a2 with `a2.y = r.id`.
+// It returns the conditions that restrict the original tables to the groups of the copy's rows,
+// here `a.x = a2.x`.
+//
+// NULLs form one group, so for a nullable column the returned condition also accepts
+// `a.x IS NULL AND a2.x IS NULL`, as for this query:
 //
 //	SELECT r.id, l.n FROM r JOIN (
 //	  SELECT y, rank() OVER w AS n FROM a WINDOW w AS (PARTITION BY x ORDER BY id)
 //	) l ON l.y = r.id
-func (p *planner) joinOnGroupingColumns(b *selectBlock, self *fromItem, guards []expr, v visibility) (terms []expr) {
+func (p *planner) joinOnGroupingColumns(b *selectBlock, subquery *fromItem, outerConditions []expr, v visibility) (terms []expr) {
 	common := b.commonGroupingExprs()
-	if len(common) == 0 || !slices.ContainsFunc(guards, func(g expr) bool {
-		_, ok := g.substituteOutputs(self, b.outputs)
+	if len(common) == 0 || !slices.ContainsFunc(outerConditions, func(g expr) bool {
+		_, ok := g.substituteOutputs(subquery, b.outputs)
 		return ok && g.referencesAny(isJoinedToDocumentKey)
 	}) {
 		return nil
@@ -166,13 +167,14 @@ func (p *planner) joinOnGroupingColumns(b *selectBlock, self *fromItem, guards [
 	first := b.rebind()
 	theirs := first.commonGroupingExprs()
 	if len(theirs) != len(common) || len(first.outputs) != len(b.outputs) {
-		// The copy differs from the original only if name resolution has failed.
+		// Resolving the SELECT's names a second time has failed, so its copy is incomplete and
+		// cannot be joined.
 		return nil
 	}
 	first.partitions = nil
 	var pushed []expr
-	for _, g := range guards {
-		if inner, ok := g.substituteOutputs(self, first.outputs); ok && first.canPushDown(g, self) {
+	for _, g := range outerConditions {
+		if inner, ok := g.substituteOutputs(subquery, first.outputs); ok && first.canPushDown(g, subquery) {
 			inner.markColumnsRead()
 			pushed = append(pushed, inner.splitConjuncts()...)
 		}

@@ -3,26 +3,33 @@ package trace
 import "slices"
 
 // recursiveWalk describes how to find the documents that a changed row affects through a recursive
-// CTE, such as the ancestors in a tree. The search starts with the changed row's value in column
-// `from`. It then repeatedly adds the `from` value of each row whose column `to` holds a value
-// already found. The table's join condition is applied to all of these values.
+// CTE. The search collects values, starting with the changed row's value in column `from`. It then
+// repeatedly finds the rows whose column `to` holds a collected value, and collects their `from`.
+// For example, from = parent_id and to = id collects all ancestors in a tree. The table's join
+// condition is applied to every collected value.
 type recursiveWalk struct {
 	of       *fromItem // the occurrence whose columns the query reads
 	from, to int
 }
 
-// recursiveStep is the recursive operand of a CTE that follows the edges in one table. Its join
-// condition is `table.joined = previous.output`, and it returns table.passed as that output.
+// recursiveStep describes the recursive SELECT of a CTE, which joins one table to the rows of the
+// previous iteration (t):
+//
+//	SELECT a.id FROM a JOIN t ON a.parent_id = t.id
+//
+// joined is the table's column in the join condition (a.parent_id). output is the CTE's column in
+// that condition (t.id). passed is the table's column that supplies output for the next iteration
+// (a.id).
 type recursiveStep struct {
 	table          *fromItem
 	output         int
 	joined, passed int
 }
 
-// planRecursiveCTE adds the tables of a recursive CTE to the read order. The recursive operand
-// must join one table to the previous iteration by an equality. Otherwise nothing is added, and
-// changes to the CTE's tables cannot be mapped to documents.
-func (p *planner) planRecursiveCTE(q *query, self *fromItem, guards []expr, v visibility) {
+// planRecursiveCTE adds the tables of a recursive CTE to the join order. The SELECT after the CTE's
+// UNION must join one table to the previous iteration by an equality. Otherwise nothing is added,
+// and changes to the CTE's tables cannot be mapped to documents.
+func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions []expr, v visibility) {
 	s, ok := findRecursiveStep(q)
 	if !ok {
 		return
@@ -30,31 +37,32 @@ func (p *planner) planRecursiveCTE(q *query, self *fromItem, guards []expr, v vi
 	anchor, recursive := q.operands[0].block, q.operands[1].block
 	// A condition on an output that each iteration copies unchanged also applies to the anchor, the
 	// CTE's non-recursive SELECT.
-	carried := slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
-		return g.referencesColumn(self, func(at int) bool {
+	carried := slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
+		return g.referencesColumn(subquery, func(at int) bool {
 			return !recursive.outputs[at].equals(columnExpr(columnRef{item: q.recursion, column: at}))
 		})
 	})
 	linked := func(e expr) bool { return e.referencesAny(isJoinedToDocumentKey) }
 	start := anchor.outputs[s.output]
 	if slices.ContainsFunc(carried, linked) || slices.ContainsFunc(anchor.where, linked) {
-		// The document key selects the CTE's starting rows, so the lookup follows the edges
-		// backward from the changed row to a starting row.
+		// The recursion starts at rows that are joined to the document key. To find the documents
+		// of a changed row, run the recursion backward, from that row to a starting row.
 		if start.isSubstitutable() && !anchor.synthetic {
-			p.planSelect(anchor, self, carried, v)
+			p.planSelect(anchor, subquery, carried, v)
 			s.table.walk = &recursiveWalk{of: s.table, from: s.joined, to: s.passed}
 			p.appendToReadOrder(s.table, []expr{equalsExpr(columnExpr(columnRef{item: s.table, column: s.joined}), start)}, v)
 		}
 		return
 	}
-	// The outer conditions select the last row of a chain, not the CTE's starting row. So the
-	// lookup follows the edges forward from the changed row.
+	// The recursion's starting rows do not depend on the document. Instead, the outer query joins
+	// the document to a row that the recursion reaches. A changed row affects every row that is
+	// reached through it, so run the recursion forward from the changed row.
 	r, bare := start.asColumnRef()
 	if !bare || !isSimpleBlock(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
 		return
 	}
-	p.planSelect(anchor, self, guards, v)
-	p.planSelect(recursive, self, guards, v.withHiddenItems(q.recursion))
+	p.planSelect(anchor, subquery, outerConditions, v)
+	p.planSelect(recursive, subquery, outerConditions, v.withHiddenItems(q.recursion))
 	for _, of := range []*fromItem{r.item, s.table} {
 		earlier := &fromItem{id: -1 - of.id, relation: of.relation, only: of.only}
 		earlier.walk = &recursiveWalk{of: of, from: s.passed, to: s.joined}
@@ -68,8 +76,8 @@ func sameTable(a, b *fromItem) bool {
 
 // isSimpleBlock reports whether a SELECT has the given number of FROM items, and only joins and
 // filters them.
-func isSimpleBlock(b *selectBlock, items int) bool {
-	return len(b.items) == items && len(b.partitions) == 0 && !b.tail.hasSubquery() &&
+func isSimpleBlock(b *selectBlock, fromItemCount int) bool {
+	return len(b.items) == fromItemCount && len(b.partitions) == 0 && !b.tail.hasSubquery() &&
 		!slices.ContainsFunc(b.items, func(it *fromItem) bool { return it.outer }) &&
 		!slices.ContainsFunc(slices.Concat(b.where, b.outputs), expr.hasSubquery)
 }

@@ -14,17 +14,17 @@ import (
 // so on, one for each input.
 const changedRows = "kafkasync_rows"
 
-// WithClause returns the WITH clause that precedes the SQL of a lookup. rows is the SELECT of the
-// changed rows.
-func WithClause(l *source.Lookup, rows string) string {
+// WithClause returns the SQL WITH clause that supplies the changed rows to l, the query that finds
+// the affected documents. changedRowsSQL is a SELECT of these rows.
+func WithClause(l *source.Lookup, changedRowsSQL string) string {
 	if l.Step == "" {
-		return "WITH " + changedRows + " AS (" + rows + ") "
+		return "WITH " + changedRows + " AS (" + changedRowsSQL + ") "
 	}
-	return "WITH RECURSIVE " + changedRows + " AS ((" + rows + ") UNION " + l.Step + ") "
+	return "WITH RECURSIVE " + changedRows + " AS ((" + changedRowsSQL + ") UNION " + l.Step + ") "
 }
 
-// printRecursiveStep prints the recursive SELECT of a WITH RECURSIVE that follows a table's edges,
-// starting at the changed rows.
+// printRecursiveStep prints the recursive SELECT of a WITH RECURSIVE. Starting at the changed rows,
+// it follows a table's references to itself, such as from parent_id to id.
 func (p *sqlPrinter) printRecursiveStep(it *fromItem) string {
 	from, to := it.relation.Columns[it.walk.from].Name, it.relation.Columns[it.walk.to].Name
 	return fmt.Sprintf("SELECT e.%s FROM %s w JOIN %s e ON e.%s = w.c1", p.Quote(from), changedRows, tableReferenceSQL(it), p.Quote(to))
@@ -206,8 +206,9 @@ func (p *sqlPrinter) printItem(it *fromItem) string {
 	return "(" + p.printSubquery(it.query) + ") " + itemAlias(it)
 }
 
-// printFrom prints the FROM clause of the join from the changed rows to the document key. Each item
-// comes after the items that its subquery, function arguments or ON clause reference.
+// printFrom prints the FROM clause of the query that finds the affected documents. The changed rows
+// come first. Every other table, subquery or function comes after those that it references, in its
+// body, its arguments or its ON clause.
 func (p *sqlPrinter) printFrom() string {
 	changed := p.path.changed
 	sql := changedRows + " " + itemAlias(changed)
@@ -243,16 +244,16 @@ func (p *sqlPrinter) printFrom() string {
 
 // printSelects prints the join from the changed rows to the document key. A join condition with OR
 // becomes one SELECT per branch, because each branch needs a different index.
-func (p *sqlPrinter) printSelects(key []expr, maxVariants int) (all []string) {
-	outputs := make([]string, len(key))
-	for i, e := range key {
+func (p *sqlPrinter) printSelects(documentKey []expr, maxSelects int) (all []string) {
+	outputs := make([]string, len(documentKey))
+	for i, e := range documentKey {
 		outputs[i] = p.printExpr(e) + " AS " + numberedName("k", i)
 	}
 	variants := [][]expr{nil}
 	for _, term := range p.path.where {
 		alternatives := term.stripParens().split("or")
 		first := term.columnRefs()
-		if len(variants)*len(alternatives) > maxVariants || term.hasSubquery() || !term.referencesAny(func(it *fromItem) bool { return it != first[0].item }) {
+		if len(variants)*len(alternatives) > maxSelects || term.hasSubquery() || !term.referencesAny(func(it *fromItem) bool { return it != first[0].item }) {
 			alternatives = []expr{term}
 		}
 		var next [][]expr

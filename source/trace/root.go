@@ -6,17 +6,19 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// readsChildTable reports whether an item reads a table that inherits from the root table.
+// readsChildTable reports whether a FROM item reads a table that inherits from the store's main
+// table (Postgres table inheritance).
 func (a *analysis) readsChildTable(it *fromItem) bool {
 	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), func(table *Relation) bool {
 		return slices.ContainsFunc(a.key.relation.Children, func(child *Relation) bool { return child.Name == table.Name })
 	})
 }
 
-// addChildTableLookups reports whether the query reads a table that inherits from the root table
-// (the one with a row per document). A row of such a child table has a document, but no message on
-// the root table's topic. So each child table gets a lookup that takes the document key from the
-// changed row itself, which also works for a deleted row.
+// addChildTableLookups handles the tables that inherit from the store's main table. A row of such a
+// child table has its own document, but its changes are not published on the main table's topic. So
+// each child table that the query reads gets a source.Lookup that takes the document key from the
+// changed row itself, which also works for a deleted row. The result is whether the query reads any
+// child table.
 func (a *analysis) addChildTableLookups(key []string) bool {
 	root := a.key.relation
 	if root == nil || !slices.ContainsFunc(root.Children, func(child *Relation) bool { return a.tables[child.Name] != nil }) {
@@ -37,15 +39,17 @@ func (a *analysis) addChildTableLookups(key []string) bool {
 	return true
 }
 
-// keyOrigin describes which tables the values of a query's key column come from.
+// keyOrigin describes which tables supply the document keys in a query's result. They should all
+// come from the store's main table.
 type keyOrigin struct {
-	foreign bool // some values may not exist in the root table's key column
+	foreign bool // some values may not exist in the main table's key column
 	merged  bool // a UNION or a FULL JOIN combines them from several tables
 }
 
-// warnOfKeysFromOtherTables warns of a query that combines the rows of the root table with other
-// rows. A query that takes all keys from one other table gets no warning: that column is usually a
-// foreign key.
+// warnOfKeysFromOtherTables returns a warning if a UNION or FULL JOIN can produce document keys
+// that are not in the store's main table. There is no warning if the query takes all keys from a
+// single other table, as in `SELECT product_id AS id FROM prices`. Such a column is usually a
+// foreign key to the main table.
 func (a *analysis) warnOfKeysFromOtherTables(key []string) []source.Advice {
 	root := a.key.relation.Name
 	for _, name := range key {
@@ -111,6 +115,8 @@ func (a *analysis) keyOriginOfColumn(r columnRef, key string) keyOrigin {
 	case it.query != nil:
 		return a.keyOriginOfOutput(it.query, r.column, key)
 	}
-	// The previous iteration of a recursive CTE has no other values than the CTE's operands.
+	// The column belongs to a table function, which can return any value, or to a recursive CTE's
+	// reference to itself. The latter only repeats values of the CTE's branches, which are checked
+	// separately.
 	return keyOrigin{foreign: r.item.call != nil}
 }

@@ -1,26 +1,31 @@
 // Package trace analyzes a store's query to find out which documents a changed row affects. It
 // supports Postgres, MySQL and MariaDB.
 //
-// Think of a document as computed by nested loops that read the tables in one fixed order. If the
-// document changes, there is a first read whose result differs. The rows that led to that read are
-// unchanged, so the database still has them. A lookup (a reverse join from the changed row to the
-// document key) that joins only to earlier reads therefore finds the document, however late it
-// runs. plan.go and plan_pushdown.go give the resulting rules, each with an example.
+// For each table, the package generates a lookup: a query that joins from the changed rows back to
+// the keys of the affected documents. A lookup runs some time after the change, when other rows may
+// have changed too. It still finds every document, for this reason:
+//   - Think of a document as computed by nested loops that read the tables in a fixed join order.
+//   - If the document has changed, there is a first read whose result differs.
+//   - The rows that were read before that one are unchanged, so the database still has them.
+//   - So the lookup for that read succeeds if it joins only to tables earlier in the join order.
+//
+// plan.go and plan_pushdown.go give the resulting rules, each with an example.
 //
 // Terms used in this package:
-//   - root table: the store's table, which has one row per document.
+//   - root table: the store's main table, which has one row per document.
 //   - item: an entry of a FROM clause, or a subquery. An occurrence is an item that reads a table.
 //   - term: one of the conditions that AND combines in WHERE or ON.
-//   - guard: a term that a row must satisfy to affect a document, and that references no later
-//     read.
+//   - guard: a term that a row must satisfy to affect a document, and that references no table
+//     later in the join order.
 //   - linked: connected to the document key by a chain of guards.
-//   - untraced: without a lookup, so a change to the table triggers a reconciliation pass. That is
-//     slow but never misses a document, so it is the answer to every doubt.
+//   - untraced: without a lookup, so a change to the table triggers a full comparison of the target
+//     with the query. That is slow but never misses a document, so it is the fallback whenever the
+//     analysis is unsure.
 //
 // The binder (bind*.go) resolves names and expands views. The planner (plan.go, plan_pushdown.go,
-// recursive.go) chooses the order of reads. path.go builds a join back to the key for each
-// occurrence, and render.go prints its SQL. mentioned_columns.go finds the columns in use without
-// relying on the binder, and root.go checks how result rows relate to the root table.
+// recursive.go) chooses the join order. path.go builds a join back to the key for each occurrence,
+// and render.go prints its SQL. mentioned_columns.go finds the columns in use without relying on
+// the binder, and root.go checks how result rows relate to the root table.
 package trace
 
 import (
@@ -41,7 +46,7 @@ import (
 // Input is the argument of Analyze: a SQL query that the database server has accepted.
 type Input struct {
 	Dialect Dialect
-	Table   string // the root table, as the source names it
+	Table   string // the store's main table (one row per document), as the source names it
 	Key     []string
 	SQL     string
 	Plan    []Access // of the statement that loads documents
@@ -52,7 +57,7 @@ type analysis struct {
 	*binder
 	planner
 
-	key    *fromItem // the root table, which is the first read
+	key    *fromItem // the root table, which is first in the join order
 	keys   []expr    // the key columns of the root table
 	top    *query    // the whole query
 	tables map[string]*source.Dependency
@@ -102,9 +107,9 @@ func TableIsViewError(view *Relation) error {
 	}
 }
 
-// bindAndPlan resolves the query's names and chooses the order in which its tables count as read.
-// The root table (one row per document) is read first, and the query is treated as a derived table
-// that is joined to it on the key.
+// bindAndPlan resolves the query's names, and chooses a join order for its tables. The store's main
+// table comes first, as if the statement were
+// `main_table JOIN (query) q ON q.key = main_table.key`.
 func (a *analysis) bindAndPlan(in Input) {
 	schema, name := source.SplitName(in.Table)
 	a.key = a.newItem("")
@@ -131,8 +136,8 @@ func (a *analysis) bindAndPlan(in Input) {
 	a.addItemToReadOrder(top, guards, visibility{})
 }
 
-// tableReferences returns the FROM items that are tables, including those that the planner has
-// left out of the read order.
+// tableReferences returns the FROM items that are tables, including those that the planner could
+// not place in the join order.
 func (a *analysis) tableReferences() []*fromItem {
 	left := slices.DeleteFunc(slices.Clone(a.items), func(it *fromItem) bool { return it.seq > 0 || it.inCopy })
 	return slices.DeleteFunc(slices.Concat(a.placed, left), func(it *fromItem) bool { return it.relation == nil || it == a.key })
@@ -146,8 +151,8 @@ func (a *analysis) getOrCreateDependency(table string) *source.Dependency {
 }
 
 // markQueryUnanalyzable records for every table that its changes cannot be mapped to documents. It
-// also marks the query as volatile, because the SQL that was not understood may read other tables
-// or call any function.
+// also records that documents can change without any captured change (source.Trace.Volatile),
+// because the SQL that was not understood may read other tables or call any function.
 func (a *analysis) markQueryUnanalyzable() {
 	reason := "kafkasync cannot analyze the query's SQL (" + a.unknown.Error() + ")"
 	a.noteVolatile(reason)
@@ -267,9 +272,10 @@ func (a *analysis) addTableSeenOnlyInExplain(table string) {
 	}
 }
 
-// checkUnloggedCascades marks the query as volatile if a foreign key action can change its rows
-// without a binlog event. An action is harmless if it changes only rows that belong to the document
-// of the changed parent row.
+// checkUnloggedCascades looks for foreign key actions, such as ON DELETE CASCADE, that change the
+// query's rows without a binlog event. For each, it records that documents can change unnoticed
+// (source.Trace.Volatile). An action is harmless if it changes only rows that belong to the
+// document of the changed parent row.
 func (a *analysis) checkUnloggedCascades(key []string) {
 	for _, it := range a.tableReferences() {
 		d := a.tables[it.relation.Name]
