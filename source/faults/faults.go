@@ -22,8 +22,9 @@ const (
 	Check = "run kafkasync check, which prints the SQL statement that fixes this"
 )
 
-// WithPipelineName substitutes the pipeline's name into the fix of the Fault in err's chain, and
-// into the text of the wrapping errors, which contains a copy of the fix.
+// WithPipelineName replaces the placeholder PIPELINE with the pipeline's name in an error. It
+// changes the suggested remedy (Fault.Fix) of the Fault in err's chain. It also changes the text of
+// the errors that wrap the Fault, because that text contains a copy of the remedy.
 func WithPipelineName(err error, pipeline string) error {
 	var fault *kafkasync.Fault
 	if !errors.As(err, &fault) {

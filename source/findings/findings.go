@@ -27,7 +27,8 @@ func (l *List) Errorf(id, why, fix, what string, args ...any) {
 	l.report(id, kafkasync.SeverityError, why, faults.Fix{Text: fix}, fmt.Sprintf(what, args...))
 }
 
-// Warnf reports a problem that would make the consequences of a failure worse.
+// Warnf reports a problem that lets the pipeline run, but would cause avoidable harm during a later
+// outage or failover. An example is a short binlog retention.
 func (l *List) Warnf(id, why, fix, what string, args ...any) {
 	l.report(id, kafkasync.SeverityWarning, why, faults.Fix{Text: fix}, fmt.Sprintf(what, args...))
 }
@@ -48,8 +49,8 @@ func (l *List) report(id string, severity kafkasync.Severity, why string, fix fa
 	l.problems = append(l.problems, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix.Text, SQL: fix.SQL})
 }
 
-// Okf reports that a check has passed, unless a problem or a hint was reported under its id. A hint
-// also means that the check has passed.
+// Okf reports that a check has passed. It does nothing if the check has reported a problem. It also
+// does nothing if the check has called Hintf, which has already listed the check as passed.
 func (l *List) Okf(id, what string, args ...any) {
 	hinted := func(f kafkasync.Finding) bool { return f.ID == id && f.Why != "" }
 	if !slices.ContainsFunc(l.passed, hinted) {
@@ -109,8 +110,9 @@ func RereadsTable(sel any, table string) bool {
 	return ok && rules.RepublishesRows(table)
 }
 
-// PublishesTable reports whether the changes of a captured table become messages under the rules of
-// a source.Selector.
+// PublishesTable reports whether a captured table has Kafka messages of its own. It returns false
+// if the source.Selector captures the table only to republish rows of other tables, as for a join
+// table whose changes republish the parent rows.
 func PublishesTable(sel any, table string) bool {
 	rules, ok := sel.(interface{ PublishesOnlyRelatedRows(table string) bool })
 	return !ok || !rules.PublishesOnlyRelatedRows(table)

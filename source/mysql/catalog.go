@@ -22,8 +22,8 @@ type pinnedServer struct {
 }
 
 // catalogClient queries the catalog of the server that a stream reads. All queries for one binlog
-// event share a connection. The connection is then closed, because a connection keeps the global
-// privileges that its user had when it was opened.
+// event share a connection, which is then closed. A long-lived connection would miss a later GRANT,
+// because a connection keeps the global privileges that its user had when it was opened.
 type catalogClient struct {
 	pinnedServer
 	open *session // nil if not connected

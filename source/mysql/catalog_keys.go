@@ -40,14 +40,16 @@ func (f *tableFacts) keyColumns() (columns []string, substitute bool) {
 	return columns, f.indexes[0].name != primaryIndex
 }
 
-// readIndexes reads a table's unique indexes, and puts the key first. The columns must already be
-// loaded. ignored is an SQL condition that matches indexes that the optimizer ignores. A key cannot
-// be ignored, so callers that need only the key pass FALSE.
-func (f *tableFacts) readIndexes(ctx context.Context, c *session, operation, ignored string) error {
+// readIndexes reads a table's unique indexes into f.indexes. The primary key, or the unique index
+// that substitutes for it, comes first. f.columns must already be loaded.
+//
+// invisibleSQL is an SQL condition that matches the indexes that are invisible to the optimizer. A
+// primary key cannot be invisible, so callers that need only the primary key pass FALSE.
+func (f *tableFacts) readIndexes(ctx context.Context, c *session, operation, invisibleSQL string) error {
 	where := catalogWhereClause(f.schema, f.name)
 	// MariaDB indexes a hash of values that are too long for a B-tree.
 	hashed := "INDEX_TYPE = 'HASH' AND 'MEMORY' <> (SELECT ENGINE FROM information_schema.TABLES" + where + ")"
-	rows, err := c.queryStrings(ctx, operation, "SELECT INDEX_NAME, COLUMN_NAME, COLLATION = 'D', SUB_PART IS NOT NULL OR NULLABLE = 'YES' OR "+hashed+" OR "+ignored+
+	rows, err := c.queryStrings(ctx, operation, "SELECT INDEX_NAME, COLUMN_NAME, COLLATION = 'D', SUB_PART IS NOT NULL OR NULLABLE = 'YES' OR "+hashed+" OR "+invisibleSQL+
 		", COLUMN_NAME IN (SELECT COLUMN_NAME FROM information_schema.COLUMNS"+where+" AND EXTRA LIKE '%VIRTUAL GENERATED%')"+
 		" FROM information_schema.STATISTICS"+where+" AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX")
 	if err != nil {

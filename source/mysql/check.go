@@ -52,7 +52,8 @@ type checker struct {
 	cfg  Config
 	sel  source.Selector
 	opts CheckOptions
-	// source has its own server id, so that it does not disconnect a running reader.
+	// source connects with a random replica server_id. With the pipeline's server_id, the check
+	// would disconnect the binlog stream of a running pipeline.
 	source *Source
 
 	conn   *client.Conn
@@ -110,8 +111,8 @@ func (c *checker) run(ctx context.Context) {
 func (c *checker) reportFailure(id string, err error) { c.ReportFailure(id, err, c.withPipelineName) }
 
 // withPipelineName inserts the pipeline's name into the text of a suggested remedy.
-func (c *checker) withPipelineName(fix string) string {
-	return faults.InsertPipelineName(fix, c.opts.Pipeline)
+func (c *checker) withPipelineName(remedy string) string {
+	return faults.InsertPipelineName(remedy, c.opts.Pipeline)
 }
 
 func (c *checker) mariaDB() bool { return c.cfg.Flavour == MariaDB }

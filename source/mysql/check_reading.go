@@ -171,9 +171,10 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 }
 
 // checkBackfillAccess checks that a backfill could read the captured tables. If backfills are off,
-// it checks only the tables that rules reread. It requests a page of zero rows from the backfill
-// reader, so the server plans the statement and checks privileges, but reads nothing. Each
-// statement runs in its own transaction, so no snapshot stays open.
+// it checks only the tables that are still queried, because of a refresh or touches setting in the
+// config file. It requests a page of zero rows from the backfill reader, so the server plans the
+// statement and checks privileges, but reads nothing. Each statement runs in its own transaction,
+// so no snapshot stays open.
 func (c *checker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {

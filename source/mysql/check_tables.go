@@ -141,10 +141,10 @@ func (c *checker) reportRuleError(t *checkedTable, err error) {
 	c.Errorf("T03", c.describeUnpublishableEffect(t, !keyless), fix, "%s", what)
 }
 
-// describeUnpublishableEffect describes what happens to a table that cannot be published. byConfig
-// means that a corrected rule could publish it.
-func (c *checker) describeUnpublishableEffect(t *checkedTable, byConfig bool) string {
-	if rules, ok := c.sel.(findings.Rules); byConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.fullName()) {
+// describeUnpublishableEffect describes what happens to a table that cannot be published.
+// fixableInConfig means that a corrected rule could publish it.
+func (c *checker) describeUnpublishableEffect(t *checkedTable, fixableInConfig bool) string {
+	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.fullName()) {
 		return "the pipeline stops at the next change to the table"
 	}
 	return "the table is skipped: its changes are not published"
@@ -336,22 +336,22 @@ func (c *checker) checkRowImages() {
 	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
 
-// warnOfMissingOldValues warns about columns whose old and new values a rule compares
-// (touches[].changed) although the binlog omits the old value. lacks lists the omitted columns; the
-// result is those that no rule compares.
-func (c *checker) warnOfMissingOldValues(t *checkedTable, lacks []string, fix faults.Fix) []string {
+// warnOfMissingOldValues warns if a table rule needs to know whether a column has changed (the
+// setting touches[].changed), but the binlog omits the column's old value. omitted lists the
+// columns that the binlog omits. The function returns those that it has not warned about.
+func (c *checker) warnOfMissingOldValues(t *checkedTable, omitted []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok {
-		return lacks
+		return omitted
 	}
-	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.fullName()), func(name string) bool { return !slices.Contains(lacks, name) })
+	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.fullName()), func(name string) bool { return !slices.Contains(omitted, name) })
 	if len(compared) > 0 {
 		c.WarnSQLf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
 				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.fullName())
 	}
-	return slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(compared, name) })
+	return slices.DeleteFunc(omitted, func(name string) bool { return slices.Contains(compared, name) })
 }
 
 // isBlobType reports whether a type is stored like a BLOB. binlog_row_image=NOBLOB omits such

@@ -169,8 +169,9 @@ func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		if err != nil {
 			return nil, err
 		}
+		// Most queries have no timeout, because listing the tables may take minutes. So rely on a
+		// TCP timeout to end a query whose server has become unreachable.
 		if err := peer.DetectDeadPeer(c); err != nil {
-			// Most queries have no timeout, because listing the tables may take minutes.
 			return nil, errors.Join(err, c.Close())
 		}
 		stop = context.AfterFunc(ctx, func() { _ = c.Close() })

@@ -36,25 +36,28 @@ const (
 	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
-// captureTracker maintains the cluster's table registry, which records since which position each
-// table is captured. That position is the table's CREATE TABLE if the stream reads that statement,
-// and otherwise the stream's start position.
+// captureTracker maintains the list of captured tables that is stored in Raft. The list records
+// since which binlog position each table is captured. That position is the table's CREATE TABLE if
+// the stream reads that statement, and otherwise the stream's start position.
 type captureTracker struct {
 	memory   source.Memory // the pipeline's state in Raft
 	selector source.Selector
 	catalog  pinnedServer
 	log      *slog.Logger
 	omitted  *omittedTables
-	// checkPublishable returns an unpublishableError if the table's current definition cannot be
-	// published.
+	// checkPublishable returns an unpublishableError if the table, as it is defined now, cannot be
+	// published, for example because it has no key.
 	checkPublishable func(ctx context.Context, table string) error
-	// readTo returns the position including prepared XA transactions, which a checkpoint excludes.
+	// readTo returns how far the stream has read the binlog. Unlike a checkpoint, the result
+	// contains the GTIDs of XA transactions that are prepared but not committed yet.
 	readTo func() position
 	from   source.Position // the stream's start position
-	// unregistered holds the captured tables that exist but are not in the registry yet. The value
-	// is whether any of the table's rows were published. Registration waits until the stream
-	// reaches c.target, because the binlog may still contain the CREATE TABLE, which proves that no
-	// changes were missed.
+	// unregistered holds the captured tables that exist on the server, but are not in the stored
+	// list yet. The value is whether any of the table's rows were published.
+	//
+	// These tables are stored only once the stream reaches target, where the binlog ended when the
+	// server listed them. Until then the stream may still read a table's CREATE TABLE, which would
+	// prove that none of the table's changes were missed.
 	unregistered map[string]bool
 	target       position
 	caughtUp     bool // the stream has reached target
@@ -69,12 +72,13 @@ type captureTracker struct {
 	lastFlush   time.Time             // when pendingGaps was last stored
 	warned      warnings              // see Source
 	former      map[string]string     // see Source
-	// registered caches the registry by table. A change resets it to nil.
+	// registered indexes the stored list of captured tables by name. Saving the list resets it to
+	// nil.
 	registered map[string]source.Coverage
 }
 
-// newCaptureTracker returns the tracker of captured tables for a stream. It notes which of the
-// existing tables in l are not in the table registry yet.
+// newCaptureTracker returns the tracker of captured tables for a stream. l lists the tables that
+// exist on the server. The tracker notes which of them are not stored as captured yet.
 func (s *Source) newCaptureTracker(memory source.Memory, catalog pinnedServer, from source.Position, l *tableListing) *captureTracker {
 	c := &captureTracker{
 		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, unregistered: map[string]bool{}, target: l.end,
@@ -88,8 +92,9 @@ func (s *Source) newCaptureTracker(memory source.Memory, catalog pinnedServer, f
 	return c
 }
 
-// registryEntry returns a table's registry entry. It is called for the first rows of every table,
-// so a linear search would take quadratic time.
+// registryEntry returns a table's entry in the stored list of captured tables. It uses a map,
+// because it is called for the first rows of every table, and a linear search would take quadratic
+// time.
 func (c *captureTracker) registryEntry(table string) (source.Coverage, bool) {
 	if c.registered == nil {
 		covered := c.memory.CapturedTables()
@@ -102,7 +107,8 @@ func (c *captureTracker) registryEntry(table string) (source.Coverage, bool) {
 	return known, ok
 }
 
-// isRegistered reports whether a table is registered and not dropped.
+// isRegistered reports whether the stored list of captured tables contains a table, and does not
+// mark it as dropped.
 func (c *captureTracker) isRegistered(table string) bool {
 	known, ok := c.registryEntry(table)
 	return ok && !isDropped(known)
@@ -113,24 +119,26 @@ func isDropped(known source.Coverage) bool {
 	return dropped
 }
 
-// awaitsRegistration reports whether a table exists but is not registered yet.
+// awaitsRegistration reports whether a table exists on the server, but is not in the stored list of
+// captured tables yet.
 func (c *captureTracker) awaitsRegistration(table string) bool {
 	_, ok := c.unregistered[table]
 	return ok
 }
 
-// withoutTables removes tables from a list of registry entries.
+// withoutTables removes tables from a list of captured tables.
 func withoutTables(covered []source.Coverage, tables ...string) []source.Coverage {
 	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
 }
 
-// saveTablesAndGaps stores a new table registry together with additional gaps (missed changes).
+// saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed changes).
 func (c *captureTracker) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	c.registered = nil
 	return c.memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
-// onTableRows is called when the binlog has rows of a publishable table.
+// onTableRows is called when the binlog has rows of a publishable table. It stores the table as
+// captured if it is new, and resumes publishing it if it was skipped.
 func (c *captureTracker) onTableRows(ctx context.Context, table string, at position) error {
 	known, _ := c.registryEntry(table)
 	switch {
@@ -145,9 +153,9 @@ func (c *captureTracker) onTableRows(ctx context.Context, table string, at posit
 	return c.registerTableSeenInBinlog(ctx, table)
 }
 
-// registerTableSeenInBinlog registers a table whose rows appeared in the binlog, and records a gap
-// (missed changes) for the time before. If the server did not list the table, the recorded cause is
-// that the database user cannot see the table.
+// registerTableSeenInBinlog stores a table as captured because its rows appeared in the binlog, and
+// records its earlier changes as missed. If the server did not list the table, the recorded cause
+// is that the database user cannot see the table.
 func (c *captureTracker) registerTableSeenInBinlog(ctx context.Context, table string) error {
 	cause := causeUnseen
 	if c.awaitsRegistration(table) {
@@ -157,9 +165,10 @@ func (c *captureTracker) registerTableSeenInBinlog(ctx context.Context, table st
 	return c.registerTables(ctx, []string{table}, nil, c.from, cause)
 }
 
-// onPositionReached is called with the end of the last complete transaction. Once the stream has
-// caught up with the server's table list (c.target), it registers the listed tables whose CREATE
-// TABLE it has not read.
+// onPositionReached is called with the end of the last complete transaction. It does nothing until
+// the stream reaches c.target, where the binlog ended when the server's tables were listed. It then
+// resumes the skipped tables that have become publishable, and stores as captured the listed tables
+// whose CREATE TABLE the stream has not read.
 func (c *captureTracker) onPositionReached(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readTo().hasReached(c.target) {
 		return nil
@@ -183,9 +192,10 @@ func (c *captureTracker) hasSkippedTableReappeared(l *tableListing) bool {
 	})
 }
 
-// registerListedTables registers the tables that are new in a listing, once the stream has reached
-// the listing's end position. The binlog does not reveal tables that became visible through a grant
-// after the stream started.
+// registerListedTables looks for new tables in the list that the server has returned. They are
+// stored as captured once the stream reaches l.end, where the binlog ended at the time of the
+// query. The list is needed because the binlog does not reveal tables that became visible through a
+// GRANT after the stream started.
 func (c *captureTracker) registerListedTables(ctx context.Context, l *tableListing, at position) error {
 	// Stop waiting for GTIDs that were in gtid_owned when the tables were listed earlier, and are
 	// now in neither gtid_owned nor gtid_executed. They were rolled back, so the binlog will never
@@ -210,9 +220,9 @@ func (c *captureTracker) registerListedTables(ctx context.Context, l *tableListi
 	return c.onPositionReached(ctx, at)
 }
 
-// registerNewTables registers tables that were never published. A table that is empty now needs no
-// gap (record of missed changes): any rows that it had at since are deleted later in the binlog,
-// and those deletes are published.
+// registerNewTables stores tables that were never published as captured, and records their earlier
+// changes as missed. A table that is empty now is an exception. If it had rows when capture began,
+// they were deleted afterwards, and the stream publishes those deletes.
 func (c *captureTracker) registerNewTables(ctx context.Context, tables []string, since source.Position, cause string) error {
 	empty, err := c.catalog.emptyTables(ctx, tables)
 	if err != nil {
@@ -221,15 +231,15 @@ func (c *captureTracker) registerNewTables(ctx context.Context, tables []string,
 	return c.registerTables(ctx, tables, empty, since, cause)
 }
 
-// registerTables records that tables are captured from a position onward. It records the earlier
-// changes as missed (a gap), unless the table is empty. A recreated table gets a gap even if it is
+// registerTables records that tables are captured from a position onward. It records their earlier
+// changes as missed (a gap), except for emptyTables. A recreated table gets a gap even if it is
 // empty, because consumers may still hold rows of the dropped table.
-func (c *captureTracker) registerTables(ctx context.Context, tables, empty []string, since source.Position, cause string) error {
+func (c *captureTracker) registerTables(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
 	var gaps []source.Gap
 	for _, table := range tables {
 		known, _ := c.registryEntry(table)
 		returns := isDropped(known)
-		if c.isSchemaChangeCopy(table) || slices.Contains(empty, table) && !returns {
+		if c.isSchemaChangeCopy(table) || slices.Contains(emptyTables, table) && !returns {
 			continue
 		}
 		gap := source.Gap{Table: table, To: since, Cause: cause}
@@ -272,8 +282,8 @@ func gapsForTables(tables []source.Coverage, at source.Position, cause string) [
 	return gaps
 }
 
-// saveTablesAndLogGaps stores the table registry with additional gaps (missed changes), and logs
-// the gaps.
+// saveTablesAndLogGaps stores the list of captured tables with additional gaps (missed changes),
+// and logs the gaps.
 func (c *captureTracker) saveTablesAndLogGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if len(covered) == 0 {
 		return nil
@@ -287,9 +297,10 @@ func (c *captureTracker) saveTablesAndLogGaps(ctx context.Context, covered []sou
 	return nil
 }
 
-// initialCapturedTables returns the table registry that PrepareFirstStart stores. If the earlier
-// registry (before) is not empty, new and recreated tables are not added: the stream registers them
-// later, and records that changes were missed.
+// initialCapturedTables returns the list of captured tables that PrepareFirstStart stores. before
+// is the list that is already stored, for example by a first start that was interrupted. If before
+// is not empty, new and recreated tables are left out. The stream adds them later, and records that
+// their changes were missed.
 func initialCapturedTables(before []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(before), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {

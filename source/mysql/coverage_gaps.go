@@ -37,8 +37,8 @@ func (c *captureTracker) logGap(ctx context.Context, g source.Gap) {
 // warnings maps each logged warning to the time when it was logged.
 type warnings map[string]time.Time
 
-// recordIfNotRecent reports whether a warning was not logged within the last hour, and if so
-// records it.
+// recordIfNotRecent limits each warning to one per hour. It reports whether the caller should log
+// the warning now, and in that case records the time.
 func (w warnings) recordIfNotRecent(text string) bool {
 	if last, ok := w[text]; ok && time.Since(last) < time.Hour {
 		return false
@@ -59,9 +59,9 @@ func (c *captureTracker) flushDeadline() time.Time {
 	return c.lastFlush.Add(gapFlushInterval)
 }
 
-// flushGaps stores the queued gaps (missed changes) if they are due or the stream has ended, and
-// adds their tables to the table registry if necessary. It reports whether the queue is now empty.
-// Only then may the checkpoint advance.
+// flushGaps writes the queued records of missed changes to Raft, at most once per gapFlushInterval
+// unless the stream has ended. It also stores their tables as captured if they are new. It reports
+// whether the queue is now empty. Only then may the checkpoint advance.
 func (c *captureTracker) flushGaps(ctx context.Context, ended bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil
@@ -86,13 +86,13 @@ func (c *captureTracker) flushGaps(ctx context.Context, ended bool) (bool, error
 	return true, nil
 }
 
-// skipUnreadableEvent skips an unreadable event, and queues a gap (missed changes) for the affected
-// tables. It returns why as a fault instead if the event must not be skipped: either Options.Skips
-// is off, or a backfill could not read one of the tables.
-func (c *captureTracker) skipUnreadableEvent(ctx context.Context, at position, why error, tables ...string) error {
+// skipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
+// affected tables as missed. The event must not be skipped if Options.Skips is off, or if a
+// backfill could not read one of the tables. The function then returns decodeErr as a fault.
+func (c *captureTracker) skipUnreadableEvent(ctx context.Context, at position, decodeErr error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
 	if !c.skips && (len(published) > 0 || len(tables) == 0) {
-		return why
+		return decodeErr
 	}
 	var unseen []string
 	for _, table := range published {
@@ -105,14 +105,14 @@ func (c *captureTracker) skipUnreadableEvent(ctx context.Context, at position, w
 	case err != nil:
 		return err
 	case refused != "":
-		_, fault := kafkasync.FaultOf(why)
+		_, fault := kafkasync.FaultOf(decodeErr)
 		fault.Fix = "grant the database user SELECT on " + refused + ", so that a backfill can resend the table; or " + fault.Fix
 		return &fault
 	}
 	for _, table := range unseen {
 		c.readable[table] = true
 	}
-	_, fault := kafkasync.FaultOf(why)
+	_, fault := kafkasync.FaultOf(decodeErr)
 	c.queueGap(ctx, at, fault.What, tables...)
 	return nil
 }

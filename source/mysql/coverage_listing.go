@@ -8,9 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
-// tableListing holds the captured tables that the server showed. If the binlog has the CREATE TABLE
-// of one of them, that statement is before end. So a table that is still unregistered when the
-// stream reaches end has rows that the binlog does not deliver.
+// tableListing is the result of asking the server for its tables: those that the config file
+// captures, and where the binlog ended right afterwards. Each of these tables was created before
+// end. If the stream reaches end without having seen a new table's CREATE TABLE, the table is older
+// than the stream, and may have rows that the binlog does not deliver.
 type tableListing struct {
 	tables []string
 	end    position

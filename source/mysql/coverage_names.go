@@ -12,8 +12,8 @@ import (
 )
 
 // onTableCreated handles a CREATE TABLE. If proven is set, the statement certainly created the
-// table, so no changes were missed. Otherwise the table is registered later, with a gap (missed
-// changes).
+// table, so no changes were missed. Otherwise the table is stored as captured later, with a gap
+// (missed changes).
 func (c *captureTracker) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
 	delete(c.former, table) // the entry belonged to an earlier table of this name
 	known, _ := c.registryEntry(table)
@@ -38,8 +38,8 @@ func (c *captureTracker) originalTableNames(tables []string) []string {
 
 // onTableRenamed handles a table whose new name is table. Its existing rows were not published
 // under that name, so it gets a gap (missed changes). The table is skipped if another table owns
-// the topic. first is the name under which the table was first captured, or "".
-func (c *captureTracker) onTableRenamed(ctx context.Context, table, first string, at position) error {
+// the topic. originalName is the name under which the table was first captured, or "".
+func (c *captureTracker) onTableRenamed(ctx context.Context, table, originalName string, at position) error {
 	delete(c.unregistered, table)
 	var err error
 	if c.isRegistered(table) {
@@ -53,8 +53,8 @@ func (c *captureTracker) onTableRenamed(ctx context.Context, table, first string
 		return err
 	}
 	delete(c.former, table)
-	if first != "" && first != table && len(c.former) < maxCached {
-		c.former[table] = first
+	if originalName != "" && originalName != table && len(c.former) < maxCached {
+		c.former[table] = originalName
 	}
 	if err := claimTopic(c.selector, table); err != nil {
 		return c.omitTable(ctx, table, at, err)
@@ -62,9 +62,10 @@ func (c *captureTracker) onTableRenamed(ctx context.Context, table, first string
 	return nil
 }
 
-// reclaimTopic gives a table the topic of its name if a renamed predecessor still owns that topic,
-// as when an application archives a table and creates a new one. The predecessor is then no longer
-// published.
+// reclaimTopic moves a Kafka topic from a renamed table to the new table that has taken its old
+// name. For example, an application moves shop.orders to archive.orders, and creates a new
+// shop.orders. If both tables map to the same topic, the new table gets the topic, and the archived
+// table is no longer published.
 func (c *captureTracker) reclaimTopic(ctx context.Context, table string, at position) error {
 	topics, ok := c.selector.(topicClaimer)
 	for now, was := range c.former {
@@ -95,8 +96,9 @@ func (d *removedTables) has(table string) bool {
 	return schema == d.schema || slices.Contains(d.tables, table)
 }
 
-// onTablesRemoved handles removed tables. They stay in the registry for a day, because consumers
-// may still hold their rows when another table of the same name appears.
+// onTablesRemoved marks tables as dropped in the stored list of captured tables. They stay in the
+// list for a day, because consumers may still hold their rows when another table of the same name
+// appears.
 func (c *captureTracker) onTablesRemoved(ctx context.Context, gone removedTables, at position) error {
 	if gone.schema == "" && len(gone.tables) == 0 {
 		return nil
@@ -134,8 +136,8 @@ func (c *captureTracker) onTablesRemoved(ctx context.Context, gone removedTables
 }
 
 // isSchemaChangeCopy reports whether a table is the shadow copy or backup that an online schema
-// change tool makes of a registered table. gh-ost, pt-online-schema-change and LHM reuse these
-// names, and no consumer stores the rows.
+// change tool makes of a captured table. gh-ost, pt-online-schema-change and LHM reuse these names,
+// and no consumer stores the rows.
 func (c *captureTracker) isSchemaChangeCopy(table string) bool {
 	schema, name := source.SplitName(table)
 	of := strings.TrimPrefix(name, "lhmn_")

@@ -96,8 +96,9 @@ func (s *Source) CaptureProblems() map[string]error {
 	return why
 }
 
-// syncWithConfigRules aligns the registry of captured tables with the table rules in the config
-// file, before the binlog is read.
+// syncWithConfigRules applies the table rules of the config file to the stored list of captured
+// tables, before the binlog is read. It stops capturing the tables that no longer match, and
+// reserves a Kafka topic for each of the others.
 func (c *captureTracker) syncWithConfigRules(ctx context.Context, at position) error {
 	if err := c.endUncapturedTables(ctx, at); err != nil {
 		return err
@@ -162,23 +163,24 @@ func (c *captureTracker) resumeTable(ctx context.Context, table string, at posit
 	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// isRereadingBefore reports whether at is before until, the position at which a table was dropped
-// or stopped being published. The stream is then rereading older binlog. It returns false for
-// unrelated histories, as after `recover --new-slot` on another server, and for a position of
-// another kind of database.
-func isRereadingBefore(until source.Position, at position) bool {
-	from, err := parsePosition(until)
-	return err == nil && from.hasReached(at) && !at.hasReached(from)
+// isRereadingBefore reports whether the stream is rereading the binlog from before a table was
+// dropped or stopped being published. That is so if current is before stoppedAt. The result is
+// false if the two positions are unrelated, as after `recover --new-slot` on another server, or are
+// from different kinds of database.
+func isRereadingBefore(stoppedAt source.Position, current position) bool {
+	from, err := parsePosition(stoppedAt)
+	return err == nil && from.hasReached(current) && !current.hasReached(from)
 }
 
-// isTableSkipped reports whether a table is registered as unpublishable.
+// isTableSkipped reports whether the stored list of captured tables marks a table as unpublishable.
 func (c *captureTracker) isTableSkipped(table string) bool {
 	known, _ := c.registryEntry(table)
 	return known.Until != "" && !isDropped(known)
 }
 
-// recheckOmittedTables resumes the omitted tables that have become publishable, for example because
-// a migration added a primary key. It examines only the tables for which changed returns true.
+// recheckOmittedTables resumes publishing the tables that were skipped as unpublishable, if the
+// cause is gone. For example, a migration may have added a primary key. It examines only the tables
+// for which changed returns true.
 func (c *captureTracker) recheckOmittedTables(ctx context.Context, at position, changed func(table string) bool) error {
 	for _, known := range c.memory.CapturedTables() {
 		if !c.isTableSkipped(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
@@ -200,8 +202,8 @@ func (c *captureTracker) recheckOmittedTables(ctx context.Context, at position, 
 	return nil
 }
 
-// claimAllTopics claims the topics of the captured tables in registration order, so that of two
-// tables that would share a topic, the later one is always omitted.
+// claimAllTopics reserves a Kafka topic for each captured table, in the order in which the tables
+// were stored. So if two tables would share a topic, it is always the later one that is skipped.
 func (c *captureTracker) claimAllTopics(ctx context.Context, at position) error {
 	for _, known := range c.memory.CapturedTables() {
 		if known.Until != "" || !c.selector.Captures(known.Table) {
@@ -216,9 +218,10 @@ func (c *captureTracker) claimAllTopics(ctx context.Context, at position) error 
 	return nil
 }
 
-// endUncapturedTables unregisters the tables that the config file now excludes. A table that no
-// config rule mentions at all stays registered as unpublished, so that its missed changes are known
-// if the rule is restored.
+// endUncapturedTables updates the stored list of captured tables for those that the config file no
+// longer captures. A table that a rule excludes explicitly is removed from the list. A table that
+// matches no rule at all stays in the list, marked as interrupted, so that its missed changes are
+// known if its rule is restored.
 func (c *captureTracker) endUncapturedTables(ctx context.Context, at position) error {
 	rules, ok := c.selector.(findings.Rules)
 	if !ok {

@@ -18,7 +18,8 @@ import (
 )
 
 // decoder converts binlog events to batches of changes. It tracks transaction boundaries and
-// selects the captured rows. It blocks only on the catalog and the table registry.
+// selects the captured rows. It blocks only to query the server's catalog, and to store the list of
+// captured tables in Raft.
 type decoder struct {
 	lowerCaseNames bool // the server stores table names in lower case
 	selector       source.Selector
@@ -103,8 +104,9 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 	}
 }
 
-// handleOtherEvent skips events that carry no changes. An event of an unknown type may contain rows
-// of the tables that the current statement has mapped.
+// handleOtherEvent ignores the event types that are known to carry no changes. An event of an
+// unknown type may contain rows of the tables that the current statement has mapped. So either the
+// changes of these tables are recorded as missed, or the pipeline stops (see skipUnreadableEvent).
 func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
 	case replication.STOP_EVENT, replication.HEARTBEAT_EVENT, replication.HEARTBEAT_LOG_EVENT_V2,
@@ -198,9 +200,10 @@ func (dec *decoder) advancePastFileHeader(e *events.Event) {
 	}
 }
 
-// handleGTIDList reads the GTID list at the start of each MariaDB binlog file. A domain that the
-// previous file listed and this one lacks was deleted. It was read completely, so it is removed
-// from the position. Otherwise the server would seem to have lost transactions at the next start.
+// handleGTIDList reads the GTID list at the start of each MariaDB binlog file. If the previous file
+// listed a GTID domain and this file does not, the domain was deleted on the server. The stream has
+// read all of the domain's transactions, so the domain is removed from the checkpoint. If it
+// stayed, the server would seem to have lost those transactions at the next start.
 func (dec *decoder) handleGTIDList(e *events.Event) error {
 	if e.IsArtificial() { // only reports how far the server has skipped
 		return nil
@@ -267,9 +270,10 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 	return nil
 }
 
-// addRows decodes the rows of an event. If they do not match a definition from the catalog, the
-// table is omitted until the binlog has a new definition. If a row cannot be read, that row and the
-// rest of the event are skipped.
+// addRows decodes the rows of an event and adds them to the batch. If the table definition came
+// from the catalog, the rows may be older and not fit it. The table is then skipped until the
+// binlog has a new definition. If a single row cannot be read, that row and the rest of the event
+// are skipped.
 func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *tableDefinition) error {
 	seen := 0
 	var callbackErr error // set by the callback, so not a decoding error

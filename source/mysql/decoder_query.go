@@ -153,8 +153,9 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	if err := dec.trackPrimaryKeyChange(ctx, s); err != nil {
 		return err
 	}
-	// Recheck skipped tables only once the stream has caught up. Until then, the catalog is newer
-	// than the stream's position, so only a table's rows show whether it can be published.
+	// Ask the catalog whether skipped tables have become publishable only once the stream has
+	// caught up. Before that, the catalog may describe a later version of a table, so a table is
+	// resumed only when the binlog delivers publishable rows of it.
 	if err := dec.trackTableNames(ctx, s); err != nil || !dec.coverage.caughtUp {
 		return err
 	}
@@ -212,22 +213,22 @@ func (dec *decoder) lastKnownPrimaryKey(table string) []string {
 
 // recordGapIfIDsChanged records a gap (which triggers a backfill) if a table's message ids differ
 // from those under its former primary key, because consumers then hold rows under obsolete ids. It
-// does nothing if the former key is unknown. named lists the column names that now refer to a
+// does nothing if the former key is unknown. reusedNames lists the column names that now refer to a
 // different column.
-func (dec *decoder) recordGapIfIDsChanged(ctx context.Context, table string, former, named []string) error {
-	if former == nil {
+func (dec *decoder) recordGapIfIDsChanged(ctx context.Context, table string, formerKey, reusedNames []string) error {
+	if formerKey == nil {
 		return nil
 	}
-	if changed, err := dec.tables.keyChangeAltersIDs(ctx, table, former, named); err != nil || !changed {
+	if changed, err := dec.tables.keyChangeAltersIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
 	return dec.coverage.onKeyChanged(ctx, table, dec.at)
 }
 
-// onTableRows and omitTable implement tableObserver. They forward to the registry of captured
-// tables, and add the decoder's position.
-func (dec *decoder) onTableRows(ctx context.Context, table string, rekeyed bool) error {
-	if err := dec.coverage.onTableRows(ctx, table, dec.at); err != nil || !rekeyed {
+// The next two methods implement tableObserver. They forward to the captureTracker, and add the
+// decoder's position.
+func (dec *decoder) onTableRows(ctx context.Context, table string, keyChanged bool) error {
+	if err := dec.coverage.onTableRows(ctx, table, dec.at); err != nil || !keyChanged {
 		return err
 	}
 	return dec.coverage.onKeyChanged(ctx, table, dec.at)
@@ -240,7 +241,8 @@ func (dec *decoder) omitTable(ctx context.Context, table string, why error) erro
 	return dec.coverage.omitTable(ctx, table, dec.at, why)
 }
 
-// trackTableNames updates the registry for created, renamed and dropped tables.
+// trackTableNames updates the stored list of captured tables after a statement has created, renamed
+// or dropped tables.
 func (dec *decoder) trackTableNames(ctx context.Context, s ddl.Statement) error {
 	tables, old := dec.lowercaseAllIfServerDoes(s.Tables), dec.lowercaseAllIfServerDoes(s.Old)
 	gone := removedTables{tables: dec.lowercaseAllIfServerDoes(s.Dropped), schema: dec.lowercaseIfServerDoes(s.Schema)}

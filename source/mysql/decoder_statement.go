@@ -68,8 +68,9 @@ func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *
 	return nil
 }
 
-// mayUseTemporaryTable reports whether a statement may have used a temporary table. Inside a stored
-// procedure, the server also flags all statements that follow such a statement.
+// mayUseTemporaryTable reports whether the event has the flag that the server sets for a statement
+// that uses a temporary table. The flag is no proof: inside a stored procedure, it stays set for
+// all later statements too.
 func mayUseTemporaryTable(e *events.Event) bool {
 	return e.Header.Flags&replication.LOG_EVENT_THREAD_SPECIFIC_F != 0
 }
@@ -156,7 +157,7 @@ const (
 	phaseVariable     = 130
 )
 
-// The flags of phaseVariable.
+// The phases of a MariaDB two-phase ALTER TABLE, as flags in the status variable phaseVariable.
 const phaseStart, phaseCommit, phaseRollback = 2, 4, 8
 
 // parseStatusVars parses the status variables of a query event. It stops at the first unknown

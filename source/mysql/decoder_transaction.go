@@ -312,12 +312,12 @@ func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savep
 	dec.queueRollbackGaps(ctx, last)
 }
 
-// queueRollbackGaps queues a gap (which triggers a backfill) for each table with changes that were
-// published and then rolled back: those numbered after last. The backfill also corrects all earlier
-// changes of the table.
-func (dec *decoder) queueRollbackGaps(ctx context.Context, last int) {
+// queueRollbackGaps requests a backfill of each table that has changes which were published and
+// then rolled back. The decoder numbers all changes consecutively, and the rollback has undone
+// those after lastKeptChange. The backfill also corrects all earlier changes of the table.
+func (dec *decoder) queueRollbackGaps(ctx context.Context, lastKeptChange int) {
 	for table, newest := range dec.tx.returned {
-		if newest > last {
+		if newest > lastKeptChange {
 			dec.coverage.queueGap(ctx, dec.at, causeRollback, table)
 			delete(dec.tx.returned, table)
 		}
@@ -329,8 +329,9 @@ func (dec *decoder) queueRollbackGaps(ctx context.Context, last int) {
 const maxPause = 100 * time.Millisecond
 
 // awaitRestOfTransaction waits for the next event of an open MariaDB transaction, and reports
-// whether one arrived. If the transaction ends with a rollback, its rows are then still in the
-// batch, unless there are too many. began is the start time of the read.
+// whether one arrived. Waiting keeps the transaction in one batch, unless it has too many rows. If
+// it ends with a rollback, its rows can then be dropped before they are published. began is the
+// start time of the read.
 func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
 	if !s.decoder.tx.open || !s.source.mariaDB() {
 		return false

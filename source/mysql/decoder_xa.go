@@ -267,7 +267,8 @@ func (dec *decoder) addPurgedGTIDs(gone gtid.Set) bool {
 	return true
 }
 
-// commitOnePhase is finishPreparedXA for a one-phase commit.
+// commitOnePhase handles XA COMMIT ... ONE PHASE. It adds the transaction's buffered rows to the
+// batch, and ends the transaction.
 func (dec *decoder) commitOnePhase(ctx context.Context, b *source.Batch, e *events.Event, xid string) error {
 	if err := dec.replayXAEvents(ctx, b, dec.prepared.byXID[xid]); err != nil {
 		return err

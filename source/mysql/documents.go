@@ -141,8 +141,10 @@ func (s *Source) watchCommits(commits []source.Commit) documents.VisibilityCheck
 	}
 }
 
-// pollGTIDs checks each transaction's GTID on MySQL. A transaction that commits between the two
-// queries appears to be missing until the next poll.
+// pollGTIDs checks whether the awaited commits are visible on MySQL, by looking for their GTIDs in
+// gtid_executed. If some are not there, a second query checks whether they are still committing
+// (gtid_owned). A transaction that commits between these two queries is in neither result, and
+// appears to be missing until the next poll.
 func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Visibility, err error) {
 	done, err := c.queryCommitProgress(ctx, false)
 	if err != nil {
@@ -165,9 +167,10 @@ func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Vi
 	return a, err
 }
 
-// pollSemiSyncWaits checks whether commits are visible on MySQL without GTIDs, which shows only how
-// many commit groups are waiting for a replica. The groups that were waiting at the first poll must
-// finish, plus one more that may already be in the binlog behind them.
+// pollSemiSyncWaits checks whether the awaited commits are visible on MySQL without GTIDs. Such a
+// server shows only how many commit groups are waiting for a semi-sync replica. The commits count
+// as visible once all groups that were waiting at the first poll have finished, and one more. The
+// extra group may already have been in the binlog, queued behind the others.
 func (w *commitWatch) pollSemiSyncWaits(ctx context.Context, c *session) (documents.Visibility, error) {
 	now, err := c.querySemiSyncCounters(ctx)
 	if err != nil {

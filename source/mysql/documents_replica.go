@@ -48,11 +48,11 @@ func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, er
 	return at.encode(), err
 }
 
-// replicaPosition returns the GTIDs that a replica has applied, and whether they include mark, a
-// position of the primary. It implements documents.Replica.Replayed. MariaDB's gtid_current_pos
-// includes the replica's own writes, and needs no binlog.
-func (c *documentConn) replicaPosition(ctx context.Context, mark source.Position) (source.Position, bool, error) {
-	at, err := parsePosition(mark)
+// replicaPosition returns the GTIDs that a replica has applied, and whether they include
+// primaryEnd. It implements documents.Replica.Replayed. MariaDB's gtid_current_pos includes the
+// replica's own writes, and needs no binlog.
+func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Position) (source.Position, bool, error) {
+	at, err := parsePosition(primaryEnd)
 	if err != nil {
 		return "", false, err
 	}

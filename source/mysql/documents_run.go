@@ -238,7 +238,7 @@ func (s *documentStatement) classifyError(err error) error {
 // isQueryError reports whether the statement itself caused an error. Most errors have the general
 // SQLSTATE class HY, so the function lists the errors that have other causes.
 func isQueryError(serverErr *mysql.MyError) bool {
-	// Connection, deadlock, KILL.
+	// The SQLSTATE classes are 08 (connection error), 40 (deadlock) and 70 (interrupted by KILL).
 	return !slices.Contains([]string{"08", "40", "70"}, sqlStateClass(serverErr)) &&
 		!hasErrorCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
 			mysql.ER_OUT_OF_RESOURCES, mysql.ER_DISK_FULL, mysql.ER_RECORD_FILE_FULL, mysql.ER_ERROR_ON_WRITE, mysql.ER_GET_ERRNO, erMySQLTimeout)

@@ -115,8 +115,10 @@ func (s *documentStatement) selectWholeRowSQL(ctx context.Context, table string)
 }
 
 // detectJSONAndDecimalColumns fills s.fields, and marks the columns that hold JSON or decimals.
-// MariaDB reports JSON columns as text, so they are detected with a query: JSON_ARRAY embeds JSON
-// as is, [1], but quotes text, ["1"], and a COALESCE is JSON only if all of its arguments are.
+//
+// MariaDB reports JSON columns as text, so a query tests each text column. It evaluates
+// `JSON_ARRAY(COALESCE(column, JSON_COMPACT('1')))` for a NULL in the column. The COALESCE has the
+// type JSON only if the column has. So the result is [1] for a JSON column, and ["1"] for text.
 func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) error {
 	var texts []int
 	var questions []string

@@ -223,12 +223,14 @@ const (
 	// seekTimeout is the read timeout while the server seeks to the start position, which may be
 	// deep in a large file. The server sends no heartbeats meanwhile.
 	seekTimeout = 2 * time.Minute
-	// responseTimeout distinguishes a busy server from an unreachable one. The server also sends no
-	// heartbeats while it reads a whole compressed transaction from disk, but it still responds to
-	// the monitor, which polls every second. By the time a read reaches silenceTimeout, an
-	// unreachable server has not responded for longer than responseTimeout.
+	// responseTimeout distinguishes a busy server from an unreachable one. A server that is reading
+	// a large compressed transaction from disk sends no heartbeats, but it still answers the polls
+	// that arrive every second on a second connection. So when a binlog read times out, the read
+	// continues if the server has answered a poll within responseTimeout. The value is below
+	// silenceTimeout, so that an unreachable server has exceeded it by then.
 	responseTimeout = silenceTimeout - heartbeatInterval - 2*time.Second
-	// deadTimeout ends a read even if the server responds to the monitor.
+	// deadTimeout is how long the binlog connection may stay silent before the read fails, even if
+	// the server still answers polls on the second connection.
 	deadTimeout = 5 * time.Minute
 )
 

@@ -82,9 +82,10 @@ func (m *monitor) setStreamPosition(file string, at uint64, pos position) {
 	m.file, m.at = file, at
 }
 
-// inferStreamOffset sets the stream's file and offset to the end of an InnoDB binlog if the stream
-// has read all transactions up to there. Until the stream catches up again, everything written
-// after that offset counts as unread.
+// inferStreamOffset estimates the stream's file and offset for measuring lag, when MariaDB stores
+// its binlog in InnoDB and events carry no offsets. last is the current end of the binlog. If the
+// stream has read all GTIDs up to that end, the end becomes the stream's offset. Otherwise the
+// previous estimate stays, and everything written after it counts as unread.
 func (m *monitor) inferStreamOffset(last endPosition) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -168,8 +169,9 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 	}
 }
 
-// awaitNextPoll waits for the next poll. Meanwhile it queries the committed transactions whenever a
-// position is waiting for its commit.
+// awaitNextPoll sleeps until the next regular poll. Meanwhile the stream may hold back a
+// checkpoint, because the server has sent transactions that it has not committed yet (see
+// semiSync). In that case awaitNextPoll keeps asking the server how far it has committed.
 func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
 	next := time.NewTimer(checkInterval)
 	defer next.Stop()
@@ -247,10 +249,10 @@ func (m *monitor) binlogFilesUpTo(ctx context.Context, c *session, file string, 
 }
 
 // binlogEndsBefore reports whether the binlog ends before a position that was already read.
-func binlogEndsBefore(file string, at uint64, read endPosition) bool {
-	_, last, err := splitBinlogName(file)
+func binlogEndsBefore(endFile string, endOffset uint64, read endPosition) bool {
+	_, last, err := splitBinlogName(endFile)
 	_, number, readErr := splitBinlogName(read.file) // read.file is initially ""
-	return err == nil && readErr == nil && (last < number || last == number && at < read.offset)
+	return err == nil && readErr == nil && (last < number || last == number && endOffset < read.offset)
 }
 
 // watchTables lists the captured tables for the stream every few seconds. It runs in its own
@@ -262,8 +264,9 @@ func (m *monitor) watchTables(ctx context.Context) {
 	for rest := time.Duration(0); wait.For(ctx, rest); {
 		rest = listInterval
 		if m.listing.Load() != nil {
-			// Wait until the stream has taken the previous table list. Taking it clears
-			// coverage.removed, so a second list read before then could bring back a dropped table.
+			// List the tables again only after the stream has processed the previous list. The
+			// stream ignores dropped tables in a list, but forgets the drops once it has processed
+			// one list. So a second list that was read earlier could bring back a dropped table.
 			continue
 		}
 		began := time.Now()
@@ -279,8 +282,8 @@ func (m *monitor) watchTables(ctx context.Context) {
 	}
 }
 
-// listTables connects each time, because a connection keeps the global privileges that its user had
-// when it was opened.
+// listTables lists the captured tables, and passes the list to the stream. It connects each time,
+// because a connection keeps the global privileges that its user had when it was opened.
 func (m *monitor) listTables(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()

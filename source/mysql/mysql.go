@@ -13,7 +13,7 @@
 // Start reading at stream.go. A stream takes events from the binlog dump (dump.go, package events)
 // and passes them to the decoder (decoder*.go), which converts them to changes. The decoder gets
 // table definitions from tables*.go, decodes rows with package rows, and parses statements with
-// package ddl. coverage*.go keep the registry of captured tables and their gaps, monitor.go
+// package ddl. coverage*.go keep the list of captured tables and their gaps, monitor.go
 // monitors the server, and resume*.go check where reading can resume. read*.go read existing rows
 // for backfills, and check*.go implement kafkasync check.
 package mysql

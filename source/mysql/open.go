@@ -84,7 +84,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	return st, nil
 }
 
-// PrepareFirstStart registers the tables that are captured from now on, and returns the end of the
+// PrepareFirstStart records the tables that are captured from now on, and returns the end of the
 // binlog. It creates nothing on the server.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
 	at, err := s.prepareFirstStart(ctx, memory)

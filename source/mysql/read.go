@@ -63,9 +63,9 @@ func (r *reader) connect(ctx context.Context) error {
 	return nil
 }
 
-// readSettings returns the session settings that make reads behave the same on every server. Text
-// arrives in the column's charset, as in the binlog. The lock timeout is one second, because other
-// tables can be read in the meantime.
+// readSettings returns the session settings that make queries for rows behave the same on every
+// server. Text arrives in the column's charset, as in the binlog. The lock timeout is one second,
+// because other tables can be read in the meantime.
 func (s *Source) readSettings() []string {
 	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
 	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
@@ -122,7 +122,8 @@ func (r *reader) PlaceholderRow(ctx context.Context, table string, b *source.Bat
 	})
 }
 
-// bindResultColumns binds a plan to the result columns without reading any rows.
+// bindResultColumns sets up the decoder for a table's rows (p.result). It learns the column types
+// by preparing the SELECT, and reads no rows.
 func (r *reader) bindResultColumns(ctx context.Context, p *readPlan) error {
 	stmt, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.list, ", "), 0, ""))
 	if err != nil {
@@ -131,10 +132,10 @@ func (r *reader) bindResultColumns(ctx context.Context, p *readPlan) error {
 	return stmt.Close()
 }
 
-// withPlan runs do with a table's plan. If the table was altered after the plan was cached, do runs
-// again with a new plan. On failure the connection is closed, because part of a result may still be
-// in flight.
-func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, do func(*readPlan) error) error {
+// withPlan calls read with a table's readPlan, which says which columns to select and which index
+// to scan. If the table was altered after the plan was cached, read runs again with a new plan. On
+// failure the connection is closed, because part of a result may still be in flight.
+func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, read func(*readPlan) error) error {
 	b.Reset()
 	err := r.connect(ctx)
 	if err != nil {
@@ -143,13 +144,13 @@ func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, do
 	used := r.plans[table] != nil
 	p, err := r.cachedPlan(ctx, table)
 	if err == nil {
-		err = do(p)
+		err = read(p)
 	}
 	if used && isTableAlteredError(err) {
 		b.Reset()
 		delete(r.plans, table)
 		if p, err = r.cachedPlan(ctx, table); err == nil {
-			err = do(p)
+			err = read(p)
 		}
 	}
 	if err != nil {
@@ -208,7 +209,8 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 	return progress, err
 }
 
-// fetchRows runs a statement, and adds the rows that meet the condition to the batch.
+// fetchRows runs a SELECT, and adds its rows to the batch. If the SELECT has a backfill's filter as
+// an extra boolean column, only the rows for which that column is true are added.
 func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *source.Batch, progress *source.Progress) error {
 	stmt, err := r.prepare(ctx, p, sql)
 	if err != nil {
@@ -291,7 +293,8 @@ func invalidTableRuleFault(table string, err error) error {
 }
 
 // noUsableIndexFault returns the fault for a table that has no index for reading its rows in order.
-// key is nil if its columns cannot be indexed.
+// The fault suggests a unique index on key, the columns of the table's message key. If no index can
+// hold those columns, key is nil, and the fault suggests an auto-increment column instead.
 func noUsableIndexFault(table, name string, columns, key []string) error {
 	numbers := "ADD COLUMN " + quoteName(unusedColumnName(columns)) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
 	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", name, numbers)

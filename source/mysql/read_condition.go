@@ -79,7 +79,9 @@ func (r *reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError)
 	if refused == nil || serverErr.Code == mysql.ER_DBACCESS_DENIED_ERROR {
 		return fault
 	}
-	// MySQL does not name the database. Unless the condition does, assume that of the page's table.
+	// MySQL's error message names the denied table, but not its database. Take the database from
+	// the WHERE condition if that qualifies the table, and otherwise from the table being
+	// backfilled.
 	schema, _ := source.SplitName(page.Table)
 	qualified := regexp.MustCompile("(`[^`]+`|[\\pL\\pN_$]+)\\.`?" + regexp.QuoteMeta(refused[1]) + "(?:[^\\pL\\pN_$]|$)")
 	if named := qualified.FindStringSubmatch(page.Where); named != nil {

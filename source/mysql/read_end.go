@@ -16,8 +16,9 @@ var _ source.EndReader = (*reader)(nil)
 func (r *reader) UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error) {
 	b := new(source.Batch)
 	err = r.withPlan(ctx, table, b, func(p *readPlan) error {
+		// Switch the session to UTC. The returned condition may contain TIMESTAMP literals, and the
+		// backfill evaluates it in UTC later.
 		if err := r.configureSession(ctx, p, source.Page{}); err != nil {
-			// The session must be in UTC, like the pages that will use the returned condition.
 			return err
 		}
 		backwards := slices.Clone(p.order)

@@ -91,10 +91,14 @@ func (o order) afterKeySQL(last []string) (string, error) {
 	return condition, nil
 }
 
-// comparisonSQL returns a comparison on this column. ENUM and SET sort by numeric value, but the
-// server uses an index only if an ENUM is compared with its labels. So the condition has both
-// forms. Labels alone are not enough, because the empty string also represents the invalid value 0.
-// Without the CAST, the server treats a SET that includes its 64th member as negative.
+// comparisonSQL returns an SQL condition that compares this column with a key value.
+//
+// ENUM and SET columns sort by their numeric values, so they are compared as numbers. The CAST
+// keeps the server from treating a SET that includes its 64th member as negative.
+//
+// The server uses an index only if an ENUM is compared with its labels, so the matching labels are
+// listed too: `c IN ('b', 'c') AND CAST(c AS UNSIGNED) > 1`. The labels alone are not enough,
+// because the label "" also matches the invalid value 0.
 func (k *keyPart) comparisonSQL(sign, value string) string {
 	column := quoteName(k.column)
 	if !k.numbered {

@@ -72,8 +72,9 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 		return nil, err
 	}
 	p, err := r.source.buildReadPlan(table, facts)
-	// MariaDB hides the primary key if its columns are hidden. Another index would yield different
-	// ids than the binlog.
+	// MariaDB hides the primary key from a user who may not read its columns. The backfill would
+	// then key its messages by another unique index, while the binlog stream uses the real primary
+	// key. So check the user's privileges.
 	if _, substitute := facts.keyColumns(); err != nil || substitute && r.source.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
 		err = cmp.Or(r.session.requireColumns(ctx, facts.schema, facts.name), err)
 	}
@@ -262,13 +263,13 @@ func (r *reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.
 }
 
 // bindResultDecoder builds the result decoder from the server's column definitions.
-func (p *readPlan) bindResultDecoder(sent [][]byte) error {
+func (p *readPlan) bindResultDecoder(columnDefinitions [][]byte) error {
 	key := make([]int, len(p.order))
 	for i := range p.order {
 		key[i] = p.order[i].at
 	}
-	result, fields := rows.NewResult(p.table.Columns, key), make([]mysql.Field, len(sent))
-	for i, raw := range sent {
+	result, fields := rows.NewResult(p.table.Columns, key), make([]mysql.Field, len(columnDefinitions))
+	for i, raw := range columnDefinitions {
 		err := fields[i].Parse(raw)
 		if err == nil {
 			err = result.Add(&fields[i], p.types[i])
@@ -280,7 +281,7 @@ func (p *readPlan) bindResultDecoder(sent [][]byte) error {
 	for i := range p.order {
 		p.order[i].chooseLiteralFormat(&fields[key[i]])
 	}
-	p.fields, p.result = sent, result
+	p.fields, p.result = columnDefinitions, result
 	return nil
 }
 

@@ -58,8 +58,8 @@ func (s *Source) probeDump(ctx context.Context, c *session, at position) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	// The server sends the preamble even if it lacks the binlog, so wait another second for an
-	// error.
+	// The server sends a few header events even if it lacks the requested binlog, so wait another
+	// second for an error.
 	first := time.NewTimer(time.Second)
 	defer first.Stop()
 	for {

@@ -71,8 +71,8 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
 }
 
-// verifyResumeMariaDB cannot detect a purged binlog, which MariaDB reports only in response to a
-// dump request.
+// verifyResumeMariaDB checks that MariaDB's binlog has reached every GTID of a position. It cannot
+// detect a purged binlog, which MariaDB reports only when the binlog is requested.
 func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	at := from.maria
 	lacks, history, replicated, err := c.missingGTIDs(ctx, at)
@@ -144,8 +144,8 @@ func (c *session) ownServerID(ctx context.Context) (uint32, error) {
 	return uint32(number), nil
 }
 
-// missingGTIDs returns the GTIDs of a position that MariaDB's binlog lacks, the binlog's history
-// (gtid_binlog_state) and the replication position (gtid_slave_pos).
+// missingGTIDs returns the GTIDs in a position that MariaDB's binlog lacks. It also returns the two
+// variables that it has read: gtid_binlog_state as history, and gtid_slave_pos as replicated.
 func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
 	rows, err := c.queryStrings(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
 	if err != nil {
@@ -157,9 +157,10 @@ func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
 		return nil, history, replicated, fmt.Errorf("reading the server's replication position: %w", err)
 	}
-	// A server that was restored from a backup, or that does not log replicated changes, knows a
-	// domain's last GTID although its binlog lacks it, and can stream from there. If the domain
-	// ends after the position, the binlog lacks transactions that are still needed.
+	// A GTID does not count as missing if it is exactly where gtid_slave_pos ends in its domain. A
+	// server that was restored from a backup, or that does not log replicated changes, lacks such a
+	// GTID in its binlog, but can still stream from there. If gtid_slave_pos is further ahead, the
+	// server has applied transactions that are still needed and are not in its binlog.
 	unlogged := rows[0][2] == "0"
 	return slices.DeleteFunc(history.MissingFrom(at), func(id gtid.MariaID) bool {
 		return (unlogged || !history.HasDomain(id.Domain)) && replicated.EndsWith(id)

@@ -114,17 +114,17 @@ type catchUpTimer struct {
 	mu    sync.Mutex
 	least uint64    // number of missing transactions when the server last made progress
 	since time.Time // time of that progress; zero if nothing is missing
-	last  time.Time // time of the last call to check
+	last  time.Time // when the timer was last consulted
 }
 
-// forgetAfter is how long without a check resets the catch-up timer. A running or paused pipeline
-// checks more often, so a longer pause means that another node was the leader, and this may be a
-// different failover.
+// forgetAfter resets a catchUpTimer that has not been consulted for this long. A node consults the
+// timer more often while its pipeline is running or paused. So a longer interval means that another
+// node was the leader meanwhile, and the timer may date from an earlier failover.
 const forgetAfter = 5 * time.Minute
 
-// waitFaultIfCatchingUp takes the result of verifyResume. While the server may still be catching
-// up, check returns a fault of class Wait, so that the next run tries again. Otherwise it returns
-// err.
+// waitFaultIfCatchingUp makes the error of verifyResume retryable if the server lacks transactions
+// but may still be applying them. It returns any other error unchanged. It also returns err
+// unchanged once the server has made no progress for p.limit.
 func (p *catchUpTimer) waitFaultIfCatchingUp(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -148,10 +148,13 @@ func (p *catchUpTimer) waitFaultIfCatchingUp(err error) error {
 }
 
 // skipLostTransactions resumes after a failover to a server that will never get some transactions
-// that were already read. It removes those transactions from the position. The delayed second copy
-// of each message corrects what consumers received from them. Tables without such copies get a gap,
-// which triggers a backfill. skipLostTransactions returns err if the server is not known to be the
-// successor, or if the decision is left to an operator.
+// that were already read. It removes those transactions from the position.
+//
+// Consumers may hold values from the lost transactions. The delayed redelivery of each message
+// corrects them. A table without delayed redelivery is marked for a backfill instead.
+//
+// The function returns err if the server is not known to be the old primary's successor, or if the
+// decision is left to an operator.
 func (s *Source) skipLostTransactions(ctx context.Context, err error, at position, memory source.Memory) (*session, position, error) {
 	var behind *behindError
 	if !s.skips || !errors.As(err, &behind) || kafkasync.ClassOf(err) != kafkasync.Stop || behind.rest.kind == "" {

@@ -67,9 +67,13 @@ func (s *stream) saveProgress(e endPosition) {
 	}
 }
 
-// detectTruncation records a gap (missed changes) if the server's binlog files end before the last
-// transaction that was read from them, unless the gap was already recorded at this position. Only
-// the server's own transactions matter, because it does not reuse the GTIDs of other servers.
+// detectTruncation checks whether the server has lost the end of its binlog: its files end before
+// the last transaction that was read from them. If so, it records missed changes for all tables,
+// once per position.
+//
+// The danger is that the server reuses the lost GTIDs, so that the new transactions look as if they
+// were already read. A server reuses only its own GTIDs. So the check is skipped if the position
+// has no transaction that originated on this server.
 func (s *Source) detectTruncation(ctx context.Context, c *session, memory source.Memory, at position) error {
 	read := savedFilePosition(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.encode() }
@@ -94,8 +98,8 @@ func (s *Source) detectTruncation(ctx context.Context, c *session, memory source
 }
 
 // recordGaps records a gap (missed changes) for some tables, without needing an open stream.
-func (s *Source) recordGaps(ctx context.Context, memory source.Memory, of []source.Coverage, at source.Position, cause string) error {
-	return (&captureTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), gapsForTables(of, at, cause))
+func (s *Source) recordGaps(ctx context.Context, memory source.Memory, tables []source.Coverage, at source.Position, cause string) error {
+	return (&captureTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), gapsForTables(tables, at, cause))
 }
 
 // RecoverFromLogLoss implements source.Repairable. Nothing has to be prepared: reading resumes at
@@ -172,9 +176,10 @@ func (s *Source) orderServersByProgress(ctx context.Context, a, b *session) (new
 	return a, b, s.splitBrainFault(a.server.host, b.server.host)
 }
 
-// requireSharedHistory rejects a server that never reached a position. A server that reached it and
-// has since purged or reset its binlog is accepted. A reset binlog starts at file number 1, unlike
-// the binlog of a copy made before the position.
+// requireSharedHistory returns an error unless the server's binlog once contained the position pos.
+// A server that has since purged or reset its binlog is accepted. A server that was restored from a
+// backup older than pos is not. Both a reset and a restore lose the position, but only a reset
+// binlog starts at file number 1.
 func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos source.Position, memory source.Memory) error {
 	at, err := s.parseCheckpoint(pos)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-// The server purges its binlog by age or size, regardless of readers. This file determines when.
+// The server purges its binlog by age or size, even if a reader still needs it. The functions in
+// this file find out how long the server keeps its binlog.
 
 const (
 	minRetention  = time.Hour
@@ -122,7 +123,7 @@ func queryRDSRetention(ctx context.Context, conn *client.Conn, dataDir string) r
 }
 
 // binlogRetention returns how long the server keeps its binlog; 0 means forever. It must not be
-// called if the RDS setting is hidden.
+// called on Amazon RDS if the user may not read RDS's own retention setting (f.rds.hidden).
 func (f serverFacts) binlogRetention() (time.Duration, error) {
 	switch {
 	case f.rds.detected:
@@ -193,7 +194,8 @@ func (f serverFacts) describeChangesAtRisk(retention time.Duration) string {
 	return risk
 }
 
-// formatRetention formats a retention: 3 days, but 36h0m0s.
+// formatRetention formats two or more whole days as "3 days", and any other duration as Go does,
+// such as "36h0m0s".
 func formatRetention(d time.Duration) string {
 	const day = 24 * time.Hour
 	if d < 2*day || d%day != 0 {

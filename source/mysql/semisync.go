@@ -48,21 +48,22 @@ func (s *commitProgress) includes(e *endPosition) bool {
 	return err == nil && (file < s.file || file == s.file && e.offset <= s.offset)
 }
 
-func newSemiSync(waits bool) *semiSync {
-	return &semiSync{waits: waits, pending: make(chan struct{}, 1), released: make(chan struct{}, 1)}
+func newSemiSync(waitsForReplica bool) *semiSync {
+	return &semiSync{waits: waitsForReplica, pending: make(chan struct{}, 1), released: make(chan struct{}, 1)}
 }
 
-// takeCommittedPosition returns the newest position that may be checkpointed, because it need not
-// wait for a replica's acknowledgement. latest returns the end of the last transaction read, or
-// false if there is no new one.
+// takeCommittedPosition returns the newest position that is safe to checkpoint. It holds back a
+// position whose transactions are still waiting for a replica's acknowledgement, and then returns
+// false. latest returns the end of the last transaction read, or false if there is no new one.
 func (s *semiSync) takeCommittedPosition(latest func() (endPosition, bool)) (newest endPosition, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
 		e, moved := latest()
-		// A file position need not wait, because it is invalid on other servers anyway. A MariaDB
-		// position without a file was either not read by this stream, or comes from an InnoDB
-		// binlog, which is written as part of the commit.
+		// Two kinds of position are returned without waiting for the server's commit:
+		//   - A file and offset without GTIDs, which is useless after a failover anyway.
+		//   - A MariaDB GTID position without a file name. Either this stream did not read it, or
+		//     the binlog is stored in InnoDB, and so is written as part of the commit.
 		if !moved || !s.waits || e.at.kind == kindFile || e.at.kind == kindMariaDB && e.file == "" {
 			return e, moved
 		}
@@ -77,8 +78,8 @@ func (s *semiSync) takeCommittedPosition(latest func() (endPosition, bool)) (new
 	return newest, true
 }
 
-// setWaitsForReplica records whether the server waits for a replica. If it no longer does, the
-// waiting position is released.
+// setWaitsForReplica records whether the server waits for a replica before it commits. If it no
+// longer does, the stream is woken up to checkpoint the position that was held back.
 func (s *semiSync) setWaitsForReplica(replica bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,8 +88,8 @@ func (s *semiSync) setWaitsForReplica(replica bool) {
 	}
 }
 
-// setCommitted records how far the server has committed. If a position must keep waiting, it
-// returns how long that position has waited.
+// setCommitted records how far the server has committed. If a checkpoint is being held back for
+// transactions that are still not committed, it returns for how long. Otherwise it returns 0.
 func (s *semiSync) setCommitted(done commitProgress) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -277,12 +277,13 @@ func (s *Source) recordUnloggedChanges(ctx context.Context, host string, r role)
 	}
 }
 
-// wereGTIDsNeverInBinlog reports whether the purged transactions in gone were never in MySQL's
-// binlog, because they were replicated and the server does not log replicated changes. That can be
-// concluded only on the server that was read up to the position. On another server, they may be the
-// next transactions to read.
-func (c *session) wereGTIDsNeverInBinlog(ctx context.Context, at position, gone gtid.Set) (bool, error) {
-	if at.readOn != c.server.uuid || gone.HasTransactionFrom(c.server.uuid) {
+// wereGTIDsNeverInBinlog reports whether transactions in MySQL's gtid_purged were never written to
+// the binlog, as opposed to deleted from it. That is so if they were replicated from another
+// server, and this server does not log replicated changes. The conclusion holds only if the
+// position was read from this same server. On any other server, they may be the next transactions
+// to read.
+func (c *session) wereGTIDsNeverInBinlog(ctx context.Context, at position, purged gtid.Set) (bool, error) {
+	if at.readOn != c.server.uuid || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
 	r, err := c.queryRole(ctx, false)

@@ -127,7 +127,7 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 	}
 	if !s.decoder.tx.open {
 		// The checkpoint has not moved, for example because of prepared XA or unacknowledged
-		// transactions. The table registry must still learn how far the stream has read.
+		// transactions. The captureTracker must still learn how far the stream has read.
 		if err := s.decoder.coverage.onPositionReached(ctx, s.decoder.at); err != nil {
 			return err
 		}
@@ -139,12 +139,15 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 }
 
 // applyPurgedGTIDs adds to the position the transactions that the server has executed but never
-// logged, as after restoring a dump, and records a gap. Otherwise the next stream would seem to
-// need purged binlog. It waits until the stream has reached the binlog's end as of that poll, by
-// which time all purged transactions that were logged have been read.
+// logged, as after restoring a dump, and records their changes as missed. Without their GTIDs in
+// the position, the next stream would seem to need purged binlog.
 //
-// While the server applies replicated changes without logging them, no gap is recorded, because
-// there would be one every second. The status reports those changes instead: see
+// The monitor polls gtid_purged, which also contains transactions that were logged and then purged.
+// So this function waits until the stream has reached the end that the binlog had at that poll. By
+// then, the stream has read all of the logged ones.
+//
+// While the server applies replicated changes without logging them, no missed changes are recorded,
+// because there would be a new record every second. The status reports those changes instead: see
 // recordUnloggedChanges.
 func (s *stream) applyPurgedGTIDs(ctx context.Context) {
 	gone := s.monitor.purged.Load()
@@ -157,7 +160,7 @@ func (s *stream) applyPurgedGTIDs(ctx context.Context) {
 	}
 }
 
-// applyTableListing compares the registry of captured tables with the server's latest table list.
+// applyTableListing updates the stored list of captured tables from the server's latest table list.
 // It does nothing inside a transaction, because the position is still before the transaction, and
 // some of its rows may have been skipped.
 func (s *stream) applyTableListing(ctx context.Context) error {
@@ -203,9 +206,9 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 			return nil, err
 		}
 		s.waiting = nil
+		// Look for newly visible tables after each event rather than after each batch. That is
+		// possible only between transactions, and under load every batch ends inside one.
 		if err := s.applyTableListing(ctx); err != nil {
-			// The table list is applied after each event rather than after each batch, because
-			// under load every batch ends inside a transaction.
 			return nil, err
 		}
 		s.catalog.close()

@@ -50,13 +50,14 @@ type tableCache struct {
 // tableObserver is told about each captured table that has rows in the binlog, and whether the rows
 // can be published.
 type tableObserver interface {
-	// onTableRows reports a publishable table. rekeyed means that its row ids have changed.
-	onTableRows(ctx context.Context, table string, rekeyed bool) error
+	// onTableRows is called when the binlog has rows of a table that can be published. keyChanged
+	// means that the table's messages are now keyed by different columns.
+	onTableRows(ctx context.Context, table string, keyChanged bool) error
 	omitTable(ctx context.Context, table string, why error) error
-	// onCatalogDefinition reports that a definition came from the catalog. asOf is the end of the
-	// binlog after the catalog query. substitute means that a unique index replaces the primary
-	// key.
-	onCatalogDefinition(table string, substitute bool, known endPosition)
+	// onCatalogDefinition is called when a table's definition had to be read from the catalog.
+	// binlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means that a
+	// unique index substitutes for the primary key.
+	onCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd endPosition)
 }
 
 // catalog supplies the table metadata that the binlog lacks. It is queried once per schema change.
@@ -185,10 +186,10 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	return d, t.observer.onTableRows(ctx, name, rekeyed)
 }
 
-// shouldSkipTable reports whether a table with this error is skipped while the other tables
-// continue. It returns false if a rule names the table literally and correcting the config file
-// would be enough. The pipeline then stops, so that the rows can still be read after the
-// correction.
+// shouldSkipTable reports whether a table that failed with err is skipped, so that the other tables
+// can continue. A table is not skipped if the config file lists it by its full name and the error
+// is a mistake in that file, such as an unknown column. The pipeline then stops instead, so that
+// the table's rows can still be read once the mistake is corrected.
 func (t *tableCache) shouldSkipTable(table string, err error) bool {
 	var unpublishable *unpublishableError
 	if !errors.As(err, &unpublishable) {
@@ -307,12 +308,12 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 
 // selectColumns asks the selector which columns of a table are wanted. ordinals are their indexes
 // in the binlog's rows, or -1 for a column that the binlog lacks.
-func (t *tableCache) selectColumns(info *rows.TableInfo, name string, today func() (source.Definition, error)) (d *tableDefinition, ordinals []int, err error) {
+func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDefinition func() (source.Definition, error)) (d *tableDefinition, ordinals []int, err error) {
 	logged := info.Definition()
 	if err := claimTopic(t.selector, name); err != nil {
 		return nil, nil, &unpublishableError{err: err}
 	}
-	wanted, primary, err := source.ChooseColumns(t.selector, name, logged, today)
+	wanted, primary, err := source.ChooseColumns(t.selector, name, logged, currentDefinition)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
 		return nil, nil, &unpublishableError{fmt.Errorf("choosing the columns of %s: %w", name, err), hasKey}

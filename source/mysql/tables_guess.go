@@ -21,9 +21,10 @@ type catalogGuess struct {
 	substitute bool
 }
 
-// onCatalogDefinition implements tableObserver.
-func (dec *decoder) onCatalogDefinition(table string, substitute bool, asOf endPosition) {
-	dec.guesses[table] = catalogGuess{asOf: asOf, substitute: substitute}
+// onCatalogDefinition notes that a table's rows are being decoded with its definition from the
+// catalog, so that checkForMisdecodedRows can detect later if that definition was too new.
+func (dec *decoder) onCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd endPosition) {
+	dec.guesses[table] = catalogGuess{asOf: binlogEnd, substitute: keyIsUniqueIndex}
 }
 
 // isCurrentEventBefore reports whether the current event precedes e in the same binlog.
@@ -36,9 +37,10 @@ func (dec *decoder) isCurrentEventBefore(e *endPosition) bool {
 	return err != nil || lastErr != nil || number < last || number == last && dec.offset < e.offset
 }
 
-// checkForMisdecodedRows is called for each statement that may have changed a table's columns. It
-// records a gap (which triggers a backfill) if earlier rows were decoded with the definition that
-// this statement produced.
+// checkForMisdecodedRows is called for each statement that may have changed a table's columns. If
+// the stream lags, the catalog may have shown the result of this statement while the stream was
+// still decoding older rows. Those rows were then decoded with the wrong definition, so the table
+// is marked for a backfill.
 func (dec *decoder) checkForMisdecodedRows(ctx context.Context, s ddl.Statement) {
 	tables := []string{dec.lowercaseIfServerDoes(s.Redefined)}
 	if table := dec.lowercaseIfServerDoes(s.Reindexed); dec.guesses[table].substitute {
@@ -52,9 +54,9 @@ func (dec *decoder) checkForMisdecodedRows(ctx context.Context, s ddl.Statement)
 	}
 }
 
-// recordGapIfMisdecoded records a gap (which triggers a backfill) if a table's rows were decoded
-// with a definition that was read from the catalog after the current event, which changed the
-// columns.
+// recordGapIfMisdecoded is called when the current event changes a table's columns. If the table's
+// definition was read from the catalog after the server had logged this event, the definition was
+// too new for the rows before the event. The table is then marked for a backfill.
 func (dec *decoder) recordGapIfMisdecoded(ctx context.Context, table string) {
 	g, ok := dec.guesses[table]
 	delete(dec.guesses, table)
@@ -63,9 +65,10 @@ func (dec *decoder) recordGapIfMisdecoded(ctx context.Context, table string) {
 	}
 }
 
-// describeFromCatalog reads a table definition that the binlog lacks. The catalog describes the
-// present and the binlog the past. Detectable mismatches are errors, here and in rows.NewLayout.
-// checkForMisdecodedRows finds the others when the stream reaches the DDL.
+// describeFromCatalog reads a table definition that the binlog lacks. The table may have been
+// altered since the rows were logged. A different number of columns is an error here, and a
+// different type is an error in rows.NewLayout. Other changes, such as two swapped columns of one
+// type, go unnoticed until the stream reaches the ALTER TABLE: see checkForMisdecodedRows.
 func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, schema, table string) (*rows.TableInfo, error) {
 	info, asOf, err := t.catalog.describeAsOf(ctx, schema, table)
 	if err != nil {
@@ -107,7 +110,8 @@ func unknownColumnsFault(table, why string) error {
 	}}
 }
 
-// skipRowsOfStaleDefinition makes a definition skip its rows. They do not match the catalog,
+// skipRowsOfStaleDefinition marks a cached table definition as unusable, so that the decoder skips
+// the rows that refer to it. It is called when rows do not fit the definition from the catalog,
 // because the table was altered after they were written.
 func (t *tableCache) skipRowsOfStaleDefinition(d *tableDefinition, why error) {
 	name := d.table.Name

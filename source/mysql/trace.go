@@ -65,8 +65,8 @@ func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trac
 	return t, err
 }
 
-// explainDocumentQuery returns the plans of the statement for one document and for several: MariaDB
-// may scan a table for only one of them.
+// explainDocumentQuery runs EXPLAIN for loading one document and for loading several, and returns
+// the steps of both plans. MariaDB may choose a full table scan in only one of the two cases.
 func (c *traceCatalog) explainDocumentQuery(ctx context.Context, s *documentStatement) (all []trace.Access, err error) {
 	const several = 3
 	keys, err := s.c.sampleKeys(ctx, s.of.Table, several)
@@ -127,30 +127,32 @@ func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
-// Changed rows are passed to a lookup query through JSON_TABLE. These prefixes mark the
-// Lookup.Types entries whose values need a conversion afterwards. SQL literals are no alternative
-// for any type, because a literal compares by different rules than the column that its value came
-// from.
+// The query that finds the affected documents receives the changed rows through JSON_TABLE, and
+// source.Lookup.Types holds the SQL type of each value. These prefixes mark the types whose values
+// must be converted after JSON_TABLE has read them.
+//
+// The values cannot be passed as SQL literals instead, because a literal compares by different
+// rules than the column that its value came from.
 const (
 	passedHex       = "hex "      // followed by the type of the hex digits
 	passedTimestamp = "timestamp" // followed by its precision
 	passedCast      = "cast "     // followed by the type to which the text is cast
 )
 
-// jsonTableColumnSQL returns an input's JSON_TABLE column type, and the expression that converts
-// the input back to the column's value.
-func jsonTableColumnSQL(passed, name string) (columnType, value string) {
-	if digits, ok := strings.CutPrefix(passed, passedHex); ok {
+// jsonTableColumnSQL returns the SQL that reads one column of the changed rows from JSON: the
+// column's type in JSON_TABLE, and an expression that converts it back to the original value.
+func jsonTableColumnSQL(sqlType, name string) (columnType, value string) {
+	if digits, ok := strings.CutPrefix(sqlType, passedHex); ok {
 		return digits + " CHARACTER SET ascii", "UNHEX(" + name + ")"
 	}
-	if precision, ok := strings.CutPrefix(passed, passedTimestamp); ok {
+	if precision, ok := strings.CutPrefix(sqlType, passedTimestamp); ok {
 		// CONVERT_TZ returns NULL for a zero date.
 		return "datetime" + precision, "COALESCE(CONVERT_TZ(" + name + ", '+00:00', @@session.time_zone), " + name + ")"
 	}
-	if to, ok := strings.CutPrefix(passed, passedCast); ok {
+	if to, ok := strings.CutPrefix(sqlType, passedCast); ok {
 		return "longtext CHARACTER SET utf8mb4", "CAST(" + name + " AS " + to + ")"
 	}
-	return passed, name
+	return sqlType, name
 }
 
 // changedRowsJSON returns rows as an array of objects. A NULL is left out, since MariaDB converts a
@@ -201,8 +203,8 @@ func lookupSQL(page trace.Page) string {
 		cursor, page.Lookup.SQL, page.After, trace.PageKeys)
 }
 
-// Find implements trace.Conn. It returns one page of the keys of the documents that changed rows
-// affect.
+// Find implements trace.Conn. It finds the documents that are affected by the changed rows in page,
+// and returns one page of their keys.
 func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
 	s := &documentStatement{c: c}
 	s.schema, _ = source.SplitName(page.Table)

@@ -89,9 +89,12 @@ const shownName = "(?:`(?:[^`]|``)*`" + `|"(?:[^"]|"")*"|[^\s.,()"]+)`
 var shownView = regexp.MustCompile(`(?s)^CREATE .*? VIEW ` + shownName + `(?:\.` + shownName + `)?(?: \((?:` + shownName + `[, ]*)+\))?` +
 	` AS (.*?)(?: WITH (?:CASCADED|LOCAL) CHECK OPTION)?$`)
 
-// loadViewDefinition sets the query of a view, unless the user may not see it. information_schema
-// converts string literals to utf8mb3, which turns an emoji into "?", and drops introducers such as
-// _binary. SHOW CREATE VIEW keeps both. It omits only the session's database from table names.
+// loadViewDefinition reads the query of a view into r, unless the user may not see it.
+//
+// information_schema converts string literals to utf8mb3, which turns an emoji into "?", and drops
+// introducers such as _binary. So a view with string literals is read again with SHOW CREATE VIEW,
+// which keeps both. That output is just as unambiguous, because a table name lacks its database
+// only if that is the session's default database.
 func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation, where string) error {
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
 	if err != nil || len(rows) == 0 {
@@ -140,8 +143,9 @@ func (c *traceCatalog) loadColumns(ctx context.Context, where string) ([]trace.C
 	return columns, err
 }
 
-// describeColumnForTracing describes how a column's values compare, and how they are passed to a
-// lookup.
+// describeColumnForTracing describes a column for the analysis of a query's dependencies: how its
+// values compare, and with which SQL type they are passed to the query that finds the affected
+// documents.
 func describeColumnForTracing(dataType, columnType, charset, collation string, length int) trace.Column {
 	c := trace.Column{Family: dataType, Type: columnType}
 	const longestInRow = 4000  // JSON_TABLE is subject to the row size limit
@@ -228,10 +232,12 @@ func (c *traceCatalog) loadCascadingForeignKeys(ctx context.Context, r *trace.Re
 	return nil
 }
 
-// parseIdentifiers returns all parts of the names in a list that the server has printed.
+// parseIdentifiers returns the unquoted identifiers in a fragment of SHOW CREATE TABLE, such as a
+// list of columns. A qualified name yields its database and its table separately.
 func (c *traceCatalog) parseIdentifiers(list string) (names []string) {
-	// On a lexer error the list is empty, and a cascading foreign key with unknown columns is never
-	// considered harmless.
+	// A lexer error is ignored, and no names are returned. That is safe: if the columns of a
+	// cascading foreign key are unknown, the analysis never assumes that the cascade stays within
+	// the parent row's own document.
 	tokens, _ := sqltree.Lex(list, c.dialect.Syntax)
 	for _, t := range tokens {
 		names = append(names, t.Path...)
@@ -247,8 +253,9 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 	}
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
 		"LOWER(ROUTINE_NAME) = "+quoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
-	// Treat a quoted name that the catalog does not show as volatile: a view's definition quotes
-	// the names of stored functions, and may call one that the user cannot see.
+	// If the catalog has no function of this name and the name is quoted, assume that the function
+	// is volatile. A view's definition quotes the names of stored functions, and may call one that
+	// the user cannot see.
 	f.Volatile = len(rows) == 0 && t.Word == ""
 	for _, row := range rows {
 		f.Volatile, f.Bodies = f.Volatile || row[0] == "", append(f.Bodies, row[0])

@@ -6,7 +6,8 @@ import "slices"
 // the binlog has no row events for the difference. A table may be listed more than once. TRUNCATE
 // and DML logged as a statement are not included: see Verb and Edit.
 func (s *Statement) AffectedTables() []string {
-	// MySQL logs CREATE TABLE IF NOT EXISTS for an existing table too.
+	// A CREATE TABLE counts only if it certainly created the table (Proven), because MySQL logs
+	// CREATE TABLE IF NOT EXISTS even if the table already existed.
 	if s.Harmless || s.Verb == Truncate || s.Verb == Create && !s.Proven {
 		return nil
 	}

@@ -52,8 +52,8 @@ func (p *parser) parseDML() *Edit {
 	return e
 }
 
-func (e *Edit) addTable(table string, ok bool) {
-	if !ok {
+func (e *Edit) addTable(table string, parsed bool) {
+	if !parsed {
 		e.Unclear = true
 		return
 	}

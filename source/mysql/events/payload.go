@@ -25,7 +25,7 @@ const (
 type Payload struct {
 	wire *spool // the compressed data after the first chunk
 	zstd *zstd.Decoder
-	next *Event // returned by Peek, and not yet passed by Consume
+	next *Event // returned by Peek, and not consumed yet
 	buf  []byte // backs next; reused, to avoid garbage as large as the transaction
 }
 

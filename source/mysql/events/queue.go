@@ -35,9 +35,10 @@ func NewQueue(limit int) *Queue {
 
 const (
 	maxSpare = 16 // log2 of the largest buffer that is kept for reuse
-	// spareShare limits the free buffers to this multiple of the queue's limit. An event just above
-	// a power of two takes twice its size, so this covers all events of a full queue. During large
-	// transactions, the queue alternates between full and empty.
+	// spareShare limits the total size of the buffers that are kept for reuse, as a multiple of the
+	// queue's limit. During large transactions the queue alternates between full and empty, so the
+	// buffers of a whole queue are worth keeping. They take up to twice the queue's limit, because
+	// each buffer is rounded up to a power of two.
 	spareShare = 2
 )
 

@@ -9,14 +9,14 @@ import (
 )
 
 // Fill receives events until the connection ends, and then ends the queue. It spools large
-// compressed transactions to files in dir. arrived is called with each event's type before the
+// compressed transactions to files in spoolDir. onEvent is called with each event's type before the
 // event is queued.
-func (q *Queue) Fill(conn *client.Conn, dir string, arrived func(replication.EventType)) {
-	q.End(q.receive(conn, dir, arrived))
+func (q *Queue) Fill(conn *client.Conn, spoolDir string, onEvent func(replication.EventType)) {
+	q.End(q.receive(conn, spoolDir, onEvent))
 }
 
-func (q *Queue) receive(conn *client.Conn, dir string, arrived func(replication.EventType)) error {
-	p := packet{reserve: q.reserve, alloc: q.alloc, spill: func(size int) (*spool, error) { return newSpool(dir, size) }}
+func (q *Queue) receive(conn *client.Conn, spoolDir string, onEvent func(replication.EventType)) error {
+	p := packet{reserve: q.reserve, alloc: q.alloc, spill: func(size int) (*spool, error) { return newSpool(spoolDir, size) }}
 	defer p.discardPartialEvent()
 	checksums := false
 	for {
@@ -43,7 +43,7 @@ func (q *Queue) receive(conn *client.Conn, dir string, arrived func(replication.
 				return err
 			}
 		}
-		arrived(e.Header.EventType)
+		onEvent(e.Header.EventType)
 		q.push(e)
 	}
 }

@@ -64,7 +64,7 @@ func ToUTF8(text []byte, charset string) string {
 
 // singleByteDecoder returns the decoder for a single-byte charset. The first 128 characters are
 // ASCII, except in swe7.
-func singleByteDecoder(charset, high string) decoder {
+func singleByteDecoder(charset, charsAbove127 string) decoder {
 	var table [256]rune
 	for i := range 128 {
 		table[i] = rune(i)
@@ -74,7 +74,7 @@ func singleByteDecoder(charset, high string) decoder {
 			table[i] = r
 		}
 	}
-	copy(table[128:], []rune(high))
+	copy(table[128:], []rune(charsAbove127))
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at := len(a.bytes)
 		for _, b := range wire {
@@ -84,8 +84,9 @@ func singleByteDecoder(charset, high string) decoder {
 	}
 }
 
-// decoder returns the charset's decoder. It converts each run of text between two exceptions in one
-// call.
+// decoder returns a function that converts text in this charset to UTF-8. The characters that MySQL
+// maps differently from golang.org/x/text are converted one by one, from a table. Each run of text
+// between them goes to golang.org/x/text in one call.
 func (d *multiByte) decoder() decoder {
 	convert := d.encoding.NewDecoder()
 	return func(a *arena, wire []byte) (source.Value, error) {

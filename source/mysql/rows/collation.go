@@ -42,7 +42,8 @@ type charsetCollations struct {
 	collations []uint8
 }
 
-// charsets lists the collation ids of both servers that do not fall into ranges.
+// charsets lists the MySQL and MariaDB collation ids of each charset, except for the contiguous
+// ranges of ids that CharsetOf handles itself.
 func charsets() []charsetCollations {
 	return []charsetCollations{
 		{"latin1", []uint8{5, 8, 15, 31, 47, 48, 49, 94}},

@@ -68,13 +68,13 @@ func (l *Layout) skipIgnoredUpdate(e *rowsEvent) bool {
 }
 
 // skipImage moves past one image of a row.
-func (l *Layout) skipImage(r *rowReader, present []byte, count int) {
-	nulls, at := r.take((count+7)/8), 0
+func (l *Layout) skipImage(r *rowReader, columnBitmap []byte, columnCount int) {
+	nulls, at := r.take((columnCount+7)/8), 0
 	for i := range l.columns {
 		if r.broken {
 			return
 		}
-		if !isBitSet(present, i) {
+		if !isBitSet(columnBitmap, i) {
 			continue
 		}
 		if !isBitSet(nulls, at) {

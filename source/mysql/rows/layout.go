@@ -1,8 +1,8 @@
 // Package rows decodes MySQL and MariaDB rows into values of package source.
 //
-// A Layout decodes binlog row events, and a Result decodes the rows of a SELECT. Both produce the
-// same values for the same row, as listed in the table of types in docs/messages.md. An unsupported
-// type is an error before the first row.
+// A Layout decodes binlog row events, and a SelectRowDecoder decodes the rows of a SELECT. Both
+// produce the same values for the same row, as listed in the table of types in docs/messages.md. An
+// unsupported type is an error before the first row.
 //
 // The package replaces the row decoder of go-mysql, which decodes and allocates every column of
 // every row in an event. A Layout decodes only the selected columns, often just the key, and
@@ -103,8 +103,8 @@ func (l *Layout) selectColumns(info *TableInfo, wanted []int) error {
 	return nil
 }
 
-// AddOptionalColumns appends optional columns to the decoded rows. An optional value that cannot be
-// decoded becomes source.Undecoded.
+// AddOptionalColumns appends the named columns to the decoded rows, on a best-effort basis. A value
+// of these columns that cannot be decoded is no error, and becomes source.Undecoded.
 func (l *Layout) AddOptionalColumns(info *TableInfo, names []string) {
 	for _, name := range names {
 		if i := slices.IndexFunc(l.columns, func(c column) bool { return c.name == name }); i >= 0 {

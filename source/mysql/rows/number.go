@@ -112,7 +112,8 @@ func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, 
 	return a.valueFromOffset(source.Text, at)
 }
 
-// appendDecimalGroups appends the digits of whole groups. It fails if one has too many digits.
+// appendDecimalGroups appends digits of a DECIMAL, which MySQL stores in groups of nine digits per
+// four bytes. It returns false if a group holds a number with more than nine digits.
 func (a *arena) appendDecimalGroups(groups []byte) bool {
 	ok := true
 	for ; len(groups) > 0; groups = groups[4:] {

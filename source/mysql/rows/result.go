@@ -37,8 +37,9 @@ func (b *Buffer) reset() {
 	b.row = b.row[:0]
 }
 
-// NewResult returns a Result that yields its leading columns, which have the given names. key lists
-// the indexes of the columns that order the rows. All columns must be added before the first row.
+// NewResult returns a decoder for the rows of a SELECT. columns names the leading result columns,
+// which make up the decoded row. key lists the indexes of the result columns that order the rows.
+// The caller must call Add for every result column before it decodes the first row.
 func NewResult(columns []string, key []int) *Result {
 	return &Result{columns: columns, keyIndexes: key, rawKey: make([][]byte, len(key))}
 }
@@ -58,8 +59,8 @@ func (r *Result) Add(f *mysql.Field, dataType string) error {
 
 // Row decodes a row that has the given number of columns. wire excludes the packet's header byte.
 // The row is valid until the buffer is reused. The SELECT may have one extra column, the boolean
-// value of a filter condition; meets then reports whether that value is true.
-func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, meets bool, err error) {
+// value of a filter condition; matchesFilter then reports whether that value is true.
+func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, matchesFilter bool, err error) {
 	const reserved = 2 // unused bits at the start of the NULL bitmap
 	rest := rowReader{rest: wire}
 	nulls := rest.take((columns + reserved + 7) / 8)
@@ -96,9 +97,9 @@ func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, m
 
 // Key returns one key column of the last decoded row, as text for the WHERE clause that selects the
 // next page. It is valid until the buffer is reused.
-func (r *Result) Key(b *Buffer, part int) ([]byte, error) {
+func (r *Result) Key(b *Buffer, keyColumn int) ([]byte, error) {
 	b.reset()
-	value, err := r.cells[r.keyIndexes[part]].decodeKey(&b.arena, r.rawKey[part])
+	value, err := r.cells[r.keyIndexes[keyColumn]].decodeKey(&b.arena, r.rawKey[keyColumn])
 	return value.Bytes, err
 }
 

@@ -19,7 +19,7 @@ import (
 type resultColumn struct {
 	width     int // in bytes; 0 if the value is length-prefixed
 	decode    decoder
-	blank     []byte  // the encoded value for a sample row; see Result.SampleRow
+	blank     []byte  // the encoded value for a sample row; see SampleRow
 	keyIndex  int     // index in the key, or -1
 	decodeKey decoder // decodes the value for use in a key condition
 	timestamp bool    // a TIMESTAMP, which is sent in the session's time zone

@@ -70,9 +70,9 @@ func DescribeColumn(name, dataType, columnType, charset string) ColumnInfo {
 	return c
 }
 
-// TableInfoOf reads the metadata of a table map. named is false if the table map lacks column
-// names, because binlog_row_metadata is not FULL.
-func TableInfoOf(m *replication.TableMapEvent, mariaDB bool) (info *TableInfo, named bool, err error) {
+// TableInfoOf reads the metadata of a table map. hasColumnNames is false if binlog_row_metadata is
+// not FULL.
+func TableInfoOf(m *replication.TableMapEvent, mariaDB bool) (info *TableInfo, hasColumnNames bool, err error) {
 	if len(m.ColumnName) == 0 && len(m.ColumnType) > 0 {
 		return nil, false, nil
 	}
@@ -201,20 +201,20 @@ func hasCollation(code byte, mariaDB bool) bool {
 }
 
 // collationAt returns the collation of the nth column that has one, or 0. A table map lists either
-// one collation per column (each), or a default followed by exceptions (common).
-func collationAt(common, each []uint64, n int) uint64 {
-	if len(common) == 0 {
-		if n < len(each) {
-			return each[n]
+// one collation per column, or a default followed by pairs of a column and its collation.
+func collationAt(defaultAndOverrides, perColumn []uint64, n int) uint64 {
+	if len(defaultAndOverrides) == 0 {
+		if n < len(perColumn) {
+			return perColumn[n]
 		}
 		return 0
 	}
-	for i := 1; i+1 < len(common); i += 2 {
-		if common[i] == uint64(n) {
-			return common[i+1]
+	for i := 1; i+1 < len(defaultAndOverrides); i += 2 {
+		if defaultAndOverrides[i] == uint64(n) {
+			return defaultAndOverrides[i+1]
 		}
 	}
-	return common[0]
+	return defaultAndOverrides[0]
 }
 
 // enumOrSetInfo returns the charset and labels of the nth ENUM or SET column. Its labels are

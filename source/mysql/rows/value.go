@@ -27,11 +27,11 @@ func (a *arena) freeIfOversized() {
 	}
 }
 
-// bytesFromOffset returns the bytes that were written after the arena had the length at.
-func (a *arena) bytesFromOffset(at int) []byte { return a.bytes[at:len(a.bytes):len(a.bytes)] }
+// bytesFromOffset returns the arena's bytes from the offset start to the end.
+func (a *arena) bytesFromOffset(start int) []byte { return a.bytes[start:len(a.bytes):len(a.bytes)] }
 
-func (a *arena) valueFromOffset(kind source.Kind, at int) (source.Value, error) {
-	return source.Value{Kind: kind, Bytes: a.bytesFromOffset(at)}, nil
+func (a *arena) valueFromOffset(kind source.Kind, start int) (source.Value, error) {
+	return source.Value{Kind: kind, Bytes: a.bytesFromOffset(start)}, nil
 }
 
 // decoderOf returns the decoder for a wanted column. Its values follow the table of types in

@@ -30,7 +30,7 @@ func samplesDecodedAsPrinted(sql ...string) (samples []Sample) {
 	return samples
 }
 
-// Types returns all column types of both servers.
+// Types returns all column types of MySQL and MariaDB.
 func Types() []Type {
 	return slices.Concat(numberTypes(), floatTypes(), textTypes(), binaryTypes(), timeTypes(), zeroDateTypes(), uuidAndInetTypes())
 }
