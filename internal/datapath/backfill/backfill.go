@@ -1,16 +1,20 @@
 // Package backfill publishes the ids of existing rows, as a snapshot does: for an initial load or a
-// reindex, to close a gap, or to repair a consumer's data where the WAL or binlog cannot.
+// reindex, to make up for changes that never reached Kafka (a "gap"), or to repair a consumer's
+// data where the WAL or binlog cannot.
 //
-// It gives three guarantees. Every row that exists from the beginning of a backfill to its end is
-// published, even if nodes fail. The sequence number of each row is reserved before the row is
-// read, so a later change has a higher one. Gaps are closed only when all rows are durable,
-// followed by the sweep: the message that tells consumers to check the rows that the backfill did
-// not send. Changes from the WAL or binlog have priority: a backfill pauses while they wait to be
-// published.
+// It gives three guarantees:
+//   - Every row that exists from the beginning of a backfill to its end is published, even if
+//     nodes fail.
+//   - The sequence number of each row is reserved before the row is read, so a later change has a
+//     higher one.
+//   - Missed changes count as repaired only once Kafka has all rows, and then a final purge
+//     message (the "sweep"). That message tells consumers to check the rows that were not sent.
 //
-// Backfills take turns of about a second, in which they read and publish pages of rows. A backfill
-// of touched rows publishes the rows that a change to another table affects, according to the
-// touches setting.
+// Backfills take turns of about a second, in which they read and publish pages of rows. Changes
+// from the WAL or binlog have priority: a backfill pauses while they wait to be published.
+//
+// A fan-out backfill republishes the rows that a change to another table affects, such as all
+// products of a renamed category. The touches setting of the config file defines such fan-outs.
 //
 // The package never writes to the database, and never holds a transaction longer than one page.
 // Only a Kafka error ends the pipeline's run, because it affects streamed changes too; an error
@@ -34,17 +38,17 @@ import (
 // Mode selects which backfills start automatically.
 type Mode string
 
-// The modes.
+// The values that select which backfills start automatically.
 const (
-	All  Mode = "all"  // gaps, and the rows that exist when a pipeline first starts
-	Gaps Mode = "gaps" // gaps only
+	All  Mode = "all"  // after missed changes, and for the rows that predate the pipeline
+	Gaps Mode = "gaps" // only after missed changes
 	Off  Mode = "off"
 )
 
-// BackfillsGap reports whether this mode starts a backfill automatically for the gap (a range of
-// missed changes).
-func (m Mode) BackfillsGap(g source.Gap) bool {
-	return m == All || m == Gaps && g.Cause != source.Existing
+// BackfillsGap reports whether this mode automatically starts a backfill to repair the given missed
+// changes.
+func (m Mode) BackfillsGap(missed source.Gap) bool {
+	return m == All || m == Gaps && missed.Cause != source.Existing
 }
 
 // Publisher publishes backfilled rows to Kafka. *pipeline.BackfillPublisher implements it.
@@ -61,13 +65,14 @@ type Publisher interface {
 // Router turns a row into its messages. It is implemented by *route.Router.
 type Router interface {
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// AppendRelatedRows appends only the messages of related rows, such as the changed row's parent
-	// (the touches setting).
+	// AppendRelatedRows appends the messages for the rows that a change republishes in other
+	// tables, such as the changed row's parent. It appends none for the changed row itself.
 	AppendRelatedRows(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// CombineRelatedRowQueries returns the queries for the related rows that only the database can
-	// identify.
-	CombineRelatedRowQueries(l *route.RelatedRowQuerySet) []route.RelatedRowQuery
-	// PublishesOnlyRelatedRows reports whether the rows of a table have no messages.
+	// CombineRelatedRowQueries merges the collected queries for rows to republish, by joining the
+	// WHERE conditions for each table with OR.
+	CombineRelatedRowQueries(set *route.RelatedRowQuerySet) []route.RelatedRowQuery
+	// PublishesOnlyRelatedRows reports whether a table is captured, but its own rows are never
+	// published.
 	PublishesOnlyRelatedRows(table string) bool
 }
 
@@ -84,7 +89,8 @@ type Config struct {
 	Refresh func(table string) time.Duration
 	// Again reports whether an error from Publish means that the rows must be read again.
 	Again func(error) bool
-	// Children reports whether a backfill for a consumer includes the rows of inheriting tables.
+	// Children reports whether a backfill that is addressed to this consumer also reads the table's
+	// child tables (Postgres table inheritance).
 	Children func(consumer string) bool
 	// Wake signals that a backfill was stored and can start immediately. If Wake is nil, the
 	// backfill starts at the next poll.
@@ -121,11 +127,13 @@ func New(cfg Config) (*Runner, error) {
 }
 
 const (
-	// pollInterval is the interval for reading the stored backfills and gaps.
+	// pollInterval is how often the Runner checks the Raft state for new or changed backfills, and
+	// for missed changes that need one.
 	pollInterval = 500 * time.Millisecond
 	// idleTimeout is how long an unused connection stays open.
 	idleTimeout = 10 * time.Second
-	// readyInterval is the interval for checking whether all nodes have been upgraded.
+	// readyInterval is how often a waiting Runner checks whether every node runs a release that can
+	// read backfills from the Raft log.
 	readyInterval = 5 * time.Second
 )
 

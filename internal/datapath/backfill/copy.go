@@ -89,7 +89,8 @@ func (c *copier) estimateRowCount(ctx context.Context, table string) (int64, err
 	return progress.Total, err
 }
 
-// tableEnd is the last key of a table at some time after a backfill started. See source.Ending.
+// tableEnd remembers the last key that a table had when a running backfill first asked for it. Rows
+// beyond that key were inserted after the backfill started. See source.EndReader.
 type tableEnd struct {
 	where, shape string
 	notBefore    time.Time // of the next query, which on a busy server takes as long as a page
@@ -138,11 +139,12 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, first int6
 	for i := range p.messages {
 		m := &p.messages[i]
 		m.Seq, m.For = first+int64(i), bf.For
-		// A backfilled row normally needs no delayed second message. But the missed changes that
-		// the backfill repairs may not have reached the replica from which a consumer loads its
-		// rows. So messages keep their delay until that much time has passed since the start of the
-		// backfill, which was after the last missed change. A recently changed row keeps its delay
-		// for the same reason.
+		// A streamed change is delivered a second time after m.Delay, in case the consumer first
+		// loaded the row from a lagging replica. A backfilled row normally needs no such
+		// redelivery. It does if the backfill repairs missed changes or fans out a change, because
+		// the replica may still lack those changes. They happened before the backfill started, so
+		// redelivery is dropped once the backfill is older than m.Delay. A recently changed row is
+		// redelivered for the same reason.
 		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.HasPendingDelayMessage(m) {
 			m.Delay = 0
 		}
@@ -159,8 +161,8 @@ func (c *copier) startPublish(ctx context.Context, b *active, p *pageBuffer) {
 	}
 	var over time.Duration
 	if rate := c.maxRowsPerSecond(&b.Backfill); rate > 0 && b.Why != Refresh && p.progress.Read >= minRows {
-		// Finish before the rate limit allows the next page, so that publishing does not delay
-		// reading.
+		// Spread the messages over 3/4 of the time that the rate limit allots to this page.
+		// Publishing then ends before the next page is due, and does not delay reading it.
 		over = min(time.Second, time.Duration(p.progress.Read)*time.Second/time.Duration(rate)*3/4)
 	}
 	go func() { p.published <- c.out.Publish(ctx, p.messages, over) }()
@@ -172,8 +174,7 @@ func (c *copier) awaitPublish(b *active, p *pageBuffer) error {
 		return nil
 	}
 	count := int64(len(p.messages))
-	if err := <-p.published; err != nil {
-		// The result arrives at the latest when ctx is canceled.
+	if err := <-p.published; err != nil { // Publish also returns when its context is canceled
 		return fmt.Errorf("publishing rows of %s: %w", b.Table, err)
 	}
 	b.After = p.progress.Last

@@ -22,7 +22,7 @@ type gapsByTable map[string][]source.Gap
 // gapsNeedingBackfill returns the gaps (missed changes) that need an automatic backfill and have
 // none yet. Those in now can be backfilled immediately, and those in later must wait for open
 // transactions to end.
-func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, taken map[source.Gap]bool) (now, later gapsByTable) {
+func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[source.Gap]bool) (now, later gapsByTable) {
 	s.receiveGapsReadyForBackfill()
 	var open []source.Gap
 	now, later = gapsByTable{}, gapsByTable{}
@@ -39,7 +39,7 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, taken map[source.Gap]b
 			open, tables = append(open, g), later
 			s.early[g.Table] = true
 		}
-		if s.Mode.BackfillsGap(g) && !taken[g] {
+		if s.Mode.BackfillsGap(g) && !alreadyAssigned[g] {
 			tables[g.Table] = append(tables[g.Table], g)
 		}
 	}
@@ -53,9 +53,10 @@ func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, taken map[source.Gap]b
 	return now, later
 }
 
-// receiveGapsReadyForBackfill collects txWaiter's answer, if there is one: the gaps (missed
-// changes) that can now be backfilled because the transactions that were open at their end have
-// finished, or the error that blocks txWaiter.
+// receiveGapsReadyForBackfill checks, without blocking, whether the wait for open database
+// transactions has finished. If so, it marks the missed changes that were waiting as ready to be
+// backfilled. If the wait has failed in a way that needs an operator, or has lasted too long, it
+// records the reason for the status.
 func (s *schedule) receiveGapsReadyForBackfill() {
 	select {
 	case answer := <-s.txWaiter.answers:
@@ -77,9 +78,12 @@ func (s *schedule) receiveGapsReadyForBackfill() {
 	}
 }
 
-// scheduleGapBackfills schedules a backfill for each of the tables, and drops the unsaved backfills
-// whose gaps were closed in another way. If a table was repaired only recently, the cause probably
-// recurs, so the new backfill waits for a cooldown, during which more gaps can accumulate.
+// scheduleGapBackfills schedules a backfill for each table with missed changes. It also drops the
+// backfills that it scheduled earlier, but that are not in Raft yet and no longer needed, for
+// example because an operator's backfill has repaired the table.
+//
+// If a table was repaired only recently, the cause probably recurs. The new backfill then waits for
+// a cooldown, so that it can repair further missed changes in one go.
 func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
 	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && tables[b.Table] == nil })
 	for table := range tables {
@@ -95,8 +99,9 @@ func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
 }
 
 // reportBlockedGaps stores a waiting backfill for each of the tables, so that status and metrics
-// show why their gaps stay open. The backfill claims the gaps. Otherwise another backfill would
-// start for them if an operator paused or canceled this one.
+// show why the table's missed changes are not being repaired. The backfill lists those missed
+// changes as its own. Otherwise, if an operator paused or canceled it, a second backfill would
+// start for them.
 func (s *schedule) reportBlockedGaps(ctx context.Context, tables gapsByTable) {
 	if s.unsettled == nil || len(tables) == 0 || s.Repository.Ready(ctx, false) != nil {
 		return
@@ -112,9 +117,9 @@ func (s *schedule) reportBlockedGaps(ctx context.Context, tables gapsByTable) {
 }
 
 // awaitsOpenTransactions reports whether a backfill must wait for open database transactions to
-// end. It repairs a gap (missed changes) only if it starts after the transactions that were open at
-// the gap's end. The wait is short unless a transaction stays open, and a backfill that an operator
-// requested waits for at most maxWait.
+// end. To repair missed changes, a backfill must start after every transaction that was open when
+// capture resumed; otherwise it could overlook rows that they wrote. The wait is short unless a
+// transaction stays open. A backfill that an operator requested waits for at most maxWait.
 func (s *schedule) awaitsOpenTransactions(b *active, now time.Time) bool {
 	const maxWait = 10 * time.Second
 	if b.Since != 0 || !b.canRepairMissedChanges() || !s.early[b.Table] {
@@ -123,10 +128,10 @@ func (s *schedule) awaitsOpenTransactions(b *active, now time.Time) bool {
 	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < maxWait
 }
 
-// txWaiter waits for the end of all transactions that were open when a gap ended. Such a
-// transaction may have written rows that are neither in the WAL or binlog stream, nor visible to a
-// page that is read before the commit. The waiter has its own connection, because a transaction may
-// stay open for hours, and backfills of other tables must not wait for it.
+// txWaiter waits for the end of all transactions that were open when capture resumed after missed
+// changes. Such a transaction may have written rows that the change stream has skipped, and that a
+// backfill's SELECT cannot see before the commit. The waiter has its own connection, because a
+// transaction may stay open for hours, and backfills of other tables must not wait for it.
 type txWaiter struct {
 	source   source.Readable
 	logger   *slog.Logger
@@ -134,7 +139,8 @@ type txWaiter struct {
 	answers  chan txWaitResult // buffers one answer
 }
 
-// txWaitResult holds the gaps whose open transactions have ended, or the error from checking that.
+// txWaitResult is the outcome of one wait for open database transactions: either the missed changes
+// that can now be backfilled, or an error.
 type txWaitResult struct {
 	gaps []source.Gap
 	err  error
@@ -144,7 +150,8 @@ func newTxWaiter(s source.Readable, logger *slog.Logger) *txWaiter {
 	return &txWaiter{source: s, logger: logger, requests: make(chan []source.Gap, 1), answers: make(chan txWaitResult, 1)}
 }
 
-// run answers the requests until ctx ends.
+// run loops until ctx ends. Each time it receives a list of missed changes, it waits for the
+// transactions that are currently open, and then sends the list back on s.answers.
 func (s *txWaiter) run(ctx context.Context) {
 	var failed wait.ErrorDeduper
 	for {

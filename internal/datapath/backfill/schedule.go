@@ -14,7 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// schedule tracks the backfills of a run, and picks the one that gets the next turn.
+// schedule tracks the backfills of a pipeline until the pipeline stops or restarts. Only one
+// backfill runs at a time, for about a second, and schedule picks the next one.
 type schedule struct {
 	Config
 
@@ -35,9 +36,10 @@ type schedule struct {
 	lastPoll time.Time
 }
 
-// active is an unfinished backfill, with the state that is kept only in memory.
+// active is an unfinished backfill: the part that is stored in Raft, plus scheduling and throttling
+// state that is kept only in memory.
 type active struct {
-	Backfill // updated as rows are published, and stored after each turn
+	Backfill // updated as rows are published, and stored about once a second
 
 	adopted    time.Time     // when this run learned of it
 	lastServed time.Time     // end of its last turn
@@ -55,8 +57,9 @@ type active struct {
 	end        tableEnd // see onlyNewRowsRemain
 }
 
-// scheduleKey identifies a stored backfill by its ID. A backfill that closes gaps is not stored at
-// first, and until then is identified by its table.
+// scheduleKey returns the key of a backfill in schedule.backfills, which is normally its ID. An
+// automatic backfill for missed changes has no ID until it is first stored, so until then the key
+// is its table.
 func scheduleKey(bf *Backfill) string {
 	if bf.ID == 0 {
 		return "gap " + bf.Table
@@ -76,11 +79,11 @@ func (s *schedule) poll(ctx context.Context) {
 	}
 	s.complete = map[string]Backfill{}
 	stored, refreshed := map[string]bool{}, map[string]bool{}
-	// taken holds the gaps (missed changes) that need no new backfill, because a stored backfill
-	// will repair them or was canceled by an operator.
+	// taken holds the missed changes that already belong to a backfill, and so get no new one. That
+	// includes a canceled backfill, because starting another would undo the cancellation.
 	taken := map[source.Gap]bool{}
-	// busy holds the tables with a running backfill that closes gaps. Newer gaps wait, so that the
-	// next backfill closes all of them at once.
+	// busy holds the tables whose missed changes are being backfilled right now. Changes that were
+	// missed since then wait, so that one further backfill repairs all of them.
 	busy := map[string]bool{}
 	for i := range view.Backfills {
 		bf := &view.Backfills[i]
@@ -126,8 +129,9 @@ func (s *schedule) awaitWork(ctx context.Context) {
 	s.lastPoll = time.Time{}
 }
 
-// loadStoredBackfill takes over a backfill in the state that another node, an earlier run or an
-// operator stored.
+// loadStoredBackfill copies a backfill from Raft into the schedule, unless the schedule already has
+// that revision. The backfill may have been written by another node, by an operator's command, or
+// before the pipeline restarted.
 func (s *schedule) loadStoredBackfill(bf *Backfill) {
 	b := s.backfills[scheduleKey(bf)]
 	if bf.Why != Touched && (b == nil || b.Revision < bf.Revision) {
@@ -162,17 +166,19 @@ func (s *schedule) pickNextBackfill(now time.Time) *active {
 	return best
 }
 
-// waitsBehindSimilarBackfill reports whether a backfill of related rows (the touches setting) must
-// wait for a running one of the same table. While it waits, QueueRelatedRowsBackfill can merge
-// further queries into it, instead of storing a backfill for each query.
+// waitsBehindSimilarBackfill reports whether a fan-out backfill, which republishes the rows that a
+// change to another table affects, must wait for a running one of the same table. While it waits,
+// further changes can add their WHERE conditions to it, instead of each storing a backfill of its
+// own. See QueueRelatedRowsBackfill.
 func (s *schedule) waitsBehindSimilarBackfill(bf *Backfill) bool {
 	if bf.Why != Touched || bf.Since != 0 {
 		return false
 	}
 	for _, b := range s.backfills {
-		// Wait behind a started backfill, unless it selects related rows and has an error: Kafka
-		// may be rejecting one of its rows, which must not block other backfills. A backfill of all
-		// rows would hit the same row, so it loses nothing by waiting.
+		// bf waits for b if b has started. The exception is a b that has a WHERE condition and an
+		// error: Kafka may be rejecting one of b's rows, and that must not block bf, which may
+		// select other rows. If both select all rows, bf would hit the same rejected row, so bf
+		// loses nothing by waiting.
 		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.selectsRelatedRows()) && b.canMergeWith(bf) {
 			return true
 		}
@@ -180,10 +186,11 @@ func (s *schedule) waitsBehindSimilarBackfill(bf *Backfill) bool {
 	return false
 }
 
-// save stores the progress of a backfill.
-func (s *schedule) save(ctx context.Context, b *active, closed []source.Gap) error {
+// save stores the progress of a backfill, and atomically marks the given missed changes as
+// repaired.
+func (s *schedule) save(ctx context.Context, b *active, repaired []source.Gap) error {
 	before := scheduleKey(&b.Backfill)
-	stored, err := s.Repository.Save(ctx, b.Backfill, closed)
+	stored, err := s.Repository.Save(ctx, b.Backfill, repaired)
 	if err != nil {
 		return err
 	}
@@ -198,12 +205,13 @@ func (s *schedule) save(ctx context.Context, b *active, closed []source.Gap) err
 // refresh interval.
 const refreshRows = 1000
 
-// startPeriodicRefreshes starts the first round for the tables whose rule has a refresh interval.
-func (s *schedule) startPeriodicRefreshes(ctx context.Context, begun map[string]bool) {
+// startPeriodicRefreshes creates a periodic backfill for each table that is configured to be
+// republished at an interval (the refresh setting), and has no such backfill yet.
+func (s *schedule) startPeriodicRefreshes(ctx context.Context, alreadyStarted map[string]bool) {
 	now := time.Now()
 	for _, table := range slices.Sorted(maps.Keys(s.covered)) {
 		every := s.Refresh(table)
-		if every == 0 || begun[table] || !s.covered[table] {
+		if every == 0 || alreadyStarted[table] || !s.covered[table] {
 			continue
 		}
 		if err := s.Repository.Ready(ctx, false); err != nil {
@@ -227,7 +235,8 @@ func (s *schedule) startPeriodicRefreshes(ctx context.Context, begun map[string]
 	}
 }
 
-// nextRefreshPageAt returns when the next page of a refresh is due; other backfills are always due.
+// nextRefreshPageAt returns when a periodic backfill may read its next page of rows. The pages are
+// spread evenly over the backfill's interval. Other backfills are always due.
 func (s *schedule) nextRefreshPageAt(bf *Backfill) time.Time {
 	every := s.Refresh(bf.Table)
 	if bf.Why != Refresh || every == 0 {
@@ -242,16 +251,18 @@ func (s *schedule) nextRefreshPageAt(bf *Backfill) time.Time {
 	return bf.Began.Add(time.Duration(float64(every) * at / float64(pages)))
 }
 
-// staggerFraction returns a fixed number in [0, 1) for each table, which staggers the refreshes of
-// different tables within the interval between two pages.
+// staggerFraction hashes a table name to a number in [0, 1). A periodic backfill delays its pages
+// by that fraction of the time between two pages, so that different tables are not all read at the
+// same moment.
 func staggerFraction(table string) float64 {
 	h := fnv.New32a()
 	h.Write([]byte(table)) // never fails
 	return float64(h.Sum32()) / (1 << 32)
 }
 
-// nextRefreshRoundAt returns when a refresh begins again. If more than one round is overdue, the
-// missed ones are skipped.
+// nextRefreshRoundAt returns when a periodic backfill next starts over at the table's first row:
+// one interval after its previous start. If that is overdue by more than another interval, the
+// backfill starts now, and does not make up for the missed repetitions.
 func (s *schedule) nextRefreshRoundAt(bf *Backfill, now time.Time) time.Time {
 	next := bf.Began.Add(s.Refresh(bf.Table))
 	if next.Before(now.Add(-s.Refresh(bf.Table))) {

@@ -45,8 +45,9 @@ type Backfill struct {
 	For   string `json:"for,omitempty"`   // the only consumer of the rows; "": all consumers
 	Rate  int    `json:"rate,omitempty"`  // maximum rows per second; 0: only the pipeline's limit
 	Why   Why    `json:"why"`
-	// Through is set if the selected rows were already published, and only lead to further related
-	// rows (by their table's own touches setting). Only those further rows are published.
+	// Through is set for the middle table of a chained fan-out, such as image -> variant ->
+	// product. The selected rows (variants) were already published. They are read only to find and
+	// publish the rows of the next table (products).
 	Through bool `json:"through,omitempty"`
 
 	State State  `json:"state"`
@@ -55,7 +56,8 @@ type Backfill struct {
 	Fault *kafkasync.Fault `json:"fault,omitempty"`
 	Gaps  []source.Gap     `json:"gaps,omitempty"` // the gaps that it closes, as of its start
 
-	// Since is the sequence number that was reserved before the first row was read; 0: not started.
+	// Since is a message sequence number from just before the backfill read its first row, so all
+	// of the backfill's messages have higher ones. It is 0 until the backfill starts.
 	Since int64     `json:"since,omitempty"`
 	After string    `json:"after,omitempty"` // key of the last row that was published
 	Shape string    `json:"shape,omitempty"` // of the table; see source.Progress
@@ -71,17 +73,18 @@ type Backfill struct {
 	Ended time.Time     `json:"ended,omitzero"`
 }
 
-// purgesStaleRows reports whether the backfill ends with a sweep message, which tells consumers to
-// delete the rows that were not sent. That requires publishing all rows. A backfill of related rows
-// needs no sweep, because it is not about deleted rows.
+// purgesStaleRows reports whether the backfill ends with a purge message, which tells consumers to
+// delete the rows that were not sent. That is safe only if all rows were published. A fan-out
+// backfill never purges: it republishes rows because another table changed, so consumers have
+// missed no deletes.
 func (b *Backfill) purgesStaleRows() bool { return b.Where == "" && b.Why != Touched }
 
 // canRepairMissedChanges reports whether the backfill publishes all rows to all consumers. Only
 // then does it repair the table's gaps (missed changes).
 func (b *Backfill) canRepairMissedChanges() bool { return b.purgesStaleRows() && b.For == "" }
 
-// selectsRelatedRows reports whether the backfill publishes related rows (the touches setting) that
-// match a condition.
+// selectsRelatedRows reports whether the backfill uses a WHERE condition to republish the rows that
+// a change to another table affects, such as the products of a renamed category.
 func (b *Backfill) selectsRelatedRows() bool { return b.Why == Touched && b.Where != "" }
 
 // hasEnded reports whether the backfill is done, canceled or failed.
@@ -115,15 +118,17 @@ func (b *Backfill) tableShapeChanged(p *pageBuffer) bool {
 func (b *Backfill) shapeOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
 	if len(p.messages) > 0 && !b.selectsRelatedRows() {
-		// A backfill of related rows is exempt from the topic check, because it can also publish
-		// rows of further tables, which have other topics.
+		// Ignore the topic of a fan-out backfill that has a WHERE condition. Its pages can include
+		// messages for further tables, so a different topic does not mean that the table's topic
+		// has changed.
 		topic = p.messages[0].Topic
 	}
 	b.Shape, b.Topic = cmp.Or(b.Shape, p.progress.Shape), cmp.Or(b.Topic, topic)
 	return b.Shape != p.progress.Shape || b.Topic != topic
 }
 
-// View is the stored state of a pipeline's tables.
+// View is a snapshot of what Raft holds about one pipeline: its backfills, its missed changes and
+// its captured tables.
 type View struct {
 	Backfills []Backfill
 	Gaps      []source.Gap
@@ -135,19 +140,19 @@ var ErrChanged = errors.New("the backfill was changed concurrently")
 
 // Repository holds the backfills of one pipeline in the cluster.
 type Repository interface {
-	// Ready returns nil once every node can read the backfills that Save writes. If touched is set,
-	// that includes backfills of the rows related to a changed row (the touches setting).
-	Ready(ctx context.Context, touched bool) error
+	// Ready returns nil once every node runs a release that can read the backfills that Save
+	// writes. With forFanOut, the release must also support fan-out backfills.
+	Ready(ctx context.Context, forFanOut bool) error
 	// View returns the state that this node has applied. The caller must not modify the slices.
 	View() View
-	// Save stores a backfill and closes gaps atomically. It returns the stored backfill once a
-	// quorum has it. A backfill with an empty State is deleted.
-	Save(ctx context.Context, bf Backfill, closed []source.Gap) (Backfill, error)
+	// Save stores a backfill, and atomically marks the given missed changes as repaired. It returns
+	// the stored backfill once a quorum has it. A backfill with an empty State is deleted.
+	Save(ctx context.Context, bf Backfill, repaired []source.Gap) (Backfill, error)
 }
 
 // completionRecord returns the summary that is kept of a completed backfill: the table's row count,
-// the gaps that were repaired, and the duration. The last record of each table is kept. Earlier
-// releases keep only a few records in total.
+// the missed changes that were repaired, and the duration. This release keeps the last summary of
+// each table. A table may still lack one, because earlier releases keep only a few in total.
 func (b *Backfill) completionRecord(ended time.Time) Backfill {
 	return Backfill{
 		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: Closing, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
@@ -158,8 +163,8 @@ func (b *Backfill) completionRecord(ended time.Time) Backfill {
 // IsCompletionRecord reports whether this is only the summary that is kept of a completed backfill.
 func (b *Backfill) IsCompletionRecord() bool { return b.State == Done && b.Why == Closing }
 
-// Repairs reports whether the backfill closes a gap in which changes were lost, as opposed to the
-// gap for the rows that predate the pipeline.
+// Repairs reports whether the backfill makes up for changes that were really lost. It is false for
+// an initial load, although the rows that predate the pipeline are also recorded as a Gap.
 func (b *Backfill) Repairs() bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause != source.Existing })
 }
@@ -176,9 +181,10 @@ func (b *Backfill) CooldownEnd() time.Time {
 }
 
 // pruneBackfills removes the backfills that are no longer needed:
-//   - those of tables that are not covered;
-//   - automatic ones whose gaps are closed, or which the current mode leaves open;
-//   - refreshes that no rule asks for;
+//   - unfinished ones of tables that are no longer captured;
+//   - unfinished automatic ones whose table has no missed changes left that the configured mode
+//     backfills;
+//   - periodic ones whose table no longer has a refresh interval;
 //   - all but the newest finished ones.
 //
 // 'backfill start --watch' polls once a second, so a backfill that an operator started is kept long
@@ -194,7 +200,8 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 			continue
 		}
 		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(view.Gaps, g) }) {
-			// Without the canceled backfill, a new one would start for its gaps.
+			// Keep a canceled backfill while its missed changes are unrepaired. If it were removed,
+			// a new backfill would start for them automatically.
 			continue
 		}
 		_, known := s.covered[bf.Table]
@@ -219,9 +226,10 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	}
 }
 
-// pruneCompletionRecords removes all but the last record of each table. It keeps the records of
-// tables that are not covered, because a table may be created again, but only the newest, because
-// scratch tables keep getting new names.
+// pruneCompletionRecords removes the summaries of completed backfills, except the last one of each
+// table. A table that is no longer captured keeps its summary too, in case the table is created
+// again. At most maxUncovered such summaries are kept, newest first, because scratch tables with
+// ever new names would otherwise pile up.
 func (s *schedule) pruneCompletionRecords(ctx context.Context, view *View) {
 	const maxUncovered = 1000
 	uncovered := 0

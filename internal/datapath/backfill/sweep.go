@@ -60,9 +60,10 @@ func (w *worker) markComplete(ctx context.Context, b *active) error {
 	return w.schedule.save(ctx, b, closed)
 }
 
-// publishPurgeMessage publishes the message that ends a backfill of a whole table. Consumers of
-// earlier releases treat it like any other message, so it refers to an existing row, unless the
-// table is empty.
+// publishPurgeMessage ends a backfill of a whole table with the message that tells consumers to
+// delete the rows that were not sent. Consumers of earlier releases do not recognize that message,
+// and process it as an ordinary row. To make that harmless, the message carries the id of an
+// existing row, unless the table is empty.
 func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	p, first := &c.pages[0], source.Page{Table: bf.Table, Limit: 1}
 	if err := c.fetchPage(ctx, bf, first, p); err != nil {
@@ -78,8 +79,8 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	}
 	delayed := p.messages[0].Delay > 0
 	for i := range p.messages {
-		// Send the purge message without a delay. Of several delayed messages for a row only the
-		// newest is published, so a delayed purge could be lost.
+		// Turn off delayed redelivery for the purge message. If several redeliveries are pending
+		// for one row, only the newest is published, so a delayed purge could be lost.
 		p.messages[i].Delay = 0
 	}
 	p.messages[0].Sweep = bf.Since
@@ -87,16 +88,18 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
 		return err
 	}
-	// Publish the row again with its delay. Consumers that compare versions now reject the delayed
-	// copies of the row's earlier messages, because the purge message has a higher sequence number.
+	// The row still needs its delayed redelivery, so publish the row once more as an ordinary
+	// message. Redeliveries of its earlier messages no longer count: the purge message has a higher
+	// sequence number, so consumers that compare versions reject them.
 	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}
 	return c.out.Publish(ctx, p.messages, 0)
 }
 
-// buildMessageForEmptyTable builds a message for a row that does not exist. It is routed as a
-// delete, so that a compacted topic also gets the tombstone that removes the message again.
+// buildMessageForEmptyTable builds the purge message for a table that has no row whose id the
+// message could carry. It uses a made-up row instead, and builds the messages as if that row had
+// been deleted. A compacted topic thus also gets a tombstone, which removes the made-up key again.
 func (c *copier) buildMessageForEmptyTable(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	first, err := c.out.Number(ctx, 1)
 	if err != nil {
@@ -118,10 +121,12 @@ func (c *copier) buildMessageForEmptyTable(ctx context.Context, bf *Backfill, p 
 	return nil
 }
 
-// A sweep is the only thing that makes consumers delete rows without a delete in the WAL or binlog.
-// So it is postponed if the table may have been emptied by mistake, or is still being loaded.
-// Meanwhile the backfill's gaps stay open, and it keeps sending the rows that appear after its last
-// key. A backfill that an operator requested is never postponed, and closes the same gaps.
+// The purge message at the end of a backfill is the only thing that makes consumers delete rows
+// without a delete in the WAL or binlog. The purge is therefore postponed if the table may have
+// been emptied by mistake, or is still being loaded. Meanwhile the missed changes do not count as
+// repaired, and the backfill keeps sending the rows that appear after its last key. An operator can
+// force the purge by requesting a backfill, which is never postponed and repairs the same missed
+// changes.
 
 // maxHeld is how long the purge of stale rows is postponed for a reason that may resolve itself.
 const maxHeld = time.Hour
@@ -156,9 +161,9 @@ func (w *worker) postponePurgeIfUnsafe(ctx context.Context, b *active) (bool, er
 	return true, w.schedule.save(ctx, b, nil)
 }
 
-// reasonToPostponePurge returns why a backfill must postpone the purge of stale rows, or nil. The
-// class is Wait if only an operator can decide. The answer survives a restart, because its inputs
-// are either stored or measured again.
+// reasonToPostponePurge returns why a backfill must not yet tell consumers to delete the rows that
+// it did not send, or nil. If only an operator can decide, the fault's Class is kafkasync.Wait. The
+// answer survives a restart, because its inputs are either stored or measured again.
 func (w *worker) reasonToPostponePurge(b *active) *kafkasync.Fault {
 	before, known := w.schedule.complete[b.Table]
 	mayResolve := time.Since(b.Sent) < maxHeld
@@ -192,9 +197,11 @@ func (w *worker) hasRecentInserts(b *active) bool {
 	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
 
-// mustResendTable reports whether a backfill that has postponed its purge of stale rows must resend
-// the whole table. That is so if more changes were lost since it started, or if the server's row
-// estimate shows that rows have returned, possibly before the last key that was sent.
+// mustResendTable reports whether a backfill must start over. It is asked while the backfill has
+// sent all rows, but holds back the message that makes consumers delete the others. Starting over
+// is necessary if more changes were missed in the meantime. It is also necessary if the server's
+// row estimate shows that deleted rows were restored, because their keys may sort before the last
+// key that was sent.
 func (w *worker) mustResendTable(b *active) bool {
 	if time.Now().Before(b.CooldownEnd()) {
 		return false
@@ -202,14 +209,16 @@ func (w *worker) mustResendTable(b *active) bool {
 	if before := w.schedule.complete[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
 		return true
 	}
-	// A backfill that has found no rows reads from the start at each check anyway. Restarting it
-	// would also restart the hour for which its purge of stale rows is postponed.
+	// Do not restart a backfill that has found no rows. It has no last key, so each retry reads
+	// from the start anyway. A restart would only reset the timer (maxHeld) after which consumers
+	// are told to delete their rows of an empty table.
 	return b.Why == Closing && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
 		return g.Table == b.Table && w.schedule.closable[g] && !slices.Contains(b.Gaps, g)
 	})
 }
 
-// closesGapWithCause reports whether the backfill closes a gap whose cause has the given prefix.
+// closesGapWithCause reports whether the backfill repairs missed changes whose recorded cause
+// starts with the given text.
 func (b *Backfill) closesGapWithCause(cause string) bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
 }

@@ -62,16 +62,20 @@ func (c *copier) maxRowsPerSecond(bf *Backfill) int {
 	return max(c.Rate, bf.Rate)
 }
 
-// adaptPageSize adapts the page size to the time that the rows of the last page took. It halves the
-// size above slowPage, and doubles it below half of slowPage. The time of the smallest page is
-// subtracted first, because every page has that overhead: the round trip, or planning for thousands
-// of partitions. An index search takes equally long for any page size, so its pages only grow.
-func (b *active) adaptPageSize(page *source.Progress, searched bool) {
-	if searched {
+// adaptPageSize halves the number of rows per page if the last page was slower than slowPage, and
+// doubles it if the page took less than half of slowPage. Every page has a fixed cost, such as the
+// round trip, or planning for thousands of partitions. That cost is measured on pages of the
+// minimum size, and does not count.
+//
+// A page that was found through a database index takes equally long whatever its size, so then the
+// size always doubles.
+func (b *active) adaptPageSize(page *source.Progress, usedIndex bool) {
+	if usedIndex {
 		b.limit *= 2
 		return
 	}
-	// A page that is small only because its rows are large does not show the overhead.
+	// The time of a minimum-size page is taken as the fixed cost of any page. That does not hold if
+	// the page has few rows only because they are large, since those take time to read.
 	small := b.limit <= minRows && (b.fits == 0 || b.fits > minRows)
 	if small || page.Took < b.overhead {
 		b.overhead = page.Took
@@ -86,11 +90,12 @@ func (b *active) adaptPageSize(page *source.Progress, searched bool) {
 	}
 }
 
-// throttleNextPage sets the earliest time for the next page, according to the rate limits. If a
-// page took longer than maxRoundTrip, it also adds a pause as long as the excess, to leave the
-// server time for other work. The pause applies to the table and not just the backfill, because the
-// touches setting may start a backfill of related rows every second. Other tables pause for at most
-// turnTime, because they may have related rows to publish.
+// throttleNextPage sets the earliest time for the next page, according to the rate limits.
+//
+// If the last page took longer than maxRoundTrip, the table also pauses for the excess time, to
+// leave the server time for other work. The pause applies to all backfills of the table, because
+// changes to another table may start a new fan-out backfill of it every second. Other tables pause
+// too, but for at most a second (turnTime), so that their fan-out is not held up.
 func (s *schedule) throttleNextPage(b *active, page *source.Progress) {
 	now := time.Now()
 	s.next, b.next = nextPageAt(s.next, now, page.Read, s.Rate), nextPageAt(b.next, now, page.Read, b.Rate)
@@ -134,8 +139,8 @@ const (
 	// A page that overloaded the database is retried after minBackoff, which doubles each time up
 	// to maxBackoff.
 	minBackoff, maxBackoff = time.Minute, time.Hour
-	// unindexedFor is how long a table is not queried for related rows (the touches setting) after
-	// such a query has timed out. All rows of the table are sent instead.
+	// After a fan-out query on a table has timed out, presumably for lack of an index, such queries
+	// are not tried again for unindexedFor. All rows of the table are republished instead.
 	unindexedFor = 10 * time.Minute
 )
 
@@ -148,9 +153,10 @@ func isPageTimeout(err error) bool {
 	return errors.As(err, &readErr) && errors.Is(err, context.DeadlineExceeded) && !kafkasync.Unreachable(err)
 }
 
-// handlePageTimeout handles a page that timed out. The next page has the minimum size. If that
-// times out too, the status reports it. A backfill of the rows related to a changed row then falls
-// back to all rows, because no index supports its condition, whereas an unfiltered page is cheap.
+// handlePageTimeout retries a page that timed out with the minimum page size. If a page of that
+// size times out too, the status reports it. If the cause is the WHERE condition of a fan-out
+// backfill, no index supports the condition. All rows of the table are then republished instead,
+// because pages without a condition are cheap to read.
 func (w *worker) handlePageTimeout(ctx context.Context, b *active, err error) {
 	w.copier.disconnect() // the connection is unusable after the timeout
 	rows := b.limit
@@ -185,8 +191,8 @@ func (r backoff) doubled() backoff {
 	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
 
-// relatedRowsQueryLacksIndex reports whether a backfill selects related rows (the touches setting)
-// from a table for which such a query recently timed out.
+// relatedRowsQueryLacksIndex reports whether bf is a fan-out backfill with a WHERE condition, on a
+// table where such a query recently timed out.
 func (w *worker) relatedRowsQueryLacksIndex(bf *Backfill) bool {
 	return bf.selectsRelatedRows() && time.Now().Before(w.unindexed[bf.Table])
 }

@@ -14,14 +14,16 @@ import (
 )
 
 const (
-	// maxWhere limits the length of a WHERE condition into which queries for related rows are
-	// merged.
+	// maxWhere limits the length of a fan-out backfill's WHERE condition, which grows as the
+	// conditions for further changed rows are added with OR.
 	maxWhere = 32 << 10
-	// maxTouchBackfills limits the unfinished backfills of related rows per table.
+	// maxTouchBackfills limits how many unfinished fan-out backfills one table may have. Such a
+	// backfill republishes the rows that a change to another table affects.
 	maxTouchBackfills = 8
-	// scanPerRow is the estimated time per row of a full table scan. Index searches may take as
-	// long in total as that scan, and at least minSearchTime, which also applies if the row count
-	// is unknown.
+	// These constants decide when a fan-out backfill stops finding its rows through a database
+	// index, and scans the table instead. It switches once its index queries have taken longer in
+	// total than a scan would, estimated at scanPerRow per row. It never switches before
+	// minSearchTime, which is also the limit if the row count is unknown.
 	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
 )
 
@@ -29,62 +31,65 @@ const (
 // setting). If one for the same table has not started yet, the two are merged, so that any number
 // of changes needs only a few backfills. If there are still too many, QueueRelatedRowsBackfill
 // stores a backfill of all rows instead.
-func QueueRelatedRowsBackfill(ctx context.Context, s Repository, r Router, l route.RelatedRowQuery) error {
-	if err := s.Ready(ctx, true); err != nil {
+func QueueRelatedRowsBackfill(ctx context.Context, repo Repository, r Router, query route.RelatedRowQuery) error {
+	if err := repo.Ready(ctx, true); err != nil {
 		return err
 	}
 	for {
-		bf, ok := mergeRelatedRowsQuery(s.View().Backfills, l)
+		bf, ok := mergeRelatedRowsQuery(repo.View().Backfills, query)
 		switch {
-		case !ok && l.Where != "":
-			return queueAllRows(ctx, s, r, l)
+		case !ok && query.Where != "":
+			return queueAllRows(ctx, repo, r, query)
 		case !ok: // they are paused
 			return fmt.Errorf("cannot queue another backfill of related rows (the touches setting), "+
-				"because %d such backfills of %s are still unfinished", maxTouchBackfills, l.Table)
+				"because %d such backfills of %repo are still unfinished", maxTouchBackfills, query.Table)
 		}
-		if _, err := s.Save(ctx, bf, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
+		if _, err := repo.Save(ctx, bf, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// queueAllRows stores backfills of all rows of l's table, and of all tables whose rows are
-// republished when that table changes (its touches setting).
-func queueAllRows(ctx context.Context, s Repository, r Router, l route.RelatedRowQuery) error {
+// queueAllRows stores a backfill of all rows of query.Table, ignoring query.Where. It does the same
+// for every table that a change to query.Table fans out to.
+func queueAllRows(ctx context.Context, repo Repository, r Router, query route.RelatedRowQuery) error {
 	var all route.RelatedRowQuerySet
-	all.Add(route.RelatedRowQuery{Table: l.Table, Through: l.Through})
+	all.Add(route.RelatedRowQuery{Table: query.Table, Through: query.Through})
 	for _, bf := range r.CombineRelatedRowQueries(&all) {
-		if err := QueueRelatedRowsBackfill(ctx, s, r, bf); err != nil {
+		if err := QueueRelatedRowsBackfill(ctx, repo, r, bf); err != nil {
 			return fmt.Errorf("queuing a backfill of all rows of %s: %w", bf.Table, err)
 		}
 	}
 	return nil
 }
 
-// mergeRelatedRowsQuery merges l into a backfill that has not started, or else returns a new one.
-// It reports false if there are too many. The caller must save the result even if its condition is
-// unchanged, because a worker may be starting that backfill and read rows from before the change.
-// One of the two saves then gets ErrChanged.
-func mergeRelatedRowsQuery(all []Backfill, l route.RelatedRowQuery) (Backfill, bool) {
-	count, added := 0, Backfill{Table: l.Table, Where: l.Where, Through: l.Through, Why: Touched, State: Running}
+// mergeRelatedRowsQuery adds the query's WHERE condition to a fan-out backfill that has not
+// started, and returns that backfill. If there is none, it returns a new backfill, and reports
+// false if the table already has maxTouchBackfills unfinished ones.
+//
+// The caller must save the result even if its condition is unchanged. A worker may be starting that
+// backfill right now, and could read the rows as they were before the change. The worker also saves
+// the backfill when it starts, so either the worker or the caller gets ErrChanged and retries.
+func mergeRelatedRowsQuery(all []Backfill, query route.RelatedRowQuery) (Backfill, bool) {
+	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touched, State: Running}
 	for _, bf := range all {
 		if !bf.canMergeWith(&added) || bf.hasEnded() {
 			continue
 		}
 		count++
-		if bf.State != Running || bf.Since != 0 || len(bf.Where)+len(l.Where) > maxWhere {
+		if bf.State != Running || bf.Since != 0 || len(bf.Where)+len(query.Where) > maxWhere {
 			continue
 		}
-		if bf.Where != l.Where {
-			bf.Where += " OR " + l.Where
+		if bf.Where != query.Where {
+			bf.Where += " OR " + query.Where
 		}
 		return bf, true
 	}
 	return added, count < maxTouchBackfills
 }
 
-// canMergeWith reports whether both backfills publish related rows of the same table in the same
-// way, so that they can be merged.
+// canMergeWith reports whether two fan-out backfills can be merged into one. They must have the
+// same Table and Through, and either both or neither must have a WHERE condition.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
 	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.selectsRelatedRows() == other.selectsRelatedRows()
 }
@@ -96,8 +101,8 @@ func (b *active) usesIndexSearch() bool {
 	return b.selectsRelatedRows() && b.searched <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
-// isCausedByWhereClause reports whether a read failed because of the WHERE condition that selects
-// the related rows. It tests whether the table can be read without the condition.
+// isCausedByWhereClause reports whether a read failed because of the WHERE condition of a fan-out
+// backfill. It tests whether the table can be read without the condition.
 func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err error) bool {
 	var readErr readError
 	if !bf.selectsRelatedRows() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
@@ -107,10 +112,11 @@ func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err er
 	return err == nil
 }
 
-// fallBackToAllRows replaces a backfill of related rows whose WHERE condition cannot be used with
-// backfills of all rows. A stored condition cannot be corrected, and it may include the conditions
-// of other changes. The original is kept as a failed backfill, so that the status shows why all
-// rows are sent.
+// fallBackToAllRows gives up on a fan-out backfill whose WHERE condition fails, and queues
+// backfills of all rows instead. The backfill cannot be retried, because correcting the config file
+// does not change the condition stored in Raft. Nor can it be dropped, because the condition may
+// also select rows for other changes. It is kept as a failed backfill, so that the status shows why
+// all rows are sent.
 func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
@@ -134,8 +140,8 @@ func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fi
 	}
 }
 
-// hasFallenBackToAllRows reports whether the status already shows that a query for related rows of
-// the table failed.
+// hasFallenBackToAllRows reports whether the table already has a failed fan-out backfill, which
+// fallBackToAllRows leaves behind for the status to show.
 func (s *schedule) hasFallenBackToAllRows(table string) bool {
 	for _, b := range s.backfills {
 		if b.Why == Touched && b.State == Failed && b.Table == table {
@@ -145,8 +151,9 @@ func (s *schedule) hasFallenBackToAllRows(table string) bool {
 	return false
 }
 
-// buildRelatedRowMessages builds the messages of related rows as if each had been updated, and the
-// messages of the rows related to those in turn.
+// buildRelatedRowMessages builds the messages for a page of a fan-out backfill, as if each row had
+// been updated. If those rows fan out to further tables, it also builds the messages for these
+// tables, or queues backfills for them.
 func (c *copier) buildRelatedRowMessages(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	add := c.Router.Append
 	if bf.Through {

@@ -15,9 +15,10 @@ const (
 	// turnTime is how long a backfill runs before the next one gets its turn. Progress is stored at
 	// the end of each turn, so this is also how much work a crash repeats.
 	turnTime = time.Second
-	// maxTurn is the most that one time slice adds to Backfill.Took, apart from reading its last
-	// page. A longer slice was blocked by a Kafka outage, and counting it would postpone the
-	// table's next repair by ten times the outage; see Backfill.CooldownEnd.
+	// maxTurn caps how much one turn of a backfill adds to Backfill.Took, not counting the read of
+	// its last page. A turn lasts longer only if Kafka was down. Counting the outage would be
+	// harmful, because the table's next automatic backfill waits for ten times Took; see
+	// Backfill.CooldownEnd.
 	maxTurn = 5 * time.Second
 	// retryAfter is the delay before retrying a table that could not be read.
 	retryAfter = 10 * time.Second
@@ -30,7 +31,8 @@ type worker struct {
 
 	schedule *schedule
 	copier   *copier
-	// unindexed holds, by table, until when related rows are not queried; see handlePageTimeout.
+	// unindexed maps each table whose fan-out query has timed out to the time when such a query may
+	// be tried again; see handlePageTimeout.
 	unindexed map[string]time.Time
 }
 
@@ -109,14 +111,15 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	case errors.Is(fault, source.ErrExhausted):
 		w.schedule.backoffs[b.Table] = w.schedule.backoffs[b.Table].doubled()
 	case fault.Class == kafkasync.Stop:
-		// Kafka may reject a single row, and each retry republishes its page up to that row.
+		// Retry rarely, and with the smallest page. Kafka may be rejecting a single row, and each
+		// retry publishes the rows before it in the page again.
 		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
 	b.notBefore = time.Now().Add(after)
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selectsRelatedRows() {
-		// The fault is already stored, or is only a table lock. If a lock were stored as an error,
-		// later backfills of related rows would no longer queue behind this one and merge (see
-		// waitsBehindSimilarBackfill).
+		// Do not save the fault to Raft if it is already there, or if it is only a table lock that
+		// blocks a fan-out backfill. Later fan-out backfills do not wait for one that has an error,
+		// so they would each start instead of being merged; see waitsBehindSimilarBackfill.
 		return
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
@@ -156,8 +159,9 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *active) error {
 		}
 		reshaped := b.tableShapeChanged(p)
 		if err != nil && !reshaped {
-			// If the table's shape changed, the error may only mean that the last key no longer
-			// fits.
+			// The error is ignored if the table's key or columns have changed. The query may then
+			// have failed only because the saved position is a value of the old key, and the
+			// backfill restarts below.
 			return err
 		}
 		if reshaped || b.shapeOrTopicChanged(p) {
@@ -183,8 +187,8 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *active) error {
 	}
 }
 
-// startBackfill reserves the sequence number that precedes the first row, and records the gaps that
-// the backfill will close.
+// startBackfill reserves a sequence number that is lower than those of all rows that the backfill
+// will send, and records which missed changes the backfill will repair.
 func (w *worker) startBackfill(ctx context.Context, b *active) error {
 	var gaps []source.Gap
 	if b.canRepairMissedChanges() && b.Why != Refresh {

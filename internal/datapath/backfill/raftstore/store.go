@@ -1,5 +1,5 @@
-// Package raftstore stores the backfills of a pipeline in the Raft state, once every node can read
-// them.
+// Package raftstore stores the backfills of a pipeline in the Raft state. It also checks that no
+// node runs a release that is too old to read such Raft entries.
 package raftstore
 
 import (
@@ -29,37 +29,41 @@ type Raft interface {
 // backfill.Repository.
 type Repository struct {
 	Pipeline string
-	Mode     backfill.Mode // says which gaps are closed automatically
+	Mode     backfill.Mode // says which backfills start automatically
 	Rate     int           // maximum rows per second; 0: no limit
 	Raft     Raft
 
 	mu      sync.Mutex
 	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
 	last    []backfill.Backfill          // the last result of Decode
-	// touchesChecked is when the other nodes were last asked whether they support backfills of
-	// related rows (the touches setting), and none said no.
+	// touchesChecked is when the other nodes were last asked whether their release supports fan-out
+	// backfills, and none said no.
 	touchesChecked time.Time
-	// allSupportTouches is set once all nodes have said yes. They are not asked again, because a
-	// completed upgrade is not undone.
+	// allSupportTouches is set once every node has confirmed that its release supports fan-out
+	// backfills. The nodes are not asked again, because a completed upgrade is not undone.
 	allSupportTouches bool
 }
 
 const (
-	// touchesSince is the first feature level that supports the touches setting. An older node can
-	// read a backfill of related rows, but would drop the rows if it became the leader.
+	// touchesSince identifies the first release that supports fan-out, in which a change
+	// republishes rows of other tables. An older node can read a fan-out backfill from Raft, but
+	// would not publish its rows if it became the leader.
 	touchesSince = raftstate.PausesSince
-	// recheckInterval is the interval for asking the other nodes whether they support touches.
+	// recheckInterval is how often the other nodes are asked whether their release supports fan-out
+	// backfills, until all of them have answered.
 	recheckInterval = time.Minute
 )
 
-// Ready returns nil once every node is known to read backfill commands, because a node of an older
-// release stops permanently at the first one. It asks the other nodes only until the cluster has
-// stored a backfill. If touched is set (for a backfill of related rows), it keeps asking after
-// that, but does not wait for an unreachable node.
-func (b *Repository) Ready(ctx context.Context, touched bool) error {
+// Ready returns nil once it is safe to write backfills to the Raft log. A node of an older release
+// stops permanently at the first such entry, so every other node must confirm its support. Once the
+// cluster has stored a backfill, that check is skipped.
+//
+// Fan-out backfills need a still newer release. With forFanOut, Ready therefore checks the nodes'
+// releases even after the first backfill, but ignores nodes that are unreachable.
+func (b *Repository) Ready(ctx context.Context, forFanOut bool) error {
 	state := b.Raft.Status()
 	b.mu.Lock()
-	known := !touched || b.allSupportTouches || time.Since(b.touchesChecked) < recheckInterval
+	known := !forFanOut || b.allSupportTouches || time.Since(b.touchesChecked) < recheckInterval
 	b.mu.Unlock()
 	if state.Backfilled && known {
 		return nil
@@ -68,7 +72,7 @@ func (b *Repository) Ready(ctx context.Context, touched bool) error {
 	if fault := CheckBackfillSupport(replies); fault != nil && !state.Backfilled {
 		return fault
 	}
-	if !touched {
+	if !forFanOut {
 		return nil
 	}
 	if fault := cluster.OutdatedNodesFault(touchesSince, "touches", replies); fault != nil {
