@@ -12,36 +12,39 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// storeFollowers is the set of index generations whose dependencies a pipeline
-// run tracks. It is immutable once published.
+// storeFollowers holds all indexes, live or being built, that the pipeline currently keeps up to
+// date, and the tables that each one depends on. It is immutable once it is stored in the Tracker.
 type storeFollowers struct {
 	generations []Generation
 	byGroup     map[string]*storeFollower
 	byTable     map[string][]*dependencyEdge
 	made        time.Time
 	described   map[string]source.Description // the root tables
-	// describeFailed is set if a root table could not be described. Until that succeeds, every
-	// change requests a reconciliation pass.
+	// describeFailed is set if the definition of an index's root table (one document per row) could
+	// not be read. No messages can be built for that index until a retry succeeds, so each change
+	// requests a reconciliation of the whole index instead.
 	describeFailed bool
 	partial        bool // the run has ended, or lacks a table or column that the generations need
 }
 
-// storeFollower is one tracked generation, with the state that its dependency edges
-// share.
+// storeFollower is one index of a store, live or being built, with the state that is shared by all
+// tables that the index depends on.
 type storeFollower struct {
 	Generation
 
 	passes lane
-	// Each goroutine has its own writer: the publisher uses direct for direct lookups, and the
-	// worker uses found for the others. Both are nil if the root table could not be described.
+	// These build the messages for the affected documents. A builder is not safe for concurrent
+	// use, so there are two. The first is for the goroutine that publishes the change stream, when
+	// the changed row itself contains the document's key. The second is for the worker, which finds
+	// keys with a query. Both are nil if the definition of the root table could not be read.
 	direct, found *route.KeyWriter
 }
 
-// dependencyEdge maps the changes of one table to the affected documents of one generation.
+// dependencyEdge says how a change to one table is mapped to the affected documents of one index.
 type dependencyEdge struct {
 	table  string
 	reads  source.Reads
-	lookup *source.Lookup // nil: a change requests a pass
+	lookup *source.Lookup // nil: a change requests a reconciliation of the whole index
 	to     *storeFollower
 	lane   lane
 
@@ -57,16 +60,16 @@ func (e *dependencyEdge) lookupInputColumns() []string {
 	return e.lookup.Inputs
 }
 
-// dependencyEdges returns the edges that map table changes to the documents of an index generation,
-// with their field "to" unset. A table that cannot be captured has no edge; it gets regular
-// reconciliation passes instead.
-func dependencyEdges(rules *route.Router, f *Generation) (all []*dependencyEdge) {
-	if f.Trace == nil {
+// dependencyEdges returns how the changes of each table that an index's query reads are mapped to
+// documents. The caller must still link each result to its index. A table that cannot be captured
+// is left out; its changes are found by regularly comparing the whole index with the query.
+func dependencyEdges(rules *route.Router, index *Generation) (all []*dependencyEdge) {
+	if index.Trace == nil {
 		return nil
 	}
-	root, _ := rules.Rule(f.Table)
-	for i := range f.Trace.Tables {
-		d := &f.Trace.Tables[i]
+	root, _ := rules.Rule(index.Table)
+	for i := range index.Trace.Tables {
+		d := &index.Trace.Tables[i]
 		if rule, _ := rules.Rule(d.Table); d.Unlogged || rule.Skip {
 			continue
 		}
@@ -76,10 +79,11 @@ func dependencyEdges(rules *route.Router, f *Generation) (all []*dependencyEdge)
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
 			case root.Tombstones:
-				// Use reconciliation instead of a lookup: a lookup's message could follow the
-				// tombstone of a deleted row, and so bring the row back in a compacted topic.
+				// Reconcile the whole index instead of republishing the affected rows. A
+				// republished row's message could arrive after the tombstone for the row's
+				// deletion, and so bring the row back in a compacted topic.
 				all = append(all, &dependencyEdge{table: d.Table, reads: d.WatchedColumns(l.Reads)})
-			case !rules.AlreadyRepublishesRootRows(d.Table, f.Table, f.Trace.Key, l):
+			case !rules.AlreadyRepublishesRootRows(d.Table, index.Table, index.Trace.Key, l):
 				all = append(all, &dependencyEdge{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
 			}
 		}
@@ -87,8 +91,9 @@ func dependencyEdges(rules *route.Router, f *Generation) (all []*dependencyEdge)
 	return all
 }
 
-// newStoreFollowers builds a follower for each index generation. before holds the
-// run's previous followers, or is nil.
+// newStoreFollowers builds the state for mapping row changes to the documents of the given indexes.
+// before is the state that it replaces, whose table definitions are reused, or nil after a pipeline
+// start.
 func (t *Tracker) newStoreFollowers(ctx context.Context, generations []Generation, before *storeFollowers) *storeFollowers {
 	made := &storeFollowers{generations: generations, byGroup: map[string]*storeFollower{}, byTable: map[string][]*dependencyEdge{}}
 	made.described = t.describeRootTables(ctx, generations, before)
@@ -149,27 +154,30 @@ func (t *Tracker) describeRootTables(ctx context.Context, generations []Generati
 	return described
 }
 
-func (t *Tracker) createKeyWriters(ctx context.Context, f *storeFollower, described map[string]source.Description) error {
-	if _, known := described[f.Table]; !known {
-		found, err := t.cfg.Database.Describe(ctx, []string{f.Table})
+func (t *Tracker) createKeyWriters(ctx context.Context, index *storeFollower, described map[string]source.Description) error {
+	if _, known := described[index.Table]; !known {
+		found, err := t.cfg.Database.Describe(ctx, []string{index.Table})
 		if err != nil {
 			return err
 		}
-		described[f.Table] = found[f.Table]
+		described[index.Table] = found[index.Table]
 	}
-	direct, errDirect := t.cfg.Router.NewKeyWriter(f.Table, described[f.Table], f.Group)
-	found, errFound := t.cfg.Router.NewKeyWriter(f.Table, described[f.Table], f.Group)
+	direct, errDirect := t.cfg.Router.NewKeyWriter(index.Table, described[index.Table], index.Group)
+	found, errFound := t.cfg.Router.NewKeyWriter(index.Table, described[index.Table], index.Group)
 	if errDirect != nil || errFound != nil {
 		return errors.Join(errDirect, errFound)
 	}
-	f.direct, f.found = direct, found
+	index.direct, index.found = direct, found
 	return nil
 }
 
-// HandleDDL implements pipeline.Dependents. It requests a reconciliation pass for each store that
-// reads an altered table. The pass waits until the request's commit is visible, and a change in the
-// same batch may replace that commit with an earlier one. That is safe, because the server locks a
-// table until its DDL is visible.
+// HandleDDL implements pipeline.Dependents. For each store that reads an altered table, it requests
+// a full comparison of the index with the query.
+//
+// The request names the DDL's commit, and the comparison waits until that commit is visible. A row
+// change earlier in the same batch is processed afterwards, and may overwrite that commit with its
+// own, older one. The comparison still cannot see the table as it was before the DDL, because the
+// server keeps the table locked until the DDL is visible.
 func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	followed := t.followed.Load()
 	for _, f := range t.cfg.Records.Generations() { // not followed.generations, whose Started may be stale
@@ -191,8 +199,9 @@ func (f *Generation) readsTable(table string) bool {
 	return table == f.Table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, named)
 }
 
-// Append implements pipeline.Dependents. It appends messages for the documents that a change
-// affects, or queues a lookup or a reconciliation pass to find them.
+// Append implements pipeline.Dependents. If the changed row contains the keys of the affected
+// documents, Append appends a message for each. Otherwise it queues a query for those documents or,
+// if they cannot be found that way, a reconciliation of the whole index.
 func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
 	for _, e := range t.followed.Load().byTable[c.Table.Name] {
 		if e.layout.table != c.Table {
@@ -306,7 +315,6 @@ func (l *columnLayout) watchedColumnChanged(c *source.Change) bool {
 	return c.Concealed
 }
 
-// knownEqual reports whether two values are known to be equal.
 func knownEqual(a, b source.Value) bool {
 	known := a.Kind != source.Absent && (a.Kind != source.Undecoded || len(a.Bytes) > 0)
 	return known && a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes)

@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// maxRows bounds the distinct rows of a job, and maxCommits its transactions.
+	// One query for affected documents handles a batch of changed rows. maxRows limits the distinct
+	// rows in the batch, and maxCommits the transactions that they come from.
 	maxRows, maxCommits = 1000, 1000
-	// maxBytes bounds the queue. Beyond that, changes request a reconciliation pass instead of a
-	// lookup.
+	// maxBytes limits the memory of the queue. When the queue is full, a changed row is not queued,
+	// and the whole index is reconciled with the database instead.
 	maxBytes = 64 << 20
 	// rowOverhead and commitBytes estimate the memory of a row besides its values, and of a commit.
 	rowOverhead, commitBytes = 48, 96
@@ -24,20 +25,23 @@ const (
 	maxWait = time.Minute
 )
 
-// lane is the state shared by jobs of one kind for one generation: the jobs of one
-// lookup, or the requests for reconciliation passes. queue.mu guards open and the fields below it.
+// lane is the state shared by the queued jobs that do the same work for the same index. Either they
+// all run the same query for affected documents, or they all request a reconciliation of the whole
+// index. queue.mu guards open and the fields below it.
 type lane struct {
 	to     *storeFollower
 	table  string
-	lookup *source.Lookup // nil: the jobs request passes
+	lookup *source.Lookup // nil: the jobs request a reconciliation
 
 	open    *job      // the job that still accepts rows, or nil
 	readyAt time.Time // no job starts earlier, unless it has expired
-	// Until suspendedUntil, changes request a full reconciliation pass instead of this lookup.
+	// The query for affected documents has failed, and is not used before suspendedUntil. Until
+	// then, a change requests a reconciliation of the whole index instead.
 	suspendedUntil time.Time
 }
 
-// job is a batch of rows for one lookup, or one request for a reconciliation pass.
+// job is one unit of queued work: either a batch of changed rows whose affected documents must be
+// queried, or a request to reconcile a whole index with the database.
 type job struct {
 	id      uint64
 	lane    *lane
@@ -45,12 +49,12 @@ type job struct {
 	bytes   int
 
 	rows    map[string]struct{} // encoded by encodeRow
-	commits []source.Commit     // a pass request keeps only the last one
-	why     string              // the reason for a pass request
+	commits []source.Commit     // a reconciliation request keeps only the last one
+	why     string              // the reason for a reconciliation request
 
-	// queue.mu guards sending and alone while the sender goroutine is publishing the job's
-	// messages.
-	sending bool // the lookup is done, and the sender has its messages
+	// These fields track the publishing of the query's results, which another goroutine (the
+	// sender) does. While it does, queue.mu guards them.
+	sending bool // the query is done, and the sender has its messages
 	alone   bool // the sender has failed, so the worker must publish the messages itself
 }
 
@@ -77,7 +81,8 @@ func (q *queue) reset() {
 	q.jobs, q.bytes = nil, 0
 }
 
-// addLookupRow queues the inputs of a row for a lookup.
+// addLookupRow queues a changed row, so that the worker queries the documents that the row affects.
+// inputs holds the row's values for the query's parameters.
 func (q *queue) addLookupRow(l *lane, commit source.Commit, inputs []source.Value) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -104,22 +109,24 @@ func (q *queue) addLookupRow(l *lane, commit source.Commit, inputs []source.Valu
 	j.bytes, q.bytes = j.bytes+size, q.bytes+size
 }
 
-// requestReconciliation queues a request for a reconciliation pass. Its reason is the table's name,
-// followed by event.
-func (q *queue) requestReconciliation(f *storeFollower, commit source.Commit, table, event string) {
+// requestReconciliation queues a request to compare a whole index with its query and fix the
+// differences. The reason shown to operators is table followed by whatHappened, as in "public.tags
+// was truncated".
+func (q *queue) requestReconciliation(index *storeFollower, commit source.Commit, table, whatHappened string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.requestReconciliationLocked(f, commit, table, event)
+	q.requestReconciliationLocked(index, commit, table, whatHappened)
 }
 
-func (q *queue) requestReconciliationLocked(f *storeFollower, commit source.Commit, table, event string) {
-	if f.passes.open == nil {
-		q.startNewJob(&f.passes).why = table + " " + event
+func (q *queue) requestReconciliationLocked(index *storeFollower, commit source.Commit, table, whatHappened string) {
+	if index.passes.open == nil {
+		q.startNewJob(&index.passes).why = table + " " + whatHappened
 	}
-	f.passes.open.commits = append(f.passes.open.commits[:0], commit)
+	index.passes.open.commits = append(index.passes.open.commits[:0], commit)
 }
 
-// startNewJob starts a new job in a lane (the jobs of one kind for one index generation).
+// startNewJob appends an empty job to the queue, and wakes the worker. Further rows or requests of
+// the group l are added to that job.
 func (q *queue) startNewJob(l *lane) *job {
 	q.last++
 	l.open = &job{id: q.last, lane: l, created: time.Now()}
@@ -135,7 +142,8 @@ func (q *queue) wakeWorker() {
 	}
 }
 
-// flushReconciliationRequests makes the queued requests for reconciliation passes due at once.
+// flushReconciliationRequests lets the worker write the queued requests for reconciling an index to
+// Raft at once, without the usual pause between two requests.
 func (q *queue) flushReconciliationRequests() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -178,24 +186,23 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	return nil, next
 }
 
-// postponeLaneJobs keeps the jobs of a lane (one kind of job for one index generation) from
-// starting for the given time.
+// postponeLaneJobs keeps the jobs of a group from starting for the given time.
 func (q *queue) postponeLaneJobs(l *lane, d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.readyAt = time.Now().Add(d)
 }
 
-// suspendLookups suspends a lookup query for suspendFor. Meanwhile the changes that would need it
-// request full reconciliation passes.
+// suspendLookups stops queueing rows for a failed query for affected documents, for the duration
+// suspendFor. Meanwhile a change that needs the query requests a reconciliation of the whole index.
 func (q *queue) suspendLookups(l *lane) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.suspendedUntil = time.Now().Add(suspendFor)
 }
 
-// markSending marks a job as being with the sender, so that takeReadyJob skips it until finish or
-// retryIndividually.
+// markSending records that a job's query is done and its messages are being published. takeReadyJob
+// skips the job until finish or retryIndividually is called.
 func (q *queue) markSending(j *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -229,16 +236,17 @@ func (q *queue) remove(selected func(*job) bool) {
 	})
 }
 
-// removeLaneJobsUpTo removes last and the earlier jobs of the same kind and index generation. It is
-// called once a reconciliation request that covers last's commits is stored in Raft.
+// removeLaneJobsUpTo removes last from the queue, and the earlier jobs that do the same work for
+// the same index. It is called once Raft holds a request to reconcile the whole index, which makes
+// those jobs unnecessary.
 func (q *queue) removeLaneJobsUpTo(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.remove(func(j *job) bool { return j.lane == last.lane && j.id <= last.id })
 }
 
-// stopAddingRowsToJob stops adding rows to the job that a lane is filling, and returns the lane's
-// newest job.
+// stopAddingRowsToJob closes the group's current batch of changed rows, so that further rows start
+// a new batch. It returns the group's newest job.
 func (q *queue) stopAddingRowsToJob(l *lane) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -257,10 +265,10 @@ func (q *queue) lastJobID() uint64 {
 	return q.last
 }
 
-func (q *queue) jobsAreDoneUpTo(mark uint64) bool {
+func (q *queue) jobsAreDoneUpTo(jobID uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.jobs) == 0 || q.jobs[0].id > mark
+	return len(q.jobs) == 0 || q.jobs[0].id > jobID
 }
 
 func (q *queue) oldestJobAge() time.Duration {
@@ -280,7 +288,7 @@ func encodeRow(dst []byte, values []source.Value) []byte {
 	return dst
 }
 
-// decodeRows returns the rows of a job.
+// decodeRows returns the changed rows in this batch. It is the inverse of encodeRow.
 func (j *job) decodeRows() [][]source.Value {
 	const header = 5
 	rows := make([][]source.Value, len(j.rows))

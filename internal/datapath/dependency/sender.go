@@ -9,15 +9,16 @@ import (
 )
 
 const (
-	// smallResult is the maximum number of messages that the worker passes to the sender. The
-	// worker publishes a larger result itself.
+	// If a query for affected documents yields at most smallResult messages, they are published in
+	// the background. Otherwise the goroutine that runs the query publishes them itself.
 	smallResult = 100
 	// maxResults bounds the results that wait for the sender.
 	maxResults = 64
 )
 
-// sender publishes small results while the worker runs the next lookups. A row that many stores
-// read has a lookup for each store, and each lookup would otherwise wait for Kafka.
+// sender publishes messages in the background, so that the worker can already run the next query
+// for affected documents. A change to a row that many stores read needs one query per store, and
+// each would otherwise wait for Kafka before the next could start.
 type sender struct {
 	queue   *queue
 	results chan result
@@ -26,7 +27,7 @@ type sender struct {
 	out pipeline.Sender
 }
 
-// result holds the last messages of a job.
+// result holds the messages that a finished query for affected documents has not published yet.
 type result struct {
 	job      *job
 	messages []kafkasync.Message
@@ -43,8 +44,9 @@ func (s *sender) send(ctx context.Context, messages []kafkasync.Message) error {
 	return s.out.Send(ctx, messages)
 }
 
-// enqueueResult finishes a job once its last messages are durable. Until then, the job holds the
-// checkpoint.
+// enqueueResult hands a job's remaining messages to the background goroutine, which removes the job
+// from the queue once Kafka has acknowledged them. Until then, the pipeline's checkpoint cannot
+// advance past the job's changes.
 func (s *sender) enqueueResult(ctx context.Context, j *job, messages []kafkasync.Message) {
 	s.queue.markSending(j)
 	select {
@@ -53,7 +55,8 @@ func (s *sender) enqueueResult(ctx context.Context, j *job, messages []kafkasync
 	}
 }
 
-// run publishes all waiting results together, until ctx ends.
+// run publishes the messages passed to enqueueResult, until ctx ends. It combines all messages that
+// are waiting into one batch.
 func (s *sender) run(ctx context.Context) {
 	for {
 		select {

@@ -11,26 +11,27 @@ import (
 // Table describes how the changes of a table reach the documents of a query.
 type Table struct {
 	Name string
-	// Reason is why some changes reach the documents only through a reconciliation pass; "" if
-	// every change is mapped to its documents.
+	// Reason says why some changes of the table cannot be mapped to documents, so that only a full
+	// comparison of the index with the query picks them up. It is "" if every change is mapped.
 	Reason string
-	// Unseen is set if the pipeline does not see the table's changes, so that reconciliation passes
-	// have to run regularly.
+	// Unseen is set if the pipeline does not see the table's changes. The whole index must then be
+	// compared with the query regularly.
 	Unseen bool
 	// Ignored are the columns that the query reads and that the table's rule ignores.
 	Ignored []string
 	Advice  []source.Advice
 }
 
-// ClassifyTables applies the configured table rules to the dependencies of a query. uncovered
-// returns why the pipeline does not capture a table, or "".
-func ClassifyTables(rules *route.Router, root string, trace *source.Trace, uncovered func(table string) string) []Table {
-	rootRule, _ := rules.Rule(root)
+// ClassifyTables returns, for each table that a query reads, whether its changes can be mapped to
+// documents under the configured table rules, and if not, why. rootTable has one document per row.
+// whyNotCaptured returns why the pipeline does not capture a table, or "".
+func ClassifyTables(rules *route.Router, rootTable string, trace *source.Trace, whyNotCaptured func(table string) string) []Table {
+	rootRule, _ := rules.Rule(rootTable)
 	all := make([]Table, len(trace.Tables))
 	for i := range trace.Tables {
 		d := &trace.Tables[i]
 		t := Table{Name: d.Table, Unseen: true, Advice: d.Advice}
-		t.Ignored = slices.DeleteFunc(rules.IgnoredColumns(d.Table, keyColumnsOf(d.Table, root, trace)), func(column string) bool {
+		t.Ignored = slices.DeleteFunc(rules.IgnoredColumns(d.Table, keyColumnsOf(d.Table, rootTable, trace)), func(column string) bool {
 			return !d.Reads.All && !slices.Contains(d.Reads.Columns, column)
 		})
 		switch rule, _ := rules.Rule(d.Table); {
@@ -38,8 +39,8 @@ func ClassifyTables(rules *route.Router, root string, trace *source.Trace, uncov
 			t.Reason = d.Untraced
 		case rule.Skip:
 			t.Reason = "the table's rule has skip: true"
-		case uncovered(d.Table) != "":
-			t.Reason = uncovered(d.Table)
+		case whyNotCaptured(d.Table) != "":
+			t.Reason = whyNotCaptured(d.Table)
 		case len(t.Ignored) > 0:
 			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
 		default:
@@ -52,15 +53,16 @@ func ClassifyTables(rules *route.Router, root string, trace *source.Trace, uncov
 
 // keyColumnsOf returns a table's key columns. The query analysis (trace) knows only those of the
 // root table, which has one document per row.
-func keyColumnsOf(table, root string, trace *source.Trace) []string {
-	if table == root {
-		return trace.Key
+func keyColumnsOf(table, rootTable string, analysis *source.Trace) []string {
+	if table == rootTable {
+		return analysis.Key
 	}
 	return nil
 }
 
-// whyChangesNeedReconciliation returns why changes of a captured table request a reconciliation
-// pass; "" if none does.
+// whyChangesNeedReconciliation returns why some changes of a captured table cannot be mapped to the
+// affected documents, so that the whole index must be compared with the query. It returns "" if all
+// can be mapped.
 func whyChangesNeedReconciliation(d *source.Dependency, tombstones bool) string {
 	switch {
 	case d.Untraced != "":
@@ -74,8 +76,9 @@ func whyChangesNeedReconciliation(d *source.Dependency, tombstones bool) string 
 	return ""
 }
 
-// WhyReconcileContinuously returns why a query needs continuous reconciliation passes; "" if the
-// WAL or binlog shows every change to its documents.
+// WhyReconcileContinuously returns why a query's result can change unnoticed, for example because
+// the query calls now(). Its index must then be compared with the query over and over. It returns
+// "" if the WAL or binlog shows every change to the result.
 func WhyReconcileContinuously(trace *source.Trace, tables []Table) string {
 	if len(trace.Volatile) > 0 {
 		return trace.Volatile[0]

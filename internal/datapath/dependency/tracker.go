@@ -1,16 +1,18 @@
-// Package dependency propagates changes in the tables that a store's query reads to the store's
-// documents. It runs inside a pipeline:
+// Package dependency keeps a store's documents up to date when a table that the store's query joins
+// changes. For each changed row it finds the affected documents, with a query if necessary (a
+// "lookup"), and publishes a message for each. If the documents cannot be found, it requests a
+// reconciliation: a full comparison of the index with the store's query. It runs inside a pipeline:
 //
-//	tracker.go   decides which tables a run captures for the active generations, and when it restarts
-//	follower.go  turns a changed row or DDL into messages, lookups and pass requests
-//	queue.go     holds the pending lookups and pass requests
+//	tracker.go   decides which tables the pipeline captures for stores, and when it restarts
+//	follower.go  turns a changed row or DDL into messages, lookups and reconciliation requests
+//	queue.go     holds the pending lookups and reconciliation requests
 //	worker.go    runs the queued jobs
 //	sender.go    publishes the results of several lookups together
-//	tables.go    reports whether each table is traced or reconciled, for check and status
+//	tables.go    reports whether a table's changes can be mapped to documents, for check and status
 //
-// Messages are private to a generation and never cause further lookups, so dependencies may form
-// cycles. The queue is in memory: the pipeline's checkpoint waits until the queue is drained. A
-// lookup that cannot finish in time becomes a stored request for a reconciliation pass, so no
+// Each message is addressed to a single index, and never causes further lookups, so dependencies
+// may form cycles. The queue is in memory: the pipeline's checkpoint waits until the queue is
+// drained. A lookup that cannot finish in time becomes a reconciliation request in Raft, so no
 // dependency stops a pipeline.
 package dependency
 
@@ -30,11 +32,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Generation is an active index generation of a store: one initial load or reindex, and the updates
-// that follow it.
+// Generation is one index of a store, either live or being built. Each initial load or reindex
+// creates a new one, which then receives the updates that follow.
 type Generation struct {
 	Store, Name string
-	Group       string        // the consumer group that its private messages address
+	Group       string        // its consumer group; messages meant only for this index name it
 	Table       string        // the root table
 	Started     bool          // it may have loaded documents
 	Trace       *source.Trace // nil until a process of the store has derived it
@@ -42,16 +44,19 @@ type Generation struct {
 
 // Records gives access to the stores' Raft state.
 type Records interface {
-	// Generations returns the active index generations of the pipeline's stores, in a fixed order.
+	// Generations returns the indexes of the pipeline's stores that are live or being built, in a
+	// fixed order.
 	Generations() []Generation
-	// Changed returns a channel that is closed at the next change of a store's record.
+	// Changed returns a channel that is closed when the Raft state of any store next changes.
 	Changed() <-chan struct{}
-	// RequestPass requests a reconciliation pass for an index generation after the commit, and
-	// returns once the request is stored in Raft. A generation that has ended is not an error.
-	RequestPass(ctx context.Context, f *Generation, why string, after source.Commit) error
+	// RequestPass requests a full comparison of an index with its query. The comparison starts only
+	// once the transaction after is visible in the database. RequestPass returns when the request
+	// is stored in Raft. It is not an error if the index is no longer in use.
+	RequestPass(ctx context.Context, index *Generation, why string, after source.Commit) error
 }
 
-// Database describes the root tables, and runs the lookups.
+// Database reads table definitions, and runs the queries that find the documents affected by a
+// changed row.
 type Database interface {
 	source.Describer
 	NewFinder(checkpoint func() source.Position) source.Finder
@@ -64,39 +69,43 @@ type Config struct {
 	Records  Records
 	Database Database
 	Logger   *slog.Logger
-	// Targets returns the tables of the pipeline's database that stores write. It is optional.
+	// Targets returns the tables in the pipeline's database that are the destination of a store. It
+	// is optional.
 	Targets func() []string
 }
 
-// Tracker implements pipeline.Dependents for all runs of one pipeline.
+// Tracker maps the row changes of one pipeline to the store documents that they affect. It
+// implements pipeline.Dependents, and is reused when the pipeline restarts.
 type Tracker struct {
 	cfg      Config
 	queue    *queue
 	followed atomic.Pointer[storeFollowers] // nil before the first run
 
-	// Prepare sets these for a run.
+	// Prepare sets these each time the pipeline starts.
 	checkpoint func() source.Position
 	captured   route.Needs
 }
 
 const (
-	// pollInterval is the minimum time between two reads of the stores' active index generations.
+	// pollInterval is the minimum time between two checks for added or removed indexes.
 	pollInterval = 200 * time.Millisecond
-	// describeInterval is the pause between two attempts to describe a root table.
+	// describeInterval is the pause before a failed read of a table's definition is retried.
 	describeInterval = 10 * time.Second
-	// Before the pipeline restarts for new index generations, it waits for their queries to be
-	// analyzed: until no result has arrived for traceGap, but for at most maxTraceWait.
+	// A new index may need tables that the pipeline captures only after a restart. Which tables is
+	// known once the index's query has been analyzed. To restart only once for several new indexes,
+	// the pipeline waits until no analysis has finished for traceGap, but for at most maxTraceWait.
 	traceGap, maxTraceWait = 2 * time.Second, 10 * time.Second
 )
 
 // New returns a tracker; it starts nothing.
 func New(cfg Config) *Tracker { return &Tracker{cfg: cfg, queue: newQueue()} }
 
-// Prepare implements pipeline.Dependents.
+// Prepare implements pipeline.Dependents. Before the pipeline starts, it tells the router which
+// tables and columns to capture for stores.
 func (t *Tracker) Prepare(ctx context.Context, run pipeline.StoreCaptureState) error {
 	generations := t.cfg.Records.Generations()
-	// Without rules there is nothing to capture yet, and an unread replication slot would retain
-	// WAL.
+	// If the pipeline has never run and the config file selects no tables, wait until a store needs
+	// one. Starting now would create a replication slot that nobody reads, and that retains WAL.
 	for run.Position() == "" && !t.cfg.Router.HasRules() && !slices.ContainsFunc(generations, func(f Generation) bool { return f.Trace != nil }) {
 		if !wait.For(ctx, pollInterval) {
 			return context.Cause(ctx)
@@ -120,8 +129,9 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.StoreCaptureState) e
 	if !run.HasSkippedChanges() {
 		return nil
 	}
-	// Changes were skipped, so request reconciliation here. The Raft state machine records such
-	// losses directly, and Tracker.Gaps, which would otherwise request it, never sees them.
+	// The pipeline has skipped part of the WAL or binlog, so each index that depends on joined
+	// tables must be compared in full with its query. Tracker.Gaps normally requests that for
+	// missed changes. It is not called for a skip, which the Raft state machine records by itself.
 	for i := range generations {
 		if f := &generations[i]; len(dependencyEdges(t.cfg.Router, f)) > 0 {
 			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
@@ -142,8 +152,9 @@ func isCaptured(covered []source.Coverage, table string) bool {
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
 }
 
-// TablesNeededByStores returns the tables and columns that the stores' index generations need
-// besides those of the configured rules. cluster is the name in the config file.
+// TablesNeededByStores returns the tables and columns that must be captured to keep the given
+// indexes up to date, besides those of the configured rules. cluster is the kafkasync cluster's
+// name from the config file, and becomes part of the topic names.
 func TablesNeededByStores(cluster string, rules *route.Router, generations []Generation) route.Needs {
 	needs := route.Needs{Rule: route.StoreRule(cluster), Reads: map[string]source.Reads{}}
 	for i := range generations {
@@ -169,8 +180,8 @@ func (t *Tracker) tablesNeededByStores(generations []Generation) route.Needs {
 	return needs
 }
 
-// tablesWrittenByStoresChanged reports whether the run must restart because a store of any pipeline
-// has started or stopped writing to this database.
+// tablesWrittenByStoresChanged reports whether the pipeline must restart because a store, of this
+// or another pipeline, has started or stopped writing to a table of this database.
 func (t *Tracker) tablesWrittenByStoresChanged(generations []Generation) bool {
 	return t.cfg.Targets != nil && !slices.Equal(TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.needsRestart(generations)
 }
@@ -186,9 +197,10 @@ func TablesOnlyWrittenByStores(rules *route.Router, targets []string, generation
 	})
 }
 
-// needsRestart reports whether the run must restart to capture the tables that these index
-// generations read. It stops capturing a table only once the dependencies of all generations are
-// known, because a new generation usually needs the tables of the one that it replaces.
+// needsRestart reports whether the pipeline must restart, because the given indexes need other
+// tables or columns than it captures. A table that is no longer needed causes a restart only once
+// the queries of all indexes have been analyzed, because a new index usually needs the tables of
+// the index that it replaces.
 func (t *Tracker) needsRestart(generations []Generation) bool {
 	has, wants := &t.captured, t.tablesNeededByStores(generations)
 	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
@@ -214,15 +226,17 @@ func isSubset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
 }
 
-// Gaps implements pipeline.Dependents. It drops the gaps (missed changes) that a reconciliation
-// pass repairs without a backfill.
-func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) (kept []source.Gap, err error) {
+// Gaps implements pipeline.Dependents. For each index that joins a table with missed changes, it
+// requests a full comparison of the index with its query. It returns the missed changes that also
+// need a backfill: those of tables that have a configured rule, or one document per row.
+func (t *Tracker) Gaps(ctx context.Context, capturedBefore []source.Coverage, gaps []source.Gap) (needBackfill []source.Gap, err error) {
 	generations := t.cfg.Records.Generations()
 	requested := map[string]bool{} // by group
 	for _, g := range gaps {
-		// Rows from before the table was first captured matter only to an index generation whose
-		// load has started; one that starts later reads them anyway.
-		first, keep := g.Cause == source.Existing || !isCaptured(before, g.Table), t.hasRule(g.Table)
+		// The rows that existed before the table was first captured are also reported as missed
+		// changes. They matter only to an index that has already begun loading documents. An index
+		// that has not will read the current rows anyway.
+		first, keep := g.Cause == source.Existing || !isCaptured(capturedBefore, g.Table), t.hasRule(g.Table)
 		for i := range generations {
 			f := &generations[i]
 			if first && !f.Started {
@@ -238,14 +252,16 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 			}
 		}
 		if keep {
-			kept = append(kept, g)
+			needBackfill = append(needBackfill, g)
 		}
 	}
-	return kept, nil
+	return needBackfill, nil
 }
 
-// BeginTracking implements pipeline.Dependents. If the run no longer captures everything that the
-// stores need, it restarts at once, but until then it must track the tables that it has.
+// BeginTracking implements pipeline.Dependents. It sets up the mapping from row changes to
+// documents. The stores may by now need tables that the pipeline does not capture, in which case
+// Run restarts the pipeline. The mapping is set up even then, because changes of the captured
+// tables arrive until the restart.
 func (t *Tracker) BeginTracking(ctx context.Context) {
 	generations := t.cfg.Records.Generations()
 	next := t.newStoreFollowers(ctx, generations, nil)
@@ -264,16 +280,18 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	working.Go(func() { w.sender.run(ctx) })
 	end(t.watchIndexGenerations(ctx))
 	working.Wait()
-	// The publisher may still be routing a batch, so keep the tracked dependencies. Mark them as
-	// partial, so that the leader does not mistake them for those of a running pipeline.
+	// Keep the mapping from changes to documents, because the publisher may still be routing a
+	// batch. But mark it as partial, so that TrackedDependencies stops telling the leader that this
+	// pipeline is keeping the indexes up to date.
 	last := *t.followed.Load()
 	last.partial = true
 	t.followed.Store(&last)
 	return context.Cause(ctx)
 }
 
-// watchIndexGenerations rebuilds the tracked dependencies whenever the stores' active index
-// generations change, until the run must restart or ctx ends.
+// watchIndexGenerations rebuilds the mapping from row changes to documents whenever an index is
+// added or removed, or the analysis of its query changes. It returns when the pipeline must
+// restart, or when ctx ends.
 func (t *Tracker) watchIndexGenerations(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {
 		changed := t.cfg.Records.Changed() // before the generations are read, so that no change is missed
@@ -303,8 +321,9 @@ func sameIndexGeneration(a, b Generation) bool {
 	return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace)
 }
 
-// awaitDependencyAnalysis waits while the dependencies of new index generations keep arriving, so
-// that one start of the pipeline covers them all. It returns the active generations.
+// awaitDependencyAnalysis waits briefly until the queries of new indexes have been analyzed, which
+// reveals the tables that they read. One start of the pipeline can then capture the tables of all
+// of them. It returns the indexes that are live or being built after the wait.
 func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Generation) []Generation {
 	untraced := func(f Generation) bool { return f.Trace == nil && !f.Started }
 	began := time.Now()
@@ -319,15 +338,16 @@ func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Gen
 	return generations
 }
 
-// TrackedDependencies returns the dependencies that the running pipeline tracks for the index
-// generation with this consumer group, and since when; nil if it tracks none.
-func (t *Tracker) TrackedDependencies(group string) (*source.Trace, time.Time) {
+// TrackedDependencies returns the tables and columns whose changes the running pipeline maps to the
+// documents of one index, and since when. The index is identified by its consumer group. The result
+// is nil if the pipeline does not do that for the index.
+func (t *Tracker) TrackedDependencies(consumerGroup string) (*source.Trace, time.Time) {
 	current := t.followed.Load()
 	if current == nil || current.partial {
 		return nil, time.Time{}
 	}
 	for i := range current.generations {
-		if f := &current.generations[i]; f.Group == group {
+		if f := &current.generations[i]; f.Group == consumerGroup {
 			return f.Trace, current.made
 		}
 	}
@@ -337,13 +357,15 @@ func (t *Tracker) TrackedDependencies(group string) (*source.Trace, time.Time) {
 // LastQueuedID implements pipeline.Dependents.
 func (t *Tracker) LastQueuedID() uint64 { return t.queue.lastJobID() }
 
-// Done implements pipeline.Dependents. It reports whether all queued jobs up to the ID mark have
-// finished.
-func (t *Tracker) Done(mark uint64) bool { return t.queue.jobsAreDoneUpTo(mark) }
+// Done implements pipeline.Dependents. It reports whether all work that was queued when
+// LastQueuedID returned jobID has finished.
+func (t *Tracker) Done(jobID uint64) bool { return t.queue.jobsAreDoneUpTo(jobID) }
 
-// Behind returns how long the oldest lookup or request has been waiting; 0 if none is.
+// Behind returns how long the oldest change has been waiting for its affected documents to be
+// published, or for a reconciliation to be requested in their place; 0 if none is waiting.
 func (t *Tracker) Behind() time.Duration { return t.queue.oldestJobAge() }
 
-// FlushReconciliationRequests stores the queued requests for reconciliation passes at once, because
-// they hold back the checkpoint.
+// FlushReconciliationRequests has the queued requests for reconciling an index written to Raft
+// without the usual pause. A request that is only in memory would be lost in a crash, so the
+// checkpoint cannot advance past its change until then.
 func (t *Tracker) FlushReconciliationRequests() { t.queue.flushReconciliationRequests() }

@@ -14,13 +14,15 @@ import (
 )
 
 const (
-	// requestInterval is the minimum time between two requests for a reconciliation pass of one
-	// index generation. Each is a write to the Raft log.
+	// requestInterval is the minimum time between two requests to reconcile the same index with the
+	// database. Each request is a write to the Raft log.
 	requestInterval = time.Second
-	// retryAfter is a lookup's delay after a transient error, such as a lost connection.
+	// retryAfter is the delay before a query for affected documents is retried after a transient
+	// error, such as a lost connection.
 	retryAfter = time.Second
-	// suspendFor is how long reconciliation passes replace a lookup that the server has rejected,
-	// or that has timed out.
+	// suspendFor is how long a query for affected documents is not used after the server has
+	// rejected it, or it has timed out. Meanwhile changes cause a reconciliation of the whole
+	// index.
 	suspendFor = time.Minute
 	// After a lookup query that scans a table, the same query pauses for scanDelayFactor times its
 	// duration. Such lookups thus use 5% of a connection, like reconciliation passes.
@@ -42,7 +44,8 @@ type worker struct {
 	messages []kafkasync.Message // found by the running lookup, and not published yet
 }
 
-// run runs jobs until ctx ends, or until a pass request cannot be stored.
+// run runs the queued jobs until ctx ends, or until a request to reconcile an index cannot be
+// written to Raft.
 func (w *worker) run(ctx context.Context) error {
 	defer func() {
 		if w.finder != nil {
@@ -83,8 +86,9 @@ func (w *worker) awaitJob(ctx context.Context, until time.Time) {
 	}
 }
 
-// requestReconciliation stores a request for a reconciliation pass, which replaces the job and the
-// earlier jobs of the same kind and index generation.
+// requestReconciliation writes to Raft a request to compare the whole index of j with its query.
+// That makes j unnecessary, so j is removed from the queue, with the earlier jobs that do the same
+// work for that index.
 func (w *worker) requestReconciliation(ctx context.Context, j *job, why string) error {
 	f := &j.lane.to.Generation
 	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {
@@ -94,8 +98,10 @@ func (w *worker) requestReconciliation(ctx context.Context, j *job, why string) 
 	return nil
 }
 
-// runLookupJob runs a query for the documents that changed rows affect. After an error, the job
-// stays in the queue for a retry, or a reconciliation pass replaces all jobs of that query.
+// runLookupJob finds the affected documents for a batch of changed rows, and publishes a message
+// for each. After a transient error, the batch stays in the queue for a retry. After any other
+// error, or once the batch is overdue, it requests a reconciliation of the whole index, which
+// replaces all batches that wait for the same query.
 func (w *worker) runLookupJob(ctx context.Context, j *job) error {
 	l := j.lane
 	if !time.Now().Before(j.deadline()) {
@@ -138,7 +144,8 @@ func (w *worker) runLookupQuery(ctx context.Context, j *job) (took time.Duration
 	if w.finder == nil {
 		w.finder = w.newFinder()
 	}
-	// The deadline does not apply to Kafka, because a canceled publish ends the run.
+	// The deadline applies only to the database calls. Publishing uses ctx, because canceling a
+	// publish to Kafka would make the whole pipeline restart.
 	limited, cancel := context.WithDeadline(ctx, j.deadline())
 	defer cancel()
 	if err := w.finder.AwaitVisible(limited, j.commits); err != nil {
