@@ -117,9 +117,10 @@ func (s *schedule) reportBlockedGaps(ctx context.Context, tables gapsByTable) {
 }
 
 // awaitsOpenTransactions reports whether a backfill must wait for open database transactions to
-// end. To repair missed changes, a backfill must start after every transaction that was open when
-// capture resumed; otherwise it could overlook rows that they wrote. The wait is short unless a
-// transaction stays open. A backfill that an operator requested waits for at most maxWait.
+// end. A transaction that was still open when the last change was missed may have written rows that
+// the backfill cannot see yet. The backfill repairs the missed changes only if it starts after all
+// such transactions. The wait is short unless a transaction stays open, and a backfill that an
+// operator requested waits for at most maxWait.
 func (s *schedule) awaitsOpenTransactions(b *active, now time.Time) bool {
 	const maxWait = 10 * time.Second
 	if b.Since != 0 || !b.canRepairMissedChanges() || !s.early[b.Table] {
@@ -128,10 +129,11 @@ func (s *schedule) awaitsOpenTransactions(b *active, now time.Time) bool {
 	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < maxWait
 }
 
-// txWaiter waits for the end of all transactions that were open when capture resumed after missed
-// changes. Such a transaction may have written rows that the change stream has skipped, and that a
-// backfill's SELECT cannot see before the commit. The waiter has its own connection, because a
-// transaction may stay open for hours, and backfills of other tables must not wait for it.
+// txWaiter delays the backfill for a period of missed changes until all transactions that were open
+// at the end of that period have finished. Such a transaction may have written rows that are not in
+// the change stream, and that a backfill's SELECT cannot see before the commit. The waiter has its
+// own connection, because a transaction may stay open for hours, and backfills of other tables must
+// not wait for it.
 type txWaiter struct {
 	source   source.Readable
 	logger   *slog.Logger

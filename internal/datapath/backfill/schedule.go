@@ -21,7 +21,7 @@ type schedule struct {
 
 	// count returns the approximate number of rows in a table.
 	count     func(ctx context.Context, table string) (int64, error)
-	backfills map[string]*active // by key(backfill)
+	backfills map[string]*active // by scheduleKey
 	txWaiter  *txWaiter
 	asked     time.Time           // when the pending txWaiter request was sent; zero if none
 	unsettled *kafkasync.Fault    // why txWaiter is blocked, if an operator can fix it

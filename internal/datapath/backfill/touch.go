@@ -42,7 +42,7 @@ func QueueRelatedRowsBackfill(ctx context.Context, repo Repository, r Router, qu
 			return queueAllRows(ctx, repo, r, query)
 		case !ok: // they are paused
 			return fmt.Errorf("cannot queue another backfill of related rows (the touches setting), "+
-				"because %d such backfills of %repo are still unfinished", maxTouchBackfills, query.Table)
+				"because %d such backfills of %s are still unfinished", maxTouchBackfills, query.Table)
 		}
 		if _, err := repo.Save(ctx, bf, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err

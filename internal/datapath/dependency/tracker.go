@@ -50,8 +50,8 @@ type Records interface {
 	// Changed returns a channel that is closed when the Raft state of any store next changes.
 	Changed() <-chan struct{}
 	// RequestPass requests a full comparison of an index with its query. The comparison starts only
-	// once the transaction after is visible in the database. RequestPass returns when the request
-	// is stored in Raft. It is not an error if the index is no longer in use.
+	// once the given commit is visible in the database. RequestPass returns when the request is
+	// stored in Raft. It is not an error if the index is no longer in use.
 	RequestPass(ctx context.Context, index *Generation, why string, after source.Commit) error
 }
 
@@ -186,8 +186,8 @@ func (t *Tracker) tablesWrittenByStoresChanged(generations []Generation) bool {
 	return t.cfg.Targets != nil && !slices.Equal(TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.needsRestart(generations)
 }
 
-// TablesOnlyWrittenByStores returns the tables that stores write to (targets) and that a rule
-// matches, but that no store's query reads. See route.Needs.Targets.
+// TablesOnlyWrittenByStores returns the tables that are the destination of a store and that a rule
+// matches, but that no store's query reads. See route.StoreRequirements.Targets.
 func TablesOnlyWrittenByStores(rules *route.Router, targets []string, generations []Generation) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)

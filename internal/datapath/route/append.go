@@ -136,14 +136,14 @@ func (p *tableMessagePlan) appendTruncate(dst []kafkasync.Message, buf *Buffer, 
 }
 
 // appendRowMessage appends the message of one row. Columns that are absent in row are taken from
-// rest.
-func (p *tableMessagePlan) appendRowMessage(dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, rest []source.Value) ([]kafkasync.Message, error) {
+// fallback.
+func (p *tableMessagePlan) appendRowMessage(dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, fallback []source.Value) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
-	if err := p.appendKey(buf, row, rest); err != nil {
+	if err := p.appendKey(buf, row, fallback); err != nil {
 		return dst, err
 	}
 	middle := len(buf.bytes)
-	if err := p.appendPayload(buf, row, rest); err != nil {
+	if err := p.appendPayload(buf, row, fallback); err != nil {
 		return dst, err
 	}
 	dst = append(dst, p.blank)
@@ -154,15 +154,15 @@ func (p *tableMessagePlan) appendRowMessage(dst []kafkasync.Message, buf *Buffer
 }
 
 // appendPayload appends the payload, omitting the columns that are missing from the WAL or binlog.
-func (p *tableMessagePlan) appendPayload(buf *Buffer, row, rest []source.Value) error {
+func (p *tableMessagePlan) appendPayload(buf *Buffer, row, fallback []source.Value) error {
 	if p.encoder != nil {
-		return p.appendSchemaEncodedPayload(buf, row, rest)
+		return p.appendSchemaEncodedPayload(buf, row, fallback)
 	}
 	out := append(buf.bytes, '{')
 	first := true
 	for i := range p.payload {
 		f := &p.payload[i]
-		v := columnValueOrFallback(f.column, row, rest)
+		v := columnValueOrFallback(f.column, row, fallback)
 		if v.Kind == source.Absent {
 			continue
 		}
@@ -180,12 +180,12 @@ func (p *tableMessagePlan) appendPayload(buf *Buffer, row, rest []source.Value) 
 }
 
 // columnValueOrFallback returns the value of a column. If the column is absent in row, as it can be
-// when an update did not write it, the value comes from rest, unless that is nil.
-func columnValueOrFallback(column int, row, rest []source.Value) *source.Value {
-	if v := &row[column]; v.Kind != source.Absent || rest == nil {
+// when an update did not write it, the value comes from fallback (the old row), unless that is nil.
+func columnValueOrFallback(column int, row, fallback []source.Value) *source.Value {
+	if v := &row[column]; v.Kind != source.Absent || fallback == nil {
 		return v
 	}
-	return &rest[column]
+	return &fallback[column]
 }
 
 // Buffer holds the memory of one caller of Append: the bytes of its messages, and the cached
@@ -234,13 +234,14 @@ func (b *Buffer) messagePlanFor(r *Router, table *source.Table) (*tableMessagePl
 	return p, nil
 }
 
-// maxRecent limits the size of rowsSentInTransaction in bytes. A forgotten row may be republished
-// by the same transaction, which only costs a duplicate message.
+// maxRecent limits the memory of rowsSentInTransaction, in bytes. At the limit the set is cleared.
+// The transaction may then publish a row a second time, which only costs a duplicate message.
 const maxRecent = 4 << 20
 
-// rowsSentInTransaction holds the related rows (see Touch) for which the current transaction
-// already has a message. One message per row is enough, because a consumer that receives any
-// message of a transaction sees all of its changes.
+// rowsSentInTransaction holds the rows for which the current transaction already has a message, so
+// that changing 100 variants of a product republishes the product only once. One message is enough,
+// because the consumer loads the row from the database after the commit, and so sees all changes of
+// the transaction.
 type rowsSentInTransaction struct {
 	position string // of the transaction
 	seed     maphash.Seed

@@ -11,7 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// AppendKey implements source.Spelling.
+// AppendKey appends the message key for the given values of the key columns: a single value bare,
+// and several as a JSON array. It implements source.KeyCodec.
 func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 	out, open := dst, byte('[')
 	for i := range values {
@@ -34,7 +35,8 @@ func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 	return out, nil
 }
 
-// ParseKey implements source.Spelling.
+// ParseKey converts a message key back to the values of the key columns. It is the inverse of
+// AppendKey, and implements source.KeyCodec.
 func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (values []source.Value, err error) {
 	values = b.Row(len(kinds))
 	if len(kinds) == 1 {

@@ -155,13 +155,13 @@ func isNumber(b []byte) bool {
 
 // appendKey appends the message key of a row: a single column as a bare value, and several as a
 // JSON array.
-func (p *tableMessagePlan) appendKey(buf *Buffer, row, rest []source.Value) error {
+func (p *tableMessagePlan) appendKey(buf *Buffer, row, fallback []source.Value) error {
 	if p.keyTexts != nil {
-		return p.appendKeyFromTemplate(buf, row, rest)
+		return p.appendKeyFromTemplate(buf, row, fallback)
 	}
 	if len(p.key) == 1 {
 		i := p.key[0]
-		v, err := p.keyColumnValue(i, row, rest)
+		v, err := p.keyColumnValue(i, row, fallback)
 		if err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func (p *tableMessagePlan) appendKey(buf *Buffer, row, rest []source.Value) erro
 	}
 	open := byte('[')
 	for _, i := range p.key {
-		v, err := p.keyColumnValue(i, row, rest)
+		v, err := p.keyColumnValue(i, row, fallback)
 		if err != nil {
 			return err
 		}
@@ -190,8 +190,8 @@ func (p *tableMessagePlan) appendKey(buf *Buffer, row, rest []source.Value) erro
 
 // keyColumnValue returns the value of a key column, or a fault if it is absent or NULL. A key is
 // never guessed, because the row might be published under another row's key.
-func (p *tableMessagePlan) keyColumnValue(column int, row, rest []source.Value) (*source.Value, error) {
-	v := columnValueOrFallback(column, row, rest)
+func (p *tableMessagePlan) keyColumnValue(column int, row, fallback []source.Value) (*source.Value, error) {
+	v := columnValueOrFallback(column, row, fallback)
 	switch v.Kind {
 	case source.Absent:
 		return nil, p.unusableKeyError(column, "the WAL or binlog does not contain", "are in the replica identity (Postgres) or the row image (MySQL)")

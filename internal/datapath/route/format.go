@@ -32,7 +32,8 @@ const (
 	SubjectTopicRecord = "topic_record"
 )
 
-// Payload describes the values of a table whose rule has a Format. A schema is generated from it.
+// Payload describes the fields in the Kafka record values of a table that is published as Avro,
+// Protobuf or JSON Schema. The schema is generated from this description.
 type Payload struct {
 	Format                 Format
 	Encoding               Encoding
@@ -42,7 +43,7 @@ type Payload struct {
 	Types                  []source.Type // by index in Names
 }
 
-// Encoder encodes the values of one Payload. It is not safe for concurrent use.
+// Encoder encodes the values of one PayloadLayout. It is not safe for concurrent use.
 type Encoder interface {
 	// Append appends the value of a message. row has a value for each of the payload's names.
 	Append(dst []byte, row []source.Value) ([]byte, error)
@@ -102,9 +103,9 @@ func (p *tableMessagePlan) initEncoder(columns []Column, types map[string]source
 }
 
 // appendSchemaEncodedPayload appends the payload in the Format of the rule.
-func (p *tableMessagePlan) appendSchemaEncodedPayload(buf *Buffer, row, rest []source.Value) error {
+func (p *tableMessagePlan) appendSchemaEncodedPayload(buf *Buffer, row, fallback []source.Value) error {
 	for i := range p.payload {
-		p.values[i] = *columnValueOrFallback(p.payload[i].column, row, rest)
+		p.values[i] = *columnValueOrFallback(p.payload[i].column, row, fallback)
 	}
 	out, err := p.encoder.Append(buf.bytes, p.values)
 	if err == nil {
@@ -160,9 +161,9 @@ func (r *Router) keyFormatLiterals(table string, rule *rule) []string {
 }
 
 // appendKeyFromTemplate appends the key of a rule with a KeyFormat.
-func (p *tableMessagePlan) appendKeyFromTemplate(buf *Buffer, row, rest []source.Value) error {
+func (p *tableMessagePlan) appendKeyFromTemplate(buf *Buffer, row, fallback []source.Value) error {
 	for n, i := range p.key {
-		v, err := p.keyColumnValue(i, row, rest)
+		v, err := p.keyColumnValue(i, row, fallback)
 		if err != nil {
 			return err
 		}

@@ -8,8 +8,9 @@ func (r *Router) HasDelayMessages(table string) bool {
 	return rule != nil && rule.Delay > 0
 }
 
-// IgnoredColumns implements source.IgnoreSelector. It never includes a column that a message needs:
-// one in the key or the payload, or one that is needed to republish related rows (see Touch).
+// IgnoredColumns implements source.IgnoreSelector. It returns the columns that the table's rule
+// lists under ignore, except those that messages depend on: the columns in the key or the payload,
+// and those that decide which rows of other tables a change republishes.
 func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 	rule := r.findRule(table)
 	if rule == nil || len(rule.Ignore) == 0 {

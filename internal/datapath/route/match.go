@@ -69,10 +69,10 @@ func ParseTablePattern(match string) (schema, table string, literal bool) {
 
 // TableName returns the full name of a table from the name that a user wrote, possibly with quotes:
 // public.Product for public."Product". It returns any other text unchanged.
-func TableName(written string) string {
-	schema, table, ok := source.ParseName(written)
+func TableName(userInput string) string {
+	schema, table, ok := source.ParseName(userInput)
 	if !ok {
-		return written
+		return userInput
 	}
 	return source.FullName(schema, table)
 }

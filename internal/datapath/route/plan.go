@@ -18,8 +18,9 @@ type tableMessagePlan struct {
 	blank   kafkasync.Message // the fields that all messages of the table share
 	key     []int             // columns of the key
 	payload []field
-	// identity holds the columns whose change makes a row a different row: those of the key, and
-	// those of the primary key that are in the payload.
+	// identity holds the columns that identify a row to consumers: the columns of the message key,
+	// plus any primary key columns in the payload. An update that changes one of them is published
+	// as a delete and a create.
 	identity []int
 	nulls    []byte // the value of a truncate
 
@@ -37,10 +38,11 @@ type field struct {
 	column int
 }
 
-// Columns returns the columns that the rule of a captured table needs for its payload, its key and
-// its related rows (see Touch). It fails with a Fault of class Stop if the table lacks one of them,
-// has no key, or would get an invalid topic name.
-func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, error) {
+// Columns returns those of a table's columns that the source must decode: the columns of the
+// payload and the message key, and those that decide which rows of other tables a change
+// republishes. It returns a Fault that stops the pipeline if the table lacks one of them, has no
+// key, or would get an invalid topic name.
+func (r *Router) Columns(table string, available, primaryKey []string) ([]string, error) {
 	rule := r.findRule(table)
 	if rule == nil {
 		return nil, fmt.Errorf("choosing columns of %s: no table rule matches the table", table)
@@ -48,16 +50,17 @@ func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, 
 	if _, err := r.topicName(table, rule); err != nil && !rule.Unpublished {
 		return nil, err
 	}
-	key, payload, err := rule.chooseKeyAndPayload(table, columns, primaryKey)
+	key, payload, err := rule.chooseKeyAndPayload(table, available, primaryKey)
 	if err != nil {
 		return nil, err
 	}
 	return rule.requiredColumns(key, payload), nil
 }
 
-// newMessagePlan returns the message layout of a table and claims the table's topic. The topic is
-// not claimed before the first change, because a source may call Columns for tables for which it
-// never sends a change.
+// newMessagePlan returns the message layout of a table, and reserves the table's topic so that no
+// other table uses it by accident. It runs at the table's first change. Reserving the topic
+// earlier, in Columns, would be wrong, because a source also calls Columns for tables that never
+// have a change of their own, such as partitions.
 func (r *Router) newMessagePlan(table *source.Table) (*tableMessagePlan, error) {
 	rule := r.findRule(table.Name)
 	if rule == nil {
@@ -100,8 +103,9 @@ func (r *Router) buildMessagePlan(table *source.Table, rule *rule, topic string,
 	return p
 }
 
-// appendTruncatePayload appends the value of a truncate: the identity columns of the payload, all
-// null. If the payload has none of them, all its columns identify the row.
+// appendTruncatePayload appends the JSON value of the message that announces a TRUNCATE, such as
+// {"id":null}. It sets each payload field that identifies a row to null. If the payload has no key
+// column, it sets all fields to null.
 func (p *tableMessagePlan) appendTruncatePayload(dst []byte) []byte {
 	isID := func(f field) bool { return slices.Contains(p.identity, f.column) }
 	all := !slices.ContainsFunc(p.payload, isID)

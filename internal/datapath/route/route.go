@@ -23,10 +23,11 @@ type Router struct {
 	rules    []*rule
 	needs    atomic.Pointer[needs] // of the stores; nil before SetTablesNeededByStores
 
-	// described holds the definitions of the tables whose changes republish related rows (see
-	// Touch), and of those related tables.
+	// described holds the definitions of the tables that take part in fan-out (see Touch): those
+	// whose changes republish rows, and those whose rows are republished.
 	described atomic.Pointer[map[string]source.Description]
-	// outdated is set if one of the described tables may have been altered.
+	// outdated is set if a table may have been altered since its definition was stored in the field
+	// above.
 	outdated atomic.Bool
 
 	encoderOf atomic.Pointer[func(Payload) (Encoder, error)] // see SetSchemaEncoderFactory
@@ -38,9 +39,9 @@ type Router struct {
 	covered func() []string  // see BeginRun; nil before it
 }
 
-// New returns the router of a pipeline, whose rules package config has validated. It fails if a
-// table that a rule names without wildcards cannot get its topic. Columns and Topics check later
-// whether the tables fit their rules.
+// New returns the router of a pipeline. The rules must already have been validated by package
+// config. New fails if a table that a rule names without wildcards has an invalid or conflicting
+// topic. Columns and Topics check later whether the tables fit their rules.
 func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
 	r := &Router{pipeline: pipeline, enc: enc, rules: compileRules(rules), named: map[string]claim{}}
 	err := r.claimNamedTablesTopics()
@@ -90,11 +91,11 @@ func (r *Router) Key(table string, primaryKey []string) []string {
 }
 
 // MissingNamedTables returns the tables that a capturing rule names without wildcards, and that are
-// not in tables.
-func (r *Router) MissingNamedTables(tables []string) []string {
+// not among the existing ones.
+func (r *Router) MissingNamedTables(existing []string) []string {
 	var missing []string
 	for _, rule := range r.rules {
-		if rule.match.isLiteral() && !rule.Skip && !slices.ContainsFunc(tables, rule.match.matches) {
+		if rule.match.isLiteral() && !rule.Skip && !slices.ContainsFunc(existing, rule.match.matches) {
 			missing = append(missing, rule.match.name())
 		}
 	}

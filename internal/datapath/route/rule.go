@@ -70,9 +70,9 @@ type rule struct {
 	observedOnly bool
 }
 
-func compileRules(given []Rule) []*rule {
-	rules := make([]*rule, len(given))
-	for i, r := range given {
+func compileRules(configured []Rule) []*rule {
+	rules := make([]*rule, len(configured))
+	for i, r := range configured {
 		r.Topic = cmp.Or(r.Topic, "{table}")
 		rules[i] = &rule{Rule: r, match: newTablePattern(r.Match), fixed: r.HasFixedTopic()}
 	}
@@ -96,8 +96,8 @@ func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (
 		key = primaryKey
 	}
 	if len(key) == 0 && r.Unpublished && len(r.requiredColumns(nil, nil)) > 0 {
-		// The table's own rows are not published, so only the columns for republishing its related
-		// rows are needed.
+		// The table needs no key, because its own rows are not published. It only needs the columns
+		// that say which rows of other tables to republish, such as a join table's foreign keys.
 		return nil, nil, r.checkColumnsExist(table, columns, nil, nil)
 	}
 	if len(key) == 0 {
@@ -161,14 +161,16 @@ func (r *rule) checkColumnsExist(table string, columns, key []string, payload []
 	}
 }
 
-// DelayRule is a topic pattern with a delay that messages on these topics may have.
+// DelayRule says that messages on the topics that match a pattern may be delivered a second time,
+// after Delay.
 type DelayRule struct {
 	Topics string // a glob: * matches any text, and ? one character
 	Delay  time.Duration
 }
 
-// DelayRules returns the topic patterns and delays of the rules, whether or not matching tables
-// exist. The rules produce no other combination of topic and delay.
+// DelayRules returns the topic pattern and the redelivery delay of each table rule that has such a
+// delay, whether or not a matching table exists yet. Every delayed message that these rules can
+// produce matches one of the results.
 func (r *Router) DelayRules() []DelayRule {
 	var all []DelayRule
 	for _, rule := range r.rules {

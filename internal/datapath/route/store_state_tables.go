@@ -27,9 +27,9 @@ func StoreStateTablePrefix(schema, table string) string {
 		crc32.ChecksumIEEE([]byte(source.FullName(schema, table))))
 }
 
-// isStoreStateTable reports whether a table holds a store's bookkeeping for a Postgres target
-// table. No rule matches such a table, because each of its changes would be published, and could
-// cause another change.
+// isStoreStateTable reports whether a table holds the bookkeeping of a store that writes to a
+// Postgres table. Such a table is never captured, even if a rule's pattern matches it. Publishing
+// its changes could make a store update its bookkeeping again, in an endless loop.
 func isStoreStateTable(table string) bool {
 	return strings.HasPrefix(table, StateSchema) && stateTable.MatchString(table)
 }

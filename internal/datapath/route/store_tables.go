@@ -15,14 +15,15 @@ import (
 // another.
 const DefaultDelay = 5 * time.Minute
 
-// StoreRule returns the rule for a store's table that no configured rule matches. cluster is the
-// cluster name from the config file. The rule matches all tables, so a pipeline applies it only to
-// the tables that stores need (see Needs).
+// StoreRule returns the default rule for publishing a table that a store needs, but that the config
+// file has no rule for. cluster is the cluster name from the config file. The rule's pattern is
+// *.*, so a pipeline must apply it only to the tables in StoreRequirements.Roots.
 func StoreRule(cluster string) Rule {
 	return Rule{Match: "*.*", Topic: cluster + ".store.{schema}.{table}", Delay: DefaultDelay}
 }
 
-// StoreDelayRule returns the topics and the delay of StoreRule.
+// StoreDelayRule returns the topic pattern and the redelivery delay of the tables that are
+// published only because a store needs them. It corresponds to StoreRule.
 func StoreDelayRule(cluster string) DelayRule {
 	return DelayRule{Topics: cluster + ".store.*", Delay: DefaultDelay}
 }
@@ -47,15 +48,16 @@ type Needs struct {
 	Targets []string
 }
 
-// needs holds the tables that stores require (Needs), with the compiled rules for those tables.
+// needs holds the tables that stores require, with the compiled rules for those tables.
 type needs struct {
 	Needs
 
 	root, other *rule
 }
 
-// SetTablesNeededByStores replaces the set of tables and columns that are captured for stores. It
-// must be called between runs, because a source caches the router's answers.
+// SetTablesNeededByStores replaces the set of tables and columns that are captured for stores. Call
+// it only while the pipeline is stopped, because a running source caches which tables and columns
+// the router has selected.
 func (r *Router) SetTablesNeededByStores(n Needs) {
 	rules := compileRules([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].observedOnly = true
@@ -83,8 +85,10 @@ func (r *Router) isStoreTarget(table string) bool {
 	return n != nil && slices.Contains(n.Targets, table)
 }
 
-// IsNoLongerNeededByStores reports whether a table was captured only for stores, and is not needed
-// any more, or whether a wildcard may have captured the table before it became a store's target.
+// IsNoLongerNeededByStores reports whether the capture of a table may end because of a change to
+// the stores. There are two cases. The table was captured only for stores, and none reads it any
+// more. Or a store now writes to the table, which excludes it from the wildcard rules that may have
+// captured it before.
 func (r *Router) IsNoLongerNeededByStores(table string) bool {
 	n := r.needs.Load()
 	return n != nil && slices.Contains(n.Released, table) || r.isStoreTarget(table) && !r.Captures(table)
@@ -111,22 +115,22 @@ func (r *Router) IsCapturedOnlyForStores(table string) bool {
 	return rule != nil && rule.observedOnly
 }
 
-// KeyWriter builds messages for a single consumer from the keys of a table. It is not safe for
-// concurrent use.
+// KeyWriter builds an update message for a row from the row's key alone. The messages are addressed
+// to one consumer group, and other consumers skip them. It is not safe for concurrent use.
 type KeyWriter struct {
 	plan  *tableMessagePlan
 	kinds []source.Kind // by key column, the kind for an integer; 0: keep the value's kind
 	row   []source.Value
 }
 
-// NewKeyWriter returns a writer of a table's messages for one consumer. Their payload has only the
-// key columns.
-func (r *Router) NewKeyWriter(table string, now source.Description, consumer string) (*KeyWriter, error) {
+// NewKeyWriter returns a builder of update messages for the rows of a table, addressed to the given
+// consumer group. In the payload of these messages, only the key columns have values.
+func (r *Router) NewKeyWriter(table string, definition source.Description, consumer string) (*KeyWriter, error) {
 	rule := r.findRule(table)
 	if rule == nil || rule.Unpublished {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule publishes the table", table)
 	}
-	key, payload, err := rule.chooseKeyAndPayload(table, now.Columns, now.PrimaryKey)
+	key, payload, err := rule.chooseKeyAndPayload(table, definition.Columns, definition.PrimaryKey)
 	if err != nil {
 		return nil, err
 	}
@@ -134,18 +138,19 @@ func (r *Router) NewKeyWriter(table string, now source.Description, consumer str
 	if err != nil {
 		return nil, err
 	}
-	layout := &source.Table{Name: table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: now.PrimaryKey}
+	layout := &source.Table{Name: table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: definition.PrimaryKey}
 	w := &KeyWriter{plan: r.buildMessagePlan(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
 	w.plan.blank.For = consumer
 	for _, name := range key {
-		w.kinds = append(w.kinds, integerKind(now.Forms[name]))
+		w.kinds = append(w.kinds, integerKind(definition.Forms[name]))
 	}
-	return w, w.plan.initEncoder(payload, now.Types)
+	return w, w.plan.initEncoder(payload, definition.Types)
 }
 
-// Append appends an update message for the row with the given key, unless the transaction of cause
-// has already sent one. It uses only those fields of cause that identify the transaction.
-func (w *KeyWriter) Append(dst []kafkasync.Message, buf *Buffer, cause *source.Change, key []source.Value) ([]kafkasync.Message, error) {
+// Append appends an update message for the row with the given key. trigger is the change that makes
+// the message necessary, and supplies only the transaction's position, ID and commit time. Nothing
+// is appended if that transaction already has a message for the row.
+func (w *KeyWriter) Append(dst []kafkasync.Message, buf *Buffer, trigger *source.Change, key []source.Value) ([]kafkasync.Message, error) {
 	if len(key) != len(w.kinds) {
 		return dst, fmt.Errorf("a row key for %s has %d columns, but the table's key has %d columns", w.plan.table.Name, len(key), len(w.kinds))
 	}
@@ -155,7 +160,7 @@ func (w *KeyWriter) Append(dst []kafkasync.Message, buf *Buffer, cause *source.C
 		}
 	}
 	at := len(buf.bytes)
-	dst, err := w.plan.appendRowMessage(dst, buf, cause, kafkasync.Updated, w.row, nil)
+	dst, err := w.plan.appendRowMessage(dst, buf, trigger, kafkasync.Updated, w.row, nil)
 	if err != nil {
 		return dst, err
 	}
@@ -179,8 +184,8 @@ func keyAndPayloadColumns(key []string, payload []Column) []string {
 }
 
 // integerKind returns the kind of the values of an integer column; 0 for any other column.
-func integerKind(f source.Form) source.Kind {
-	switch f {
+func integerKind(columnFormat source.Form) source.Kind {
+	switch columnFormat {
 	case source.FormInt:
 		return source.Int
 	case source.FormBigInt:
@@ -190,9 +195,10 @@ func integerKind(f source.Form) source.Kind {
 	}
 }
 
-// AlreadyRepublishesRootRows reports whether a change to table already republishes, through a
-// related-row rule (see Touch), all rows that the reverse join l would find in a store's root
-// table. key holds the key columns of root.
+// AlreadyRepublishesRootRows reports whether the config file's fan-out rules make a store's query
+// for affected documents (l) unnecessary. That is so if a change to table already republishes every
+// row of root that l would find. root is the table that has one document per row, and key holds its
+// key columns.
 func (r *Router) AlreadyRepublishesRootRows(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals
@@ -215,12 +221,13 @@ func (r *Router) AlreadyRepublishesRootRows(table, root string, key []string, l 
 	})
 }
 
-// equality matches a term of a related-row condition (Touch.Where) that compares a column with a
-// column of the changed row.
+// equality matches a part of a WHERE condition that has the form column = $other_column, such as
+// category_id = $id. See Touch.Where.
 var equality = regexp.MustCompile("^[\"`]?([a-z0-9_]+)[\"`]? ?= ?\\$([a-z0-9_]+)$")
 
-// equalityColumnPairs returns the column pairs whose equality selects the related rows, or nil if
-// the condition contains anything other than such equalities.
+// equalityColumnPairs returns the columns on which the changed table is joined to the republished
+// table. For category_id = $id, that is {Name: category_id, Source: id}. It returns nil if the
+// condition contains anything other than such equalities.
 func (t *Touch) equalityColumnPairs() (pairs []Column) {
 	if t.Where == "" {
 		return t.Columns

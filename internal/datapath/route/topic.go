@@ -72,14 +72,14 @@ type claim struct {
 	rule  *rule
 }
 
-// BeginRun must be called before each run of the pipeline. It forgets which table reserved which
-// topic in earlier runs, because tables may have been renamed or dropped since, possibly while
-// another node ran the pipeline. covered returns the currently captured tables, and may be called
-// until the next BeginRun.
-func (r *Router) BeginRun(covered func() []string) {
+// BeginRun must be called before each start of the pipeline. It forgets which table reserved which
+// topic before, because tables may have been renamed or dropped since, possibly while another node
+// ran the pipeline. capturedTables returns the currently captured tables, and may be called until
+// the next BeginRun.
+func (r *Router) BeginRun(capturedTables func() []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.claims, r.covered = maps.Clone(r.named), covered
+	r.claims, r.covered = maps.Clone(r.named), capturedTables
 }
 
 // claimNamedTablesTopics claims the topics of all tables that rules name without wildcards, so that
@@ -111,10 +111,10 @@ func (r *Router) ClaimTopic(table string) error {
 
 // Release frees the topic of a table that no longer exists, so that another table can claim it. The
 // topic of a table that a rule names without wildcards stays claimed.
-func (r *Router) Release(table string) {
+func (r *Router) Release(removedTable string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.claims, func(_ string, c claim) bool { return c.table == table && !c.rule.match.isLiteral() })
+	maps.DeleteFunc(r.claims, func(_ string, c claim) bool { return c.table == removedTable && !c.rule.match.isLiteral() })
 }
 
 // claimTopicForChange claims and returns the topic of a table whose rows are being routed. Another
@@ -134,9 +134,10 @@ func (r *Router) claimTopicForChange(table string, rule *rule) (string, error) {
 	return topic, nil
 }
 
-// topicWithoutClaiming returns the topic of a related table (see Touch) without reserving the
-// topic. If the related table is excluded from capture because another table wants the same topic,
-// that other table must still get the topic.
+// topicWithoutClaiming returns the topic of a table whose rows are republished because another
+// table has changed. It does not reserve the topic. Suppose that shop.products and public.products
+// both map to the topic products, and the source has excluded public.products for that reason.
+// Republishing rows of public.products must not take the topic away from shop.products.
 func (r *Router) topicWithoutClaiming(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	claims := maps.Clone(r.claims)
@@ -144,9 +145,9 @@ func (r *Router) topicWithoutClaiming(table string, rule *rule) (string, error) 
 	return r.claimTopic(claims, table, rule)
 }
 
-// Refused returns the tables that cannot get their topic, each with the reason. Usually an earlier
-// table in the list has the topic. Refused claims nothing, so a source can use it to exclude a
-// table before its first change.
+// Refused returns the tables that cannot be published because of their topic, each with the reason.
+// Usually an earlier table in the list maps to the same topic name; the name may also be invalid.
+// Refused reserves no topics, so a source can use it to exclude a table before its first change.
 func (r *Router) Refused(tables []string) map[string]error {
 	claims, refused := maps.Clone(r.named), map[string]error{}
 	for _, table := range tables {
@@ -206,8 +207,9 @@ func (r *Rule) HasFixedTopic() bool {
 	return !strings.Contains(r.Topic, "{schema}") && !strings.Contains(r.Topic, "{table}")
 }
 
-// ExampleTopic returns the topic of the rule's tables, and whether it follows from the rule alone.
-// If not, it returns the topic that a table x.x would get.
+// ExampleTopic returns the topic that the rule publishes to. If the rule has wildcards and its
+// topic name depends on the table, there is no single topic. known is then false, and the result is
+// the topic that a table x.x would get.
 func (r *Rule) ExampleTopic(pipeline string) (topic string, known bool) {
 	schema, table, literal := ParseTablePattern(r.Match)
 	if !literal {

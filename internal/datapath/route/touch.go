@@ -10,30 +10,32 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Touch makes a change to a row also publish rows of another table, for example the parent row when
-// a child row changes. Either Columns or Where is set. touch_append.go builds the messages.
+// Touch is a fan-out rule: it makes a change to a row also publish rows of another table, the
+// target. For example, it publishes the parent row when a child row changes. Either Columns or
+// Where is set. touch_append.go builds the messages.
 type Touch struct {
-	Table string // full name of the other, touched table
-	// Columns pairs a column of the touched table (Name) with the column of the changed row that
-	// holds its value (Source).
+	Table string // full name of the table whose rows are republished
+	// Columns selects the row to republish as a foreign key does. In each pair, the column Name of
+	// Table must equal the column Source of the changed row.
 	Columns []Column
-	// Where is an SQL condition on the touched table, in which $column stands for a value of the
-	// changed row.
+	// Where is an SQL condition that selects the rows of Table to republish. $column stands for a
+	// value of the changed row, as in category_id = $id.
 	Where string
-	// Changed lists columns of the changed row. An update that changes none of them republishes no
-	// related rows. If Changed is empty, every update counts.
+	// Changed lists columns of the changed row. An update republishes rows of Table only if it
+	// changes one of them, or a column that Columns or Where uses. If Changed is empty, every
+	// update does.
 	Changed []string
 }
 
-// MaxTouches limits the entries of a rule's touches setting (related tables to republish), and
-// thereby the messages of one change.
+// MaxTouches is the maximum number of fan-out entries in one table rule. Each entry republishes
+// rows of another table, so this also limits how many messages one change produces.
 const MaxTouches = 15
 
 // reference matches a $column in Touch.Where.
 var reference = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 
-// columnsIdentifyingRelatedRows returns the columns of the changed row that identify its related
-// rows.
+// columnsIdentifyingRelatedRows returns the columns of the changed row whose values select the rows
+// to republish, such as a foreign key to the parent row.
 func (t *Touch) columnsIdentifyingRelatedRows() []string {
 	var names []string
 	for _, c := range t.Columns {
@@ -88,9 +90,9 @@ func ValidateRelatedRowRule(rules []Rule, t Touch) (what, fix string) {
 	return "", ""
 }
 
-// findQuotedColumnRef returns the first $column of a condition that is inside quotes, or "". The
-// quotes around the substituted value would close them, and the server would execute a row's text
-// as SQL.
+// findQuotedColumnRef returns the first $column of a condition that is inside quotes, or "". Such a
+// placeholder would allow SQL injection. Values are substituted with their own quotes, so '$name'
+// would put the row's text between two empty strings, where the server executes it as SQL.
 func findQuotedColumnRef(where string) string {
 	for _, at := range reference.FindAllStringIndex(where, -1) {
 		open := byte(0) // the currently open quote
@@ -127,19 +129,21 @@ func (r *Router) RelatedTables(table string) []string {
 	return all
 }
 
-// ReferenceColumns implements source.ReferenceSelector.
+// ReferenceColumns returns the columns of a table that say which rows of other tables a change
+// republishes, such as the foreign key to a parent row. It implements source.ReferenceSelector.
 func (r *Router) ReferenceColumns(table string) []string {
 	return r.columnsOfRelatedRowRules(table, (*Touch).columnsIdentifyingRelatedRows)
 }
 
-// ColumnsNeedingOldValue returns the columns of a table whose change republishes related rows
-// (Touch.Changed). They can be compared only if the WAL or binlog has the old row.
+// ColumnsNeedingOldValue returns the columns that an update must change in order to republish rows
+// of other tables (Touch.Changed). Detecting such a change requires the old row in the WAL or
+// binlog.
 func (r *Router) ColumnsNeedingOldValue(table string) []string {
 	return r.columnsOfRelatedRowRules(table, func(t *Touch) []string { return t.Changed })
 }
 
-// columnsOfRelatedRowRules returns the columns that columnsOf selects from each related-row rule of
-// a table, sorted and without duplicates.
+// columnsOfRelatedRowRules calls columnsOf for each fan-out rule of a table, and returns all the
+// resulting column names, sorted and without duplicates.
 func (r *Router) columnsOfRelatedRowRules(table string, columnsOf func(*Touch) []string) []string {
 	rule := r.findRule(table)
 	if rule == nil {
@@ -167,14 +171,15 @@ func (r *Router) RelatedRowConditions(table string) []string {
 	return all
 }
 
-// PublishesOnlyRelatedRows reports whether the table has no messages of its own, and is captured
-// only to republish related rows of other tables.
+// PublishesOnlyRelatedRows reports whether the table has no messages of its own. Such a table is
+// captured only so that its changes republish rows of other tables, or documents of stores.
 func (r *Router) PublishesOnlyRelatedRows(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Unpublished
 }
 
-// HasRelatedRowRules reports whether any rule republishes related rows (the touches setting).
+// HasRelatedRowRules reports whether any rule makes a change to one table republish rows of
+// another.
 func (r *Router) HasRelatedRowRules() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
 }
@@ -193,10 +198,10 @@ func (r *Router) RepublishesRows(table string) bool {
 	return r.Refresh(table) > 0 || r.isRelatedTable(table)
 }
 
-// TablesInRelatedRowRules returns the tables on both sides of related-row rules (see Touch): all
-// tables whose rows are republished, and the tables whose changes cause that, if a rule names them
-// without wildcards or they are among those given.
-func (r *Router) TablesInRelatedRowRules(tables []string) []string {
+// TablesInRelatedRowRules returns the tables that take part in fan-out. These are the tables whose
+// rows are republished, and the tables whose changes trigger that. A rule with wildcards does not
+// name its triggering tables, so those are picked from candidates.
+func (r *Router) TablesInRelatedRowRules(candidates []string) []string {
 	var related []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
@@ -206,7 +211,7 @@ func (r *Router) TablesInRelatedRowRules(tables []string) []string {
 			related = append(related, rule.match.name())
 		}
 	}
-	for _, table := range tables {
+	for _, table := range candidates {
 		if len(r.ReferenceColumns(table)) > 0 {
 			related = append(related, table)
 		}
@@ -215,8 +220,8 @@ func (r *Router) TablesInRelatedRowRules(tables []string) []string {
 	return slices.Compact(related)
 }
 
-// CheckRelatedRowRules checks all related-row rules (see Touch) against the current table
-// definitions. It returns nil if there are no such rules.
+// CheckRelatedRowRules checks the fan-out rules, by which a change republishes rows of another
+// table, against the current table definitions. It returns nil if there are no such rules.
 func (r *Router) CheckRelatedRowRules(described map[string]source.Description) []kafkasync.Finding {
 	if !r.HasRelatedRowRules() {
 		return nil
@@ -257,9 +262,10 @@ func (r *Router) CheckRelatedRowRules(described map[string]source.Description) [
 	return found
 }
 
-// whyRelatedRowNeedsQuery returns why the message of a related row cannot be built from the changed
-// row alone, and the suggested remedy. Both are "" if it can.
-func (r *Router) whyRelatedRowNeedsQuery(t *Touch, own, parent source.Description) (why, fix string) {
+// whyRelatedRowNeedsQuery returns why the parent of a changed row cannot be republished from the
+// changed row's values alone, and must be read from the database. It also returns the suggested
+// remedy. Both are "" if no query is needed.
+func (r *Router) whyRelatedRowNeedsQuery(t *Touch, child, parent source.Description) (why, fix string) {
 	key, payload, err := r.findRule(t.Table).chooseKeyAndPayload(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
 		return "", "" // the check T03 reports this
@@ -273,7 +279,7 @@ func (r *Router) whyRelatedRowNeedsQuery(t *Touch, own, parent source.Descriptio
 			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",
 				name, t.Table), "if the changed table has a column with that value, map the two columns under touches, as in {id: product_id}"
 		}
-		if from := t.Columns[at].Source; !own.Forms[from].HasSameTextFormat(parent.Forms[name]) {
+		if from := t.Columns[at].Source; !child.Forms[from].HasSameTextFormat(parent.Forms[name]) {
 			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),
 				"use the same type for both columns; for text columns, use a deterministic (binary) collation"
 		}

@@ -8,14 +8,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// touchPlan says which related rows (see Touch) a change to one table republishes.
+// touchPlan says which rows of other tables a change to one table republishes.
 type touchPlan struct {
 	described *map[string]source.Description // the definitions that the plan is based on
 	all       []relatedRowPlan
 }
 
-// relatedRowPlan is a related-row rule (Touch) with its column names resolved for one changed
-// table.
+// relatedRowPlan is one fan-out rule, such as "a changed variant republishes its product", with the
+// column names resolved to indexes in the changed table's rows.
 type relatedRowPlan struct {
 	table     string
 	columns   []int // the changed row's columns that identify the touched rows
@@ -24,30 +24,33 @@ type relatedRowPlan struct {
 	condition bool // where is a Touch.Where
 	chained   bool // the touched table touches others
 
-	// These fields are set if the related row's message can be built from the changed row alone.
-	// direct is the message layout of the related table, and cells says where its column values
-	// come from.
+	// These fields are set if the parent row can be republished from the changed row's values,
+	// without a query. direct is the message layout of the parent table, and cells says where each
+	// of its column values comes from.
 	direct *tableMessagePlan
 	cells  []cell
 	row    []source.Value
 }
 
-// cell says where one column of a related row gets its value.
+// cell says which column of the changed row supplies one column of the republished parent row.
 type cell struct {
 	column int         // of the changed row
 	kind   source.Kind // the kind for an integer; 0: keep the value's kind
 }
 
-// Describe sets the definitions of the tables on both sides of related-row rules (see Touch). If a
-// table's definition is missing, its related rows are queried from the database.
+// Describe gives the router the definitions of the tables that take part in fan-out. The router
+// needs them to build a parent row's message from the changed child row. If a definition is
+// missing, the parent rows are queried from the database instead.
 func (r *Router) Describe(tables map[string]source.Description) { r.described.Store(&tables) }
 
-// ReadAndClearSchemaChanged reports whether the described tables may have been altered since the
-// last call. Call it before querying their definitions, because the result may miss a schema change
-// that happens during the query.
+// ReadAndClearSchemaChanged reports whether a table that takes part in fan-out may have been
+// altered since the last call, so that its definition must be fetched again. Call it before
+// fetching the definitions, not after. A schema change during the fetch may be missing from the
+// fetched definitions, and must be reported by the next call.
 func (r *Router) ReadAndClearSchemaChanged() bool { return r.outdated.Swap(false) }
 
-// AppendRelatedRows appends only the messages of the changed row's related rows (see Touch).
+// AppendRelatedRows appends the messages for the rows that a change republishes in other tables,
+// such as the changed row's parent. Unlike Append, it appends none for the changed row itself.
 func (r *Router) AppendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	p, err := buf.messagePlanFor(r, c.Table)
 	if err != nil {
@@ -101,15 +104,17 @@ func anyColumnChanged(c *source.Change, columns []int) bool {
 	})
 }
 
-// appendRelatedRow appends the message of the related row, or adds a query for that row to buf.
-// Columns that are absent in row are taken from rest.
-func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, rest []source.Value) ([]kafkasync.Message, error) {
+// appendRelatedRow appends a message that republishes the parent of the changed row. If the rows to
+// republish must be read from the database, it adds a query to buf instead. Columns that are absent
+// in row are taken from fallback.
+func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, fallback []source.Value) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
-		switch columnValueOrFallback(i, row, rest).Kind {
+		switch columnValueOrFallback(i, row, fallback).Kind {
 		case source.Null:
 			if !t.condition {
-				// No column equals NULL. But a where condition may still match, as in id IN
-				// ($seller, $renter).
+				// A NULL foreign key refers to no row, so there is nothing to republish. This does
+				// not apply to a custom WHERE condition: "id IN ($seller, $renter)" still matches
+				// the seller if the renter is NULL.
 				return dst, nil
 			}
 		case source.Absent: // the touched rows are unknown, so select all
@@ -119,11 +124,11 @@ func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, 
 		}
 	}
 	if t.direct == nil {
-		t.addRelatedRowsQuery(buf, row, rest, false)
+		t.addRelatedRowsQuery(buf, row, fallback, false)
 		return dst, nil
 	}
 	for i, from := range t.cells {
-		t.row[i] = *columnValueOrFallback(from.column, row, rest)
+		t.row[i] = *columnValueOrFallback(from.column, row, fallback)
 		if from.kind != 0 {
 			t.row[i].Kind = from.kind
 		}
@@ -134,7 +139,7 @@ func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, 
 		return dst, err
 	}
 	if t.chained {
-		t.addRelatedRowsQuery(buf, row, rest, true)
+		t.addRelatedRowsQuery(buf, row, fallback, true)
 	}
 	if last := len(dst) - 1; !buf.recent.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
@@ -143,14 +148,16 @@ func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, 
 	return dst, nil
 }
 
-// addRelatedRowsQuery adds to buf a query for the rows related to row, unless no row can match.
-func (t *relatedRowPlan) addRelatedRowsQuery(buf *Buffer, row, rest []source.Value, through bool) {
-	if where, possible := t.where.sqlForChangedRow(row, rest); possible {
-		buf.TouchQueries.Add(RelatedRowQuery{Table: t.table, Where: where, Through: through})
+// addRelatedRowsQuery adds to buf a query for the rows that a change to row republishes in the
+// other table, unless no row can match. alreadyPublished becomes RelatedRowQuery.Through.
+func (t *relatedRowPlan) addRelatedRowsQuery(buf *Buffer, row, fallback []source.Value, alreadyPublished bool) {
+	if where, possible := t.where.sqlForChangedRow(row, fallback); possible {
+		buf.TouchQueries.Add(RelatedRowQuery{Table: t.table, Where: where, Through: alreadyPublished})
 	}
 }
 
-// planRelatedRows resolves the table's related-row rules (see Touch) against its columns.
+// planRelatedRows prepares the table's fan-out rules, by which its changes republish rows of other
+// tables. It resolves the column names in the rules to indexes.
 func (p *tableMessagePlan) planRelatedRows(described *map[string]source.Description) *touchPlan {
 	result := &touchPlan{described: described}
 	var tables map[string]source.Description
@@ -178,9 +185,10 @@ func (p *tableMessagePlan) planRelatedRows(described *map[string]source.Descript
 	return result
 }
 
-// planRelatedRowFromChange prepares t to build the related table's messages without querying the
-// database. That is possible if the changed row has all columns of these messages, each formatted
-// as in the related table. Otherwise t is left unchanged.
+// planRelatedRowFromChange prepares t to republish a parent row from the values of the changed
+// child row, without querying the database. The child row must contain every column of the parent's
+// message key and payload, each in the same text format as in the parent table. Otherwise t is left
+// unchanged.
 func (p *tableMessagePlan) planRelatedRowFromChange(t *relatedRowPlan, given *Touch, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
 	rule := p.router.findRule(t.table)

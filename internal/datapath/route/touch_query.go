@@ -11,20 +11,22 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Limits on the WHERE conditions that are collected to select one table's related rows. Beyond
-// these limits, all rows of the table are selected.
+// Each changed row can add a WHERE condition that selects rows to republish in another table. If
+// the conditions for one table exceed these limits, all rows of that table are republished instead.
 const (
 	maxConditions     = 500
 	maxConditionBytes = 24 << 10
 )
 
-// RelatedRowQuery is a query for related rows (see Touch) that only the database can identify. It
-// is unrelated to source.Lookup, the reverse join of a store.
+// RelatedRowQuery selects the rows to republish after a change to another table, when the changed
+// row does not contain their keys. An example is all products of a renamed category. These queries
+// come from the config file (see Touch); stores derive their own, as source.Lookup.
 type RelatedRowQuery struct {
 	Table string
 	Where string // a condition in the database's SQL; "": all rows
-	// Through is set if the selected rows already have their messages, and only the messages of
-	// their own related rows are missing.
+	// Through is set for the middle table of a chained fan-out, such as image -> variant ->
+	// product. The selected rows (variants) were already published. They are read only to find and
+	// publish the rows of the next table (products).
 	Through bool
 }
 
@@ -43,9 +45,10 @@ type conditions struct {
 	bytes int
 }
 
-// Add adds a RelatedRowQuery to the set.
-func (l *RelatedRowQuerySet) Add(one RelatedRowQuery) {
-	at := target{one.Table, one.Through}
+// Add adds a query to the set. If the conditions for the query's table become too many or too long,
+// they are replaced by a query for all rows.
+func (l *RelatedRowQuerySet) Add(query RelatedRowQuery) {
+	at := target{query.Table, query.Through}
 	c := l.conditions[at]
 	if c == nil {
 		if l.conditions == nil {
@@ -54,12 +57,12 @@ func (l *RelatedRowQuerySet) Add(one RelatedRowQuery) {
 		c = &conditions{texts: map[string]struct{}{}}
 		l.conditions[at] = c
 	}
-	if _, known := c.texts[one.Where]; known || c.texts == nil {
+	if _, known := c.texts[query.Where]; known || c.texts == nil {
 		return
 	}
-	c.texts[one.Where] = struct{}{}
-	c.bytes += len(one.Where)
-	if one.Where == "" || len(c.texts) > maxConditions || c.bytes > maxConditionBytes {
+	c.texts[query.Where] = struct{}{}
+	c.bytes += len(query.Where)
+	if query.Where == "" || len(c.texts) > maxConditions || c.bytes > maxConditionBytes {
 		c.texts = nil
 	}
 }
@@ -79,12 +82,13 @@ func (l *RelatedRowQuerySet) Merge(other *RelatedRowQuerySet) {
 // Empty reports whether the set is empty.
 func (l *RelatedRowQuerySet) Empty() bool { return len(l.conditions) == 0 }
 
-// CombineRelatedRowQueries returns the queries for a set, sorted, with the conditions for each
-// table combined by OR. If all rows of a table are selected, so are all rows of its related tables,
-// so that the relations need not be followed row by row.
-func (r *Router) CombineRelatedRowQueries(l *RelatedRowQuerySet) []RelatedRowQuery {
+// CombineRelatedRowQueries merges the collected queries by joining the WHERE conditions for each
+// table with OR, and returns them sorted. If a query selects all rows of a table, the result also
+// selects all rows of every table that it fans out to. That is cheaper than following the
+// references row by row.
+func (r *Router) CombineRelatedRowQueries(set *RelatedRowQuerySet) []RelatedRowQuery {
 	whole := map[string]bool{}
-	for at, c := range l.conditions {
+	for at, c := range set.conditions {
 		if c.texts != nil {
 			continue
 		}
@@ -99,7 +103,7 @@ func (r *Router) CombineRelatedRowQueries(l *RelatedRowQuerySet) []RelatedRowQue
 			all = append(all, RelatedRowQuery{Table: table})
 		}
 	}
-	for at, c := range l.conditions {
+	for at, c := range set.conditions {
 		if c.texts != nil && (at.through || !whole[at.table]) {
 			all = append(all, RelatedRowQuery{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
 		}
@@ -114,35 +118,36 @@ type whereTemplate struct {
 	texts   []string
 	columns []int
 	padded  []bool // by index in columns: trailing spaces are insignificant
-	// forms holds, by index in columns, the type class (form) of the related table's column that
-	// the value is compared with. It is FormUnknown for a Touch.Where.
+	// forms[i] is the text format of the column that the value of columns[i] is compared with. It
+	// is FormUnknown in a condition that the user wrote, because that column is not known.
 	forms []source.Form
 	mySQL bool
 }
 
-// newWhereTemplate builds the WHERE template that selects the related rows of t. columns are those
-// of the changed row, and padded are those among them whose trailing spaces are insignificant.
-// forms holds the type classes of the related table's columns.
-func newWhereTemplate(t *Touch, columns, padded []string, forms map[string]source.Form, mySQL bool) whereTemplate {
+// newWhereTemplate builds the template of the WHERE condition that selects the rows to republish
+// under a fan-out rule. columns are those of the changed row, and spacePadded are those among them
+// whose trailing spaces are insignificant. targetForms holds the text format of each column of the
+// republished table.
+func newWhereTemplate(fanOut *Touch, columns, spacePadded []string, targetForms map[string]source.Form, mySQL bool) whereTemplate {
 	c := whereTemplate{mySQL: mySQL}
 	text := "("
 	add := func(column string, equals source.Form) {
 		c.texts, c.columns = append(c.texts, text), append(c.columns, slices.Index(columns, column))
-		c.padded, c.forms = append(c.padded, slices.Contains(padded, column)), append(c.forms, equals)
+		c.padded, c.forms = append(c.padded, slices.Contains(spacePadded, column)), append(c.forms, equals)
 		text = ""
 	}
-	for i, one := range t.Columns {
+	for i, one := range fanOut.Columns {
 		if i > 0 {
 			text += " AND "
 		}
 		text += c.quoteColumn(one.Name) + " = "
-		add(one.Source, forms[one.Name])
+		add(one.Source, targetForms[one.Name])
 	}
-	rest := t.Where
-	for _, at := range reference.FindAllStringIndex(t.Where, -1) {
-		text += t.Where[len(t.Where)-len(rest) : at[0]]
-		add(t.Where[at[0]+1:at[1]], source.FormUnknown)
-		rest = t.Where[at[1]:]
+	rest := fanOut.Where
+	for _, at := range reference.FindAllStringIndex(fanOut.Where, -1) {
+		text += fanOut.Where[len(fanOut.Where)-len(rest) : at[0]]
+		add(fanOut.Where[at[0]+1:at[1]], source.FormUnknown)
+		rest = fanOut.Where[at[1]:]
 	}
 	c.texts = append(c.texts, text+rest+")")
 	return c
@@ -157,14 +162,15 @@ func (c *whereTemplate) quoteColumn(column string) string {
 	return quote + strings.ReplaceAll(column, quote, quote+quote) + quote
 }
 
-// sqlForChangedRow returns the SQL condition for a changed row. Columns that are absent in row are
-// taken from rest. It reports false if no row can match, because a column of the related table
-// cannot hold the value.
-func (c *whereTemplate) sqlForChangedRow(row, rest []source.Value) (sql string, possible bool) {
+// sqlForChangedRow fills in the template with the values of a changed row, and returns the WHERE
+// condition that selects the rows to republish. Columns that are absent in row are taken from
+// fallback. It reports false if no row can match, as when an integer column would be compared with
+// 'about-us'.
+func (c *whereTemplate) sqlForChangedRow(row, fallback []source.Value) (sql string, possible bool) {
 	var text strings.Builder
 	for i, column := range c.columns {
 		text.WriteString(c.texts[i])
-		v := *columnValueOrFallback(column, row, rest)
+		v := *columnValueOrFallback(column, row, fallback)
 		if c.padded[i] {
 			v.Bytes = bytes.TrimRight(v.Bytes, " ")
 		}

@@ -98,8 +98,8 @@ func (c *client) fetchLatestVersion(ctx context.Context, subject, format string)
 			Fix:  "register a schema version without the registry rule; or set a different topic or subject for the table",
 		}
 	}
-	// Ignore the response's schema type: some registries omit it, and no schema parses in two
-	// formats.
+	// Ignore the schema type in the response, because some registries omit it. Parsing is check
+	// enough: a schema of another format does not parse in the expected one.
 	if s, ok := Parse(format, found.Schema.Schema); ok {
 		return &version{id: found.ID, schema: s}, nil
 	}

@@ -101,7 +101,7 @@ func appendJSONPropertyName(dst []byte, name string) []byte {
 }
 
 // marshal returns a part of a schema as compact JSON, with the keys of maps sorted.
-func marshal(part any) string {
-	text, _ := json.Marshal(part) // cannot fail for strings, numbers and parsed JSON
+func marshal(schemaPart any) string {
+	text, _ := json.Marshal(schemaPart) // cannot fail for strings, numbers and parsed JSON
 	return string(text)
 }

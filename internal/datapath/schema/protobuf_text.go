@@ -71,7 +71,8 @@ func (s *Schema) parseProtobuf(text string) bool {
 		switch keyword, _, _ := strings.Cut(statement, " "); {
 		case statement == `syntax = "proto3"`:
 			proto3 = true
-		// A custom option would need its import.
+		// Keep file-level options for the next schema version, except custom ones such as option
+		// (my.opt). Those are defined in an imported file, and imports are not kept.
 		case keyword == "option" && !inMessage && !strings.HasPrefix(statement, "option ("):
 			s.options = append(s.options, statement)
 		case keyword == "", keyword == "package", keyword == "import", keyword == "option":
@@ -97,7 +98,8 @@ func (s *Schema) parseProtobuf(text string) bool {
 	return proto3 && messages == 1 && !inMessage
 }
 
-// nextFieldNumber returns the lowest number above those of all fields that is not reserved.
+// nextFieldNumber returns the number for a new field: one more than the highest number in use,
+// skipping reserved numbers.
 func (s *Schema) nextFieldNumber() int {
 	next := 1
 	for _, f := range s.fields {
@@ -116,9 +118,10 @@ func (s *Schema) nextFieldNumber() int {
 	return next
 }
 
-// checkFieldNumbers returns an error if s pairs field names and numbers differently than text, a
-// schema that Parse does not support. Registries treat that as a rename, and generated classes
-// would read one column as another.
+// checkFieldNumbers compares s with the text of the subject's latest version, for when Parse does
+// not support that version. It returns an error if a field name has different numbers in the two,
+// or a number has different names. Registries accept that as a rename, but generated classes would
+// read one column as another.
 func (s *Schema) checkFieldNumbers(text string) error {
 	for _, statement := range protobufStatements(text) {
 		theirs := protobufNumber.FindStringSubmatch(statement)

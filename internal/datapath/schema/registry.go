@@ -51,12 +51,12 @@ func New(cfg Config, log *slog.Logger) (*Registry, error) {
 	return &Registry{client: c, log: log, retryAfter: retryInterval, known: map[string]*choice{}}, err
 }
 
-// Encoder returns a payload's encoder, and registers the payload's schema if it is new. The encoder
-// may use ctx for its whole lifetime.
+// Encoder returns an encoder for the message values of a table, and registers their schema if it is
+// new. The encoder may use ctx for its whole lifetime.
 //
-// If the registry rejects the schema, rows are encoded with the subject's latest version, so that a
-// migration blocks nothing while its values still fit. The first value that does not fit causes a
-// Fault of class Wait.
+// If the registry rejects the schema, as it may after a column's type has changed, rows are encoded
+// with the subject's latest version. The pipeline thus keeps running while the rows still fit that
+// version. The first row that does not fit causes a Fault that makes the pipeline wait.
 func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder, error) {
 	wanted, err := FromPayload(p)
 	if err != nil {
@@ -81,8 +81,9 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 	return e, e.reloadSchemaVersion()
 }
 
-// RejectedSchemas returns a Fault for each table that is encoded with a previous schema, sorted by
-// message. Any of these tables may block the pipeline at its next change.
+// RejectedSchemas returns a Fault for each table whose new schema the registry has rejected, sorted
+// by message. Such a table is still encoded with its previous schema, so the first row that does
+// not fit that schema will block the pipeline.
 func (r *Registry) RejectedSchemas() (all []kafkasync.Fault) {
 	r.rejections.Range(func(_, value any) bool {
 		if f := value.(*kafkasync.Fault); f != nil {
@@ -119,9 +120,10 @@ func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route
 	return made, nil
 }
 
-// registerIfChanged passes the next version of a payload's subject to register, unless the latest
-// version already covers the payload. A rejection is an error only if the latest version is
-// unusable too.
+// registerIfChanged returns the schema version to encode a table's rows with. That is the subject's
+// latest version if it already has the wanted fields. Otherwise registerIfChanged calls register
+// with a new version. If the new version is rejected, it falls back to the latest one, and returns
+// an error only if that is unusable too.
 func (r *Registry) registerIfChanged(ctx context.Context, p *route.Payload, wanted *Schema,
 	register func(context.Context, string, *Schema) (id int, rejected, err error),
 ) (*choice, error) {
@@ -196,9 +198,9 @@ func (r *Registry) rejectedSchemaError(p *route.Payload, wanted *Schema, changes
 	if rejected, ok := errors.AsType[*rejectedError](why); ok {
 		f.Fix = rejected.fix
 	} else if p.Format.Bare {
-		// Rows from before the migration may be read again. If such a row were the first under a
-		// new subject, that subject would get the previous schema and also reject the new one. So
-		// the advice is to register the new schema by hand first.
+		// The remedy is to move to a new subject, and to register the new schema there by hand
+		// first. Otherwise a row from before the migration could be read again, and register the
+		// old schema under the new subject. That subject would then reject the new schema too.
 		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
 			"then use %s_v2 as the event name in key_format (the part before the #), and make the consumers handle both event names",
 			marshal(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
@@ -206,8 +208,8 @@ func (r *Registry) rejectedSchemaError(p *route.Payload, wanted *Schema, changes
 	return f
 }
 
-// encoder encodes a payload's rows, and switches to the payload's own schema once the registry
-// accepts it.
+// encoder encodes the rows of one table. While the registry rejects the table's new schema, the
+// encoder uses the previous version. It switches to the new schema once the registry accepts it.
 type encoder struct {
 	payload    *route.Payload
 	choose     func() (*choice, error)

@@ -17,7 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Schema is a record in one of the formats. It is immutable.
+// Schema is an Avro, Protobuf or JSON Schema definition of a flat record, with one field per
+// column. It is immutable.
 type Schema struct {
 	format string // route.Avro, route.Protobuf or route.JSONSchema
 	name   string // of the record, with its namespace
@@ -62,7 +63,8 @@ func FromPayload(p *route.Payload) (*Schema, error) {
 	return s, nil
 }
 
-// fieldForColumn returns the field that a column of a payload needs, without a number.
+// fieldForColumn returns the schema field for a column. It does not assign the Protobuf field
+// number.
 func (s *Schema) fieldForColumn(p *route.Payload, column int) field {
 	f := field{name: s.fieldName(p.Names[column]), Type: typeInFormat(s.format, p.Types[column], p.Encoding)}
 	switch {
@@ -207,9 +209,9 @@ func Subject(p *route.Payload) string {
 	return p.Topic + "-value"
 }
 
-// recordName returns the full name of a payload's record. A registry rejects a version with a
-// different name, and tables can share a topic or be renamed, so the name depends on the table only
-// if the subject does.
+// recordName returns the full name of the Avro record or Protobuf message. The name must stay the
+// same within a subject, because a registry rejects a version with a different name. Tables can
+// share a topic or be renamed, so the name includes the table only if the subject's name does too.
 func recordName(p *route.Payload) string {
 	switch {
 	case p.Format.Bare:
@@ -249,16 +251,17 @@ func sanitizeIdentifier(name string) string {
 	return name
 }
 
-// parseType is the inverse of write: it tries each type until write's result equals text. Of the
-// decimal types, it tries only the one given. TypeText is tried first, because some formats write
-// many types as text.
-func parseType(text string, decimal source.Type, write func(source.Type) string) (source.Type, bool) {
-	candidates := []source.Type{{Base: source.TypeText}, decimal}
+// parseType returns the column type that a schema spells as text. It calls typeToText for each
+// candidate type until the result equals text. Decimals have too many precisions and scales to try,
+// so the caller supplies one candidate. TypeText is tried first, because some formats spell many
+// types as text.
+func parseType(text string, decimalCandidate source.Type, typeToText func(source.Type) string) (source.Type, bool) {
+	candidates := []source.Type{{Base: source.TypeText}, decimalCandidate}
 	for base := source.TypeBigInt; base <= source.TypeTimestamp; base++ {
 		if base != source.TypeDecimal {
 			candidates = append(candidates, source.Type{Base: base})
 		}
 	}
-	at := slices.IndexFunc(candidates, func(t source.Type) bool { return write(t) == text })
+	at := slices.IndexFunc(candidates, func(t source.Type) bool { return typeToText(t) == text })
 	return candidates[max(at, 0)], at >= 0
 }

@@ -62,9 +62,10 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 	for i, column := range p.Names {
 		if at := s.fieldIndexForColumn(names[i], names); at >= 0 {
 			one := &w.slots[at]
-			// If the column's type has changed, every value could fall back to the union's string
-			// branch, which consumers that use the Elixir library KaufmannEx would misread as the
-			// bytes of a decimal.
+			// An Avro union can have a string branch for values that do not fit the field's type.
+			// Do not use that branch if the column's type has changed and messages have no schema
+			// id. Every value could then end up as a string, and consumers that use the Elixir
+			// library KaufmannEx would misread the string as the bytes of a decimal.
 			retyped := s.fieldForColumn(p, i).Type != one.Type
 			one.column, one.orText = i, one.textBranch && (!p.Format.Bare || !retyped)
 			one.orNull = p.Format.Nullable && isAvroLogicalType(one.Type) && !retyped
@@ -87,7 +88,7 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 	return w
 }
 
-// Append appends the value of a message.
+// Append encodes a row as a Kafka record value, and appends the bytes to dst.
 func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 	for i := range w.unmapped {
 		if one := &w.unmapped[i]; !isNull(&row[one.column]) {
@@ -156,8 +157,9 @@ func appendBool(dst []byte, v *source.Value) ([]byte, bool) {
 // errMalformed is the error for a value that does not match its schema.
 var errMalformed = errors.New("the message does not match its schema")
 
-// DecodeToJSON converts a value, without its header, to the JSON that a table rule without a format
-// would produce. Omitted fields become null.
+// DecodeToJSON decodes a Kafka record value whose schema id header has been removed. It returns the
+// plain JSON that kafkasync publishes when no schema format is configured. Omitted fields become
+// null.
 func (s *Schema) DecodeToJSON(value []byte, enc route.Encoding) ([]byte, error) {
 	if s.format == route.JSONSchema {
 		return value, nil

@@ -11,9 +11,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// assertFormatsRoundTrip fails the test unless the WAL or binlog, the pages and the description of
-// a table agree on its column types, and each value survives a round trip through each format,
-// compared with plain JSON.
+// assertFormatsRoundTrip checks that a table's column types are the same in three places: in the
+// changes from the WAL or binlog, in the rows read by a backfill, and in the catalog. It also
+// checks that each value, encoded and decoded as Avro, Protobuf and JSON Schema, equals its plain
+// JSON.
 func assertFormatsRoundTrip(t *testing.T, s source.Readable, rules []route.Rule, logged, read []source.Change) {
 	t.Helper()
 	table := logged[0].Table
