@@ -277,9 +277,10 @@ func addValuesToBareTags(tokens token.Tokens) token.Tokens {
 	return ended
 }
 
-// joinBrokerAddressTokens joins the tokens of brokers: [host:9092] to one text, because the lexer
-// takes the colon for the end of a key. It leaves other lists alone, since files have payload:
-// [title:name] and tables: [match:public.products] there.
+// joinBrokerAddressTokens merges the tokens of each address in `brokers: [host:9092]` into one
+// string token, because the lexer mistakes the colon for the end of a key. Other lists stay
+// unchanged: in `payload: [title:name]` or `tables: [match:public.products]`, the colon does end a
+// key.
 func joinBrokerAddressTokens(tokens token.Tokens) token.Tokens {
 	var joined token.Tokens
 	var open []bool // for each open bracket, whether it is a list of addresses

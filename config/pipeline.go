@@ -93,8 +93,9 @@ type usedReplicationIDs struct {
 	readers []mysqlReader
 }
 
-// readSource reads the database of a pipeline. cluster is Config.Name.
-func (r *reader) readSource(p *yamlMapping, name text, cluster string, c *Pipeline, taken *usedReplicationIDs) {
+// readSource reads a pipeline's database connection settings into c. clusterName is the top-level
+// name in the config file, from which the default MySQL server id is derived.
+func (r *reader) readSource(p *yamlMapping, name text, clusterName string, c *Pipeline, taken *usedReplicationIDs) {
 	const fix = "write source: {postgres: {url: postgres://USER@HOST/DATABASE}}; for MySQL or MariaDB, use the key mysql or mariadb, " +
 		"and url: mysql://USER@HOST/"
 	f, ok := p.requireKey("source", fix)
@@ -119,7 +120,7 @@ func (r *reader) readSource(p *yamlMapping, name text, cluster string, c *Pipeli
 		c.Postgres = r.readPostgres(chosen[0], name)
 		r.reserveReplicationSlot(chosen[0], c, taken)
 	default:
-		r.readMySQL(chosen[0], cluster, c, taken)
+		r.readMySQL(chosen[0], clusterName, c, taken)
 	}
 }
 

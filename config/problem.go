@@ -131,16 +131,16 @@ func (v *redactedFile) line(number int) string {
 	return strings.TrimLeft(string(v.lines[number-1]), " \t")
 }
 
-// tokenFollowsQuote reports whether a token directly follows a quote.
-func (v *redactedFile) tokenFollowsQuote(at *token.Token) bool {
-	if at == nil || at.Position.Line > len(v.lines) {
+func (v *redactedFile) tokenFollowsQuote(tk *token.Token) bool {
+	if tk == nil || tk.Position.Line > len(v.lines) {
 		return false
 	}
-	line, column := v.lines[at.Position.Line-1], at.Position.Column
+	line, column := v.lines[tk.Position.Line-1], tk.Position.Column
 	return column > 1 && column <= len(line) && (line[column-2] == '"' || line[column-2] == '\'')
 }
 
-// markComment marks the comment that begins at this line and column, so that excerpts leave it out.
+// markComment marks the YAML comment that begins at this line and column, so that error messages do
+// not quote it.
 func (v *redactedFile) markComment(line, column int) {
 	if line < 1 || line > len(v.lines) || column < 1 || column > len(v.lines[line-1]) || v.lines[line-1][column-1] != '#' {
 		return
@@ -150,8 +150,9 @@ func (v *redactedFile) markComment(line, column int) {
 	}
 }
 
-// excerptAt returns the line with a caret below the column, after the nearest line
-// before it that holds more than a comment.
+// excerptAt returns the part of the config file that an error message quotes: one preceding line
+// for context, the given line, and a caret under the given column. The context is the nearest
+// earlier line that is neither blank nor only a comment.
 func (v *redactedFile) excerptAt(line, column int) string {
 	if v == nil || line > len(v.lines) || len(v.lines[line-1]) > maxExcerpt {
 		return ""
@@ -202,8 +203,9 @@ func (v *redactedFile) renderLine(line, column int) (text, blanks string) {
 	return text, blanks
 }
 
-// hiddenRunEnd returns the end of the hidden part that starts at i. Blanks inside belong to
-// it, so that the number of words in a secret does not show.
+// hiddenRunEnd returns the index just past the redacted text that begins at index i of the line.
+// Spaces between redacted words count as part of that text, so that an excerpt does not reveal how
+// many words a secret has.
 func (v *redactedFile) hiddenRunEnd(line, i int) int {
 	runes, state := v.lines[line-1], v.state[line-1]
 	end := i

@@ -44,18 +44,19 @@ func redactionClassOf(key string) redactionClass {
 	return c
 }
 
-// targetRedactionClass returns how much an error message may quote below word, and whether word is
-// the name of a store target (such as redis) or one of a target's keys.
-func targetRedactionClass(word string) (_ redactionClass, known bool) {
+// targetRedactionClass returns how much of a config key's value an error message may quote, for the
+// keys that configure a store's target. known reports whether configKey is such a key: a type of
+// target, such as redis, or one of a target's settings, such as url.
+func targetRedactionClass(configKey string) (_ redactionClass, known bool) {
 	for _, kind := range targets.All() {
-		if kind.Name == word {
+		if kind.Name == configKey {
 			return classGroup, true
 		}
 		for _, key := range kind.Keys {
-			if key.Name == word && key.Type == targets.Secret {
+			if key.Name == configKey && key.Type == targets.Secret {
 				return classSecret, true
 			}
-			known = known || key.Name == word
+			known = known || key.Name == configKey
 		}
 	}
 	if known {
@@ -69,10 +70,11 @@ type redactor struct {
 	view  *redactedFile
 	depth int            // how many { and [ are open
 	owner redactionClass // the class of the last key
-	scope *scope         // nil outside a scope
+	scope *scope         // nil unless the current token is inside one
 }
 
-// scope is the part of the file below a key whose whole value is hidden, or shown.
+// scope is a YAML key together with everything nested under it, when all of it is treated alike.
+// Under a secret key everything is redacted; under a key that lists columns everything is shown.
 type scope struct {
 	class               redactionClass
 	line, column, depth int
@@ -123,7 +125,8 @@ func (s *redactor) visitToken(before, tk, after *token.Token) {
 	}
 }
 
-// trackNesting counts the open brackets, and ends the scope at the end of its value.
+// trackNesting counts the open brackets. It also notices when tk is past the value of the key that
+// is being redacted or shown as a whole, and then stops applying that key's class.
 func (s *redactor) trackNesting(tk *token.Token) {
 	if tk.Type == token.MappingEndType || tk.Type == token.SequenceEndType {
 		s.depth--
@@ -222,8 +225,8 @@ func isColonAfterScopeKey(s *scope, before, tk *token.Token) bool {
 		before.Position.Line == s.line && before.Position.Column == s.column
 }
 
-// anchorName matches usual names of anchors. YAML also takes a password that starts
-// with & or * for an anchor or an alias, so other names are not shown.
+// anchorName matches ordinary names of YAML anchors. Error messages quote no other anchor names,
+// because an unquoted password that starts with & or * also parses as an anchor or an alias.
 var anchorName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,30}$`)
 
 func isAnchorName(before *token.Token, name string) bool {

@@ -86,8 +86,9 @@ func (r *reader) readKeyAndValueFormats(o *yamlMapping, one *parsedRule) {
 	}
 }
 
-// checkRuleWithoutSchemaID checks a table rule with schema_id: none. Its messages carry no schema
-// ID, so consumers find the schema by the registry subject at the start of the message key.
+// checkRuleWithoutSchemaID checks that a table rule with `schema_id: none` uses Avro, has a
+// key_format such as "products#{id}", and has no subject setting. The rule's messages carry no
+// schema ID, so consumers take the text before the # in the message key as the registry subject.
 func (r *reader) checkRuleWithoutSchemaID(o *yamlMapping, rule *route.Rule) {
 	at := o.fields["schema_id"].key
 	event, _, found := strings.Cut(rule.KeyFormat, "#")

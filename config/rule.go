@@ -35,15 +35,15 @@ type routes struct {
 
 // readRules reads the rules of a pipeline. systemSchemas are matched only by their exact name,
 // never by a wildcard.
-func (r *reader) readRules(f field, fix string, pipeline text, systemSchemas []string, routes *routes) []route.Rule {
-	entries, ok := r.readList(f, fix)
+func (r *reader) readRules(f field, remedy string, pipelineName text, systemSchemas []string, routes *routes) []route.Rule {
+	entries, ok := r.readList(f, remedy)
 	if !ok {
 		return nil
 	}
 	var rules []route.Rule
 	first := len(routes.all)
 	for _, entry := range entries {
-		one := r.readRule(entry, pipeline, routes)
+		one := r.readRule(entry, pipelineName, routes)
 		one.rule.Spares = systemSchemas
 		r.checkRuleReachable(routes.all[first:], one)
 		routes.all = append(routes.all, one)
@@ -114,8 +114,9 @@ func (r *reader) readMatchPattern(o *yamlMapping, one *parsedRule) bool {
 	return true
 }
 
-// readDelayAndTombstones reads the delay and the tombstones, which exclude each other: in a
-// compacted topic, a delay message after a tombstone would bring the deleted row back.
+// readDelayAndTombstones reads a rule's delay setting (send each message a second time after this
+// long) and its tombstones setting. The two exclude each other: in a compacted topic, a message
+// that is sent again after the row's tombstone would bring the deleted row back.
 func (r *reader) readDelayAndTombstones(o *yamlMapping, one *parsedRule, routes *routes) {
 	delay, ok := defaultDelay, true
 	if _, given := o.get("delay"); given {
@@ -240,8 +241,9 @@ func (r *reader) readFanOutTables(o *yamlMapping, one *parsedRule) {
 	}
 }
 
-// readFanOutTable reads the columns or the condition of one related table under the touches
-// setting.
+// readFanOutTable reads one entry of a rule's touches setting, such as `public.products: {id:
+// product_id}`. The entry names a table, and says by key columns or by a condition which of its
+// rows to republish when a row of the rule's own table changes.
 func (r *reader) readFanOutTable(f field) route.Touch {
 	t := route.Touch{Table: route.TableName(f.key.Value)}
 	columns, ok := r.readMappingEntries(f)
@@ -290,8 +292,9 @@ func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 	return true
 }
 
-// checkFanOutTables reports entries of a touches setting (related tables whose rows are
-// republished) that do not fit the table rules of their pipeline.
+// checkFanOutTables validates the tables that rules list under touches, whose rows are republished
+// when another table changes. For example, another rule of the pipeline must publish each such
+// table, and must not send tombstones.
 func (r *reader) checkFanOutTables(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {

@@ -142,19 +142,20 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	return false, false
 }
 
-// hasNonDefaultValue reads a key with two allowed values: the default, usual, and other. It
-// reports whether the value is other. Any third value is a config error.
-func (o *yamlMapping) hasNonDefaultValue(key, usual, other string) bool {
+// hasNonDefaultValue reports whether a key that allows exactly two values is set to alternative
+// rather than defaultValue. Any third value is reported as a config error.
+func (o *yamlMapping) hasNonDefaultValue(key, defaultValue, alternative string) bool {
 	t, ok := o.readString(key)
 	word := strings.ToLower(t.value)
-	if ok && word != usual && word != other {
-		o.reportInvalidValue(key, t, fmt.Sprintf("write %s or %s", usual, other))
+	if ok && word != defaultValue && word != alternative {
+		o.reportInvalidValue(key, t, fmt.Sprintf("write %s or %s", defaultValue, alternative))
 	}
-	return ok && word == other
+	return ok && word == alternative
 }
 
-// readDuration reads a duration in whole milliseconds; false if the key is missing or has a
-// problem. 0 is accepted and means off, unless shortest is below a second.
+// readDuration reads a duration in whole milliseconds between shortest and longest. It returns
+// false if the key is missing or invalid. If shortest is at least a second, 0 is accepted too, and
+// turns the setting off.
 func (o *yamlMapping) readDuration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
 	t, ok := o.readString(key)
 	if !ok {
@@ -173,7 +174,8 @@ func (o *yamlMapping) reportInvalidValue(key string, t text, fix string) {
 	o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.quoted), fix)
 }
 
-// parseDuration is like time.ParseDuration, but it allows days at the beginning and no sign.
+// parseDuration is like time.ParseDuration, but also accepts a leading number of days, as in 1d12h,
+// and rejects a + or - sign.
 func parseDuration(s string) (time.Duration, bool) {
 	if strings.HasPrefix(s, "-") || strings.HasPrefix(s, "+") {
 		return 0, false
@@ -206,10 +208,13 @@ func (r *reader) commandUsesField(f field) bool {
 	return r.used == nil || r.used(index.ReplaceAllString(f.path, ""))
 }
 
-// expandReferences replaces ${NAME} and ${file:PATH}; $${ stands for a literal ${. It does not
-// expand references inside the inserted values. If a reference cannot be expanded, it reports a
-// problem, which names the reference unless the name may be part of a secret. A value that the
-// command does not use is omitted without a problem if one of its references fails or is empty.
+// expandReferences replaces ${NAME} with an environment variable and ${file:PATH} with a file's
+// content; $${ stands for a literal ${. The inserted text is not expanded again. If a reference
+// cannot be expanded, the reported problem names the reference, unless the name may be part of a
+// secret.
+//
+// Some CLI commands need only part of the config (see LoadPart). In a value that is not needed, a
+// failing or empty reference is no error: the value is just left out.
 func (r *reader) expandReferences(f field, raw string, secret bool) (string, bool) {
 	var out strings.Builder
 	for rest := raw; rest != ""; {

@@ -24,8 +24,9 @@ type Store struct {
 	QueryAt  Place  // of the query's first character
 	Target   targets.Config
 	Embed    []embedding.Config
-	// PassShare is the fraction of one connection's time that reconciliation may take, up to 1; 0:
-	// the default.
+	// PassShare limits the load of comparing all documents with the query: it is the fraction of
+	// one database connection's time that these comparisons may use, up to 1. 0 selects the
+	// default.
 	PassShare float64
 }
 
@@ -39,8 +40,8 @@ func (s *Store) TargetTableIn(p *Pipeline) string {
 }
 
 // TargetTablesIn returns the tables that stores write in the database of the named pipeline.
-func (c *Config) TargetTablesIn(pipeline string) (tables []string) {
-	at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == pipeline })
+func (c *Config) TargetTablesIn(pipelineName string) (tables []string) {
+	at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == pipelineName })
 	for i := 0; at >= 0 && i < len(c.Stores); i++ {
 		if table := c.Stores[i].TargetTableIn(&c.Pipelines[at]); table != "" {
 			tables = append(tables, table)

@@ -80,9 +80,10 @@ func (r *reader) checkSharedTopics(routes *routes) {
 	}
 }
 
-// rejectDelayOnCompactedTopic reports a rule with a delay if kafka.topics.config makes new topics
-// compacted. Truncate messages are incompatible with compaction too, but the first release accepted
-// them and most tables are never truncated, so only 'kafkasync check' reports them.
+// rejectDelayOnCompactedTopic reports a table rule with delayed redelivery if kafka.topics.config
+// makes new topics compacted. A message that is redelivered after its row's tombstone would restore
+// the deleted key. Truncate messages are incompatible with compaction too, but the first release
+// accepted them and most tables are never truncated, so only 'kafkasync check' reports them.
 func (r *reader) rejectDelayOnCompactedTopic(topics *kafka.Topics, routes *routes) {
 	if !strings.Contains(topics.Config["cleanup.policy"], "compact") {
 		return

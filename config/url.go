@@ -243,11 +243,12 @@ func parseMySQLURL(s string) (database, string) {
 // parameterName matches the names of the parameters that applications put into their URLs.
 var parameterName = regexp.MustCompile(`^[a-zA-Z][a-zA-Z_-]*$`)
 
-// unknownParameter returns the name of the first parameter that a URL may not have. It returns ""
-// if the name could be the rest of a password that holds a ? or an &. After the first unknown
-// parameter, whose value may be a password, any name could.
-func unknownParameter(s string) string {
-	authority, query, _ := strings.Cut(s, "?")
+// unknownParameter returns the name of the first unsupported parameter of a MySQL URL, for an error
+// message. It returns "" if that name could really be part of a password that contains ? or &.
+// Later parameters are never named: the first unsupported one may hold a password, and whatever
+// follows may be the rest of that password.
+func unknownParameter(mysqlURL string) string {
+	authority, query, _ := strings.Cut(mysqlURL, "?")
 	if strings.Count(authority, "@") != 1 || strings.Contains(query, "@") {
 		return ""
 	}
@@ -308,8 +309,9 @@ func (o *yamlMapping) readServerID(id *uint32, nodes int) {
 	*id = uint32(n)
 }
 
-// reserveMySQLServerID reports two pipelines that read a server with the same id: the server would
-// close the connection of one when the other connects.
+// reserveMySQLServerID records in taken the replica server ids that a pipeline uses, and reports a
+// conflict if an earlier pipeline uses one of them on the same MySQL server. When two replicas
+// connect with the same id, the server disconnects the first.
 func (r *reader) reserveMySQLServerID(f field, db database, first uint32, taken *usedReplicationIDs) {
 	one := mysqlReader{first: first}
 	for host := range strings.SplitSeq(strings.ToLower(db.hosts), ",") {

@@ -85,9 +85,9 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.SteerBackfi
 			bf.SetFault(nil)
 		case "cancel":
 			if failed {
-				// A canceled backfill keeps its gaps (missed changes) from being backfilled
-				// automatically. Canceling a failed one only acknowledges the failure, so release
-				// its gaps.
+				// While a canceled backfill lists ranges of missed changes, no new backfill starts
+				// for them automatically. Canceling a failed backfill is only meant to acknowledge
+				// the failure, so clear the list.
 				bf.Gaps = nil
 			}
 			bf.State, bf.Ended = backfill.Canceled, time.Now()

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// forgetTable removes a table from a pipeline's list of captured tables, and deletes the table's
-// gaps.
+// forgetTable removes a table from a pipeline's list of captured tables, and deletes the records of
+// the table's missed changes.
 func (op *Operator) forgetTable(ctx context.Context, cmd api.Forget) (api.Result, error) {
 	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
@@ -41,8 +41,8 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.Forget) (api.Result
 	})
 }
 
-// checkTableCanBeForgotten rejects a table that is not captured, or that this node's rules would
-// immediately capture again.
+// checkTableCanBeForgotten returns an error if a table cannot be removed from the pipeline's list
+// of captured tables: it is not in the list, or this node's rules would immediately add it again.
 func (op *Operator) checkTableCanBeForgotten(m *supervisor.Pipeline, table string) error {
 	covered := cluster.PipelineState(op.Peers, m.Name).Covered
 	names := make([]string, len(covered))

@@ -43,8 +43,8 @@ type Stores interface {
 
 // Delays gives access to this node's delayers, which re-send messages after a delay.
 type Delays interface {
-	// Acknowledge acknowledges the delay messages lost so far, and returns how many were not
-	// acknowledged before.
+	// Acknowledge records that an operator knows about the delayed redeliveries lost so far. It
+	// returns how many of these losses had not been acknowledged before.
 	Acknowledge() uint64
 }
 
@@ -133,11 +133,11 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 
 // gapsRecordedSince returns the pipeline's gaps (missed changes) that are not in before, or whose
 // end position is not known yet.
-func (op *Operator) gapsRecordedSince(name string, before []source.Gap) []api.Gap {
+func (op *Operator) gapsRecordedSince(pipelineName string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
-	for _, g := range cluster.PipelineState(op.Peers, name).Gaps {
+	for _, g := range cluster.PipelineState(op.Peers, pipelineName).Gaps {
 		if g.To == "" || !slices.Contains(before, g) {
-			gaps = append(gaps, status.GapOf(name, g, op.Pipelines.BackfillMode(name)))
+			gaps = append(gaps, status.GapOf(pipelineName, g, op.Pipelines.BackfillMode(pipelineName)))
 		}
 	}
 	return gaps
@@ -151,8 +151,8 @@ func positionText(p source.Position) string {
 	return string(p)
 }
 
-// rangeStartText formats the start of a range for a message that then names its end. It returns ""
-// for an empty position.
+// rangeStartText returns the " after P and" in a sentence such as "Changes after P and before that
+// position are skipped". It returns "" for an empty position.
 func rangeStartText(p source.Position) string {
 	if p == "" {
 		return ""
@@ -170,7 +170,7 @@ func (op *Operator) awaitLeader(ctx context.Context, request api.WaitStore) api.
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	// Without a leader, Operate refuses the request.
+	// If there is still no leader afterwards, the caller refuses the request.
 	_ = wait.Until(ctx, func() (bool, error) { return op.Peers.Status().Leader != "", nil })
 	request.TimeoutSeconds = max(timeout-time.Since(began), time.Millisecond).Seconds()
 	return request

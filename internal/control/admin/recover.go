@@ -48,8 +48,9 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		case cmd.NewSlot:
 			result.Text, result.Left, err = restartWithNewSlot(ctx, m, l, cause)
 		case cmd.AdoptSlot:
-			// Let the stores take ownership of their targets (such as indexes) first. If that
-			// fails, the command can be repeated, which is impossible once the slot is adopted.
+			// The stores take ownership of their targets (such as indexes) before the pipeline
+			// takes over the existing slot. If the stores fail, the operator can repeat the
+			// command; once the pipeline has resumed on the slot, a repeat would be refused.
 			if err = op.Stores.AdoptTargets(ctx, m.Name); err == nil {
 				result.Text, err = adoptSlot(ctx, m, l, cause)
 			}
@@ -79,9 +80,10 @@ func validateRecoverFlags(cmd api.Recover) error {
 	return nil
 }
 
-// recoveryCause returns why a pipeline is not running, in the form stored with its gaps. It refuses
-// if the pipeline is running or, unless accept is set, may still resume without loss.
-func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
+// recoveryCause returns why a pipeline is not running, shortened for storing with the records of
+// missed changes. It returns an error if there is nothing to recover. If the pipeline may still
+// resume by itself without loss, recovery is allowed only with acceptDataLoss.
+func recoveryCause(s pipeline.Snapshot, acceptDataLoss bool) (cause string, err error) {
 	if s.Err != nil {
 		_, fault := kafkasync.FaultOf(s.Err)
 		cause = fault.What
@@ -100,7 +102,7 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 	// The pipeline is only waiting for automatic recovery, which would skip the same changes.
 	case s.Loss != "":
 		cause = s.Loss
-	case s.State != pipeline.Stopped && !accept:
+	case s.State != pipeline.Stopped && !acceptDataLoss:
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped, and will resume without loss once this error is "+
 			"resolved: %s",
 			s.Name, cause),
@@ -115,9 +117,9 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 // without a slot, which keeps the pipeline stopped, and the command can be repeated. In the reverse
 // order, the run after a crash would adopt the slot that was to be discarded.
 //
-// left holds the SQL statements that drop what the pipeline may have created under an earlier
+// cleanupSQL holds the statements that drop what the pipeline may have created under an earlier
 // configuration.
-func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (text string, left []string, err error) {
+func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (message string, cleanupSQL []string, err error) {
 	if !l.SetupStarted() && m.Slotless {
 		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix the pipeline's error: "+cause)
 	}
@@ -133,7 +135,7 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if err := m.Source.Release(ctx); err != nil {
 		return "", nil, fmt.Errorf("dropping the old replication slot: %w", err)
 	}
-	if left, err = leftoverCleanupSQL(ctx, m, from); err != nil {
+	if cleanupSQL, err = leftoverCleanupSQL(ctx, m, from); err != nil {
 		return "", nil, err
 	}
 	if err := l.Skip(ctx, "", cause); err != nil {
@@ -142,10 +144,10 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if m.Slotless {
 		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
 			"Unpublished changes%s before that position are skipped. %s",
-			m.Name, rangeStartText(from), refreshLater), left, nil
+			m.Name, rangeStartText(from), refreshLater), cleanupSQL, nil
 	}
 	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
-		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, rangeStartText(from), refreshLater), left, nil
+		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, rangeStartText(from), refreshLater), cleanupSQL, nil
 }
 
 // adoptSlot makes the next run resume at the position of the existing slot. It is a single Raft

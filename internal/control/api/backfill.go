@@ -14,8 +14,9 @@ type Backfill struct {
 	Where    string `json:"where"` // a condition in the database's SQL; "": all rows
 	For      string `json:"for"`   // the consumer that it is meant for; "": all
 	Rate     int    `json:"rate"`  // maximum rows per second; 0: the pipeline's setting
-	// Why is the trigger: "order" (an operator), "gap" (missed changes), "refresh" (the periodic
-	// schedule of the table's rule) or "touch" (a change to related rows in another table).
+	// Why says what started the backfill: "order" (an operator), "gap" (missed changes), "refresh"
+	// (the periodic schedule of the table's rule) or "touch" (a row changed in another table, and
+	// the rows of this table that depend on it must be republished).
 	Why       string     `json:"why"`
 	State     string     `json:"state"` // running, paused, canceled, done or failed
 	LastError            // why it waits or has failed
@@ -23,8 +24,8 @@ type Backfill struct {
 	Total     int64      `json:"total"` // estimated number of rows in the table; -1 if unknown
 	Began     *time.Time `json:"began"` // null before its first row
 	Ended     *time.Time `json:"ended"` // null until it has ended
-	// FirstFill is set for the table's initial snapshot. Why is then "gap", although no change was
-	// missed.
+	// FirstFill is set for the table's initial snapshot. The field Why has the value "gap" in that
+	// case, although no change was missed.
 	FirstFill bool `json:"first_fill"`
 }
 
@@ -110,8 +111,9 @@ type Repair struct {
 	State    string    `json:"state"` // see SentAgain and Healed
 }
 
-// The states of a repair.
+// The values of Repair.State, which say how far the resending of a table after missed changes has
+// got.
 const (
-	SentAgain = "sent again" // all rows of the table, and the sweep, are in Kafka
+	SentAgain = "sent again" // all rows, and the request to purge stale ones, are in Kafka
 	Healed    = "healed"     // all known consumers have also read them
 )

@@ -67,8 +67,8 @@ type Transfer struct {
 	DryRun bool   `json:"dry_run"`
 }
 
-// Acknowledge is the command that clears the warning about lost delay messages (the delayed second
-// copies of messages).
+// Acknowledge is the command that clears the warning about lost redeliveries: messages that were
+// due to be sent a second time after a delay, but never were.
 type Acknowledge struct{}
 
 // Reload makes the node that receives it read its config file again.
@@ -80,15 +80,17 @@ type Reload struct {
 type Result struct {
 	Done bool   `json:"done"` // false: a dry run; nothing was changed
 	Text string `json:"text"` // a description of what was done, or would be
-	// Gaps are the ranges of missed changes that the command has recorded or, in a dry run, would
-	// close. A gap without an end will end at the next position that the pipeline commits.
+	// Gaps are the ranges of missed changes that the command has recorded. A range without an end
+	// will end at the next position that the pipeline commits. In a dry run of CloseGap, they are
+	// instead the ranges that the command would delete.
 	Gaps []Gap    `json:"gaps"`
 	Left []string `json:"left"` // statements that an operator has to run on the server
 	// Backfills are those that the command has started or changed.
 	Backfills []Backfill `json:"backfills,omitempty"`
 	// Verification is the ID of the verification of a store that the command has begun.
 	Verification int `json:"verification,omitempty"`
-	// Except lists what the command "store wait" (WaitStore) has not waited for.
+	// Except is set by the command "store wait". It describes what may still be missing from the
+	// store although the wait succeeded, such as rejected documents.
 	Except []string `json:"except,omitempty"`
 	// Answer is the leader's reply to a process that runs stores: a record.Answer for a ReportStore
 	// command, or a record.Bulletin for a ListenStores command.

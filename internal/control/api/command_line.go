@@ -110,8 +110,8 @@ func (o SteerStore) CommandLine() string {
 // CommandLine implements Command.
 func (Reload) CommandLine() string { return CommandLine{"reload"}.String() }
 
-// CommandLine implements Command. It returns the command line of the process that sends these
-// reports.
+// CommandLine implements Command. No CLI command sends this heartbeat, so the result is the command
+// that starts the sending process: "kafkasync stores".
 func (ReportStore) CommandLine() string { return CommandLine{"stores"}.String() }
 
 // CommandLine implements Command.

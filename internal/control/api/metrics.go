@@ -38,7 +38,7 @@ type PipelineMetrics struct {
 
 // BackfillCounts counts the backfills that have not ended.
 type BackfillCounts struct {
-	Running int // without refreshes, which have no end
+	Running int // without recurring backfills, which never end
 	Waiting int // blocked until an operator makes the table readable
 	Paused  int
 }
@@ -49,7 +49,7 @@ type DelayMetrics struct {
 	Topic                   string
 	Delay                   time.Duration
 	Resent, Collapsed, Lost uint64 // delay messages, since the process started
-	// one observation for each delay message that was re-sent
+	// Late records, for each redelivered message, how long after its due time it was sent.
 	Late histogram.Histogram
 	// Waiting is an upper bound on the messages that wait to be re-sent. It is -1 while unknown,
 	// and the gauge is then omitted.

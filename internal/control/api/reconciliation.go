@@ -11,13 +11,14 @@ import (
 type Reconciliation struct {
 	Regular string `json:"regular"` // why passes repeat; "" if they run only on request
 	Pending string `json:"pending"` // why a requested pass is running or due; "" if none is
-	// AgeSeconds is the time since the start of the last complete pass: every older change has
-	// arrived. -1 before the first pass has ended.
+	// AgeSeconds is the time since the last complete comparison with the query started. Every
+	// database change from before that start has reached the documents. It is -1 until the first
+	// comparison has ended.
 	AgeSeconds      float64 `json:"age_seconds"`
 	DurationSeconds float64 `json:"duration_seconds"` // of that pass
 	WorkSeconds     float64 `json:"work_seconds"`     // its time in the database and the target
 
-	// The counts of the last complete pass.
+	// The document counts of the last complete comparison with the query.
 	Checked       int64  `json:"checked"`
 	Written       int64  `json:"written"`
 	Deleted       int64  `json:"deleted"`
@@ -27,8 +28,8 @@ type Reconciliation struct {
 	HeldDeletes int64 `json:"held_deletes"` // wait for an operator
 }
 
-// ReconciliationOf returns nil for an index generation that needs no reconciliation pass and
-// has completed none.
+// ReconciliationOf returns the API status of an index's full comparisons with its query. It returns
+// nil if the index needs no such comparison and has never completed one.
 func ReconciliationOf(p *record.Passes, now time.Time) *Reconciliation {
 	if p.Regular == "" && p.ReasonForPendingPass() == "" && p.Last == nil {
 		return nil
@@ -50,13 +51,14 @@ type Drift struct {
 	AgeSeconds float64 `json:"age_seconds"` // of the last finding
 	Recent     bool    `json:"recent"`      // drift was found within the last hour
 
-	// These describe the last pass that found drift.
+	// These fields describe the last comparison with the query that found stale documents.
 	Unrepaired int64    `json:"unrepaired"`
 	Examples   []string `json:"examples"`
 	Fields     []string `json:"fields"`
 }
 
-// DriftOf returns nil for an index generation without drift.
+// DriftOf returns the API status of the stale documents that were found in an index although no
+// pending change explains them. It returns nil if none were found.
 func DriftOf(f *record.Generation, now time.Time) *Drift {
 	d := &f.Drift
 	if d.Documents == 0 {

@@ -73,7 +73,7 @@ type Pipeline struct {
 	// PausedSince is when an operator paused the pipeline; absent if it is not paused. State is
 	// then waiting, so that existing clients see no new state.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
-	Tables      []string   `json:"tables"` // the covered tables
+	Tables      []string   `json:"tables"` // the captured tables
 	// Topics maps each captured table to its topic, unless its rule has publish: false. TouchesOnly
 	// maps each table with publish: false to the related tables whose rows are republished when it
 	// changes; the list is empty if the table is captured only because a store's query reads it.
@@ -122,7 +122,8 @@ type Uncovered struct {
 	Fault *kafkasync.Fault `json:"fault"`
 }
 
-// NewUncoveredTable returns the Uncovered entry for a table and its error.
+// NewUncoveredTable returns the status entry for a table that is not fully captured, with the error
+// that says why.
 func NewUncoveredTable(table string, why error) Uncovered {
 	t := LastErrorOf(why)
 	return Uncovered{table, t.Error, t.Fault}
@@ -132,14 +133,14 @@ func NewUncoveredTable(table string, why error) Uncovered {
 type Delay struct {
 	Topic   string `json:"topic"`
 	DelayMS int64  `json:"delay_ms"`
-	// Waiting is an upper bound on the messages that wait to be re-sent: the topic's end offsets
-	// minus the committed offsets. It is -1 while unknown.
+	// Waiting is an upper bound on the messages whose delayed second delivery is still to come: the
+	// topic's end offsets minus the committed offsets. It is -1 while unknown.
 	Waiting     int64      `json:"waiting"`
 	NextDue     *time.Time `json:"next_due"` // null if nothing waits
 	LateSeconds float64    `json:"late_seconds"`
 	LastError              // of the delayer of this delay
-	// Lost counts the messages that should have been re-sent after the delay, and are known not to
-	// have been. It is the sum over the nodes that respond, each counting since its start.
+	// Lost counts the messages that were due to be sent a second time after DelayMS, and are known
+	// not to have been. It is the sum over the nodes that respond, each counting since its start.
 	Lost     int64 `json:"lost"`
 	Deserted bool  `json:"deserted"` // no table is published to the topic any more
 	// Acknowledged is the part of Lost that an operator has acknowledged.
@@ -160,20 +161,22 @@ type Gap struct {
 	Fault *kafkasync.Fault `json:"fault"`
 }
 
-// IsInitialSnapshot reports whether the gap only stands for the rows that predate the pipeline,
-// which the initial snapshot publishes. No change was missed, so it is not displayed as a gap.
+// IsInitialSnapshot reports whether g is the entry for the rows that existed before the pipeline
+// first started. These rows are recorded like missed changes, so that a backfill publishes them,
+// but are not displayed as missed changes.
 func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.Existing }
 
-// IsProblem reports whether the health verdict lists the gap as a problem, so that other lists can
-// omit it. That is the case if nothing will close the gap. The initial snapshot misses no changes,
-// and a backfill with an error is reported as a separate problem.
+// IsProblem reports whether these missed changes belong in the status's list of problems, because
+// nothing will resend them automatically. Two cases are excluded: the initial snapshot, which has
+// missed no changes, and a backfill with an error, which is listed as a problem of its own.
 func (g *Gap) IsProblem() bool { return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil }
 
-// NeedsOperatorCommand reports whether Fix is a command that an operator can run now to close the
-// gap: the gap has ended, and no backfill is closing it or has reported an error.
+// NeedsOperatorCommand reports whether an operator should now run the command in Fix to resend the
+// missed changes. That is the case if the range has an end position, no backfill will resend it
+// automatically, and no backfill has reported an error for it.
 func (g *Gap) NeedsOperatorCommand() bool { return g.To != "" && !g.Closing && g.Fault == nil }
 
-// FixText returns the suggested remedy for the gap, for display.
+// FixText returns the suggested remedy for the missed changes, for display.
 func (g *Gap) FixText() string {
 	if g.Fault != nil && g.Fault.Fix != "" {
 		return g.Fault.Fix

@@ -22,7 +22,8 @@ type Store struct {
 	Processes int    `json:"processes"` // number of processes that run the store
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
 	// Kind is the type of the target, as named in the config file. Target is its index name or key
-	// prefix, and Generation is the index generation that applications read.
+	// prefix. Generation identifies the live index, which applications read; each reindex builds a
+	// new one. Its JSON name, fill, is the CLI's word for an initial load or reindex.
 	Kind       string `json:"kind,omitempty"`
 	Target     string `json:"target,omitempty"`
 	Generation string `json:"fill,omitempty"`
@@ -45,13 +46,13 @@ type Store struct {
 	// Drift describes the stale documents that background comparisons with the query have found in
 	// the live index; absent if they found none.
 	Drift *Drift `json:"drift,omitempty"`
-	// Embeddings is absent if the store has no embed setting.
+	// Embeddings is the status of the store's vector embeddings; absent if none are configured.
 	Embeddings *Embeddings `json:"embeddings,omitempty"`
-	// Reconciliation is absent until the live index needs a reconciliation pass, or has completed
-	// one.
+	// Reconciliation is the status of the full comparisons of the documents with the query. It is
+	// absent until the index that applications read needs such a comparison, or has completed one.
 	Reconciliation *Reconciliation `json:"reconciliation,omitempty"`
-	// Tables are those that the query of the newest index generation reads; absent until the
-	// pipeline follows them.
+	// Tables lists the tables that the store's query reads; during a reindex, those of the new
+	// query. It is absent until the pipeline has begun to track their changes.
 	Tables []StoreTable `json:"tables,omitempty"`
 }
 
@@ -67,17 +68,19 @@ type StoreTable struct {
 	Mode   string          `json:"mode"`   // TableTraced or TableReconciled
 	Reason string          `json:"reason"` // why it is reconciled
 	Advice []source.Advice `json:"advice"` // what would make it faster
-	// DelaySeconds bounds the staleness: every older change of the table has reached the documents.
-	// Absent if unknown.
+	// DelaySeconds bounds the staleness: every change to the table that is more than this many
+	// seconds old has reached the documents. Absent if unknown.
 	DelaySeconds *float64 `json:"delay_seconds,omitempty"`
 }
 
-// NameWithDelay returns the name and the delay for display: "public.products (delay up to 0.2 s)".
+// NameWithDelay returns the table's name for display, with the longest time that a change takes to
+// reach the documents: "public.products (delay up to 0.2 s)".
 func (t *StoreTable) NameWithDelay() string {
 	if t.DelaySeconds == nil {
 		return t.Name
 	}
-	// no change is pending, but the next one will have to wait
+	// No change is pending, but "no delay" would mislead: the next change to this table reaches the
+	// documents only with a full comparison against the query.
 	if *t.DelaySeconds == 0 && t.Mode == TableReconciled {
 		return t.Name + " (changes wait for a reconciliation pass)"
 	}
@@ -87,10 +90,10 @@ func (t *StoreTable) NameWithDelay() string {
 	return t.Name + " (delay up to " + human.Seconds(max(*t.DelaySeconds, 0.1)) + ")"
 }
 
-// The modes of a StoreTable.
+// The values of StoreTable.Mode: how a change to the table reaches the documents.
 const (
-	TableTraced     = "traced"     // a change sends the documents that it affects
-	TableReconciled = "reconciled" // some or all changes reach them through passes
+	TableTraced     = "traced"     // only the affected documents are reloaded
+	TableReconciled = "reconciled" // some or all changes need a full comparison with the query
 )
 
 // The states of a store.
@@ -121,18 +124,21 @@ type SteerStore struct {
 type WaitStore struct {
 	Store          string  `json:"store"`
 	TimeoutSeconds float64 `json:"timeout_seconds"` // 0: MaxWait
-	// Strict waits for every reconciliation pass, and fails if documents are rejected.
+	// Strict makes the command wait even for a slow comparison of all documents with the query,
+	// which it otherwise skips. It also makes the command fail if the store has rejected documents.
 	Strict bool `json:"strict,omitempty"`
-	// WaitedSeconds is the time since the client's first attempt. With it, a retry can use a
-	// reconciliation pass that began after that attempt, instead of needing a new one.
+	// WaitedSeconds is the time since the client's first attempt. If the command has to wait for a
+	// comparison of all documents with the query, a retry can then use one that began after the
+	// first attempt, instead of starting another.
 	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
-	// SkipPass makes the command not wait for a reconciliation pass. The background pass that looks
-	// for stale documents sets it. It is no part of the public contract.
+	// SkipPass makes the command not wait for a comparison of all documents with the query. The
+	// store's own background search for stale documents sets it, because that search is itself such
+	// a comparison. It is no part of the public contract.
 	SkipPass bool `json:"skip_pass,omitempty"`
 }
 
-// MaxWait is the longest timeout of a WaitStore. It is below the timeout of a command between
-// nodes.
+// MaxWait is the longest timeout that a "store wait" request may ask for. It is shorter than the
+// timeout of a command that one node forwards to another.
 const MaxWait = 20 * time.Second
 
 // Timeout returns TimeoutSeconds as a duration, or a Refusal if the request's times are out of
@@ -163,18 +169,20 @@ type ReportStore struct {
 	Report json.RawMessage `json:"report"`
 }
 
-// ListenStore is a long poll that a process that runs a store sends between two heartbeats. The
-// leader responds once the store's change counter differs from News, or after Timeout. Like
-// ReportStore, it is no part of the public contract.
+// ListenStore is a long poll for new instructions from the leader. A store's process sends it
+// between two heartbeats. News is the last revision number of the instructions that the process has
+// seen. The leader responds once the revision differs, or after Timeout. Like ReportStore, it is no
+// part of the public contract.
 type ListenStore struct {
 	Store   string        `json:"store"`
 	News    int64         `json:"news"`
 	Timeout time.Duration `json:"timeout"`
 }
 
-// ListenStores is one long poll for all stores that a process runs, and also the process's
-// heartbeat. The leader responds with a record.Bulletin once any store's change counter differs
-// from its entry in News, or after a second. It is no part of the public contract.
+// ListenStores is a single long poll for new instructions for all stores of a process, and is also
+// the process's heartbeat. News holds the last revision number that the process has seen for each
+// store. The leader responds with the current numbers (a record.Bulletin) once any of them differs,
+// or after a second. It is no part of the public contract.
 type ListenStores struct {
 	Process string           `json:"process"`
 	News    map[string]int64 `json:"news"` // by store

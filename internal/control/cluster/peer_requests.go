@@ -28,21 +28,22 @@ const (
 	AskHistory = "history/1"
 	// AskSelf asks any node for its SelfReport.
 	AskSelf = "self/1"
-	// AskLacks asks any node which of the given tables its config file does not mention.
+	// AskLacks asks a node which of the given tables its config file does not mention.
 	AskLacks = "lacks/1"
-	// AskForget asks any node whether its rules capture the table of an api.Forget.
+	// AskForget asks a node whether its rules still capture a table that an operator wants to
+	// remove from the list of captured tables.
 	AskForget = "forget/1"
 	// AskReach asks any node for its connectivity, and which of the given tables its config file
 	// does not mention.
 	AskReach = "reach/1"
 	// AskLead tells the next leader why leadership is being transferred to it. It returns true.
 	AskLead = "lead/1"
-	// AskDropped tells any node that a pipeline is being dropped. It returns whether the pipeline
-	// is in the node's config file.
+	// AskDropped tells a node that a pipeline is being dropped. The node responds whether the
+	// pipeline is in its config file.
 	AskDropped = "dropped/1"
 
-	// AskAcknowledge tells any node that an operator has handled its lost delay messages. It
-	// returns their number.
+	// AskAcknowledge tells a node that an operator has acknowledged the delayed redeliveries that
+	// the node failed to send. The node responds with the number of these losses.
 	AskAcknowledge = "acknowledge/1"
 )
 
@@ -96,8 +97,8 @@ const (
 )
 
 // SenderTo returns a function that sends a request to one node, for use with SendRequest.
-func SenderTo(p Peers, id string) func(context.Context, []byte) ([]byte, error) {
-	return func(ctx context.Context, payload []byte) ([]byte, error) { return p.AskNode(ctx, id, payload) }
+func SenderTo(p Peers, nodeID string) func(context.Context, []byte) ([]byte, error) {
+	return func(ctx context.Context, payload []byte) ([]byte, error) { return p.AskNode(ctx, nodeID, payload) }
 }
 
 // SelfReport is the state of a node that only the node itself knows.
@@ -165,8 +166,8 @@ func OutdatedNodesFault(level int, what string, replies map[string]Reply[SelfRep
 	}
 }
 
-// CommandTimeout bounds a command from its arrival to its response. The interrupted run may take 7
-// s of that to stop, and the HTTP server times out at 30 s.
+// CommandTimeout bounds an admin command from its arrival to its response. If the command has to
+// stop a running pipeline first, that alone may take 7 s. The HTTP server times out at 30 s.
 const CommandTimeout = 25 * time.Second
 
 // ErrTimeout is the cause of a context that exceeded CommandTimeout.

@@ -78,7 +78,8 @@ func UnknownTableAdvice(table string, covered []source.Coverage) string {
 	return typo.Suggest(table, names, "the pipeline's tables are "+TableList(names))
 }
 
-// TableList lists tables as part of a sentence, and only counts those beyond the first few.
+// TableList joins table names for use in a sentence. It names the first maxListedTables and
+// summarizes the rest, as in "and 3 more tables".
 func TableList(names []string) string {
 	if more := len(names) - maxListedTables; more > 0 {
 		names = append(slices.Clone(names[:maxListedTables]), fmt.Sprintf("%d more tables", more))

@@ -69,8 +69,8 @@ func NeedsSchemaRegistry(p config.Pipeline) bool {
 	return slices.ContainsFunc(p.Rules, func(r route.Rule) bool { return r.Format.Name != "" })
 }
 
-// CheckSchemas checks the registry, and the schemas of those tables of a pipeline whose rules have
-// a format.
+// CheckSchemas checks the schema registry, and the schema of each of the given tables that is
+// published in a format that uses the registry, such as Avro.
 func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, router *route.Router, tables []string) []kafkasync.Finding {
 	if !NeedsSchemaRegistry(p) {
 		return nil

@@ -18,8 +18,8 @@ const (
 	replicaTimeout = 5 * time.Second
 )
 
-// checkReplica checks a pipeline's read replica the way a reconciliation pass uses it. A problem is
-// a warning, because the stores also work without the replica.
+// checkReplica checks that a pipeline's read replica catches up with the primary and can run the
+// stores' queries. A problem is only a warning, because the stores also work without the replica.
 func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []kafkasync.Finding {
 	if p.Postgres.ReadURL == "" && p.MySQL.ReadURL == "" {
 		return nil

@@ -57,11 +57,12 @@ func engineOf(cfg *config.Config, p config.Pipeline) engine {
 	return postgresEngine{p.Postgres, dir}
 }
 
-// New returns the source of a pipeline for this node, without connecting. If skips is set, the
-// source skips what it cannot decode and records a gap; otherwise the pipeline stops there.
-func New(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (Source, error) {
+// New returns the source of a pipeline for this node, without connecting. If skipUndecodable is
+// set, the source skips changes that it cannot decode and records them as missed; otherwise the
+// pipeline stops at such a change.
+func New(cfg *config.Config, p config.Pipeline, sel source.Selector, skipUndecodable bool, log *slog.Logger) (Source, error) {
 	return engineOf(cfg, p).open(openOptions{
-		Pipeline: p.Name, Application: applicationName(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: configuredSlotNames(cfg), Skips: skips,
+		Pipeline: p.Name, Application: applicationName(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: configuredSlotNames(cfg), Skips: skipUndecodable,
 	})
 }
 

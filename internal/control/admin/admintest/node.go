@@ -136,11 +136,12 @@ func (n *Node) Eventually(t *testing.T, what string, is func() bool) {
 	})
 }
 
-// Write commits a row. If runs is set, it waits until the checkpoint is past the row.
-func (n *Node) Write(t *testing.T, id int64, runs bool) {
+// Write commits a row to the in-memory source. If awaitCheckpoint is set, it then waits until the
+// pipeline's checkpoint is past the row.
+func (n *Node) Write(t *testing.T, id int64, awaitCheckpoint bool) {
 	t.Helper()
 	n.Source.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(id, "an item")}})
-	if runs {
+	if awaitCheckpoint {
 		n.Eventually(t, "the position to move", func() bool { return n.State(n.Name).Position == n.Source.EndPosition() })
 	}
 }
@@ -216,13 +217,14 @@ func (NoStores) AddStoresToStatus(*api.Status) {}
 // ChartSamples returns nil.
 func (NoStores) ChartSamples(time.Time) map[string]pipeline.MetricsSample { return nil }
 
-// LostMessages stands in for delayers that only count lost delay messages.
+// LostMessages is a fake of the components that redeliver messages after a delay. It sends nothing,
+// and only holds a count of lost redeliveries that no operator has acknowledged.
 type LostMessages struct{ Unacknowledged uint64 }
 
 // Status returns nil.
 func (*LostMessages) Status() []api.Delay { return nil }
 
-// Acknowledge returns the count and resets it.
+// Acknowledge returns the number of unacknowledged lost redeliveries, and resets it to 0.
 func (l *LostMessages) Acknowledge() (lost uint64) {
 	lost, l.Unacknowledged = l.Unacknowledged, 0
 	return lost

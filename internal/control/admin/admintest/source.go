@@ -70,9 +70,10 @@ func (l *Source) DropServerObjects(ctx context.Context) ([]string, error) {
 	return l.Left, err
 }
 
-// UsesSlotOfPipeline implements source.Server. It needs the positions of both pipelines.
-func (l *Source) UsesSlotOfPipeline(_ string, at, own source.Position) bool {
-	return l.HasRemovedSlots && at != "" && own != ""
+// UsesSlotOfPipeline implements source.Server. It returns HasRemovedSlots, provided that both the
+// removed pipeline and this source's own pipeline have a position.
+func (l *Source) UsesSlotOfPipeline(_ string, removedPosition, ownPosition source.Position) bool {
+	return l.HasRemovedSlots && removedPosition != "" && ownPosition != ""
 }
 
 // DropObjectsOfPipeline implements source.Server. It finds only the slot of pipeline shop.

@@ -96,10 +96,10 @@ type reply[T any] struct {
 	err     error
 }
 
-// queryWithFailover queries the nodes in turn, and returns the first response of the highest rank
-// (enough), or else the best one. It tries the next node when the previous one fails, responds with
-// a lower rank, or has not responded within askNext. The node whose response is returned becomes
-// the current node.
+// queryWithFailover queries one node after another until a response is good enough according to
+// rankOf. If none is, it returns the highest-ranked response. It tries the next node when the
+// previous one fails, gives an insufficient response, or has not responded within askNext. The node
+// whose response is returned becomes the current node.
 func queryWithFailover[T any](ctx context.Context, node *Client, one func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
