@@ -24,9 +24,9 @@ type Registry interface {
 	Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error
 }
 
-// Runner runs a delayer for each distinct delay registered in the cluster, even if this node's
-// config file does not mention it. Delay messages scheduled under an older config file are thus
-// still sent.
+// Runner runs the workers (delayers) that send each message a second time after a delay: one worker
+// for each distinct delay in the Raft state. That includes delays that this node's config file does
+// not mention, so redeliveries scheduled under an older config file are still sent.
 type Runner struct {
 	registry     Registry
 	open         func(delay time.Duration) (*delayer.Delayer, error)
@@ -37,15 +37,16 @@ type Runner struct {
 	running map[time.Duration]*runningDelayer
 }
 
-// New returns a runner that creates its delayers with open. A topic's delay is unregistered once no
-// node's table rules have used it for releaseAfter. By then every pipeline run with older rules has
-// ended, and its in-flight messages are in Kafka.
-func New(registry Registry, open func(delay time.Duration) (*delayer.Delayer, error), releaseAfter time.Duration, log *slog.Logger) *Runner {
-	return &Runner{registry: registry, open: open, releaseAfter: releaseAfter, log: log, running: map[time.Duration]*runningDelayer{}}
+// New returns a Runner that calls newDelayer to create the redelivery worker for each delay. A
+// topic's redelivery delay is removed from the Raft state once no node's table rules have used it
+// for unregisterAfter. By then every pipeline that ran with older rules has stopped, and its
+// in-flight messages are in Kafka.
+func New(registry Registry, newDelayer func(delay time.Duration) (*delayer.Delayer, error), unregisterAfter time.Duration, log *slog.Logger) *Runner {
+	return &Runner{registry: registry, open: newDelayer, releaseAfter: unregisterAfter, log: log, running: map[time.Duration]*runningDelayer{}}
 }
 
-// Run runs the delayers and releases unused delays until ctx ends. It returns when all delayers
-// have ended.
+// Run redelivers messages after their delays, and unregisters the delays that are no longer
+// configured, until ctx ends. It returns when all redelivery workers have stopped.
 func (d *Runner) Run(ctx context.Context) {
 	var releasing sync.WaitGroup
 	releasing.Go(func() { d.releaseUnusedPeriodically(ctx) })
@@ -103,7 +104,8 @@ func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	}
 }
 
-// startDelayer runs a delayer. The caller holds d.mu.
+// startDelayer starts the goroutine that sends messages a second time after the given delay. The
+// caller holds d.mu.
 func (d *Runner) startDelayer(ctx context.Context, delay time.Duration) {
 	instance, err := d.open(delay)
 	if err != nil {
@@ -179,7 +181,7 @@ func (d *Runner) Status() (all []api.Delay) {
 	return all
 }
 
-// Metrics returns the metrics of each delayed topic.
+// Metrics returns the redelivery metrics for each combination of topic and delay.
 func (d *Runner) Metrics() (all []api.DelayMetrics) {
 	for _, s := range d.snapshots() {
 		for _, c := range s.counts {
@@ -191,8 +193,9 @@ func (d *Runner) Metrics() (all []api.DelayMetrics) {
 	return all
 }
 
-// Acknowledge marks the messages lost so far as handled, and returns how many were not marked
-// before. It does not reset the loss counts, which are monotonic metrics.
+// Acknowledge records that an operator knows about the redeliveries that this node has failed to
+// send so far. It returns how many of these losses had not been acknowledged before. It does not
+// reset the loss counts, which are monotonic metrics.
 func (d *Runner) Acknowledge() (lost uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

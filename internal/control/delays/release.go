@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// releaseChecks is how many times a topic's delay is checked for being unused during the
-// releaseAfter period, before it is unregistered.
+// releaseChecks is the number of checks per releaseAfter period. A topic's delayed redelivery is
+// unregistered only if all checks of one period find it unused.
 const releaseChecks = 6
 
 type pairKey struct {
@@ -22,9 +22,9 @@ type pairKey struct {
 	delay time.Duration
 }
 
-// releaseUnusedPeriodically periodically removes from the Raft state the delayed topics that no
-// node's rules match and that have no pending delay messages. It runs on every node, but fails
-// silently on followers.
+// releaseUnusedPeriodically keeps removing from the Raft state the delayed redeliveries that are no
+// longer needed: no node's rules configure that delay for the topic, and no message still waits to
+// be sent again. It runs on every node, but fails silently on followers.
 func (d *Runner) releaseUnusedPeriodically(ctx context.Context) {
 	since := map[pairKey]time.Time{} // when each pair became unmatched and empty
 	for range wait.Ticks(ctx, d.releaseAfter/releaseChecks) {
@@ -32,18 +32,19 @@ func (d *Runner) releaseUnusedPeriodically(ctx context.Context) {
 	}
 }
 
-func (d *Runner) releaseUnusedTopics(ctx context.Context, since map[pairKey]time.Time, now time.Time) {
+func (d *Runner) releaseUnusedTopics(ctx context.Context, unusedSince map[pairKey]time.Time, now time.Time) {
 	unnamed, revision := d.registry.UnmatchedDelayedTopics()
 	seen := map[pairKey]bool{}
 	for _, p := range unnamed {
 		key := pairKey{p.Topic, p.Delay}
 		seen[key] = true
-		// The topic must have had no pending delay messages at every check, because a broker may
-		// briefly report an existing topic as unknown.
-		if _, ok := since[key]; !ok || !d.hasNoPendingMessages(p) {
-			since[key] = now
+		// Restart the waiting period whenever messages may still await redelivery. A single check
+		// is not enough: a broker may briefly report an existing topic as unknown, which looks like
+		// a topic with nothing left to send.
+		if _, ok := unusedSince[key]; !ok || !d.hasNoPendingMessages(p) {
+			unusedSince[key] = now
 		}
-		if now.Sub(since[key]) < d.releaseAfter {
+		if now.Sub(unusedSince[key]) < d.releaseAfter {
 			continue
 		}
 		err := d.registry.Release(ctx, p.Topic, p.Delay, revision)
@@ -61,11 +62,11 @@ func (d *Runner) releaseUnusedTopics(ctx context.Context, since map[pairKey]time
 				"topic", p.Topic, "delay", p.Delay.String(), "err", err)
 		}
 	}
-	maps.DeleteFunc(since, func(key pairKey, _ time.Time) bool { return !seen[key] })
+	maps.DeleteFunc(unusedSince, func(key pairKey, _ time.Time) bool { return !seen[key] })
 }
 
-// hasNoPendingMessages reports whether the delayed topic is known to have no pending delay
-// messages.
+// hasNoPendingMessages reports whether it is certain that no message of p's topic still waits to be
+// sent again after p's delay.
 func (d *Runner) hasNoPendingMessages(p kafkasync.Pair) bool {
 	d.mu.Lock()
 	entry := d.running[p.Delay]

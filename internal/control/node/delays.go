@@ -11,8 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// openDelayer creates the delayer of one delay. Its sink creates no topics: a topic that was
-// deleted has no messages left to re-send.
+// openDelayer creates the worker that sends messages a second time after the given delay. The
+// worker's producer never creates topics, because a deleted topic has no messages left to send
+// again.
 func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	settings := n.cfg.Kafka
 	settings.Topics.Create = false
@@ -41,9 +42,9 @@ const (
 	registerTimeout = 5 * time.Second
 )
 
-// registerDelayRules registers the topics and delays of this node's rules in Raft, retrying until a
-// leader accepts them. Followers do this too: the cluster must not release a delay that only a
-// follower's rules use.
+// registerDelayRules stores in Raft which topics this node's rules redeliver after which delays,
+// retrying until a leader accepts them. Followers do this too, because the cluster stops any
+// redelivery that no node has registered, and only a follower's rules may use it.
 func (n *Node) registerDelayRules(ctx context.Context) {
 	wait.Poll(ctx, registerEvery, func() bool {
 		asking, cancel := context.WithTimeout(ctx, registerTimeout)

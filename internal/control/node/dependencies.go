@@ -12,7 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// newDependencyTracker returns the tracker of the dependencies of a pipeline's stores.
+// newDependencyTracker returns the component that watches the tables that a pipeline's store
+// queries read, and finds the documents affected by each change to them.
 func (n *Node) newDependencyTracker(name string, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
 	return dependency.New(dependency.Config{
 		Cluster: n.cfg.Name, Router: router, Records: storeRecords{n, name}, Database: db, Logger: log,
@@ -31,10 +32,10 @@ func (r storeRecords) Generations() []dependency.Generation {
 	return r.node.stores.Generations(r.pipeline)
 }
 
-// readsChildTables reports whether a consumer group belongs to an index generation that has
-// documents for the rows of inheriting tables.
-func (r storeRecords) readsChildTables(group string) bool {
-	return slices.ContainsFunc(r.Generations(), func(f dependency.Generation) bool { return f.Group == group && f.Trace != nil && f.Trace.Children })
+// readsChildTables reports whether a consumer group feeds a store's index whose query also returns
+// the rows of child tables (Postgres table inheritance).
+func (r storeRecords) readsChildTables(consumerGroup string) bool {
+	return slices.ContainsFunc(r.Generations(), func(f dependency.Generation) bool { return f.Group == consumerGroup && f.Trace != nil && f.Trace.Children })
 }
 
 func (r storeRecords) Changed() <-chan struct{} { return r.node.stores.Changed() }

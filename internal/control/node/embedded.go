@@ -24,10 +24,12 @@ type Broker interface {
 	Err() error
 }
 
-// attachEmbeddedBroker switches the stores to the new embedded broker. It returns once Raft has
-// cleared their clean-stop markers (which say that a store had applied all messages at shutdown),
-// or ctx has ended. If a marker outlived the first checkpoint, a crash could lose the messages
-// before that checkpoint unnoticed.
+// attachEmbeddedBroker tells the stores that the embedded broker has restarted, and so is empty. A
+// store that had applied all messages at the last shutdown has a clean-stop marker in Raft.
+// attachEmbeddedBroker returns once these markers are cleared, or ctx has ended.
+//
+// The markers must be gone before a pipeline commits a checkpoint. Otherwise a crash could lose the
+// messages before that checkpoint, and the next start would trust the old marker and not notice.
 func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 	if n.parts.Broker == nil {
 		return
@@ -37,8 +39,9 @@ func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 	if err == nil {
 		err = n.stores.UseBroker(ctx)
 	}
-	// The pipelines may start anyway: each gets a new lease epoch, which invalidates any remaining
-	// marker that says a store was stopped cleanly.
+	// It is safe to start the pipelines even if the clean-stop markers could not be cleared.
+	// Starting a pipeline increments the number (epoch) of its Raft lease, and that invalidates
+	// older markers.
 	if err != nil && ctx.Err() == nil {
 		n.log.WarnContext(ctx, "some stores cannot resume, and reconcile all of their documents instead", "err", err)
 	}
@@ -52,7 +55,8 @@ func (n *Node) drainStores(ctx context.Context) {
 	n.stores.DrainStores(ctx, stoppedBroker{n.parts.Broker, n})
 }
 
-// stoppedBroker implements leader.StoppedBroker.
+// stoppedBroker lets the stores ask the embedded broker, during shutdown, whether any messages were
+// lost or still await redelivery. It implements leader.StoppedBroker.
 type stoppedBroker struct {
 	Broker
 
@@ -79,9 +83,10 @@ func (n *Node) delayedTopicsForDelayer() ([]kafkasync.Pair, <-chan struct{}) {
 	return pairs, changed
 }
 
-// withSavedOffsetsCleared wraps run so that its first attempt clears the offsets that the previous
-// embedded broker acknowledged. Otherwise the pipeline would record a gap for every table at each
-// start, and resend the table to stores that have resumed.
+// withSavedOffsetsCleared wraps run so that its first attempt deletes the topic offsets that the
+// pipeline saved before the embedded broker restarted. The new broker is empty, so with the old
+// offsets the pipeline would conclude at every start that Kafka had lost messages. It would then
+// resend every table, even to stores that are up to date.
 func withSavedOffsetsCleared(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {

@@ -19,8 +19,10 @@ const dropTimeout = 5 * time.Second
 type ephemeralSlot struct {
 	source source.Repairable
 	log    *slog.Logger
-	// owned is set once the slot of an earlier run is gone. Until then the name may be in use by
-	// another ephemeral node. The runs of a pipeline never overlap, and drop follows the last one.
+	// owned is set once this process has dropped any leftover slot of the same name. Until then the
+	// slot may belong to another 'run --ephemeral' process, and must not be dropped at exit. No
+	// lock is needed: the runs of a pipeline never overlap, and the method drop is called after the
+	// last.
 	owned bool
 }
 

@@ -43,24 +43,27 @@ func (r handoverReason) logText() (problem, successor string, attrs []any) {
 	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
 }
 
-// handover transfers leadership if this node's config file omits captured tables and another node's
-// file omits fewer. The new leader does not transfer it back for the same reason, because only the
-// leader's rules add captured tables. Tables that every file omits, such as those of a pipeline
-// that was removed but not dropped, cause no transfer. handover_unreachable.go has the other reason
-// for a transfer: unreachable servers.
+// handover moves Raft leadership to a node that is better able to run the pipelines. One reason is
+// that this node's config file has no rule for some tables that the cluster captures, and another
+// node's file lacks fewer of them. The other reason is an unreachable server: see
+// handover_unreachable.go.
+//
+// Leadership does not bounce back for the first reason: only the leader's rules can add captured
+// tables, so the new leader's file keeps lacking fewer. Tables that every file lacks, such as those
+// of a pipeline that was removed but not dropped, cause no transfer.
 type handover struct {
 	report   *status.Collector
 	transfer func(ctx context.Context, to string) error
 	log      *slog.Logger
 
-	// when to poll the other nodes again for the captured tables that their files omit
+	// the earliest time to ask the other nodes again which captured tables their config files lack
 	askAgain time.Time
 	// the last logged reason why no node with a more complete config file can take over
 	loggedObstacle string
 	reachState     reachState
 }
 
-// run checks periodically whether to hand over, until ctx ends.
+// run checks periodically whether to transfer Raft leadership to another node, until ctx ends.
 func (h *handover) run(ctx context.Context) {
 	for pause := handoverEvery; wait.For(ctx, wait.ClockAlignedPause(pause)); {
 		pause = handoverEvery
@@ -117,8 +120,9 @@ func followerIDs(state raftstate.Status) (ids []string) {
 	return ids
 }
 
-// whyCannotTakeOver returns why a node cannot take over; "" if it can. lacks holds the captured
-// tables whose absence from its config file disqualifies it, and err is the error of polling it.
+// whyCannotTakeOver returns why node id cannot become the leader; "" if it can. The node is ruled
+// out if the request to it failed with err, or if lacks lists any captured table that is missing
+// from its config file.
 func whyCannotTakeOver(id string, err error, lacks cluster.Tables) string {
 	switch {
 	case err != nil:
@@ -129,9 +133,9 @@ func whyCannotTakeOver(id string, err error, lacks cluster.Tables) string {
 	return ""
 }
 
-// transferToFirstEligible transfers leadership to the first voter against which the callback has no
-// objection and that accepts the transfer, and reports whether there was one. If not, it logs the
-// objections, unless they are the same as last time.
+// transferToFirstEligible tries to transfer leadership to each voter in turn, and reports whether a
+// transfer succeeded. It skips the voters for which objectionTo returns a reason. If no transfer
+// succeeds, it logs all reasons, unless they are the same as last time.
 func (h *handover) transferToFirstEligible(ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string) bool {
 	logged := &h.loggedObstacle
 	if why.Unreached != "" {
@@ -179,8 +183,8 @@ func (h *handover) transferTo(ctx context.Context, to string, why handoverReason
 }
 
 // awaitStepDown waits until this node is no longer the leader, and reports whether that happened
-// before ctx ended. A transfer that has timed out may still complete: raftstate then stops waiting
-// for the remaining runs and transfers anyway.
+// before ctx ended. A transfer that has timed out may still complete: at the timeout, raftstate
+// gives up waiting for this node's pipelines to stop, and transfers leadership anyway.
 func (h *handover) awaitStepDown(ctx context.Context) bool {
 	return wait.Poll(ctx, cluster.LeaderPollInterval, func() bool { return !cluster.IsLeader(h.report.Peers.Status()) })
 }

@@ -22,13 +22,15 @@ const (
 	reachCheckInterval = 30 * time.Second
 )
 
-// reachState is the handover's state about unreachable servers.
+// reachState is what the leader remembers between its probes of Kafka and the databases. The probes
+// decide whether to transfer leadership to a node with better connectivity.
 type reachState struct {
 	since  map[string]time.Time      // when each pipeline was first seen not streaming
 	next   time.Time                 // when to probe again
 	chosen atomic.Pointer[time.Time] // when this node was made leader because it could reach them
 
-	// the last logged reason why no node that reaches the servers can take over
+	// the last logged reason why leadership cannot move to a node that can reach Kafka and the
+	// database
 	loggedObstacle string
 }
 

@@ -162,7 +162,8 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// backgroundTask is a goroutine that does not end with the node's context, but when end is called.
+// backgroundTask is a goroutine that does not end with the node's context, but when stopAndWait is
+// called.
 type backgroundTask struct {
 	cancel context.CancelFunc
 	done   chan struct{}

@@ -31,9 +31,10 @@ func (o *foreignWriterCheck) withFirstRunDetected(run func(context.Context, pipe
 	}
 }
 
-// warnOnce reads the last messages of the topics. A pipeline's very first run waits for that,
-// because its initial snapshot would bury those messages. Later runs do not wait, so that a
-// failover is not delayed.
+// warnOnce logs a warning if a pipeline from another config file wrote the latest messages in the
+// topics of these tables. For a pipeline that has never run, it blocks until the messages are read,
+// because the initial snapshot would soon bury them. Otherwise it reads them in the background, so
+// that a failover is not delayed.
 func (o *foreignWriterCheck) warnOnce(ctx context.Context, router *route.Router, tables []string) {
 	if o.inspected {
 		return

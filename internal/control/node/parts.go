@@ -25,7 +25,8 @@ type Parts struct {
 	// OpenSink opens the sink of a pipeline.
 	OpenSink   func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
 	ReachKafka func(ctx context.Context) error
-	// see kafka.CheckWriters
+	// CheckWriters returns a warning for each pipeline from another config file that has recently
+	// written to the topics, as kafka.CheckWriters does.
 	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding
 	// ListenHTTP replaces the listener of http.listen; nil listens there.
 	ListenHTTP  func(ctx context.Context) (net.Listener, error)
@@ -33,7 +34,9 @@ type Parts struct {
 	StoreGroups leader.Groups
 	Raft        raftstate.Config
 	Timing      Timing
-	// Broker is the embedded broker; nil with Kafka, and if the node will never be restarted.
+	// Broker is the embedded broker, through which the stores are drained at shutdown so that they
+	// can resume after a restart. It is nil with an external Kafka. It is also nil if nothing will
+	// resume, as under 'run --ephemeral'.
 	Broker Broker
 	// Drained is called during the shutdown, once the stores no longer need to apply messages. The
 	// node keeps serving the requests of the process that runs the stores until Drained returns. It

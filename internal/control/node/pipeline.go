@@ -20,13 +20,13 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withCurrentPublisherStored wraps beside, the function that runs backfills alongside the stream.
-// While it runs, kept points to the publisher of the current pipeline run.
-func withCurrentPublisherStored(kept *atomic.Pointer[pipeline.BackfillPublisher], beside func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
+// withCurrentPublisherStored wraps runBackfills, which runs alongside the stream. While it runs,
+// current points to the publisher that it was given.
+func withCurrentPublisherStored(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
-		kept.Store(out)
-		defer kept.Store(nil)
-		return beside(ctx, out)
+		current.Store(out)
+		defer current.Store(nil)
+		return runBackfills(ctx, out)
 	}
 }
 
@@ -106,9 +106,9 @@ func (n *Node) withPreviousProcessCleanup(
 	return run
 }
 
-// withDelayRulesRegistered wraps run so that it first registers this node's topics and their
-// redelivery delays in Raft. The cluster unregisters a topic's delay only if no node's rules use
-// it, so that cannot happen while the run is publishing.
+// withDelayRulesRegistered wraps run, which runs a pipeline, so that it first stores in Raft which
+// topics this node's rules redeliver after which delays. The cluster stops only those redeliveries
+// that no node has registered, so none of them is stopped while the pipeline is publishing.
 func (n *Node) withDelayRulesRegistered(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.RegisterDelayRules(ctx, n.delayRules); err != nil {

@@ -19,7 +19,9 @@ type schemas struct {
 	registry atomic.Pointer[schema.Registry]
 }
 
-// withRegistryEncoders returns a run whose router gets its encoders from the registry.
+// withRegistryEncoders wraps run, which runs a pipeline, so that the pipeline encodes its messages
+// with schemas from the schema registry. It returns run unchanged if no table rule needs a
+// registry.
 func (s *schemas) withRegistryEncoders(cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	if !database.NeedsSchemaRegistry(p) {

@@ -26,8 +26,8 @@ func openSink(ctx context.Context, cfg kafka.Config, o kafka.Options, status *pi
 	return pipelineSink{opened, s}, nil
 }
 
-// Close closes the sink. The sink may still be waiting for Kafka, so the end of that wait is not
-// logged as a recovery.
+// Close closes the sink. Closing also ends any wait for an unavailable Kafka, so Close first sets a
+// flag that keeps this from being logged as if Kafka had recovered.
 func (p pipelineSink) Close() error {
 	p.stall.closing = true
 	return p.Sink.Close()

@@ -36,8 +36,9 @@ func newRelatedRowsBackfiller(store backfill.Repository, router *route.Router, w
 	}
 }
 
-// loadRelatedTableDefs gives the router the definitions of the tables named in touches settings.
-// With them it can build the messages of most related rows without querying the database.
+// loadRelatedTableDefs gives the router the table definitions that it needs to republish a parent
+// row when a child row changes (the touches setting). With these definitions, the router can build
+// most parent messages without querying the database.
 func loadRelatedTableDefs(ctx context.Context, router *route.Router, db database.Source) error {
 	if !router.HasRelatedRowRules() {
 		return nil
@@ -50,12 +51,12 @@ func loadRelatedTableDefs(ctx context.Context, router *route.Router, db database
 	return nil
 }
 
-// withTableDefsReloaded wraps beside, the function that runs backfills alongside the stream, so
-// that the definitions of altered tables are reloaded while it runs.
-func withTableDefsReloaded(beside func(context.Context, *pipeline.BackfillPublisher) error, router *route.Router, db database.Source, log *slog.Logger,
+// withTableDefsReloaded wraps runBackfills, which runs alongside the stream, so that the
+// definitions of altered tables are reloaded while it runs.
+func withTableDefsReloaded(runBackfills func(context.Context, *pipeline.BackfillPublisher) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.BackfillPublisher) error {
 	if !router.HasRelatedRowRules() {
-		return beside
+		return runBackfills
 	}
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		ctx, cancel := context.WithCancel(ctx)
@@ -77,7 +78,7 @@ func withTableDefsReloaded(beside func(context.Context, *pipeline.BackfillPublis
 				}
 			}
 		})
-		return beside(ctx, out)
+		return runBackfills(ctx, out)
 	}
 }
 

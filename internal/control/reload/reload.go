@@ -143,7 +143,8 @@ func (w *Watcher) updatePendingChanges() {
 	var problems config.Problems
 	switch {
 	case errors.As(err, &problems) && w.refused == nil && w.running.StoresProblem != nil && err.Error() == w.running.StoresProblem.Error():
-		// The process has started with these problems, and the status of the stores reports them.
+		// The stores section has the same errors that it had when the process started. That is not
+		// a new edit, and the status of the stores already reports these errors.
 	case err != nil:
 		pending = append(pending, invalidConfigFault(err))
 		return
@@ -186,7 +187,8 @@ func (w *Watcher) storesChanged(loaded *config.Config) bool {
 func changedKeys(a, b *config.Config) (keys []string) {
 	kafkaA, kafkaB := a.Kafka, b.Kafka
 	kafkaB.Topics.Delay = kafkaA.Topics.Delay // derived from the pipelines
-	// derived from AWSRegion; non-nil functions are never equal
+	// Leave the Token functions out of the comparison, because reflect.DeepEqual never finds
+	// non-nil functions equal. They are derived from AWSRegion, which is still compared.
 	kafkaA.Token, kafkaB.Token = nil, nil
 	for _, key := range []struct {
 		name string

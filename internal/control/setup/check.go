@@ -107,7 +107,9 @@ func checkpointFetcher(cfg config.HTTP, pipeline string) func(context.Context) (
 		if err != nil {
 			return "", err
 		}
-		// a follower's position may be older than the confirmed one
+		// Ask the leader. A follower may still have an older checkpoint than the position that the
+		// pipeline has confirmed to the database, which would look as if another client had read
+		// the slot.
 		status, err := node.LeaderStatus(ctx)
 		if err != nil {
 			return "", err
@@ -128,7 +130,7 @@ type tableRecorder struct {
 	tables []string
 }
 
-// Captures reports whether changes of the table are wanted.
+// Captures reports whether the pipeline's rules capture the table, and if so adds it to w.tables.
 func (w *tableRecorder) Captures(table string) bool {
 	captured := w.Router.Captures(table)
 	if captured {

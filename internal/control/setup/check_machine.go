@@ -56,9 +56,9 @@ func checkDataDir(dir string) kafkasync.Finding {
 // stateFile is the file that a node locks in its directory. It exists from the node's first start.
 const stateFile = "raft.db"
 
-// checkMachine checks whether a node could store its state and listen on the configured addresses,
-// or already does, and reports whether our node responds there. Only a lock under data_dir
-// distinguishes our node from another one at the same address.
+// checkMachine checks that data_dir is writable and that the configured addresses are free. It is
+// fine if they are in use by the node that this config file describes, and answers then reports
+// true. That node is told from another one at the same address only by its lock under data_dir.
 func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, answers bool) {
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
 	used, _ := nodeDirs(cfg.DataDir) // checkDataDir reports the error
@@ -103,10 +103,10 @@ func isDirLocked(dir string) bool {
 	return taken
 }
 
-// checkHTTP checks whether a node could listen on the configured HTTP address, or already does.
-// held means that a node is running on our data_dir, and answers reports whether that node
-// responds.
-func checkHTTP(ctx context.Context, cfg config.HTTP, held bool) (_ kafkasync.Finding, answers bool) {
+// checkHTTP checks that the configured HTTP address is free, or is in use by this config's own
+// node. dataDirLocked says that a node is running on the configured data_dir. nodeResponds is true
+// if that node responds at the address.
+func checkHTTP(ctx context.Context, cfg config.HTTP, dataDirLocked bool) (_ kafkasync.Finding, nodeResponds bool) {
 	server, err := web.New(web.Config{Listen: cfg.Listen, CertFile: cfg.TLS.Cert, KeyFile: cfg.TLS.Key},
 		nil, nil, nil, slog.New(slog.DiscardHandler)) // it only listens
 	if err != nil {
@@ -119,7 +119,7 @@ func checkHTTP(ctx context.Context, cfg config.HTTP, held bool) (_ kafkasync.Fin
 	switch {
 	case err == nil:
 		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the HTTP address %s is free", cfg.Listen)}, false
-	case errors.Is(err, syscall.EADDRINUSE) && held && nodeAnswersHealthCheck(ctx, cfg):
+	case errors.Is(err, syscall.EADDRINUSE) && dataDirLocked && nodeAnswersHealthCheck(ctx, cfg):
 		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the node is running at %s", cfg.Listen)}, true
 	default:
 		return httpAddressFinding(err), false
@@ -144,13 +144,13 @@ func httpAddressFinding(err error) kafkasync.Finding {
 // peerTimeout is how long check waits for another node.
 const peerTimeout = 2 * time.Second
 
-// checkCluster checks whether this node could listen for its peers, and can reach them. If runs is
-// set, the node is already running, so its Raft address is expected to be in use.
-func checkCluster(ctx context.Context, cfg *config.Config, runs bool) []kafkasync.Finding {
+// checkCluster checks whether this node could listen for its peers, and can reach them. If
+// nodeIsRunning is set, the node's Raft address is expected to be in use.
+func checkCluster(ctx context.Context, cfg *config.Config, nodeIsRunning bool) []kafkasync.Finding {
 	if cfg.RaftAddress == "" {
 		return nil
 	}
-	findings := []kafkasync.Finding{checkRaftAddress(ctx, cfg, runs)}
+	findings := []kafkasync.Finding{checkRaftAddress(ctx, cfg, nodeIsRunning)}
 	if cfg.Cluster.TLS.Cert != "" {
 		findings = append(findings, checkClusterTLS(cfg.Cluster.TLS))
 	}

@@ -12,8 +12,9 @@ import (
 )
 
 // checkTargetOwner warns if a store's target, such as its index, belongs to another store or
-// kafkasync installation. This installation's id is in the Raft state, so check can tell only if
-// there is no state yet, or from the status of a running node.
+// kafkasync installation. It cannot compare installation ids, because this installation's id is in
+// the Raft state. So it detects a conflict in just two cases: this installation has never run but
+// the target has an owner, or a running node's status shows the store waiting for the target.
 func checkTargetOwner(ctx context.Context, cfg *config.Config, one *worker.Store, running *api.Status) []kafkasync.Finding {
 	if one.Target.Owners == nil {
 		return nil

@@ -16,10 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkSlotOwner refines the finding about the slot with the state in data_dir, because the server
-// does not know who owns a slot. If the slot exists and no node has ever used data_dir, only the
-// other nodes can tell: see unknownSlotFinding. A node would also stop if it has a checkpoint and
-// the slot is missing.
+// checkSlotOwner corrects the finding about the replication slot by looking at data_dir, because
+// Postgres does not know who owns a slot. Two cases need a correction:
+//
+// The slot exists, but no node has ever used data_dir. The slot may belong to another client, so
+// the other nodes are asked: see unknownSlotFinding.
+//
+// The slot is missing, but data_dir has been used. If the pipeline has run before, its unread
+// changes were lost with the slot.
 func checkSlotOwner(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
 	if at < 0 {
@@ -206,7 +210,7 @@ func missedChangesFindings(status *api.Status, pipeline string) []Finding {
 	return found
 }
 
-// gapTablesAndFixes lists the tables of gaps, and the commands that close them, each once.
+// gapTablesAndFixes lists each table with missed changes once, and the command that resends it.
 func gapTablesAndFixes(gaps []api.Gap) (tables, fixes string) {
 	const maxListed = 20
 	var names, commands []string

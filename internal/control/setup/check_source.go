@@ -15,8 +15,8 @@ import (
 )
 
 // checkSource checks a pipeline's database for the tables that it captures: those of its rules, and
-// those that its stores need. A problem with a table that is only a dependency is a warning,
-// because reconciliation passes can cover that table.
+// those that its stores need. A problem with a table that only a store's query reads is just a
+// warning, because periodic comparisons of all documents with the query still pick up its changes.
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
 	generations := plannedStoreLoads(ctx, cfg, p)
 	needs := dependency.TablesNeededByStores(cfg.Name, seen.Router, generations)
@@ -40,8 +40,9 @@ func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, see
 	return found
 }
 
-// plannedStoreLoads returns the index generations that the stores of a pipeline would have.
-// It ignores tracing errors, which the store checks report.
+// plannedStoreLoads returns one entry for each store of a pipeline, with the store's root table and
+// the tables that its query reads. It ignores errors in analyzing a query, which the store checks
+// report.
 func plannedStoreLoads(ctx context.Context, cfg *config.Config, p config.Pipeline) (generations []dependency.Generation) {
 	for _, s := range cfg.Stores {
 		if s.Pipeline == p.Name {
@@ -52,9 +53,9 @@ func plannedStoreLoads(ctx context.Context, cfg *config.Config, p config.Pipelin
 	return generations
 }
 
-// traceQuery derives the dependencies of a query. It also returns the rules of the pipeline, as its
-// stores see them. With a source.DeniedError it returns the dependencies that the catalog shows, if
-// any.
+// traceQuery finds the tables and columns that a query reads. It also returns a router with the
+// pipeline's table rules, plus the implicit rule that captures the stores' tables. If the database
+// user lacks privileges (source.DeniedError), it still returns what the catalog shows, if anything.
 func traceQuery(ctx context.Context, cfg *config.Config, p config.Pipeline, q source.Query) (*source.Trace, *route.Router, error) {
 	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
 	if err != nil {

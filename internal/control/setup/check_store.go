@@ -114,8 +114,9 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	return found, trial
 }
 
-// deniedQueryWarnings returns the warnings about a query that the database user may not run yet, so
-// that the administrator can apply them together with the grants.
+// deniedQueryWarnings returns the warnings about a query that the database user is not yet allowed
+// to run. The administrator can then run the SQL that the warnings suggest, such as CREATE INDEX,
+// together with the missing GRANTs.
 func deniedQueryWarnings(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
 	denied, ok := errors.AsType[*source.DeniedError](err)
 	if !ok || denied.Trace == nil {
@@ -128,21 +129,21 @@ func okFinding(id, what string) kafkasync.Finding {
 	return kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: what}
 }
 
-// queryFinding returns the finding for a query that cannot be loaded. at is where the query begins
-// in its file, and is used to locate the mistake.
-func queryFinding(err error, at config.Place) kafkasync.Finding {
+// queryFinding returns the finding for a query that cannot be loaded. queryStart is where the query
+// begins in its file, and is used to locate the mistake.
+func queryFinding(err error, queryStart config.Place) kafkasync.Finding {
 	f := kafkasync.FindingOf("S02", err)
 	var mistake *source.QueryError
-	if !errors.As(err, &mistake) || at.File == "" {
+	if !errors.As(err, &mistake) || queryStart.File == "" {
 		return f
 	}
 	switch {
-	case mistake.Line > 0 && at.Block:
-		at.Line, at.Column = at.Line+mistake.Line-1, at.Column+max(mistake.Column, 1)-1
+	case mistake.Line > 0 && queryStart.Block:
+		queryStart.Line, queryStart.Column = queryStart.Line+mistake.Line-1, queryStart.Column+max(mistake.Column, 1)-1
 	case mistake.Line > 0: // YAML may have joined its lines
 		f.What += fmt.Sprintf(" (line %d, column %d of the query)", mistake.Line, max(mistake.Column, 1))
 	}
-	f.What = fmt.Sprintf("%s:%d:%d: %s", at.File, at.Line, at.Column, f.What)
+	f.What = fmt.Sprintf("%s:%d:%d: %s", queryStart.File, queryStart.Line, queryStart.Column, f.What)
 	return f
 }
 

@@ -53,14 +53,15 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 	return found
 }
 
-// binaryTextFinding returns the finding for fields with text in a binary column. It is only a hint
-// if the target is not searched, because the application that reads the documents can decode them.
-func binaryTextFinding(fields []string, searched bool) kafkasync.Finding {
+// binaryTextFinding returns the finding for fields that hold text in a binary column. For a search
+// index it is a warning, because searches will miss the text. For other targets it is merely a
+// hint, because the application that reads the documents can decode the text.
+func binaryTextFinding(fields []string, isSearchIndex bool) kafkasync.Finding {
 	f := okFinding("S20", "these fields come from binary columns, but contain text: "+shortList(fields))
 	f.Why = "documents hold binary values encoded, usually as hex digits, so a search for a word does not find the text"
 	f.Fix = "decode the columns in the store's query: CONVERT(column USING utf8mb4) on MySQL and MariaDB, " +
 		"convert_from(column, 'UTF8') on Postgres; for a key column, add the decoded text as another column"
-	if searched {
+	if isSearchIndex {
 		f.Severity = kafkasync.SeverityWarning
 	}
 	return f

@@ -59,8 +59,9 @@ func (e UsageError) Unwrap() error { return e.error }
 
 func usageErrorf(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
 
-// Run writes the config file. If the file exists, Run finishes what an earlier run left incomplete,
-// or returns the lines to add for a store.
+// Run writes a new config file. If the file exists and the flags describe a new store, Run returns
+// the lines that the user should add to the file. Otherwise, for an existing file, it writes the
+// index mappings that an earlier init could not.
 func (i *Init) Run(ctx context.Context) (*Result, error) {
 	flags := *i
 	result, err := i.run(ctx)

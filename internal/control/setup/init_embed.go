@@ -62,8 +62,8 @@ func sampleVectors(ctx context.Context, one *worker.Store) (doc store.Document) 
 	return doc
 }
 
-// fetchVectorDimensions asks the providers for the dimensions of a store's vectors. ok is false if
-// a provider fails, which check reports.
+// fetchVectorDimensions calls each embedding API of a store to learn the dimensions of its vectors.
+// ok is false if a call fails; 'kafkasync check' reports that error.
 func fetchVectorDimensions(ctx context.Context, one *worker.Store) (vectors []targets.Vector, ok bool) {
 	for _, v := range sampleVectors(ctx, one).Vectors {
 		vectors = append(vectors, targets.Vector{Name: v.Field, Dimensions: v.Dimensions()})

@@ -106,8 +106,9 @@ pipelines:
 stores:
 {{.Store}}{{end}}`
 
-// setToken creates the token, so that recover works in the first incident, or refers to the one in
-// the environment.
+// setToken sets http.token, which admin commands require. With a token from the start, an operator
+// can run 'kafkasync recover' in an incident without editing the config first. The token is random,
+// or refers to KAFKASYNC_TOKEN if that variable is set.
 func (d *configDraft) setToken() {
 	d.Token = rand.Text()
 	if os.Getenv(tokenVariable) != "" {
@@ -152,7 +153,8 @@ func yamlScalar(text string) (string, error) {
 	return string(quoted), err
 }
 
-// parse parses the draft as run would, using the typed password if it is not in a variable yet.
+// parse renders the draft and parses it as 'kafkasync run' would. If the user has typed a database
+// password, that password stands in for the environment variable that the draft refers to.
 func (d *configDraft) parse(file string) (*config.Config, error) {
 	text, err := d.renderYAML()
 	if err != nil {
@@ -211,7 +213,8 @@ func (d *configDraft) setDatabase(address string) error {
 	return nil
 }
 
-// setPassword stores the password from a URL, which may be a reference.
+// setPassword stores the password that was part of a database URL. A reference such as ${NAME} goes
+// into the config file as it is. A literal password is only kept in memory.
 func (d *configDraft) setPassword(text string, unescape func(string) (string, error)) {
 	if strings.HasPrefix(text, "${") {
 		d.Password = text

@@ -75,8 +75,9 @@ func (i *Init) askForTarget(ctx context.Context) (string, error) {
 	}
 }
 
-// chooseKafka sets Brokers if it is empty. A store gets the embedded broker by default, unless
-// Kafka is listening at local or the flags imply a real Kafka.
+// chooseKafka sets Brokers if no flag has. The default is the address local. If init is creating a
+// store and nothing listens at that address, the default is the embedded broker instead, unless the
+// store's target or --kafka-config needs a real Kafka.
 func (i *Init) chooseKafka(ctx context.Context, store *draftStore, local string) (err error) {
 	if i.Brokers == "" {
 		defaultValue, question := local, "Kafka broker (HOST:PORT)"

@@ -31,8 +31,9 @@ func (i *Init) loadExisting() (*config.Config, error) {
 	return config.Parse(i.File, text, d.lookupEnv)
 }
 
-// resumeEarlierInit completes the config file of an earlier run, unless the flags ask for a store
-// or for tables. It returns nil if there is nothing to complete.
+// resumeEarlierInit writes the index mappings that an earlier init could not, and adds their paths
+// to the existing config file. It returns nil if no mapping is missing, or if the flags describe a
+// store or name tables, which means that the user wants something new.
 func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 	info, err := os.Stat(i.File)
 	if err != nil || !info.Mode().IsRegular() || i.Store+i.Table+i.QueryFile+i.Index != "" || len(i.Tables) > 0 {
@@ -63,7 +64,8 @@ func (i *Init) storesWithoutMapping(cfg *config.Config, text []byte) (stores []*
 	return stores
 }
 
-// placeholder begins the comment that init writes in place of the "settings" key.
+// placeholder is the start of the commented-out line "# settings: NAME.json". init writes that line
+// for a store while it cannot generate the store's index mapping.
 const placeholder = "# settings: "
 
 func settingsPlaceholderRegexp(s *config.Store) *regexp.Regexp {
@@ -76,7 +78,8 @@ func (i *Init) findMatchingStore(cfg *config.Config, s *draftStore) *config.Stor
 	for n := range cfg.Stores {
 		known := &cfg.Stores[n]
 		_, table := source.SplitName(known.Table)
-		// A URL with a reference is compared after expansion.
+		// The flag's URL may contain ${VAR}, which is already expanded in the loaded config, so
+		// compare both forms.
 		url := known.Target.Text("url")
 		if (known.Table == s.Table || table == s.Table) && cmp.Or(i.Pipeline, known.Pipeline) == known.Pipeline &&
 			known.Target.Kind == s.Target && (url == s.URL || url == os.ExpandEnv(s.URL)) &&
@@ -88,8 +91,8 @@ func (i *Init) findMatchingStore(cfg *config.Config, s *draftStore) *config.Stor
 	return nil
 }
 
-// writeMissingMappings writes the mappings that the stores of an existing config file lack, and
-// returns what is left to do.
+// writeMissingMappings writes an index mapping file next to the config file for each of the stores
+// that lacks one, and adds its path to the config file. The result lists the user's next steps.
 func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, stores []*config.Store) (*Result, error) {
 	findings, err := Check(ctx, cfg)
 	if err != nil {
@@ -137,7 +140,8 @@ func rerunInitCommand(file string) string {
 	return "  " + command + "   # again, after the SQL: writes the index mapping\n"
 }
 
-// setSettingsPath replaces the store's placeholder in the config file, and changes nothing else.
+// setSettingsPath replaces the store's commented-out "# settings:" line in the config file with
+// "settings: path", and changes nothing else.
 func setSettingsPath(file string, s *config.Store, path string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -152,7 +156,8 @@ func setSettingsPath(file string, s *config.Store, path string) error {
 		return err
 	}
 	edited := slices.Concat(text[:matches[0][3]], []byte("settings: "+value), text[matches[0][1]:])
-	// After edits around it, the comment may no longer be inside the store's section.
+	// If the user has edited the file, the "# settings:" line may no longer have been in this
+	// store's section. Parse the result to confirm that the right store got the setting.
 	cfg, err := config.Parse(file, edited, func(name string) (string, bool) { return cmp.Or(os.Getenv(name), "unset"), true })
 	if err != nil || !slices.ContainsFunc(cfg.Stores, func(other config.Store) bool {
 		return other.Name == s.Name && other.Target.Text("settings") == path

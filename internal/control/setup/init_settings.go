@@ -12,7 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// writeSettings writes a settings file for the draft's store, and names it in the draft.
+// writeSettings writes the index mapping file for the store that init is creating, and puts the
+// file's path into that store's entry in the new config.
 func (d *configDraft) writeSettings(ctx context.Context, cfg *config.Config, configFile string) (err error) {
 	if d.store == nil {
 		return nil

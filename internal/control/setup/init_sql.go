@@ -14,7 +14,8 @@ const quotedSQL = "\"[^\"]*\"|`[^`]*`|'[^']*'"
 var (
 	// sqlStatement matches a transaction or a single statement.
 	sqlStatement = regexp.MustCompile(`BEGIN;(?:` + quotedSQL + "|[^\"`'])*?COMMIT;|[A-Z](?:" + quotedSQL + "|[^;\"`'])*;")
-	// readGrant matches a GRANT with a list of objects, of which another GRANT may cover some.
+	// readGrant matches a GRANT and captures its list of objects, so that objects which another
+	// GRANT already names can be removed.
 	readGrant   = regexp.MustCompile(`^(GRANT (?:SELECT ON|USAGE ON SCHEMA) )((?:` + quotedSQL + "|[^\"`'])+?)( TO .+;)$")
 	grantObject = regexp.MustCompile(`(?:` + quotedSQL + `|[^, ])+`)
 
@@ -86,8 +87,8 @@ func withoutRepeatedGrants(statements []string) (kept []string) {
 	return kept
 }
 
-// replaceSQLWithReference returns the findings with a reference in place of the statements that
-// collectSQLToRun lists, so that init prints each once.
+// replaceSQLWithReference returns the findings with "run the SQL below" in place of their SQL
+// statements. init prints all statements in one list (collectSQLToRun), and so prints each once.
 func replaceSQLWithReference(problems []Finding) []Finding {
 	problems = slices.Clone(problems)
 	for i := range problems {

@@ -70,11 +70,11 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 	return s, nil
 }
 
-// setTable qualifies the table name with its schema, and names the store after the table. tables
-// lists the database's tables, if they are known.
-func (s *draftStore) setTable(schema string, tables []string) error {
+// setTable qualifies the store's table name with its schema, and names the store after the table.
+// knownTables lists the database's tables; it may be nil.
+func (s *draftStore) setTable(schema string, knownTables []string) error {
 	if !strings.Contains(s.Table, ".") {
-		named := slices.DeleteFunc(slices.Clone(tables), func(full string) bool { _, name := source.SplitName(full); return name != s.Table })
+		named := slices.DeleteFunc(slices.Clone(knownTables), func(full string) bool { _, name := source.SplitName(full); return name != s.Table })
 		if len(named) == 1 {
 			schema, _ = source.SplitName(named[0])
 		}
@@ -184,8 +184,8 @@ func (s *draftStore) nextSteps(file string, problems []Finding, unmapped bool) s
 			"'kafkasync status' shows the progress.\n", where)
 }
 
-// describeStoreAddition returns what an existing file needs for a store, and what the database
-// needs.
+// describeStoreAddition returns the lines that the user must add to an existing config file for a
+// new store, and the SQL to run in the database.
 func (i *Init) describeStoreAddition(ctx context.Context, s *draftStore) (*Result, error) {
 	cfg, err := i.loadExisting()
 	if err != nil {
@@ -251,8 +251,9 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	return errorsAndWarnings(all), nil
 }
 
-// enablePublishing changes the rule that keeps a store's table from being published, and returns
-// instructions for the same edit; "" if there is no such rule.
+// enablePublishing handles a rule that keeps a store's table from being published. It changes the
+// rules in memory, so that the following checks see the table as published. It returns the
+// instructions for making the same edit in the config file, or "" if there is no such rule.
 func enablePublishing(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
 	how := "add this as the first rule under tables:\n      - match: " + table
@@ -268,8 +269,8 @@ func enablePublishing(p *config.Pipeline, table string) string {
 	return fmt.Sprintf("\n# To publish %s in pipeline %s, %s\n", table, p.Name, how)
 }
 
-// choosePipeline returns the pipeline of an existing file to which a new store belongs, and
-// completes the names of the store.
+// choosePipeline returns the pipeline in an existing config file to which a new store belongs. It
+// also qualifies the store's table with a schema, and gives the store a name that is still unused.
 func (i *Init) choosePipeline(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
 	var names []string
 	for _, p := range cfg.Pipelines {

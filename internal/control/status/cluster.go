@@ -113,7 +113,8 @@ func noLeaderFault(id, asked string, nodes []api.Node, cause error) *kafkasync.F
 	return fault
 }
 
-// addNodes polls the nodes, and adds their state and their delays to the status.
+// addNodes polls the nodes, and adds to the status each node's state and the merged reports on
+// delayed redeliveries.
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
 	replies := cluster.Poll[cluster.SelfReport](ctx, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
 	if cluster.IsLeader(state) && !state.Backfilled {

@@ -42,7 +42,7 @@ type Config struct {
 	PendingConfig func() []kafkasync.Fault
 }
 
-// Delays reports on the delayers of this node.
+// Delays reports on the messages that this node sends a second time after a delay.
 type Delays interface {
 	Status() []api.Delay
 }
@@ -84,9 +84,9 @@ func (r *Collector) Run(ctx context.Context) {
 	tasks.Wait()
 }
 
-// SetFailedProbe records which servers the leader reaches while a pipeline waits for an unreachable
-// server. nil clears the record.
-func (r *Collector) SetFailedProbe(found *Reachability) { r.unreached.Store(found) }
+// SetFailedProbe stores the result of a probe in which the leader could not reach Kafka or a
+// database, so that the status can say why a pipeline is waiting. nil clears the result.
+func (r *Collector) SetFailedProbe(probe *Reachability) { r.unreached.Store(probe) }
 
 // Ready returns nil when the quorum is reachable and this node has caught up with it.
 func (r *Collector) Ready() error { return r.CheckReady() }
@@ -227,22 +227,22 @@ func (r *Collector) StreamsAllPipelines(state raftstate.Status) bool {
 
 // tableDestinations returns the topic of each published table. For each table that has no messages
 // of its own, it returns the related tables whose rows are republished when it changes.
-func tableDestinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
-	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
+func tableDestinations(router *route.Router, tables []string) (topics map[string]string, republishedParents map[string][]string) {
+	topics, republishedParents = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {
 		if router.PublishesOnlyRelatedRows(table) {
-			touchesOnly[table] = api.EmptyIfNil(router.RelatedTables(table))
+			republishedParents[table] = api.EmptyIfNil(router.RelatedTables(table))
 		}
 	}
 	found, _ := router.Topics(tables) // the pipeline itself fails if a table has no topic
 	for _, t := range found {
 		for _, table := range t.Tables {
-			if touchesOnly[table] == nil {
+			if republishedParents[table] == nil {
 				topics[table] = t.Name
 			}
 		}
 	}
-	return topics, touchesOnly
+	return topics, republishedParents
 }
 
 // uncapturedTables lists the tables whose changes may be missing according to the source, with the

@@ -13,17 +13,17 @@ type nodeDelays struct {
 	delays []api.Delay
 }
 
-// mergeDelayReports merges the reports of the nodes into one entry per topic and delay. Waiting and
-// NextDue come from the consumer group, so they are the same on every node; they are taken from the
-// node named by first, unless it lacks them. Each node counts its own lost messages, so those are
-// summed. An error may concern a single node, so it is prefixed with the node's ID.
-func mergeDelayReports(first string, all []nodeDelays) []api.Delay {
+// mergeDelayReports merges the nodes' reports on delayed redeliveries into one entry per topic and
+// delay. The fields Waiting and NextDue describe the shared consumer group, so one node's values
+// suffice: those of preferredNode, if it knows them. Each node counts its own lost messages, so
+// those are summed. An error may concern a single node, so it is prefixed with the node's ID.
+func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 	type key struct {
 		topic string
 		delay int64
 	}
 	slices.SortStableFunc(all, func(a, b nodeDelays) int {
-		return cmp.Compare(zeroIfFirst(a.node == first), zeroIfFirst(b.node == first))
+		return cmp.Compare(zeroIfFirst(a.node == preferredNode), zeroIfFirst(b.node == preferredNode))
 	})
 	var merged []api.Delay
 	at := map[key]int{}

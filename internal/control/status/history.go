@@ -63,7 +63,8 @@ func newHistory(r *Collector) *history {
 	}
 }
 
-// run measures on the leader, and copies on a follower, until ctx ends.
+// run keeps the chart data current until ctx ends. On the leader it samples the throughput and lag
+// of the pipelines and stores. On a follower it copies the leader's data.
 func (h *history) run(ctx context.Context) {
 	var copied time.Time
 	for {
@@ -72,8 +73,8 @@ func (h *history) run(ctx context.Context) {
 		case h.leads():
 			h.recordSample(now)
 		case now.Sub(copied) >= copyEvery:
-			// The fetch fails if there is no leader, or its release has no charts. The old minutes
-			// are then kept.
+			// The fetch fails if there is no leader, or if the leader runs a release without
+			// charts. The data copied earlier is then kept.
 			minutes, err := h.fetch(ctx)
 			if err == nil {
 				copied = now
@@ -117,12 +118,13 @@ func (h *history) recordSample(now time.Time) {
 	}
 }
 
-// mergeLeaderHistory copies the leader's minutes, and keeps older local ones that the leader lacks.
-func (h *history) mergeLeaderHistory(leaders map[string][]api.Minute, now time.Time) {
+// mergeLeaderHistory copies the leader's per-minute chart data. Local data that is older than the
+// leader's first minute is kept.
+func (h *history) mergeLeaderHistory(fromLeader map[string][]api.Minute, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	clear(h.recent)
-	for name, minutes := range leaders {
+	for name, minutes := range fromLeader {
 		if len(minutes) > 0 {
 			older := slices.DeleteFunc(h.minutes[name], func(m api.Minute) bool { return !m.Start.Before(minutes[0].Start) })
 			h.minutes[name] = append(older, minutes...)
@@ -141,7 +143,7 @@ func trimToChartWindow(minutes []api.Minute, now time.Time) []api.Minute {
 	return minutes[max(0, len(minutes)-api.ChartMinutes-1):]
 }
 
-// lastHour returns a copy of the minutes of every pipeline.
+// lastHour returns a copy of the per-minute throughput and lag of every pipeline and store.
 func (h *history) lastHour() map[string][]api.Minute {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -56,8 +56,8 @@ func serverAnswerOf(err error) ServerAnswer {
 	return ServerAnswer{LastError: api.LastErrorOf(err), Unreachable: kafkasync.Unreachable(err)}
 }
 
-// databaseAnswer returns the answer of a pipeline's database. It counts as unreachable if the
-// node's file does not have the pipeline.
+// databaseAnswer returns the result of probing a pipeline's database. If the probing node's config
+// file does not have the pipeline, the database counts as unreachable.
 func (r *Reachability) databaseAnswer(pipeline string) ServerAnswer {
 	if found, ok := r.Databases[pipeline]; ok {
 		return found
@@ -70,32 +70,37 @@ func (r *Reachability) UnreachableServers(pipelines []string) (names []string) {
 	return r.serversWhere(pipelines, func(a ServerAnswer) bool { return a.Unreachable })
 }
 
-// ServersBlockingTransfer returns nil if the node that other describes would be a better leader.
-// That node must reach every server that this node reaches, so that no pipeline gets worse off. It
-// must also reach both Kafka and the database of a waiting pipeline for which this node cannot
-// reach one of them. Otherwise the result lists the servers that the other node cannot reach.
-func (r *Reachability) ServersBlockingTransfer(other *Reachability, waiting []string) (lacks []string) {
+// ServersBlockingTransfer compares this node's connectivity with that of a possible next leader. It
+// returns nil if successor would be a better leader, and otherwise the servers that successor
+// cannot reach. A better leader meets two conditions:
+//
+// It reaches every server that this node reaches, so that no pipeline is worse off.
+//
+// It unblocks at least one of stalledPipelines: it reaches both Kafka and that pipeline's database,
+// while this node cannot reach one of the two.
+func (r *Reachability) ServersBlockingTransfer(successor *Reachability, stalledPipelines []string) (unreachable []string) {
 	worse := func(name string, mine, others ServerAnswer) {
 		if mine.Error == "" && others.Error != "" || !mine.Unreachable && others.Unreachable {
-			lacks = append(lacks, name)
+			unreachable = append(unreachable, name)
 		}
 	}
-	worse("Kafka", r.Kafka, other.Kafka)
+	worse("Kafka", r.Kafka, successor.Kafka)
 	for p, mine := range r.Databases {
-		worse(databaseLabel(p), mine, other.databaseAnswer(p))
+		worse(databaseLabel(p), mine, successor.databaseAnswer(p))
 	}
-	if len(lacks) > 0 {
-		return lacks
+	if len(unreachable) > 0 {
+		return unreachable
 	}
-	for _, p := range waiting {
-		if (r.Kafka.Unreachable || r.databaseAnswer(p).Unreachable) && other.Kafka.Error == "" && other.databaseAnswer(p).Error == "" {
+	for _, p := range stalledPipelines {
+		if (r.Kafka.Unreachable || r.databaseAnswer(p).Unreachable) && successor.Kafka.Error == "" && successor.databaseAnswer(p).Error == "" {
 			return nil
 		}
 	}
-	return other.serversWhere(waiting, func(a ServerAnswer) bool { return a.Error != "" })
+	return successor.serversWhere(stalledPipelines, func(a ServerAnswer) bool { return a.Error != "" })
 }
 
-// serversWhere returns the names of these pipelines' servers whose answer matches.
+// serversWhere returns the names of the servers whose probe result satisfies matches, among Kafka
+// and the databases of the given pipelines.
 func (r *Reachability) serversWhere(pipelines []string, matches func(ServerAnswer) bool) (names []string) {
 	if matches(r.Kafka) {
 		names = append(names, "Kafka")

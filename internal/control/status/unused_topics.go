@@ -33,8 +33,8 @@ func (d *unusedTopics) run(ctx context.Context) {
 	}
 }
 
-// check logs each unused topic once. It finds only topics with a delay, because the cluster stores
-// no others.
+// check logs each unused topic once. It finds only topics with delayed redelivery, because those
+// are the only topics that the Raft state keeps a list of.
 func (d *unusedTopics) check(ctx context.Context) {
 	reached, known := d.report.publishedTopics(d.report.Peers.Status())
 	if !known {
@@ -90,8 +90,9 @@ func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 		}
 		found, _ := m.Topics(tables) // the pipeline itself fails if a table has no topic
 		for _, t := range found {
-			// Topics also returns the topics of tables that rules name in full, whether these exist
-			// or not.
+			// Skip a topic if none of its tables exists. m.Topics also returns the topic of every
+			// rule that names a single table without wildcards, even if that table has been
+			// dropped.
 			if slices.ContainsFunc(t.Tables, func(name string) bool { return published[name] }) {
 				topics[t.Name] = true
 			}

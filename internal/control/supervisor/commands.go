@@ -24,13 +24,14 @@ type command struct {
 	done     chan error // receives the result, if the supervisor accepted the command
 }
 
-// run calls do under a lease acquired by hold.
-func (c *command) run(ctx context.Context, name string,
-	hold func(context.Context, string, func(context.Context, *raftstate.Lease) error) error,
+// run executes the command's function while holding the pipeline's lease, which holdLease acquires.
+// It gives up at the command's deadline.
+func (c *command) run(ctx context.Context, pipelineName string,
+	holdLease func(context.Context, string, func(context.Context, *raftstate.Lease) error) error,
 ) error {
 	ctx, cancel := context.WithDeadlineCause(ctx, c.deadline, cluster.ErrTimeout)
 	defer cancel()
-	err := hold(ctx, name, c.do)
+	err := holdLease(ctx, pipelineName, c.do)
 	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		// Libraries return only "deadline exceeded".
 		return fmt.Errorf("%w: %w", context.Cause(ctx), err)

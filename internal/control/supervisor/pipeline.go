@@ -28,7 +28,8 @@ type Pipeline struct {
 	Slotless   bool // the database has no replication slots
 	Supervisor *Supervisor
 	Backfills  *raftstore.Repository
-	// Outlet points to the publisher of the current run, or to nil between runs.
+	// Outlet holds the publisher through which backfills send their messages while the pipeline is
+	// running. It holds nil while the pipeline is not running.
 	Outlet *atomic.Pointer[pipeline.BackfillPublisher]
 	// Dependencies follows the tables that the queries of its stores read.
 	Dependencies *dependency.Tracker
@@ -40,8 +41,8 @@ type Pipeline struct {
 	Captures func(table string) bool
 	// Mentions reports whether any rule matches the table, including a skip rule.
 	Mentions func(table string) bool
-	// RefusedSchemas returns the migrations that the schema registry has rejected. It is nil for a
-	// pipeline without schemas.
+	// RefusedSchemas returns the schema changes that the schema registry has rejected. It is nil
+	// for a pipeline without schemas.
 	RefusedSchemas func() []kafkasync.Fault
 }
 
@@ -73,11 +74,12 @@ func (all Pipelines) BackfillMode(name string) backfill.Mode {
 	return backfill.Off
 }
 
-// UnconfiguredTables returns the captured tables that no rule in the config file mentions. If this
-// node became the leader, their pipelines would wait or not run at all.
-func (all Pipelines) UnconfiguredTables(covered cluster.Tables) cluster.Tables {
+// UnconfiguredTables returns the captured tables that no rule in this node's config file mentions.
+// As the leader, this node could not publish them: their pipeline would be blocked, or, if the file
+// lacks the whole pipeline, would not run at all.
+func (all Pipelines) UnconfiguredTables(captured cluster.Tables) cluster.Tables {
 	lacks := cluster.Tables{}
-	for name, tables := range covered {
+	for name, tables := range captured {
 		p := all.Find(name)
 		for _, table := range tables {
 			if p == nil || !p.Mentions(table) {

@@ -40,7 +40,8 @@ type autoRecovery struct {
 	since time.Time // when that loss was first seen
 }
 
-// skippableLease is a lease under which changes can be skipped. *raftstate.Lease implements it.
+// skippableLease is a pipeline's lease with the extra methods that recovery needs, above all Skip,
+// which moves the checkpoint past lost changes. *raftstate.Lease implements it.
 type skippableLease interface {
 	pipeline.Lease
 	EarlierPosition() source.Position
@@ -78,8 +79,8 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 // walLimitBackoffEnd returns the earliest time at which the pipeline may resume after its slot
 // exceeded the WAL retention limit, given the times of earlier resumptions. The first resumption
 // within a day is immediate, the second waits an hour, and each further one twice as long.
-func walLimitBackoffEnd(overflows []time.Time, now time.Time) time.Time {
-	recent := recentWALLimitOverflows(overflows, now)
+func walLimitBackoffEnd(earlierResumes []time.Time, now time.Time) time.Time {
+	recent := recentWALLimitOverflows(earlierResumes, now)
 	if len(recent) == 0 {
 		return now
 	}
@@ -94,12 +95,14 @@ func recentWALLimitOverflows(overflows []time.Time, now time.Time) []time.Time {
 	return recent[max(0, len(recent)-maxRecent):]
 }
 
-// hasFailed reports whether the pipeline stopped because a loss could not be recovered from.
+// hasFailed reports whether the pipeline stopped because the automatic recovery from lost WAL or
+// binlog did not succeed.
 func (r *autoRecovery) hasFailed() bool { return r != nil && r.loss != "" }
 
-// pendingLoss is the error while the automatic recovery from lost WAL or binlog is waiting. It has
-// the text and class of the embedded error, but errors.As also finds the *source.LostError, so that
-// an operator can recover the pipeline manually in the meantime.
+// pendingLoss is a pipeline's error while WAL or binlog is lost and the automatic recovery has not
+// happened yet, for example during its grace period. The embedded error supplies the text and
+// decides whether the pipeline retries or stops. errors.As also finds the *source.LostError, so
+// that an operator can recover the pipeline manually in the meantime.
 type pendingLoss struct { //nolint:errname // it only annotates an error
 	error
 
@@ -162,5 +165,6 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 // maxCause limits the characters of the error text that is stored with each gap (missed changes).
 const maxCause = 300
 
-// TruncateCause truncates a cause to the length that is stored with each gap.
+// TruncateCause shortens the text that explains why changes were missed to maxCause characters,
+// because Raft stores a copy of it for every affected table.
 func TruncateCause(cause string) string { return human.Abbreviate(cause, maxCause) }

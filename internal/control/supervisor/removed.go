@@ -50,6 +50,8 @@ type replacementLease struct {
 	removed []raftstate.Pipeline
 }
 
+// Commit stores the checkpoint p. Before the pipeline's first checkpoint, it records the changes
+// that were missed since the removed pipelines stopped.
 func (l *replacementLease) Commit(ctx context.Context, p source.Position) error {
 	if l.Position() == "" {
 		if gaps := l.gapsSincePredecessors(p); len(gaps) > 0 {
@@ -61,8 +63,9 @@ func (l *replacementLease) Commit(ctx context.Context, p source.Position) error 
 	return l.Lease.Commit(ctx, p)
 }
 
-// gapsSincePredecessors returns the gaps between the last positions of the removed pipelines and
-// the first position of this one.
+// gapsSincePredecessors returns the ranges of changes that neither the removed pipelines nor this
+// one have published. For each table that both capture, the range runs from the removed pipeline's
+// last position up to this pipeline's first, which is to.
 func (l *replacementLease) gapsSincePredecessors(to source.Position) (gaps []source.Gap) {
 	for _, c := range l.CapturedTables() {
 		for _, p := range l.removed {
@@ -88,9 +91,9 @@ type storedState interface {
 	SetupStarted() bool
 }
 
-// requireNotDropped returns an error if the pipeline was dropped and must not run. If the pipeline
-// has replicated state, either the drop failed or a restarted node has started the pipeline from
-// scratch. The marker is then cleared, and the pipeline may run here too.
+// requireNotDropped returns an error if an operator has dropped the pipeline and it still has no
+// state in Raft. If it does have state, either the drop failed or a restarted node has started the
+// pipeline from scratch. This node then forgets the drop, and may run the pipeline again.
 func (d *dropMarker) requireNotDropped(pipeline string, r storedState) error {
 	if !d.marked.Load() {
 		return nil
@@ -111,6 +114,6 @@ func DroppedFault(pipeline string) *kafkasync.Fault {
 	}
 }
 
-// HasMissedChanges reports whether a gap stands for missed changes, rather than for the rows that
-// existed before the pipeline's first start.
+// HasMissedChanges reports whether g records changes that were really missed. The same type also
+// records that a table's existing rows await their initial snapshot; for those it returns false.
 func HasMissedChanges(g source.Gap) bool { return g.Cause != source.Existing }

@@ -15,8 +15,10 @@ import (
 // guardInterval is the interval between checks of an idle pipeline's retained WAL or binlog.
 const guardInterval = time.Minute
 
-// retentionGuard monitors the server of a paused or stopped pipeline whose lease this node holds.
-// The server still retains WAL or binlog for the next run, and the tables are still published.
+// retentionGuard checks that the database still retains the WAL or binlog that a paused or stopped
+// pipeline will need, and logs how much that is. On Postgres the pipeline's tables also remain in
+// the publication, so the guard removes those that lose their primary key. It runs on the node that
+// holds the pipeline's lease.
 type retentionGuard struct {
 	source source.Server
 	log    *slog.Logger
@@ -27,10 +29,11 @@ type retentionGuard struct {
 	failed wait.ErrorDeduper // deduplicates errors of the check
 }
 
-// watch checks the retained WAL or binlog periodically, and passes each result to handle until
-// handle returns an error or ctx is canceled. It returns that error or the cause of ctx. since is
-// when reading stopped. A check error of class Stop means that required WAL or binlog is gone.
-func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, since time.Time, handle func(source.RetainedLog, error) error) error {
+// watch checks the retained WAL or binlog periodically, and passes each result to onResult until
+// onResult returns an error or ctx is canceled. It returns that error or the cause of ctx.
+// stoppedAt is when reading stopped. A check error of class Stop means that required WAL or binlog
+// is gone.
+func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, stoppedAt time.Time, onResult func(source.RetainedLog, error) error) error {
 	background, stop := context.WithCancel(ctx)
 	var tables sync.WaitGroup
 	tables.Go(func() { keepTablesWritable(background, g.source, lease, g.log) })
@@ -39,12 +42,12 @@ func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, since 
 	tick := time.NewTicker(guardInterval)
 	defer tick.Stop()
 	for {
-		kept, err := g.source.CheckLogRetained(ctx, lease.Position(), since)
+		kept, err := g.source.CheckLogRetained(ctx, lease.Position(), stoppedAt)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		g.logRetention(ctx, kept, err)
-		if err := handle(kept, err); err != nil {
+		if err := onResult(kept, err); err != nil {
 			return err
 		}
 		select {

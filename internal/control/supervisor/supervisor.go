@@ -64,8 +64,9 @@ func New(cfg Config) *Supervisor {
 	return s
 }
 
-// Submit interrupts the pipeline, calls do under a separate lease, and returns the result. It
-// returns ErrBusy while another command is running.
+// Submit runs an admin command. It stops the pipeline, which releases its lease, then acquires the
+// lease anew, calls do, and returns the result. It returns ErrBusy while another command is
+// running.
 func (s *Supervisor) Submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
 	return s.commandQueue.submit(ctx, do)
 }
@@ -143,14 +144,14 @@ func withResumeHint(name string, err error) error {
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 
-// holdLeaseWhileStopped keeps the lease of a stopped pipeline until a command arrives or leadership
-// changes. If this node becomes the leader again, it starts a new run, because an operator may have
-// fixed the pipeline on the other node.
+// holdLeaseWhileStopped keeps the lease of a pipeline that has stopped with the error why, until a
+// command arrives or leadership changes. If this node later becomes the leader again, it restarts
+// the pipeline, because an operator may have fixed the cause while another node was the leader.
 //
-// Meanwhile the WAL or binlog for the next run may be lost. If an earlier check found it intact,
-// the loss is more serious than the original error and replaces that error in the status. The
-// original error returns if a later check succeeds: during a switchover, a server may not have the
-// slot yet.
+// It also keeps checking that the server retains the WAL or binlog that the pipeline needs. If that
+// log was there at first and then disappears, the status shows the loss instead of why, because the
+// loss is more serious. If the log reappears, the status shows why again. That can happen during a
+// switchover, when the new server does not have the slot yet.
 func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease, why error) error {
 	guard := retentionGuard{source: s.source, log: s.log.With("pipeline", s.name), fix: "kafkasync status"}
 	intact, shown := false, why.Error() // intact: a check has found the WAL or binlog
@@ -192,7 +193,8 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 	return s.commandQueue.next(ctx, timer.C)
 }
 
-// executeCommand runs a command under its own lease, so that no run can be in progress.
+// executeCommand acquires the pipeline's lease for an admin command and executes the command. Only
+// one holder can have the lease, so the pipeline cannot be running at the same time.
 func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	err := cmd.run(ctx, s.name, s.holdLeaseUnlessDropped)
 	if err != nil && ctx.Err() != nil {

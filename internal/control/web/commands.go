@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// Operator executes admin commands. Operate is safe for concurrent use, and returns within 25 s.
+// Operator executes admin commands. It is safe for concurrent use, and responds within 25 s.
 type Operator interface {
 	// Operate executes the command, or describes its effect in a dry run. After a *Refusal, nothing
 	// was changed.

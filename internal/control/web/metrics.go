@@ -29,9 +29,11 @@ type Metrics struct {
 	delay                                           delayMetrics
 }
 
-// NewMetrics returns the collector; the caller registers it. leads reports whether this node is the
-// leader; pipelines returns those that run, or last ran, on this node; figures returns their other
-// metrics, by name; delays returns the metrics of this node's delayers, each topic and delay once.
+// NewMetrics returns the Prometheus collector; the caller registers it. Every scrape calls the four
+// functions. leads reports whether this node is the leader. pipelines returns the counters and lag
+// of the pipelines that run, or last ran, on this node. figures returns further metrics by pipeline
+// name, such as the retained WAL. delays returns this node's metrics on delayed redeliveries, and
+// must not list a combination of topic and delay twice.
 func NewMetrics(
 	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.PipelineMetrics, delays func() []api.DelayMetrics,
 ) *Metrics {

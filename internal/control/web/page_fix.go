@@ -26,7 +26,8 @@ type remedyParser struct {
 
 func newRemedyParser() remedyParser {
 	return remedyParser{
-		// SQL extends to the end of the line, which ends with a semicolon or a comment.
+		// In a line of the remedy text, an SQL statement runs from its keyword to the end of the
+		// line. The line must end with a semicolon, or with a semicolon and an SQL comment.
 		statement: regexp.MustCompile(`(^|[:,;] (?:or )?)((?:ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`),
 		// A command fills a whole clause, except for an optional remark in parentheses.
 		command:  regexp.MustCompile(`(^|: )((?:kafkasync|kafka-[a-z-]+\.sh) [^(#]*?(?: # .*)?)( \(.*)?$`),
@@ -35,7 +36,9 @@ func newRemedyParser() remedyParser {
 	}
 }
 
-// splitIntoSteps splits a fix into one line per alternative, and separates the code from the prose.
+// splitIntoSteps splits an error's suggested remedy into sentences and code blocks for the status
+// page. Each clause that starts with a word such as "or", "if" or "then" becomes its own step, and
+// so do commands and SQL statements that the user can paste.
 func (r remedyParser) splitIntoSteps(fix string) (all []step) {
 	paste := func(text string) {
 		if last := len(all) - 1; last >= 0 && all[last].Paste != "" {

@@ -143,7 +143,8 @@ func groupGaps(all []api.Gap) (groups []gapView) {
 		if tables[k] == nil {
 			kinds = append(kinds, k)
 		}
-		// a table may have several gaps, which follow one another
+		// A table may have several ranges of missed changes, but should be listed once. Only the
+		// first ten names are searched for a duplicate.
 		if !slices.Contains(tables[k][:min(len(tables[k]), 10)], g.Table) {
 			tables[k] = append(tables[k], g.Table)
 		}

@@ -22,7 +22,8 @@ func newButton(label, effect, path string, o api.Command) Button {
 	return Button{Label: label, Effect: effect, Command: o.CommandLine(), Path: "api/" + path, Orders: []api.Command{o}}
 }
 
-// Bodies returns a JSON array with the body of each request.
+// Bodies returns a JSON array with the body of each HTTP request that a click on the button sends,
+// one for each command in Orders.
 func (b Button) Bodies() (string, error) {
 	text, err := json.Marshal(b.Orders)
 	return string(text), err

@@ -78,9 +78,10 @@ func (sum *DelaySum) topicsWithLosses() (topics []string) {
 // have a topic each, and by default all have the same delay.
 const maxListedTopics = 20
 
-// Worst returns the topics of the delay. If there are more than maxListedTopics, it returns the
-// worst ones, followed by one entry that sums up the rest. The topics keep their order, so that
-// rows do not move when a display refreshes.
+// Worst returns the topics to list for this redelivery delay. If there are more than
+// maxListedTopics, it picks those with the most lost messages, then the latest, then the most
+// pending, and appends one entry that sums up the rest. The topics keep their order, so that rows
+// do not move when a display refreshes.
 func (sum *DelaySum) Worst() []api.Delay {
 	more := len(sum.Topics) - maxListedTopics
 	if more <= 0 {

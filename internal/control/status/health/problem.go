@@ -22,11 +22,12 @@ type Problem struct {
 	cause string // What without who; "" if no other component can share the cause
 }
 
-// problemOf converts a component's last error to a Problem whose What starts with about.
-func problemOf(t api.LastError, who, about string) Problem {
+// problemOf converts a component's last error to a Problem. The Problem's headline is
+// headlinePrefix followed by the cause of the error.
+func problemOf(t api.LastError, component, headlinePrefix string) Problem {
 	fault := t.AsFault()
 	cause, detail := splitCauseAndDetail(fault.What, fault.Fix != "" || fault.Risk != "")
-	return Problem{What: about + cause, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: who, cause: cause}
+	return Problem{What: headlinePrefix + cause, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: component, cause: cause}
 }
 
 // splitCauseAndDetail splits an error message into its cause and the details. The message is a
@@ -78,9 +79,9 @@ func isNodePrefix(part string) bool {
 	return strings.HasPrefix(part, "node ") && strings.Count(part, " ") == 1
 }
 
-// namesOperation reports whether a part of an error message names an operation, that is, starts
-// with an
-// -ing word. A table name such as "billing" is recognized by the verb that follows it.
+// namesOperation reports whether a part of an error message describes an operation, such as
+// "opening the log". Such a part starts with a word that ends in -ing. A table name can end in -ing
+// too, as in "billing has no key", so the word does not count if a verb such as "has" follows.
 func namesOperation(part string) bool {
 	first, rest, _ := strings.Cut(part, " ")
 	second, _, _ := strings.Cut(rest, " ")

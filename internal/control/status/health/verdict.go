@@ -18,12 +18,12 @@ const (
 	maxLag = 60 // seconds
 	// maxIdle is how long a consumer may make no progress: enough for a restart and a rebalance.
 	maxIdle = 120 // seconds
-	// failedShownFor is how long a failed backfill is reported, unless a newer backfill of the
-	// table replaces it.
+	// failedShownFor is how long the status reports a failed backfill. The report ends earlier if a
+	// newer backfill of the same table is started.
 	failedShownFor = 24 * time.Hour
-	// failedTouchShownFor is failedShownFor for a backfill of the rows related to a changed row
-	// (see the touches setting). A backfill of the whole table replaces it, and if the cause
-	// persists, the next one fails as well.
+	// failedTouchShownFor is how long the status reports a failed backfill of the parent rows that
+	// a change republishes. The time is short because a backfill of the whole table takes over from
+	// the failed one. If the cause persists, that backfill fails too, and is reported in turn.
 	failedTouchShownFor = time.Hour
 )
 
@@ -92,8 +92,9 @@ func storesInSyncText(stores []api.Store) string {
 	return ", and " + human.Count(len(stores), "store") + " are in sync"
 }
 
-// pendingBackfillsText describes the backfills that are still closing gaps, or returns "" if
-// there are none. Consumers lack rows until those backfills finish.
+// pendingBackfillsText says that backfills are still sending the initial snapshot or resending
+// tables with missed changes; "" if there are none. Consumers lack rows until those backfills
+// finish.
 func pendingBackfillsText(s *api.Status) string {
 	text := ""
 	for _, g := range s.Gaps {
@@ -248,8 +249,9 @@ func delayProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-// unusedTopicProblems reports the topics that no table is routed to any more. It does so only while
-// delay messages are pending, because the topics of dropped tables stay in the status.
+// unusedTopicProblems reports the topics that no table is routed to any more. The topic of a
+// dropped table stays in the status, and would be reported for ever. So a topic is reported only
+// while its last messages still await their delayed redelivery.
 func unusedTopicProblems(s *api.Status) (found []Problem) {
 	var topics []string
 	for _, d := range s.Delays {

@@ -143,8 +143,8 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 	return found
 }
 
-// acknowledgeFailureCommands returns the commands that acknowledge failed backfills, or "" if all
-// are only waiting.
+// acknowledgeFailureCommands returns the CLI commands that dismiss the failed backfills among all.
+// It returns "" if none has failed, as when they are all blocked by an error but will retry.
 func acknowledgeFailureCommands(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {
