@@ -47,13 +47,13 @@ type BackfillPublisher struct {
 	parts [maxParts][]kafkasync.Message // reused
 }
 
-func (p *Pipeline) newBackfillPublisher(lease Lease, of *publisher, fail func(error)) *BackfillPublisher {
-	return &BackfillPublisher{open: p.cfg.OpenSink, lease: lease, seq: of.seq, tombstones: of.tombstones, changed: of.changed, status: p.status, fail: fail}
+func (p *Pipeline) newBackfillPublisher(lease Lease, stream *publisher, fail func(error)) *BackfillPublisher {
+	return &BackfillPublisher{open: p.cfg.OpenSink, lease: lease, seq: stream.seq, tombstones: stream.tombstones, changed: stream.changed, status: p.status, fail: fail}
 }
 
 // Send assigns sequence numbers to messages, publishes them and returns once they are durable.
-// Unlike Publish, it does not pause for the change stream, and it must not be used for a topic with
-// tombstones. Its errors end the run like those of Publish.
+// Unlike Publish, Send does not slow down while streamed changes are waiting, and must not be used
+// for a topic with tombstones. The errors that stop the pipeline in Publish also stop it here.
 func (o *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.seq.assignNumbers(ctx, o.lease, messages, time.Now()); err != nil {
 		return err
@@ -67,35 +67,37 @@ func (o *BackfillPublisher) Number(ctx context.Context, n int64) (int64, error) 
 	return o.seq.reserve(ctx, o.lease, n, time.Now())
 }
 
-// Publish returns once the messages are durable, and spreads them out so that it takes at least the
-// time given by the parameter over. Each message must have its Seq set, and Committed must be the
-// time at which its row was read. In a topic with tombstones, rows deleted since they were read are
-// omitted.
+// Publish publishes a page of backfilled rows, and returns once they are durable. It paces itself
+// so that the call takes at least minDuration. Each message must have its Seq set, and Committed
+// must be the time at which its row was read. In a topic with tombstones, rows deleted since they
+// were read are omitted.
 //
-// Any error ends the run, except ErrReadAgain, a failure to open the sink, and an error of class
-// Stop, which means that Kafka rejected a row for its size or content.
+// An error also makes Pipeline.Run return, with three exceptions: ErrReadAgain, a failure to open
+// the sink, and an error of class Stop, which means that Kafka rejected a row for its size or
+// content.
 //
-// Each partition costs Kafka a request, and changes wait while Kafka handles those requests. A
-// large page is therefore sent in parts of a few partitions each. On a busy machine this takes no
-// longer, and it interferes less with reading the next page, which would otherwise shrink.
-func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error {
-	if over == 0 && len(messages) < minSplitSize && o.Behind() == 0 {
+// A large page is sent in parts of a few partitions each. The reason is that each partition costs
+// Kafka one request, and streamed changes are held up while Kafka handles a burst of requests. On a
+// busy machine, sending in parts takes no longer. It also slows the read of the next page less, and
+// a slow read would make the backfill choose smaller pages.
+func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
+	if minDuration == 0 && len(messages) < minSplitSize && o.Behind() == 0 {
 		return o.publishUndeletedRows(ctx, messages)
 	}
 	began := time.Now()
 	parts := o.splitByPartition(messages)
 	for i, part := range parts {
 		partBegan := time.Now()
-		if partBegan.Sub(began) > over+maxTotalPause {
+		if partBegan.Sub(began) > minDuration+maxTotalPause {
 			return o.publishUndeletedRows(ctx, slices.Concat(parts[i:]...))
 		}
 		if err := o.publishUndeletedRows(ctx, part); err != nil {
 			return err
 		}
 		took, passed := time.Since(partBegan), time.Since(began)
-		pause := over*time.Duration(i+1)/time.Duration(len(parts)) - passed
+		pause := minDuration*time.Duration(i+1)/time.Duration(len(parts)) - passed
 		if i+1 < len(parts) && o.Behind() > 0 {
-			pause = max(pause, min(pauseFactor*took, over+maxTotalPause-passed))
+			pause = max(pause, min(pauseFactor*took, minDuration+maxTotalPause-passed))
 		}
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)
@@ -104,8 +106,8 @@ func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Me
 	return nil
 }
 
-// splitByPartition returns the messages in parts. All messages of a partition are in the same part,
-// in their order.
+// splitByPartition splits the messages into at most maxParts groups. All messages for one Kafka
+// partition end up in the same group, in their original order.
 func (o *BackfillPublisher) splitByPartition(messages []kafkasync.Message) [][]kafkasync.Message {
 	if o.sink == nil { // the first page opens it
 		return [][]kafkasync.Message{messages}
@@ -135,8 +137,9 @@ func (o *BackfillPublisher) publishUndeletedRows(ctx context.Context, messages [
 func (o *BackfillPublisher) publishOrEndRun(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.publish(ctx, messages); err != nil {
 		err = fmt.Errorf("publishing existing rows: %w", err)
-		// A sink that fails to open does not end the run. During a certificate rotation, new
-		// connections may fail while the sink for changes still works with the old certificate.
+		// If the backfill's own sink could not be opened (o.sink is nil), the pipeline keeps
+		// running. During a certificate rotation, new connections may fail while the change
+		// stream's existing connection still works with the old certificate.
 		if o.sink != nil && kafkasync.ClassOf(err) != kafkasync.Stop {
 			o.fail(err)
 			return err
@@ -171,8 +174,9 @@ func (o *BackfillPublisher) Close() error {
 	return o.sink.Close()
 }
 
-// HasPendingDelayMessage reports whether the message's row may have changed so recently that the
-// delayed second copy of that change's message is still to be sent.
+// HasPendingDelayMessage reports whether m's row may have changed within the last few minutes. The
+// message of a change is delivered a second time after a delay, and for such a row that redelivery
+// may not have happened yet.
 func (o *BackfillPublisher) HasPendingDelayMessage(m *kafkasync.Message) bool {
 	return o.changed.has(m)
 }

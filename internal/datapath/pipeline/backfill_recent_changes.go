@@ -12,9 +12,9 @@ import (
 const (
 	// rememberFor is the minimum time for which a tombstone is remembered.
 	rememberFor = 30 * time.Second
-	// maxPageAge is the maximum age of a page of backfilled rows that can be checked against the
-	// remembered tombstones. The difference to rememberFor allows for a server that streams a
-	// delete before other sessions can see it.
+	// maxPageAge is how long after reading a page of rows a backfill can still tell which of them
+	// were deleted since. It is shorter than rememberFor because a server may stream a delete
+	// before other sessions can see it, so the relevant tombstone may be older than the page.
 	maxPageAge = 15 * time.Second
 	// maxTombstones bounds each of the two key sets (recent and older) of recentTombstones.
 	maxTombstones = 50_000
@@ -143,25 +143,27 @@ func (g *recentTombstones) withoutDeleted(messages []kafkasync.Message, now time
 		case d == nil || d.reinserted:
 			kept = append(kept, m)
 		case m.Sweep != 0 || d.at.Before(m.Committed):
-			// The row exists although it was read after its tombstone, and no change has published
-			// it since. Either it appeared without a change event, as with ATTACH PARTITION, or the
-			// reading session did not see the delete yet. It is reread until the tombstone is
-			// forgotten. A sweep (a backfill's last message, which purges stale rows) applies to
-			// the whole table, so it must never be omitted.
+			// The backfill read this row after its tombstone was published, and no insert has been
+			// streamed since. Either the row came back without a change event, as with ATTACH
+			// PARTITION, or the backfill's session could not see the delete yet. The two cases look
+			// the same, so the row is reread until the tombstone has expired from this set.
+			//
+			// A message that tells consumers to purge stale rows (m.Sweep) also ends up here. It
+			// applies to the whole table, so it is retried rather than omitted.
 			return nil, ErrReadAgain
 		}
 	}
 	return kept, nil
 }
 
-// rowsAwaitingDelayMessage tracks the rows for which this run has published a change whose delay
-// message (a second copy, sent minutes later) is still to be sent. A consumer that reads from a
-// replica may have loaded such a row too early, and relies on the delay message to correct that.
-// But a backfill message for the row has a higher sequence number, so a consumer that uses the
-// numbers as versions would reject the pending delay message. The backfill message therefore needs
-// a delay message of its own.
+// rowsAwaitingDelayMessage is the set of recently changed rows whose message has not had its
+// delayed redelivery yet. A backfill must request redelivery for these rows too. Otherwise this
+// could happen: a consumer gets the change, then the backfill's message, and both times loads a
+// stale row from a lagging replica. The redelivered change should correct that. But its sequence
+// number is lower than the backfill's, so a consumer that uses these numbers as versions rejects
+// it.
 //
-// A false positive only costs an extra delay message. One goroutine calls add; any may call has.
+// A false positive only costs an extra redelivery. One goroutine calls add; any may call has.
 type rowsAwaitingDelayMessage struct {
 	seed          maphash.Seed
 	recent, older atomic.Pointer[rowSet]
@@ -196,7 +198,7 @@ func (c *rowsAwaitingDelayMessage) add(messages []kafkasync.Message, now time.Ti
 	}
 }
 
-// has reports whether the message's row may have been recorded.
+// has reports whether m's row is in the set. Hash collisions can cause false positives.
 func (c *rowsAwaitingDelayMessage) has(m *kafkasync.Message) bool {
 	word, bit := c.bitSetPositionOf(m)
 	return (c.recent.Load()[word].Load()|c.older.Load()[word].Load())&bit != 0

@@ -9,17 +9,18 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// DelayedTopicStore stores in Raft which topics have messages to be resent, and after which delays.
-// The delayers, which resend the messages, subscribe only to these topics.
+// DelayedTopicStore records in Raft which topics use delayed redelivery, and with which delays.
+// Such a topic's messages are sent a second time, for consumers that read from a lagging replica.
+// The component that resends them (package delayer) subscribes only to the recorded topics.
 type DelayedTopicStore interface {
 	// RegisterDelayedTopic returns once a quorum has stored the topic with its delay.
 	RegisterDelayedTopic(ctx context.Context, pair kafkasync.Pair) error
 }
 
-// delayedTopicRegistry registers each combination of topic and delay in the cluster before the
-// first message with that combination is published. Once acknowledged, the message must be resent
-// after its delay, and delayers read only registered topics. Each run registers its topics again,
-// because a topic may have been recreated.
+// delayedTopicRegistry records a topic and its redelivery delay in Raft, before the first message
+// with that delay is published to the topic. The order matters because package delayer resends
+// messages only from recorded topics, and must not miss one that Kafka has acknowledged. Each
+// Pipeline.Run records its topics again, because a topic may have been recreated.
 type delayedTopicRegistry struct {
 	sink  sink.Sink
 	pairs DelayedTopicStore
@@ -37,8 +38,8 @@ func newDelayedTopicRegistry(out sink.Sink, pairs DelayedTopicStore) *delayedTop
 	return &delayedTopicRegistry{sink: out, pairs: pairs, stored: map[topicDelay]bool{}}
 }
 
-// registerNewTopics registers each topic and delay among the messages that this run has not
-// registered yet.
+// registerNewTopics records in Raft the topic and redelivery delay of each message. It skips
+// messages without a delay, and combinations that it has recorded before.
 func (p *delayedTopicRegistry) registerNewTopics(ctx context.Context, msgs []kafkasync.Message) error {
 	for i := range msgs {
 		m := &msgs[i]

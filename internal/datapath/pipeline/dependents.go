@@ -19,18 +19,22 @@ var ErrRestart = errors.New("the tables or columns that the stores read have cha
 // Dependents maps row changes to the affected documents of stores (search indexes or caches that
 // mirror a SQL query). *dependency.Tracker implements it.
 type Dependents interface {
-	// Prepare tells the router what to capture, before the source is opened.
+	// Prepare tells the router which tables and columns the stores' queries need. It is called
+	// before the source is opened.
 	Prepare(ctx context.Context, run StoreCaptureState) error
-	// Gaps is called before gaps (missed changes) are stored. It requests reconciliation passes for
-	// the gaps in tables that stores depend on, and returns the gaps that still need to be stored.
+	// Gaps is called when changes were missed, before that is saved in Raft. Each store whose query
+	// reads an affected table is scheduled for a full comparison of its target with the query. That
+	// fully repairs a table that stores only join, so the result holds just the gaps that also need
+	// a backfill.
 	Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
 	// BeginTracking is called once the source is open, before the first call of Append.
 	BeginTracking(ctx context.Context)
-	// Append appends the messages that can be derived from the change without a query, and queues
-	// the remaining work: queries for the affected documents, and reconciliation passes.
+	// Append appends a message for each affected document whose ID follows from the changed row
+	// itself. For the other documents it queues background work: a query that finds them, or a full
+	// comparison of the store's target with its query.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
-	// HandleDDL queues the reconciliation passes that the DDL of a batch needs. It is called before
-	// Append.
+	// HandleDDL queues a full comparison of target and query for each store that a batch's DDL
+	// affects. It is called before Append.
 	HandleDDL(tables []source.Alteration)
 	// Run processes the queue until ctx is canceled, or returns ErrRestart.
 	Run(ctx context.Context, out Sender) error
@@ -57,23 +61,25 @@ type StoreCaptureState interface {
 	SaveCapturedForStores(ctx context.Context, tables []string) error
 }
 
-// capturedPrefix marks those entries of the pipeline's stored topic state (Lease.Topics) that name
-// a table captured only because a store's query reads it.
+// capturedPrefix marks a table that is captured only because a store's query reads it. Such tables
+// are saved in Raft as strings like "+ public.brands", in the list of TopicStateStore.
 const capturedPrefix = "+ "
 
 func isCapturedTableEntry(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
 
-// CapturedTableEntries returns only those entries of the pipeline's stored topic state that name
-// tables captured for stores. It drops the acknowledged offsets and the tables' topics.
+// CapturedTableEntries filters the strings saved in a TopicStateStore. It keeps those that name a
+// table captured only for a store's query, such as "+ public.brands", and drops those about Kafka
+// topics and offsets.
 func CapturedTableEntries(entries []string) []string {
 	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isCapturedTableEntry(text) })
 }
 
-// CapturedForStores returns the tables that were captured only because a store's query reads them.
+// CapturedForStores returns the tables that no rule in the config file lists, but that are captured
+// because the SQL query of a search index or cache reads them. The list comes from Raft.
 func (l *runLease) CapturedForStores() []string { return TablesCapturedForStores(l.Topics()) }
 
-// TablesCapturedForStores returns the tables captured only for stores, given the pipeline's stored
-// topic state (Lease.Topics).
+// TablesCapturedForStores parses the strings saved in a TopicStateStore, and returns the tables
+// that are captured only because a store's query reads them.
 func TablesCapturedForStores(entries []string) (tables []string) {
 	for _, text := range entries {
 		if table, is := strings.CutPrefix(text, capturedPrefix); is {

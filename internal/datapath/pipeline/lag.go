@@ -29,10 +29,11 @@ type unpublished struct {
 	size   int64
 }
 
-// beginRun starts a run. If consecutive is true, the previous run was also on this node, and the
-// age of its oldest unpublished change is kept. Otherwise everything is reset.
-func (l *lagTracker) beginRun(consecutive bool, now time.Time) {
-	if !l.leased || !consecutive {
+// beginRun resets the tracker when the pipeline starts or restarts. If the pipeline last ran on
+// this node too (sameNode), the age of its oldest unpublished change is kept, so that a restart
+// does not hide the lag.
+func (l *lagTracker) beginRun(sameNode bool, now time.Time) {
+	if !l.leased || !sameNode {
 		*l = lagTracker{leased: true, caughtUpAt: now, behind: -1}
 		return
 	}
@@ -123,8 +124,9 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 	return max(0, now.Sub(since).Seconds())
 }
 
-// isLagMeasured reports whether the lag in seconds is the true age of a change. Otherwise the lag
-// is only the time since this node acquired the lease, and changes may have waited much longer.
+// isLagMeasured reports whether lagSeconds is based on an actual commit time, or on a moment when
+// the pipeline was caught up. If not, lagSeconds is only the time since this node took over the
+// pipeline, and the real lag may be much larger.
 func (l *lagTracker) isLagMeasured() bool {
 	return l.caughtUp || !l.leftover.IsZero() || !l.oldestPendingCommit().IsZero()
 }

@@ -52,8 +52,9 @@ type Config struct {
 	// Topics returns the topics of the captured tables. It is called after the source has been
 	// opened. By default, a topic is not known until its first message.
 	Topics func(ctx context.Context) ([]string, error)
-	// Carried groups the given tables by topic. If it is nil, the loss of acknowledged messages in
-	// Kafka goes undetected.
+	// Carried maps each Kafka topic to those of the given tables that publish to it. The pipeline
+	// checks these topics for lost messages, and marks their tables for a backfill after a loss. If
+	// Carried is nil, no topic is checked.
 	Carried func(tables []string) map[string][]string
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
@@ -184,9 +185,9 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	return p.streamChanges(ctx, lease, from, stream, out, known)
 }
 
-// startPosition returns the position to read from. On the first run, it prepares the source and
-// commits the initial position. Otherwise a run after a crash would start at a later position, and
-// the changes in between would be lost.
+// startPosition returns the WAL or binlog position to read from. When the pipeline starts for the
+// first time, it sets up the source and commits the current position right away. Without that
+// commit, a restart after a crash would pick a later position and lose the changes in between.
 func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Position, error) {
 	if from := lease.Position(); from != "" {
 		return from, nil
@@ -257,9 +258,10 @@ type Checkpoint interface {
 
 // SequenceReservation holds the range of sequence numbers that is reserved for this lease.
 type SequenceReservation interface {
-	// FirstSequence returns the first number that this lease may use.
+	// FirstSequence returns the lowest sequence number (a message's seq header) that the holder of
+	// this lease may assign.
 	FirstSequence() int64
-	// SequenceLimit returns the first number that may not be used yet.
+	// SequenceLimit returns the exclusive upper bound of the reserved sequence numbers.
 	SequenceLimit() int64
 	// RaiseSequenceLimit returns once a quorum has stored the new upper limit.
 	RaiseSequenceLimit(ctx context.Context, ceiling int64) error

@@ -10,10 +10,11 @@ import (
 )
 
 const (
-	// The upper limit of the reserved sequence numbers (the ceiling) is raised by ceilingAhead once
-	// less than ceilingLow is left, which costs one Raft commit about every 30 seconds. A larger
-	// reserve would make the clock take longer to pass the old limit after the cluster's state is
-	// wiped.
+	// Sequence numbers follow the clock, in microseconds, and are reserved in Raft ahead of use.
+	// Once less than ceilingLow is left, the reservation is extended to ceilingAhead, which costs
+	// one Raft commit about every 30 seconds. The reserve is small because numbering restarts from
+	// the clock if the Raft state is wiped, and the clock should soon pass every number reserved
+	// before.
 	ceilingAhead = int64(60 * time.Second / time.Microsecond)
 	ceilingLow   = int64(30 * time.Second / time.Microsecond)
 	// Consumers in other languages may parse numbers as float64, which is exact only up to 2^53.
@@ -86,10 +87,10 @@ func (s *sequenceAllocator) allocate(ctx context.Context, c SequenceReservation,
 // nextRangeAndLimit returns the first of the next n sequence numbers, and the value to which the
 // upper limit of the reserved numbers must be raised before they are used; 0 if the limit is high
 // enough.
-func (s *sequenceAllocator) nextRangeAndLimit(n, ceiling int64, now time.Time) (first, raise int64) {
+func (s *sequenceAllocator) nextRangeAndLimit(n, limit int64, now time.Time) (first, newLimit int64) {
 	first = max(s.last+1, now.UnixMicro())
-	if first+n+ceilingLow > ceiling {
-		raise = first + n + ceilingAhead
+	if first+n+ceilingLow > limit {
+		newLimit = first + n + ceilingAhead
 	}
-	return first, raise
+	return first, newLimit
 }

@@ -40,11 +40,12 @@ type Snapshot struct {
 	// but not published, plus what the server has after them. It is -1 if unknown, because another
 	// node runs the pipeline or the stream is not open.
 	LagBytes int64
-	// LagSeconds is the time since the commit of the oldest change that was read but not published.
-	// If there is no such change, but the server has more WAL or binlog or the stream is not open,
-	// it is the time since the pipeline was last caught up, or since this node acquired the lease.
-	// Otherwise it is 0. Changes read by an interrupted run count until the next run reads, so that
-	// an outage is visible. It is -1 while another node runs the pipeline.
+	// LagSeconds is the age of the oldest change that was read but not published. It keeps growing
+	// across a restart of the pipeline until reading resumes, so that an outage is visible.
+	//
+	// Without such a change it is 0, unless the server has unread WAL or binlog or the stream is
+	// not open. Then it is the time since the pipeline was last caught up, or since this node took
+	// the pipeline over. It is -1 while another node runs the pipeline.
 	LagSeconds float64
 	Err        error              // why the last run ended or this run waits; may be nil
 	Changes    map[TableOp]uint64 // published changes, since the process started
@@ -295,8 +296,8 @@ func (t Transaction) afterBatch(b *source.Batch) Transaction {
 		return t
 	}
 	last, rows := &b.Changes[len(b.Changes)-1], uint64(len(b.Changes))
-	// Changes are in commit order, so the batch spans several transactions only if its first and
-	// last change differ.
+	// Place identifies a change's transaction. Changes are in commit order, so if the first and the
+	// last have the same Place, the whole batch belongs to one transaction.
 	if b.Changes[0].Place != last.Place {
 		rows = 0
 		for i := len(b.Changes) - 1; b.Changes[i].Place == last.Place; i-- {

@@ -160,14 +160,15 @@ type publisher struct {
 	buf  route.Buffer
 }
 
-// run publishes until full is closed, ctx is canceled, or an error occurs. After ctx is canceled no
-// new batch starts, but the one in flight may continue until publishCtx is canceled.
-func (p *publisher) run(ctx, publishCtx context.Context, full <-chan *source.Batch, free chan<- *source.Batch) error {
-	for b := range full {
-		if err := p.publish(ctx, publishCtx, b); err != nil {
+// run publishes each batch from filled, and hands it back to the reader through emptied. It returns
+// when filled is closed, ctx is canceled, or an error occurs. After ctx is canceled no new batch
+// starts, but the one in flight may continue until inFlightCtx is canceled.
+func (p *publisher) run(ctx, inFlightCtx context.Context, filled <-chan *source.Batch, emptied chan<- *source.Batch) error {
+	for b := range filled {
+		if err := p.publish(ctx, inFlightCtx, b); err != nil {
 			return err
 		}
-		free <- b // never blocks: the channel has room for all batches
+		emptied <- b // never blocks: the channel has room for all batches
 	}
 	return nil
 }
@@ -262,8 +263,9 @@ func (c *committer) newestCommittablePosition() (pos source.Position) {
 		}
 		pos = c.held.pos
 	}
-	// Read the position before the ID of the last queued job: a batch's lookups are queued before
-	// its position is acknowledged, so that ID covers them.
+	// The order of these two reads matters. A batch queues its queries for affected documents
+	// before its position is acknowledged. So a queue ID that is read after the position includes
+	// all queries for the changes up to that position.
 	c.held.pos = c.acked.newest()
 	if c.held.mark = c.dependents.LastQueuedID(); c.dependents.Done(c.held.mark) {
 		pos, c.held.pos = c.held.pos, ""

@@ -19,11 +19,11 @@ import (
 
 const (
 	pollTimeout = 10 * time.Second
-	// firstPollTimeout is short because publishing waits for the first check, and a broker may
-	// hang.
+	// firstPollTimeout limits the check for lost messages at startup. It is short because nothing
+	// is published until that check ends, and a broker may hang.
 	firstPollTimeout = 2 * time.Second
-	// routePrefix marks an entry of the stored topic state (Lease.Topics) that holds a table's
-	// topic, a space, and the table. A topic name cannot contain this character.
+	// routePrefix marks a saved string that says which topic a table publishes to, as in ">products
+	// public.products". A Kafka topic name cannot contain ">".
 	routePrefix = ">"
 )
 
@@ -34,10 +34,11 @@ var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had 
 // TopicStateStore stores in Raft the ID and the acknowledged end offsets of each of the pipeline's
 // topics.
 type TopicStateStore interface {
-	// Topics returns the entries that were last stored, under any lease.
+	// Topics returns the strings that were last passed to SaveTopicOffsets, on any node.
 	Topics() []string
-	// SaveTopicOffsets replaces the entries, one for each topic and each table. It returns once a
-	// quorum has stored them.
+	// SaveTopicOffsets replaces the saved list of strings, and returns once a quorum has stored it.
+	// The list has one string per topic, with its ID and end offsets, and further strings about the
+	// tables (see routePrefix and capturedPrefix).
 	SaveTopicOffsets(ctx context.Context, entries []string) error
 }
 
@@ -74,8 +75,10 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, fresh bool) *
 	return m
 }
 
-// checkAtStart checks the topics before the first message. If Kafka does not respond in time, the
-// sink still compares offsets, and checkPeriodically repeats the check.
+// checkAtStart checks, before the first message is published, whether a table has moved to another
+// topic or Kafka has lost messages. If Kafka does not respond in time, a loss is still found later:
+// the sink fails if a new record gets an offset below the saved end offset, and checkPeriodically
+// repeats the check.
 func (m *topicMonitor) checkAtStart(ctx context.Context) error {
 	if err := m.detectChangedTopics(ctx); err != nil {
 		return err
@@ -136,8 +139,9 @@ func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duratio
 	for range wait.Ticks(ctx, every) {
 		if err := m.detectLostMessages(ctx, pollTimeout); err != nil {
 			if errors.Is(err, errTopicsLost) {
-				// The offsets acknowledged to this sink are lost, and the next run must not expect
-				// them.
+				// Keep saveAckedOffsets from saving this sink's offsets. They include the messages
+				// that Kafka has just lost, so the restarted pipeline would report the same loss
+				// again.
 				m.sink = nil
 			}
 			return err
@@ -146,8 +150,9 @@ func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duratio
 	return context.Cause(ctx)
 }
 
-// detectLostMessages compares the topics in Kafka with the expected state. It records any loss as
-// missed changes (gaps), and only then the new expected state.
+// detectLostMessages compares each topic's current ID and end offsets with the last known ones. If
+// Kafka has lost messages, it records missed changes for the topic's tables. It saves the current
+// IDs and offsets only after that, so that a crash in between cannot hide the loss.
 func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Duration) error {
 	var covered []string
 	for _, c := range m.lease.CapturedTables() {
@@ -179,7 +184,8 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 	}
 	for name := range tables {
 		if was, expected := m.known[name]; expected && known[name].Name == "" {
-			// The loss is recorded once the topic exists again, with a new ID.
+			// The topic was deleted. Keep its old ID: once the topic is recreated, the changed ID
+			// makes a later check record its tables' missed changes.
 			known[name] = was
 			lost = fmt.Errorf("%w: the topic %s does not exist", errTopicsLost, name)
 		}
@@ -224,10 +230,11 @@ func (m *topicMonitor) saveAckedOffsets(ctx context.Context, outlets []*Backfill
 	return m.saveExpectedState(ctx)
 }
 
-// raiseExpectedOffsets raises the expected end offsets to those that Kafka has acknowledged to a
-// sink.
-func (m *topicMonitor) raiseExpectedOffsets(by sink.Sink) {
-	for _, t := range by.AckedEndOffsets() {
+// raiseExpectedOffsets advances the last known end offset of each partition to include the records
+// that Kafka has acknowledged to the producer. If Kafka later reports a lower end offset, it has
+// lost messages.
+func (m *topicMonitor) raiseExpectedOffsets(producer sink.Sink) {
+	for _, t := range producer.AckedEndOffsets() {
 		was := m.known[t.Name]
 		ends := slices.Clone(was.Ends)
 		for p, end := range t.Ends {
@@ -265,9 +272,10 @@ func (m *topicMonitor) saveExpectedState(ctx context.Context) error {
 	return nil
 }
 
-// describeMessageLoss compares a topic's expected state (was) with its current state (is). If
-// messages were lost, it returns the end position and the cause for the record of missed changes;
-// otherwise "". Retention does not count as a loss, because it moves only the start offset.
+// describeMessageLoss compares a topic's last known ID and end offsets (was) with the current ones
+// (is). If Kafka has lost messages, it returns the To and Cause fields for a source.Gap: a text
+// that identifies this loss, and an explanation for the operator. Otherwise both are "". Retention
+// does not count as a loss, because it moves only the start offset.
 func describeMessageLoss(was, is sink.Topic) (to source.Position, cause string) {
 	if wasRecreated(was, is) {
 		return source.Position(is.ID), fmt.Sprintf("topic %s was deleted and recreated, so its earlier messages are lost", is.Name)
@@ -292,7 +300,9 @@ func describeMessageLoss(was, is sink.Topic) (to source.Position, cause string) 
 // some during an upgrade, report no topic IDs.
 func wasRecreated(was, is sink.Topic) bool { return was.ID != "" && is.ID != "" && was.ID != is.ID }
 
-// expectedStateAfterLoss returns the expected state of a topic after its losses have been recorded.
+// expectedStateAfterLoss returns the topic ID and end offsets that the next check compares against.
+// They are the current ones (is), with the previous ones (was) filling in what Kafka did not
+// report.
 func expectedStateAfterLoss(was, is sink.Topic) sink.Topic {
 	if wasRecreated(was, is) {
 		was = sink.Topic{}

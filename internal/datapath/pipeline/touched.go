@@ -22,10 +22,11 @@ type relatedRowRules interface {
 	CombineRelatedRowQueries(l *route.RelatedRowQuerySet) []route.RelatedRowQuery
 }
 
-// relatedRowQueue collects the conditions that select the rows related to changed rows (the touches
-// setting), and queues backfills for them at each checkpoint. That happens before the position is
-// committed, so a crash cannot lose them. It does not happen for every batch, because many changes
-// have the same related rows.
+// relatedRowQueue implements the touches setting, by which a changed row republishes rows of
+// another table, such as the order of a changed order line. It collects the WHERE conditions that
+// select those rows, and turns them into backfills at each checkpoint. The backfills are queued
+// before the position is committed, so a crash cannot lose them. Queueing per checkpoint rather
+// than per batch saves work, because many changes select the same rows.
 type relatedRowQueue struct {
 	queueBackfill func(context.Context, route.RelatedRowQuery) error
 	lease         *runLease
@@ -36,20 +37,21 @@ type relatedRowQueue struct {
 	conditions route.RelatedRowQuerySet
 }
 
-func (t *relatedRowQueue) add(more *route.RelatedRowQuerySet) {
-	if more.Empty() {
+func (t *relatedRowQueue) add(queries *route.RelatedRowQuerySet) {
+	if queries.Empty() {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.conditions.Merge(more)
+	t.conditions.Merge(queries)
 }
 
-// queueBackfills queues backfills for the rows related to the rows that changed before position at.
-// If a backfill cannot be queued, for example while a node of an older release is in the cluster,
-// the table is recorded as having missed changes (a gap) instead. Every release can read a gap, and
-// a later backfill closes it.
-func (t *relatedRowQueue) queueBackfills(ctx context.Context, at source.Position) error {
+// queueBackfills queues backfills that republish the rows selected by the collected conditions.
+// checkpoint is the position that is about to be committed. If a backfill cannot be queued, for
+// example while a node of an older release is in the cluster, the whole table is recorded as having
+// missed changes instead. Every release can read that record, and a later backfill repairs the
+// table.
+func (t *relatedRowQueue) queueBackfills(ctx context.Context, checkpoint source.Position) error {
 	t.mu.Lock()
 	taken := t.conditions
 	t.conditions = route.RelatedRowQuerySet{}
@@ -80,7 +82,7 @@ func (t *relatedRowQueue) queueBackfills(ctx context.Context, at source.Position
 		}
 		for _, table := range tables {
 			missed = append(missed, source.Gap{
-				Table: table, To: at, Cause: "a related table changed, and the affected rows could not be looked up (touches)",
+				Table: table, To: checkpoint, Cause: "a related table changed, and the affected rows could not be looked up (touches)",
 			})
 		}
 	}
@@ -88,15 +90,17 @@ func (t *relatedRowQueue) queueBackfills(ctx context.Context, at source.Position
 		return nil
 	}
 	err := t.lease.recordMissedChanges(ctx, missed)
-	// Keep the conditions, because the run's final checkpoint may still follow.
+	// On failure, put the WHERE conditions back. The pipeline attempts one last checkpoint as it
+	// stops, which must not commit the position without these backfills.
 	if err != nil {
 		t.add(&taken)
 	}
 	return err
 }
 
-// runLease wraps a run's lease. It extends each gap (missed changes) to the related tables that the
-// touches setting of the gap's table names.
+// runLease wraps a Lease so that missed changes propagate between tables. For example, if changes
+// to order lines republish their orders (the touches setting), then missed changes of the order
+// lines are also recorded for the orders.
 type runLease struct {
 	Lease
 
@@ -120,9 +124,10 @@ func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Cove
 	return l.saveTablesAndMissedChanges(ctx, covered, gaps)
 }
 
-// recordMissedChanges records that the topics of captured tables lack messages, and leaves the list
-// of captured tables unchanged. The stores' dependency tracker is not notified: it has seen every
-// change to these tables, and its own messages go to the topics of the stores' tables.
+// recordMissedChanges records that the Kafka topics of some tables lack messages, and leaves the
+// list of captured tables unchanged. Unlike SaveCapturedTables, it does not notify l.dependents.
+// The changes were read from the database, so the affected documents were found, and the messages
+// about those documents went to the topics of the stores' own tables.
 func (l *runLease) recordMissedChanges(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,7 +154,8 @@ func (l *runLease) saveTablesAndMissedChanges(ctx context.Context, covered []sou
 		add(g)
 	}
 	for _, g := range gaps {
-		// The related tables get an initial backfill of their own.
+		// A table that only awaits its initial backfill has missed no change that would republish
+		// rows of other tables. Those tables get an initial backfill of their own.
 		if g.Cause == source.Existing {
 			continue
 		}
