@@ -1,10 +1,12 @@
 // Package embedded runs the Kafka broker of `kafka: embedded`: franz-go's kfake, inside the process
 // of a single node.
 //
-// kfake is not a durable log, so Open empties its directory and gives the broker a new ID. When the
-// ID changes, the stores (search indexes or caches) that had handled all messages resume, and the
-// others are repaired. The broker listens on loopback with mutual TLS, because kfake panics on an
-// unknown request before any authentication, and a forged message could empty a store.
+// kfake is not a durable log, so Open empties its directory and gives the broker a new ID. The new
+// ID tells each search index or cache that the old messages are gone. One that had handled all of
+// them just continues. The others are brought up to date from the database.
+//
+// The broker listens on loopback with mutual TLS, because kfake panics on an unknown request before
+// any authentication, and a forged message could empty an index.
 package embedded
 
 import (

@@ -97,7 +97,7 @@ func isDirLocked(dir string) bool {
 
 // writeCredentials creates one self-signed certificate, which the broker and its clients both
 // present and trust. It returns the broker's TLS settings.
-func writeCredentials(run string) (*tls.Config, error) {
+func writeCredentials(certDir string) (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("generating a key: %w", err)
@@ -120,7 +120,7 @@ func writeCredentials(run string) (*tls.Config, error) {
 	}
 	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
 	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
-	err = errors.Join(os.WriteFile(filepath.Join(run, certFile), certPEM, 0o600), os.WriteFile(filepath.Join(run, keyFile), keyPEM, 0o600))
+	err = errors.Join(os.WriteFile(filepath.Join(certDir, certFile), certPEM, 0o600), os.WriteFile(filepath.Join(certDir, keyFile), keyPEM, 0o600))
 	if err != nil {
 		return nil, err
 	}

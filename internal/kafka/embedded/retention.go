@@ -11,9 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxRetentions bounds the disk space used for a slow consumer group: a partition keeps at most as
-// many messages as it received in its busiest maxRetentions consecutive periods. The bound is a
-// count rather than an age, so that a backfill of any size can be read to the end.
+// maxRetentions limits how much disk a slow consumer group can hold, as a multiple of the retention
+// time. With a retention of one hour, a partition keeps at most as many messages as it received in
+// its busiest 24 hours. The limit is a count rather than an age, so that a backfill of any size can
+// be read to the end.
 const maxRetentions = 24
 
 // probeBytes is the fetch size for checking that a stalled consumer's messages are readable. It
@@ -41,8 +42,9 @@ type retention struct {
 	limits map[partition]int64 // in messages: see maxRetentions
 }
 
-// sample holds the end offsets at a time, or the committed offsets of a group and when they last
-// changed.
+// sample is a set of partition offsets with a timestamp. In retention.ends, it holds end offsets
+// and when they were read. In retention.groups, it holds a group's committed offsets and when they
+// last changed.
 type sample struct {
 	at      time.Time
 	offsets offsets
@@ -92,7 +94,8 @@ func (r *retention) endOffsetsAt(t time.Time) (ends offsets) {
 	return ends
 }
 
-// deleteExpired deletes the expired messages, and probes the partitions of stalled groups.
+// deleteExpired deletes the expired messages. For each consumer group that has stopped advancing,
+// it also checks that the group's next messages can still be read from disk.
 func (b *Broker) deleteExpired(ctx context.Context, r *retention, now time.Time) error {
 	topics, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, b.client)
 	if err != nil {
@@ -128,8 +131,9 @@ func (b *Broker) deleteExpired(ctx context.Context, r *retention, now time.Time)
 	return err
 }
 
-// checkReadable repeats the fetch of a group that has stopped advancing, and fails the broker if
-// the messages are unreadable. kfake does not log a read error, and clients retry it forever.
+// checkReadable fetches from the offset at which a consumer group is stuck. If the messages cannot
+// be read from disk, it reports a fatal error through Broker.Err. Nothing else would reveal the
+// problem: the broker library (kfake) does not log read errors, and clients retry them forever.
 func (b *Broker) checkReadable(ctx context.Context, group string, p partition, offset int64) error {
 	topic := b.cluster.TopicInfo(p.topic)
 	if topic == nil {

@@ -12,22 +12,24 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Work holds the callbacks and settings that differ between the consumer and the delayer. The
-// callbacks run on the goroutine that owns the Assignment.
+// Work holds the callbacks and settings through which an Assignment is used. It has two users:
+// package consumer, and package delayer, which redelivers messages after a delay. The callbacks run
+// on the goroutine that owns the Assignment.
 type Work[P any] struct {
 	// Begin chooses start offsets. found are the partitions to read, and all is every partition of
 	// their topics. It returns an offset and the caller's per-partition state (P) for each element
 	// of found.
 	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Position, []P, error)
-	// Open gives a partition its record stream (Feed), which begins at the chosen start offset.
+	// Open gives a partition its record stream, which begins at the chosen start offset.
 	Open func(p P, feed Feed)
 	// Done returns each partition's offset to commit, with metadata. A negative offset is not
 	// committed.
 	Done func(partitions []P) []rdkafka.Position
-	// Stop keeps a partition from starting new work, and reports whether it is still busy with a
-	// handler call or unacknowledged messages.
+	// Stop tells a partition to start no new work. It reports whether the partition is still busy
+	// with a handler call or with unacknowledged messages.
 	Stop func(p P) (busy bool)
-	// Drop closes the feed of a partition that is being unassigned.
+	// Drop closes the record stream that Open gave to a partition, before the partition is
+	// unassigned.
 	Drop func(p P)
 	// Divide is called after the set of assigned partitions has changed, so that the caller can
 	// divide its memory among them.
@@ -139,9 +141,10 @@ func (a *Assignment[P]) ApplyRebalanceAndPoll(ctx context.Context, limit time.Du
 	return nil, a.applyPendingRebalance(ctx)
 }
 
-// addPendingPartitions adds partitions to the pending assignment, and makes all of them due for an
-// immediate attempt. It merges rather than replaces, because a partition released by Restart may
-// still be pending during a rebalance, and the group does not assign that partition again.
+// addPendingPartitions adds partitions to those that are assigned but not being read yet, and
+// resets the backoff so that all of them are started at once. Partitions that were already waiting
+// are kept. Restart may have put one there just before a rebalance, and the group would not assign
+// that partition again.
 func (a *Assignment[P]) addPendingPartitions(positions []rdkafka.Position) {
 	var all []rdkafka.Position
 	if a.waiting != nil {
@@ -326,9 +329,9 @@ func (a *Assignment[P]) Leave(ctx context.Context) {
 // partitions have been seen to stall without an error while the others continued; a new client
 // reads them again.
 //
-// at is the offset after the last record taken. end is the end offset from the previous offset
-// poll, which librdkafka has since had time to fetch up to. reads is false while no fetching is
-// expected.
+// at is the offset after the last record that the caller has read. end must come from the previous
+// poll of the end offsets, not the current one, so that librdkafka has had time to fetch up to it.
+// reads is false while no fetching is expected.
 func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64, reads bool) error {
 	if !reads || at.Offset >= end {
 		delete(a.stalls, at.Key())

@@ -36,10 +36,10 @@ func (a *Assignment[P]) Commit(all bool) error {
 	return nil
 }
 
-// CommitSoon brings the next commit forward, so that it is due once the duration pause has passed
-// since the previous commit was sent.
-func (a *Assignment[P]) CommitSoon(pause time.Duration) {
-	if soon := a.sentAt.Add(pause); !a.Committing && soon.Before(a.nextCommit) {
+// CommitSoon makes the next commit due minInterval after the previous one was sent, if that is
+// earlier than planned.
+func (a *Assignment[P]) CommitSoon(minInterval time.Duration) {
+	if soon := a.sentAt.Add(minInterval); !a.Committing && soon.Before(a.nextCommit) {
 		a.nextCommit = soon
 	}
 }
@@ -96,9 +96,10 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Posit
 	}
 }
 
-// restoreOffsets handles a recreated topic, whose committed offsets the brokers deleted with the
-// old topic. It substitutes the last offset and metadata that this process knows, so that
-// Work.Begin can detect the lost messages.
+// restoreOffsets restores the committed offsets of a topic that was deleted and recreated. The
+// brokers delete a group's offsets along with the topic, so the partitions would look as if they
+// had never been read. With the last offset and topic ID that this process remembers, the code that
+// chooses the start offsets sees the changed ID and detects the lost messages.
 func (a *Assignment[P]) restoreOffsets(ctx context.Context, assigned []*Partition) {
 	var restored []rdkafka.Position
 	for _, f := range assigned {
@@ -107,12 +108,15 @@ func (a *Assignment[P]) restoreOffsets(ctx context.Context, assigned []*Partitio
 			restored = append(restored, last)
 		}
 	}
-	// Commit them, so that the next process also detects the loss if this one exits first.
+	// Commit the restored offsets. If this process exits now, its successor then still sees the old
+	// topic ID and detects that messages were lost.
 	a.commitNow(ctx, restored)
 }
 
-// RememberCommittedOffset records the committed offset of another member's partition for
-// restoreOffsets: this process may be assigned the partition after its topic is recreated.
+// RememberCommittedOffset remembers a partition's committed offset, even if another member owns the
+// partition. If the topic is recreated, Kafka forgets the offset. Should this process then be
+// assigned the partition, it needs the remembered offset to detect the lost messages: see
+// restoreOffsets.
 func (a *Assignment[P]) RememberCommittedOffset(f *Partition) {
 	if f.Committed >= 0 {
 		a.Last[f.Key()] = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: f.Committed, Metadata: f.Note}

@@ -46,9 +46,9 @@ func ParseMetadata(text string, numbers ...*int64) (id string, ok bool) {
 	return words[1], true
 }
 
-// TopicRecreated reports whether a change of topic ID from was to is shows that the topic was
-// recreated. Brokers before 2.8 have no topic IDs and report "".
-func TopicRecreated(was, is string) bool { return was != is && was != "" && is != "" }
+// TopicRecreated reports whether two IDs of a topic differ, which means that the topic was deleted
+// and recreated. An empty ID proves nothing, because brokers before 2.8 have no topic IDs.
+func TopicRecreated(oldID, newID string) bool { return oldID != newID && oldID != "" && newID != "" }
 
 // topicIDFromMetadata returns the topic ID in commit metadata, or "" if there is none.
 func topicIDFromMetadata(metadata string) string {

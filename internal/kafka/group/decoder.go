@@ -27,9 +27,9 @@ const (
 // ErrForeign is the error for a record written by another program.
 var ErrForeign = errors.New("the record is not a kafkasync message: it has none of the headers op, pipeline, table, seq and ts")
 
-// Read sets the fields of m from headers, and calls other for each header that has no field. After
-// an error, m holds what could be decoded.
-func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name string, value []byte)) error {
+// Read sets the fields of m from headers, and calls onUnknown for each header that has no field.
+// After an error, m holds what could be decoded.
+func (d *Decoder) Read(m *kafkasync.Message, headers []Header, onUnknown func(name string, value []byte)) error {
 	found := 0
 	var errs error
 	for i := range headers {
@@ -62,7 +62,7 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 			}
 			m.Pos = d.pos
 		default:
-			other(d.intern(h.Name), h.Value)
+			onUnknown(d.intern(h.Name), h.Value)
 		}
 		if err == nil && found&is != 0 {
 			err = fmt.Errorf("the record has the header %s twice", h.Name)
@@ -81,13 +81,13 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 	return errs
 }
 
-// internCached returns b as a string. It skips intern in the common case that b equals the last
-// value.
-func (d *Decoder) internCached(last *string, b []byte) string {
-	if string(b) != *last {
-		*last = d.intern(b)
+// internCached returns b as an interned string, and stores it in *previous. It skips the map lookup
+// in the common case that b equals *previous.
+func (d *Decoder) internCached(previous *string, b []byte) string {
+	if string(b) != *previous {
+		*previous = d.intern(b)
 	}
-	return *last
+	return *previous
 }
 
 const (

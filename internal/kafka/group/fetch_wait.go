@@ -6,18 +6,19 @@ import (
 )
 
 const (
-	// idleWait is the fetch wait (fetch.wait.max.ms) of an idle member. It is short enough to
-	// resend delayed messages within a second of their due time when a bulk change follows an idle
-	// period.
+	// idleWait is the fetch.wait.max.ms of an idle member. When a burst of records arrives, a
+	// partition may get no new records for this long (see fetchWaitTuner). The value is low enough
+	// that messages scheduled for redelivery are still resent within a second of their due time.
 	idleWait = 500 * time.Millisecond
 	// idleBackoff is how often librdkafka checks the full queues of an idle member, such as a
 	// delayer whose messages are not due.
 	idleBackoff = 200 * time.Millisecond
 	// quietAfter is how long a member must read little before it counts as idle.
 	quietAfter = 2 * time.Second
-	// recordWeight is added to each record's value size when the bytes read are counted. A member
-	// is busy once the count reaches LeastFetch, and this way even the smallest full prefetch queue
-	// (50 records, or LeastFetch bytes of values) reaches it.
+	// recordWeight is how many bytes each record counts in addition to its value. The tuner assumes
+	// a backlog once LeastFetch bytes have been read. The smallest prefetch queue is full at
+	// LeastFetch bytes or at 50 records, so 50 records must count as a backlog even if they are
+	// tiny.
 	recordWeight = LeastFetch/50 + 1
 
 	// Kafka 3.6 and 3.7 limit a tiered storage read to the fetch wait, and then return no records.
@@ -41,12 +42,12 @@ type fetchWaitTuner struct {
 	remoteUntil time.Time // until then, records may come from tiered storage
 }
 
-// newFetchWaitTuner starts with busy, the fetch wait for a backlog. If chosen is true, the user
-// configured that wait, and it also applies while the member is idle.
-func newFetchWaitTuner(busy time.Duration, chosen bool) *fetchWaitTuner {
-	p := &fetchWaitTuner{busy: busy, idle: busy, wait: busy, began: time.Now()}
-	if !chosen {
-		p.idle = max(busy, idleWait)
+// newFetchWaitTuner returns a tuner that starts at backlogWait. If the user configured that value
+// (setByUser), the tuner does not lengthen it while the member is idle.
+func newFetchWaitTuner(backlogWait time.Duration, setByUser bool) *fetchWaitTuner {
+	p := &fetchWaitTuner{busy: backlogWait, idle: backlogWait, wait: backlogWait, began: time.Now()}
+	if !setByUser {
+		p.idle = max(backlogWait, idleWait)
 	}
 	return p
 }

@@ -13,15 +13,17 @@ import (
 // so each fetch lists all of the client's partitions, and one new record costs more with each user.
 const maxFetcherUsers = 25
 
-// fetcher is a librdkafka consumer that fetches the partitions of several Standalone consumers. It
+// fetcher is a librdkafka consumer that fetches the partitions of several StandaloneConsumers. It
 // never joins a group.
 type fetcher struct {
 	client *Kafka
 
 	// Guarded by fetcherSet.mu.
 	users []*Standalone
-	// topics holds every topic that the fetcher has had. A client can read a partition from only
-	// one offset, and a consumer that restarts after a stall needs another client.
+	// topics holds every topic that this fetcher has ever read, so that acquire never gives it the
+	// same topic twice. Two consumers of a topic need separate clients, because a client reads a
+	// partition at only one offset. And a consumer that restarts after a stall must not get the
+	// stalled client again.
 	topics map[string]bool
 }
 
@@ -31,8 +33,9 @@ type fetcherSet struct {
 	open []*fetcher
 }
 
-// acquire adds user to a fetcher that has never had one of its topics. A new fetcher takes the
-// settings of its first user.
+// acquire finds or creates a fetcher for a consumer, and adds the consumer to it. It skips fetchers
+// that are full or have ever read one of the consumer's topics (see fetcher.topics). A new fetcher
+// takes this consumer's settings.
 func (s *fetcherSet) acquire(user *Standalone, log *slog.Logger) (*fetcher, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,12 +60,13 @@ func (s *fetcherSet) acquire(user *Standalone, log *slog.Logger) (*fetcher, erro
 	return f, nil
 }
 
-// release removes user from its fetcher, and closes the fetcher after its last user.
-func (s *fetcherSet) release(user *Standalone) {
+// release detaches a consumer from the Kafka client that it shares with others. The client is
+// closed once its last consumer is gone.
+func (s *fetcherSet) release(consumer *Standalone) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f := user.fetcher
-	if f.users = slices.DeleteFunc(f.users, func(u *Standalone) bool { return u == user }); len(f.users) == 0 {
+	f := consumer.fetcher
+	if f.users = slices.DeleteFunc(f.users, func(u *Standalone) bool { return u == consumer }); len(f.users) == 0 {
 		s.stopOffering(f)
 		f.client.Wake()
 	}

@@ -18,15 +18,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Member is a membership in a consumer group. Only one goroutine may use it, except for Wake and
-// the methods of Offsets.
+// Member is a membership in a consumer group. Only one goroutine may use it, except for
+// InterruptPoll and the methods of Offsets.
 type Member interface {
 	Events
 	Holder
 	Offsets
 	// Wake makes the current Poll return, or the next one if none is running.
 	Wake()
-	// Close leaves the group. All feeds must have been closed.
+	// Close leaves the group. All partition readers must have been closed.
 	Close()
 }
 
@@ -44,10 +44,10 @@ type Events interface {
 
 // Holder assigns and unassigns partitions, and commits their offsets.
 type Holder interface {
-	// Assign answers an rdkafka.Assigned. It returns one Feed per position, in order, each starting
-	// at that position's offset.
+	// Assign answers an rdkafka.Assigned. It returns one reader per position, in order, each
+	// starting at that position's offset.
 	Assign(positions []rdkafka.Position) ([]Feed, error)
-	// Unassign answers an rdkafka.Revoked. The partitions' feeds must have been closed.
+	// Unassign answers an rdkafka.Revoked. The partitions' readers must have been closed.
 	Unassign(positions []rdkafka.Position) error
 	// Commit stores offsets with their metadata. It fails if the group has fenced this member. If
 	// wait is false it returns immediately, and Poll later returns an rdkafka.Committed.
@@ -102,10 +102,10 @@ type Client interface {
 	FetchedEndOffset(topic string, partition int32) int64
 }
 
-// Claims finds partitions that no other member owns. Any goroutine may use it.
+// Claims asks the group coordinator who owns partitions. It is safe for concurrent use.
 type Claims interface {
-	// UnassignedPartitions returns the positions whose partitions are not assigned to another
-	// member. It returns none while the group is rebalancing.
+	// UnassignedPartitions filters positions: it drops each one whose partition is assigned to
+	// another member of the group. It drops all of them while the group is rebalancing.
 	UnassignedPartitions(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error)
 }
 
@@ -142,8 +142,8 @@ func FetchOffsetsOf(ctx context.Context, o Offsets, positions []rdkafka.Position
 // new address.
 type LostBrokerDetector struct{ unanswered int }
 
-// unansweredPolls is how many consecutive offset polls must go unanswered on the member's client.
-// Each takes up to ten seconds.
+// unansweredPolls is how many offset requests in a row must fail before the member's Kafka client
+// is suspected of having lost its brokers. Each request takes up to ten seconds.
 const unansweredPolls = 3
 
 // Check takes the result of an offset poll, and returns an error if the member must be replaced.
@@ -155,7 +155,8 @@ func (c *LostBrokerDetector) Check(ctx context.Context, member Claims, polled er
 	if c.unanswered++; c.unanswered < unansweredPolls {
 		return nil
 	}
-	// Ask through a new client. If that fails too, Kafka or the coordinator is down.
+	// This call contacts the group coordinator through a new client. If it succeeds, only the
+	// member's own client is broken. If it fails too, Kafka or the coordinator is down.
 	if _, err := member.UnassignedPartitions(ctx, nil); err == nil {
 		return errors.New("this consumer's Kafka client has lost its broker connections, " +
 			"although Kafka responds to other clients; the consumer will rejoin its group")
@@ -168,12 +169,14 @@ func (c *LostBrokerDetector) Check(ctx context.Context, member Claims, polled er
 // memory.
 var ErrOutgrown = errors.New("the consumer has been assigned many more partitions, and will rejoin its group to resize its fetch buffers")
 
-// outgrown is the factor by which the partition count may exceed the member's Size.
+// outgrown limits a member to this many times the number of partitions that its prefetch buffers
+// were sized for.
 const outgrown = 4
 
-// CheckPartitionsFitBuffers returns ErrOutgrown if m was sized for far fewer partitions.
-func CheckPartitionsFitBuffers(m Events, partitions int) error {
-	if partitions > outgrown*m.Size() {
+// CheckPartitionsFitBuffers returns ErrOutgrown if the member now has far more partitions than its
+// prefetch buffers were sized for when it joined.
+func CheckPartitionsFitBuffers(member Events, assigned int) error {
+	if assigned > outgrown*member.Size() {
 		return ErrOutgrown
 	}
 	return nil

@@ -152,8 +152,9 @@ func (k *Kafka) ExtendFetchWait() { k.pace.remoteUntil = time.Now().Add(remoteFo
 // Size implements Events.
 func (k *Kafka) Size() int { return k.size }
 
-// UnassignedPartitions implements Claims. It opens a new client, because calls are rare and are
-// made when the member's own client may be broken.
+// UnassignedPartitions returns positions without the partitions that other members of the group
+// own. It asks the coordinator through a new Kafka client, because calls are rare and are made when
+// k's own client may be broken.
 func (k *Kafka) UnassignedPartitions(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
 	admin, err := rdkafka.NewGroupAdmin(k.properties, k.token)
 	if err != nil {
@@ -202,7 +203,7 @@ func (k *Kafka) newFeeds(partitions []*rdkafka.Partition) []Feed {
 	return feeds
 }
 
-// kafkaFeed implements Feed with librdkafka.
+// kafkaFeed implements PartitionReader with librdkafka.
 type kafkaFeed struct {
 	*rdkafka.Partition
 
@@ -210,7 +211,7 @@ type kafkaFeed struct {
 	record Record // reused, so that its headers are allocated only once
 }
 
-// Take implements Feed.
+// Take implements PartitionReader.
 func (f *kafkaFeed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
 	if err := f.Partition.Take(buffer, maxRecords, size); err != nil {
 		return err

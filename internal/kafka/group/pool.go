@@ -114,8 +114,9 @@ func (a *PoolAdmin) DescribeTopics(
 	return result, err
 }
 
-// ListOffsets implements rdkafka.TopicAdmin. It also returns the error of a single partition,
-// because the client's cached leaders may be the cause.
+// ListOffsets implements rdkafka.TopicAdmin. An error for any one partition fails the whole call.
+// The shared client may have cached an outdated partition leader, and only a failed call makes the
+// pool replace that client.
 func (a *PoolAdmin) ListOffsets(
 	ctx context.Context, partitions map[ck.TopicPartition]ck.OffsetSpec, options ...ck.ListOffsetsAdminOption,
 ) (result ck.ListOffsetsResult, err error) {

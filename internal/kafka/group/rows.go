@@ -8,14 +8,14 @@ import (
 )
 
 // MessageIndexByRow indexes a list of messages by row, to find a row's newest message since the
-// last Forget. For each message, call Find, and then Put if the message is the newest for its row.
-// Tombstones never match.
+// last Forget. For each message, call Find, and then RecordNewestMessageIndex if the message is the
+// newest for its row. Tombstones never match.
 type MessageIndexByRow struct {
 	Hash func(*kafkasync.Message) uint64 // hashes a row; tests replace it
 
 	newest map[uint64]int // from a row's hash to the index of its newest message
 	last   uint64         // hash of the last message that Find was called with
-	end    int            // index after the message of the last Put
+	end    int            // index after the last recorded message
 	from   int            // Find ignores messages before this index
 }
 
@@ -52,6 +52,6 @@ func (r *MessageIndexByRow) Find(messages []kafkasync.Message, m *kafkasync.Mess
 	return at, o.Value != nil && o.Pipeline == m.Pipeline && o.Table == m.Table && bytes.Equal(o.Key, m.Key) && bytes.Equal(o.Value, m.Value)
 }
 
-// Put records that the message last passed to Find is its row's newest, and is at index at in the
-// list.
-func (r *MessageIndexByRow) Put(at int) { r.newest[r.last], r.end = at, at+1 }
+// Put records the list index of the message that was last passed to Find. That message becomes the
+// newest one for its row.
+func (r *MessageIndexByRow) Put(index int) { r.newest[r.last], r.end = index, index+1 }

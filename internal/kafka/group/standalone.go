@@ -12,7 +12,7 @@ import (
 
 // Standalone implements Client for the only consumer of a group. It assigns itself all partitions,
 // and uses the group only to store offsets. A group member needs a librdkafka client of its own,
-// with four threads and a heartbeat; Standalone consumers share their clients (see fetcher).
+// with four threads and a heartbeat; standalone consumers share their clients (see fetcher).
 type Standalone struct {
 	admin   *PoolAdmin
 	topics  []string
@@ -32,14 +32,14 @@ type Standalone struct {
 	committed map[rdkafka.PartitionKey]rdkafka.Position
 }
 
-// OpenStandalone returns the group's only consumer. found are the partitions of the topics.
-func (a *PoolAdmin) OpenStandalone(ctx context.Context, topics []string, found []Partition, log *slog.Logger) (*Standalone, error) {
+// OpenStandalone returns the group's only consumer, which reads the given partitions of the topics.
+func (a *PoolAdmin) OpenStandalone(ctx context.Context, topics []string, partitions []Partition, log *slog.Logger) (*Standalone, error) {
 	waiter, err := rdkafka.NewWaiter()
 	if err != nil {
 		return nil, err
 	}
 	s := &Standalone{
-		admin: a, topics: topics, size: max(1, len(found)), waiter: waiter,
+		admin: a, topics: topics, size: max(1, len(partitions)), waiter: waiter,
 		assigned: map[rdkafka.PartitionKey]bool{}, committed: map[rdkafka.PartitionKey]rdkafka.Position{},
 	}
 	s.sendCommit = func(positions []rdkafka.Position) error {
@@ -52,7 +52,7 @@ func (a *PoolAdmin) OpenStandalone(ctx context.Context, topics []string, found [
 		waiter.Close()
 		return nil, err
 	}
-	s.assignNewPartitions(found)
+	s.assignNewPartitions(partitions)
 	return s, nil
 }
 
@@ -151,8 +151,10 @@ func (s *Standalone) Commit(positions []rdkafka.Position, wait bool) error {
 	return nil
 }
 
-// commitChanged omits unchanged offsets. The group has no members, so it can be deleted just before
-// its consumer stops, and the consumer's last commit would create it again.
+// commitChanged commits only the offsets that differ from the last committed ones. This keeps a
+// stopping consumer from recreating a deleted group: Kafka sees no members in the group, so it
+// allows the deletion while the consumer still runs, and any later commit would create the group
+// again.
 func (s *Standalone) commitChanged(positions []rdkafka.Position) error {
 	s.mu.Lock()
 	changed := slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool { return s.committed[p.Key()] == p })
@@ -212,12 +214,12 @@ func (s *Standalone) OffsetAtTime(ctx context.Context, topic string, partition i
 	return s.offsets().OffsetAtTime(ctx, topic, partition, t)
 }
 
-// UnassignedPartitions implements Claims. No other consumer can own a partition.
+// UnassignedPartitions implements PartitionOwnership. No other consumer can own a partition.
 func (s *Standalone) UnassignedPartitions(_ context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
 	return positions, nil
 }
 
-// ExtendFetchWait implements Client. It does nothing: only the embedded broker has Standalone
+// ExtendFetchWait implements Client. It does nothing: only the embedded broker has standalone
 // consumers, and that broker has no tiered storage.
 func (s *Standalone) ExtendFetchWait() {}
 

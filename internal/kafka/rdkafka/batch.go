@@ -34,12 +34,12 @@ type Batch struct {
 	last    int // start of that value
 }
 
-// Add appends a record. A nil key or value means that the record has none. cost is the memory that
-// the caller accounts to the record; it must be below 2^32, and is returned in the delivery Report.
-// Put the header whose value varies between records last, so that the others can be reused from an
-// acknowledged record.
-func (b *Batch) Add(t *Topic, partition int32, cost int64, key, value []byte, headers []kafkasync.Header) {
-	b.add(t, partition, cost, key, value, len(headers))
+// Add appends a record. A nil key or value means that the record has none. memoryBytes is the
+// memory that the caller accounts to the record; it must be below 2^32, and is returned in the
+// delivery Report. Put the header whose value varies between records last, so that the others can
+// be reused from an acknowledged record.
+func (b *Batch) Add(t *Topic, partition int32, memoryBytes int64, key, value []byte, headers []kafkasync.Header) {
+	b.add(t, partition, memoryBytes, key, value, len(headers))
 	b.headers = len(b.bytes)
 	for i := range headers {
 		h := &headers[i]
@@ -54,13 +54,13 @@ func (b *Batch) Add(t *Topic, partition int32, cost int64, key, value []byte, he
 
 // AddWithSameHeaders appends a record with the previous record's headers, except for the value of
 // the last header. The previous record must have headers. AddWithSameHeaders is faster than Add.
-func (b *Batch) AddWithSameHeaders(t *Topic, partition int32, cost int64, key, value, last []byte) {
-	b.add(t, partition, cost, key, value, int(b.records[len(b.records)-1].headers))
+func (b *Batch) AddWithSameHeaders(t *Topic, partition int32, memoryBytes int64, key, value, lastHeaderValue []byte) {
+	b.add(t, partition, memoryBytes, key, value, int(b.records[len(b.records)-1].headers))
 	shift := len(b.bytes) - b.headers
 	b.bytes = append(b.bytes, b.bytes[b.headers:b.last]...)
 	b.headers, b.size, b.last = b.headers+shift, b.size+shift, b.last+shift
-	binary.NativeEndian.PutUint32(b.bytes[b.size:], uint32(len(last)))
-	b.bytes = append(b.bytes, last...)
+	binary.NativeEndian.PutUint32(b.bytes[b.size:], uint32(len(lastHeaderValue)))
+	b.bytes = append(b.bytes, lastHeaderValue...)
 }
 
 func (b *Batch) add(t *Topic, partition int32, cost int64, key, value []byte, headers int) {
@@ -85,11 +85,11 @@ func (b *Batch) Len() int { return len(b.records) }
 // Size is how many bytes the records take in the batch.
 func (b *Batch) Size() int { return len(b.bytes) }
 
-// MemoryCostFrom returns the total memory cost (see Add) of the records from index n onward.
-func (b *Batch) MemoryCostFrom(n int) int64 {
+// MemoryCostFrom returns the total memoryBytes (see Add) of the records from firstIndex onward.
+func (b *Batch) MemoryCostFrom(firstIndex int) int64 {
 	var sum int64
-	for i := range b.records[n:] {
-		sum += int64(b.records[n+i].cost)
+	for i := range b.records[firstIndex:] {
+		sum += int64(b.records[firstIndex+i].cost)
 	}
 	return sum
 }
@@ -116,11 +116,13 @@ func (p *Producer) Produce(b *Batch, from int) (int, error) {
 	return int(done.taken), errorFromCode(done.err)
 }
 
-// NoteAllReportsPolled tells the producer that all delivery reports have been polled, so that no
-// record needs to wait for another. Without it, Produce could return ErrAlone forever: after an
-// outage longer than metadata.max.age.ms, librdkafka forgets a topic's partitions. If the topic has
-// grown meanwhile, a first record goes to an unexpected partition, and its acknowledgement unblocks
-// only that partition.
+// NoteAllReportsPolled tells the producer that no record is in flight, which unblocks all
+// partitions.
+//
+// Produce holds back a partition's records until Kafka has acknowledged the first one, and that
+// acknowledgement may never come. After an outage longer than metadata.max.age.ms, librdkafka
+// forgets a topic's partitions. If partitions were added meanwhile, the first record may go to
+// another partition than predicted, and the predicted one would stay blocked forever.
 func (p *Producer) NoteAllReportsPolled() {
 	for _, t := range p.topics {
 		C.ks_drained(t.handle)

@@ -49,12 +49,12 @@ func (f Files) Changed() bool {
 }
 
 // RestartErrorIfChanged returns an error that asks for a new client if the files have changed, and
-// nil otherwise. why is the error that the current client is failing with.
-func (f Files) RestartErrorIfChanged(why error) error {
+// nil otherwise. cause is the error that the current client is failing with.
+func (f Files) RestartErrorIfChanged(cause error) error {
 	if !f.Changed() {
 		return nil
 	}
-	return fmt.Errorf("the Kafka client must restart, because its certificate or key files have changed: %w", why)
+	return fmt.Errorf("the Kafka client must restart, because its certificate or key files have changed: %w", cause)
 }
 
 // Refused returns the Fault for properties that librdkafka rejected. If they name files, the Fault

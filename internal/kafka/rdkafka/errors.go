@@ -64,12 +64,12 @@ func IsRetriedFetchError(err error) bool {
 	return IsTransient(err) || errors.As(err, &e) && e.Code() >= ck.ErrUnknown && !IsOutOfRange(err)
 }
 
-// ErrorToShow returns the error that a status should show when err follows shown. That is err,
+// ErrorToShow chooses which of two consecutive errors a status should show. That is the latest,
 // unless it would hide an authentication failure, after which librdkafka also reports that all
 // brokers are down and every request times out.
-func ErrorToShow(shown, err error) error {
-	if IsLoginRefused(shown) && IsTransient(err) {
-		return shown
+func ErrorToShow(previous, latest error) error {
+	if IsLoginRefused(previous) && IsTransient(latest) {
+		return previous
 	}
-	return err
+	return latest
 }

@@ -60,8 +60,10 @@ func (a *GroupAdmin) discardEvents() {
 	}
 }
 
-// askCoordinator returns the response of a group's coordinator. It tries the last known coordinator
-// or brokers, and then the current brokers, retrying while the group has no coordinator.
+// askCoordinator sends a request to a group's coordinator, and returns the response. It first tries
+// the cached coordinator, or the cached list of brokers if no coordinator is known. If that fails,
+// it fetches the current list and asks every broker, and repeats this while the group has no
+// coordinator.
 func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, request adminRequest[T]) (value T, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
@@ -157,7 +159,7 @@ func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (
 	defer C.rd_kafka_queue_destroy(queue)
 	options := C.rd_kafka_AdminOptions_new(c.handle, C.RD_KAFKA_ADMIN_OP_ANY)
 	defer C.rd_kafka_AdminOptions_destroy(options)
-	// Fails only for more than an hour.
+	// The result is ignored, because this call only rejects timeouts above one hour.
 	C.rd_kafka_AdminOptions_set_request_timeout(options, C.int(timeout.Milliseconds()), nil, 0)
 	if err := errorFromCode(C.rd_kafka_AdminOptions_set_broker(options, C.int32_t(broker), nil, 0)); err != nil {
 		return value, fmt.Errorf("directing an admin request to broker %d: %w", broker, err)

@@ -82,13 +82,13 @@ func (c *Consumer) nextEvent(timeout time.Duration) *C.rd_kafka_event_t {
 func (c *Consumer) Interrupt() { c.events.signal() }
 
 // WakeOnRecords makes Poll return when records arrive in an empty partition queue, at most once per
-// interval. It must be called before the first Assign.
-func (c *Consumer) WakeOnRecords(interval time.Duration) (err error) {
+// minInterval. It must be called before the first Assign.
+func (c *Consumer) WakeOnRecords(minInterval time.Duration) (err error) {
 	if c.arrivals, err = newPipe(); err != nil {
 		return err
 	}
 	c.calls.Go(func() {
-		for ; c.arrivals.await(); <-time.After(interval) {
+		for ; c.arrivals.await(); <-time.After(minInterval) {
 			c.Interrupt()
 		}
 	})
@@ -98,7 +98,7 @@ func (c *Consumer) WakeOnRecords(interval time.Duration) (err error) {
 // Waiter waits for the records of some partitions of a Consumer that several readers share.
 type Waiter struct{ pipe *wakeupPipe }
 
-// NewWaiter returns a Waiter without partitions.
+// NewWaiter returns a RecordWaiter without partitions.
 func NewWaiter() (*Waiter, error) {
 	pipe, err := newPipe()
 	if err != nil {
@@ -107,8 +107,8 @@ func NewWaiter() (*Waiter, error) {
 	return &Waiter{pipe}, nil
 }
 
-// Watch makes Wait return when records arrive in the partition's empty queue. The caller must call
-// Take afterwards, because records that arrived before Watch signal nothing.
+// Watch makes Wait return when records arrive in the partition's empty queue. The caller must read
+// the partition afterwards, because records that arrived before Watch signal nothing.
 func (w *Waiter) Watch(p *Partition) { w.pipe.watch(p.queue.queue) }
 
 // Wait blocks until records arrive, Wake is called, or the timeout expires.

@@ -107,10 +107,10 @@ func (t *Topic) SetEndOffsets(ends []int64) {
 	}
 }
 
-// AckedEndOffsets returns the offset after each partition's last acknowledged record, or 0 if there
-// is none. Once a later record gets a lower offset, which means that the log was truncated, the
-// entry is the bitwise complement of that offset. AckedEndOffsets may run concurrently with all
-// methods but Close.
+// AckedEndOffsets returns each partition's end offset: the offset after its last acknowledged
+// record, or 0 if there is none. If Kafka acknowledges a record below that end, the log was
+// truncated. From then on the entry is negative: ^end, where end is the value before the
+// truncation. AckedEndOffsets may run concurrently with all methods but Close.
 func (t *Topic) AckedEndOffsets() (ends []int64) {
 	for {
 		end := int64(C.ks_end(t.handle, C.int32_t(len(ends))))
@@ -121,8 +121,9 @@ func (t *Topic) AckedEndOffsets() (ends []int64) {
 	}
 }
 
-// MergeEndOffset raises a partition's end offset to that of another producer's handle of the topic,
-// or copies that handle's marker for a truncated log. It must not run concurrently with Produce.
+// MergeEndOffset copies what another producer knows about a partition into t: its acknowledged end
+// offset if that is higher, or the fact that the log was truncated (see AckedEndOffsets). from is
+// the other producer's handle of the same topic. It must not run concurrently with Produce.
 func (t *Topic) MergeEndOffset(from *Topic, partition int32) {
 	C.ks_merge_end(t.handle, from.handle, C.int32_t(partition))
 }

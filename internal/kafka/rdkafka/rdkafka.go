@@ -5,9 +5,10 @@
 // It uses the librdkafka that confluent-kafka-go bundles, so the program contains one copy, and
 // errors are confluent-kafka-go's.
 //
-// The memory cost that the caller gives a record appears in exactly one Report, with its
-// acknowledgement. The records of an assigned partition arrive in order, from that partition's own
-// queue. C code never calls Go and never keeps a pointer to Go memory.
+// The caller states how much memory each produced record takes. The Report that acknowledges the
+// record returns that amount, exactly once, so the caller can track the bytes in flight. The
+// records of an assigned partition arrive in order, from that partition's own queue. C code never
+// calls Go and never keeps a pointer to Go memory.
 //
 // A client and its queue, topics, partitions and cached headers are C memory until Close frees
 // them. An event belongs to the Poll call that took it.

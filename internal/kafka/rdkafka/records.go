@@ -22,8 +22,8 @@ func closeAll(partitions []*Partition) {
 	}
 }
 
-// Records holds the records of one Take, in order. The slices that its methods
-// return are valid until the next Take into it. The zero value is empty.
+// Records holds the records of one ReadFetchedRecords call, in order. The slices that its methods
+// return are valid until the next read into it. The zero value is empty.
 type Records struct {
 	taken []C.ks_taken
 	bytes []byte
@@ -33,29 +33,29 @@ type Records struct {
 	ended bool
 }
 
-// Take replaces the contents of r with the records already fetched, without waiting. It takes at
-// most maxRecords records and size bytes, but always takes the first record, however large. An
+// Take replaces the contents of dst with the records already fetched, without waiting. It takes at
+// most maxRecords records and maxBytes bytes, but always takes the first record, however large. An
 // error is a ck.Error that librdkafka queued in place of a record; earlier calls have returned all
 // records before it.
-func (p *Partition) Take(r *Records, maxRecords, size int) error {
-	if len(r.taken) < maxRecords {
-		r.taken = make([]C.ks_taken, maxRecords)
+func (p *Partition) Take(dst *Records, maxRecords, maxBytes int) error {
+	if len(dst.taken) < maxRecords {
+		dst.taken = make([]C.ks_taken, maxRecords)
 	}
-	if len(r.bytes) < size {
-		r.bytes = make([]byte, size)
+	if len(dst.bytes) < maxBytes {
+		dst.bytes = make([]byte, maxBytes)
 	}
-	r.ended = false
+	dst.ended = false
 	for {
-		done := C.ks_take(p.queue, &r.taken[0], C.int(maxRecords), (*C.char)(unsafe.Pointer(&r.bytes[0])), C.uint64_t(size))
-		r.count = int(done.records)
+		done := C.ks_take(p.queue, &dst.taken[0], C.int(maxRecords), (*C.char)(unsafe.Pointer(&dst.bytes[0])), C.uint64_t(maxBytes))
+		dst.count = int(done.records)
 		if done.end >= 0 {
-			r.end, r.ended = int64(done.end), true
+			dst.end, dst.ended = int64(done.end), true
 		}
-		if r.count > 0 || done.need == 0 {
+		if dst.count > 0 || done.need == 0 {
 			return errorFromCode(done.err)
 		}
-		if size = int(done.need); len(r.bytes) < size { // the first record alone is larger
-			r.bytes = make([]byte, size)
+		if maxBytes = int(done.need); len(dst.bytes) < maxBytes { // the first record alone is larger
+			dst.bytes = make([]byte, maxBytes)
 		}
 	}
 }
@@ -63,9 +63,9 @@ func (p *Partition) Take(r *Records, maxRecords, size int) error {
 // Len is the number of records.
 func (r *Records) Len() int { return r.count }
 
-// End returns the partition's end offset if Take reached it, meaning that all records before it
-// have been taken. It may be well above the last record's offset, because transaction markers take
-// offsets too. It requires enable.partition.eof.
+// End returns the partition's end offset if the last read reached it, meaning that all records
+// before it have been taken. It may be well above the last record's offset, because transaction
+// markers take offsets too. It requires enable.partition.eof.
 func (r *Records) End() (offset int64, reached bool) { return r.end, r.ended }
 
 // Size is how many bytes r occupies.

@@ -108,7 +108,8 @@ func (r *tokenRenewer) renew(ctx context.Context) (time.Time, error) {
 		err = r.client.SetOAuthBearerToken(ck.OAuthBearerToken{TokenValue: value, Expiration: expires, Principal: "kafkasync"})
 	}
 	if err != nil {
-		// Fails only with another mechanism: see CheckTokenProperties.
+		// This call can fail only if the SASL mechanism is not OAUTHBEARER, which
+		// CheckTokenProperties rules out.
 		_ = r.client.SetOAuthBearerTokenFailure(err.Error())
 	}
 	return expires, err

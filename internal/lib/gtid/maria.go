@@ -131,14 +131,15 @@ func (p *MariaPosition) Add(id MariaID) {
 	p.newest[id.Domain] = id
 }
 
-// RewindDomain rewinds from's domain to that domain's last transaction in other. It does nothing
-// and returns false unless that transaction precedes from.
-func (p *MariaPosition) RewindDomain(other MariaPosition, from MariaID) bool {
-	id, known := other.newest[from.Domain]
-	if !known || id.Sequence >= from.Sequence {
+// RewindDomain moves p back in one replication domain, that of current. The domain's GTID becomes
+// the one that target has for it. If target has none, or one that is not older than current,
+// RewindDomain does nothing and returns false.
+func (p *MariaPosition) RewindDomain(target MariaPosition, current MariaID) bool {
+	id, known := target.newest[current.Domain]
+	if !known || id.Sequence >= current.Sequence {
 		return false
 	}
-	p.newest[from.Domain] = id
+	p.newest[current.Domain] = id
 	return true
 }
 

@@ -106,19 +106,19 @@ func PerSecond(rate float64) string {
 }
 
 // Count returns a number with its noun, whose plural ends in s.
-func Count(n int, what string) string {
+func Count(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return WithCommas(n) + " " + what + "s"
+	return WithCommas(n) + " " + noun + "s"
 }
 
-// PlainCount is Count without thousands separators.
-func PlainCount(n int, what string) string {
+// PlainCount is Pluralize without thousands separators.
+func PlainCount(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // AbridgedList joins the first maxListed names with commas, and counts the rest.

@@ -13,10 +13,10 @@ type Files[T any] struct {
 	failed bool // warn has been called since the last successful read
 }
 
-// New returns a Files whose initial content is now. read reads the files, and warn receives the
-// first error of each run of failures.
-func New[T any](now T, read func() (T, error), warn func(error)) *Files[T] {
-	return &Files[T]{read: read, warn: warn, last: now}
+// New returns a cache that starts with the content initial, and calls read to reload the files. If
+// read fails several times in a row, warn receives only the first error.
+func New[T any](initial T, read func() (T, error), warn func(error)) *Files[T] {
+	return &Files[T]{read: read, warn: warn, last: initial}
 }
 
 // Get rereads the files and returns their content. If that fails, as in the middle of a renewal, it

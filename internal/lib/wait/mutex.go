@@ -2,9 +2,9 @@ package wait
 
 import "sync"
 
-// Mutex is a lock that is held across a request. While a goroutine waits for a sync.Mutex, the
-// simulated time of testing/synctest does not advance, so the holder's request could never time
-// out. The zero value is unlocked.
+// Mutex is a channel-based lock for code that holds it during a network request. A sync.Mutex would
+// hang tests that use testing/synctest: the fake clock stands still while a goroutine waits for a
+// sync.Mutex, so the lock holder's request could never time out. The zero value is unlocked.
 type Mutex struct {
 	once sync.Once
 	held chan struct{}

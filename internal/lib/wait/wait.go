@@ -14,7 +14,7 @@ import (
 )
 
 // For waits for d, and reports whether ctx is still alive.
-func For(ctx context.Context, d time.Duration) bool {
+func For(ctx context.Context, d time.Duration) (elapsed bool) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -159,7 +159,7 @@ type Attempts struct {
 
 // RecordFailure records the error and the start time of an attempt. It returns how long to wait
 // before the next attempt, and whether to log the error.
-func (a *Attempts) RecordFailure(err error, began time.Time) (pause time.Duration, news bool) {
+func (a *Attempts) RecordFailure(err error, began time.Time) (pause time.Duration, shouldLog bool) {
 	if time.Since(began) > Recovered {
 		*a = Attempts{}
 	}

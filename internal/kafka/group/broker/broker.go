@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
-// Broker opens memberships and senders.
+// Broker is a consumer's access to Kafka: it joins the consumer group, and opens producers.
 type Broker interface {
 	// Join joins the group for the consumer's topics, and returns the topics that do not exist yet.
 	Join(ctx context.Context) (joined group.Client, missing []string, err error)
@@ -17,10 +17,10 @@ type Broker interface {
 	OpenSender(ctx context.Context, topic string) (Sender, error)
 }
 
-// Sender writes to one topic. Any goroutine may call Send; after Close it returns an error.
+// Sender produces records to one topic. Send is safe for concurrent use, and fails after Close.
 type Sender interface {
-	// Send returns nil once all letters are acknowledged. After an error some of them may be in the
-	// topic.
+	// Send returns nil once Kafka has acknowledged all the records. After an error, some of them
+	// may have been written anyway.
 	Send(ctx context.Context, letters []Letter) error
 	Close()
 }

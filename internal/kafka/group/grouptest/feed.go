@@ -21,14 +21,15 @@ type Feed struct {
 	reported bool // a one-time Refusal has been reported
 }
 
-// Close implements group.Feed.
+// Close implements group.PartitionReader.
 func (f *Feed) Close() {
 	f.x.k.mu.Lock()
 	defer f.x.k.mu.Unlock()
 	f.closed = true
 }
 
-// Take implements group.Feed. It overwrites the buffer's memory, as the Feed for Kafka does.
+// Take implements group.PartitionReader. It overwrites the buffer's memory, as the reader for Kafka
+// does.
 func (f *Feed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*group.Record)) error {
 	if err := f.x.pass("Take, before"); err != nil {
 		return err

@@ -91,11 +91,11 @@ func (g *Group) AssignToExternalMember(at rdkafka.PartitionKey, lost bool) {
 
 // ReturnFromExternalMember undoes AssignToExternalMember, provided that the previous owner has
 // released the partition.
-func (g *Group) ReturnFromExternalMember(at rdkafka.PartitionKey) {
+func (g *Group) ReturnFromExternalMember(partition rdkafka.PartitionKey) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
-	if g.owner[at] == nil {
-		delete(g.external, at)
+	if g.owner[partition] == nil {
+		delete(g.external, partition)
 		g.balance()
 	}
 }

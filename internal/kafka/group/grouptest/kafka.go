@@ -47,7 +47,8 @@ type Partition struct {
 // End returns the offset after the last record.
 func (p *Partition) End() int64 { return p.Begin + int64(len(p.Records)) }
 
-// Record is a record, with the true time at which it was written.
+// Record is a Kafka record in the simulation. Written is its Kafka timestamp, which may come from a
+// skewed clock. Real is when it was actually written.
 type Record struct {
 	Offset     int64
 	Written    time.Time

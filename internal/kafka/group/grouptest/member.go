@@ -37,12 +37,12 @@ type Member struct {
 	maxHeld int                         // the largest sum so far
 }
 
-// Join returns a member sized for about size partitions. Each of its Kafka calls invokes pass
-// before and after taking effect, with a name such as "Poll, before", and fails if pass returns an
-// error.
-func (g *Group) Join(size int, pass func(point string) error) *Member {
+// Join returns a new member that expects about size partitions. Tests inject failures through
+// faultHook: each Kafka call of the member invokes the hook before and after taking effect, with a
+// name such as "Poll, before", and fails if the hook returns an error.
+func (g *Group) Join(size int, faultHook func(point string) error) *Member {
 	x := &Member{
-		k: g.k, group: g, pass: pass, size: size,
+		k: g.k, group: g, pass: faultHook, size: size,
 		Feeds: map[rdkafka.PartitionKey]*Feed{}, signal: make(chan struct{}, 1), buffers: map[*rdkafka.Records][]byte{},
 	}
 	x.alive = time.AfterFunc(g.k.Session, x.expireSession)
@@ -121,7 +121,8 @@ func (x *Member) wakePoll() {
 	}
 }
 
-// callWithFaultHook runs do under the lock, between two calls of pass.
+// callWithFaultHook runs do under the lock. Before and after that, it calls the test's fault
+// injection hook, and returns the hook's error.
 func (x *Member) callWithFaultHook(name string, do func()) error {
 	if err := x.pass(name + ", before"); err != nil {
 		return err
@@ -173,8 +174,8 @@ func (x *Member) noticeExpulsion() {
 		return
 	}
 	x.expelled = false
-	// A Revoked event that was queued before stays, although the member has lost that partition
-	// too.
+	// An expelled member has lost all its partitions. Revoked events that are already queued stay
+	// in the queue, so the new event lists only the partitions that they do not mention.
 	asked := map[rdkafka.PartitionKey]bool{}
 	x.Events = slices.DeleteFunc(x.Events, func(e any) bool {
 		if r, ok := e.(rdkafka.Revoked); ok {

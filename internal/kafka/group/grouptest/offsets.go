@@ -82,16 +82,16 @@ func (x *Member) FetchedEndOffset(topic string, partition int32) int64 {
 // ExtendFetchWait implements group.Client. There is no tiered storage.
 func (x *Member) ExtendFetchWait() {}
 
-// UnassignedPartitions implements group.Claims.
-func (x *Member) UnassignedPartitions(_ context.Context, positions []rdkafka.Position) (left []rdkafka.Position, err error) {
+// UnassignedPartitions implements group.PartitionOwnership.
+func (x *Member) UnassignedPartitions(_ context.Context, positions []rdkafka.Position) (kept []rdkafka.Position, err error) {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	for _, p := range positions {
 		if owner := x.group.owner[p.Key()]; owner == nil || owner == x {
-			left = append(left, p)
+			kept = append(kept, p)
 		}
 	}
-	return left, nil
+	return kept, nil
 }
 
 // roundTrip waits for one round trip. It returns false if done is closed first.
