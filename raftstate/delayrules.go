@@ -15,25 +15,24 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// matchesDelayedTopic reports whether a delay rule (a topic glob and a delay) matches a topic and
-// its delay. This must stay outside the state machine, or a later release could never change how
-// globs match.
-func matchesDelayedTopic(n DelayRule, p kafkasync.Pair) bool {
-	return n.Delay == p.Delay && glob.Match(n.Topics, p.Topic)
+// matchesDelayedTopic reports whether a redelivery rule (a topic glob and a delay) matches a topic
+// and its delay. This must stay outside the state machine, or a later release could never change
+// how globs match.
+func matchesDelayedTopic(rule DelayRule, topic kafkasync.Pair) bool {
+	return rule.Delay == topic.Delay && glob.Match(rule.Topics, topic.Topic)
 }
 
-// DelayedTopics returns the delayed topics (pairs of topic and delay) in use, sorted, as far as
-// this node has applied the log, and a channel that is closed when they may have changed. It does
-// not block: before Run has opened the node there are none, and while a node starts the list may
-// hold entries that were already removed. The caller may change the list, but not the end offsets
-// (Ends) of its entries.
+// DelayedTopics returns the topics with delayed redelivery, sorted, as far as this node has applied
+// the log, and a channel that is closed when they may have changed. It does not block: before Run
+// has opened the node there are none, and while a node starts the list may hold entries that were
+// already removed. The caller may change the list, but not the end offsets (Ends) of its entries.
 func (n *Node) DelayedTopics() (pairs []kafkasync.Pair, changed <-chan struct{}) {
 	return n.machine.delayedTopics()
 }
 
-// RegisterDelayRules replaces this node's delay rules: which topics get delayed redelivery, and
-// after how long. It returns once a quorum has stored the rules. A follower forwards the call to
-// the leader.
+// RegisterDelayRules replaces this node's redelivery rules: which topics get delayed redelivery,
+// and after how long. It returns once a quorum has stored the rules. A follower forwards the call
+// to the leader.
 func (n *Node) RegisterDelayRules(ctx context.Context, delayRules []DelayRule) error {
 	delayRules = slices.Clone(delayRules)
 	slices.SortFunc(delayRules, func(a, b DelayRule) int {
@@ -47,8 +46,8 @@ func (n *Node) RegisterDelayRules(ctx context.Context, delayRules []DelayRule) e
 	return nil
 }
 
-// proposeForwardedDelayRules proposes a command forwarded by another node. Only state.Name, the
-// command that registers delay rules, is accepted.
+// proposeForwardedDelayRules proposes a command forwarded by another node. It accepts only the
+// command that sets a member's redelivery rules.
 func (n *Node) proposeForwardedDelayRules(ctx context.Context, data []byte) error {
 	c, err := state.Decode(data)
 	if err != nil {
@@ -61,9 +60,9 @@ func (n *Node) proposeForwardedDelayRules(ctx context.Context, data []byte) erro
 }
 
 func (n *Node) storeDelayRules(ctx context.Context, c state.Name) error {
-	// The member's latest delay rules may be committed but not yet applied. Without the barrier, a
-	// node whose rules go from A to B and back to A could find A still stored and skip the write,
-	// so B would wrongly stay registered.
+	// The member's latest redelivery rules may be committed but not yet applied. Without the
+	// barrier, a node whose rules go from A to B and back to A could find A still stored and skip
+	// the write, so B would wrongly stay registered.
 	if err := n.barrier(ctx); err != nil {
 		return err
 	}
@@ -74,9 +73,10 @@ func (n *Node) storeDelayRules(ctx context.Context, c state.Name) error {
 	return err
 }
 
-// UnmatchedDelayedTopics returns the delayed topics (pairs of topic and delay) that no member's
-// delay rules match, sorted by topic and delay, and the revision to pass to Release.
-// The caller may modify the slice, but not the end offsets (Ends) of its entries.
+// UnmatchedDelayedTopics returns the topics that are registered for delayed redelivery although no
+// member's rules ask for it, sorted by topic and delay. It also returns the revision that is needed
+// to unregister one. The caller may modify the slice, but not the end offsets (Ends) of its
+// entries.
 func (n *Node) UnmatchedDelayedTopics() (pairs []kafkasync.Pair, revision uint64) {
 	all, named, revision := n.machine.delayState()
 	for _, p := range all {
@@ -87,11 +87,12 @@ func (n *Node) UnmatchedDelayedTopics() (pairs []kafkasync.Pair, revision uint64
 	return pairs, revision
 }
 
-// Release returns once a quorum has recorded that the pair of topic and delay is no longer in use.
-// It fails with ErrChanged if the pairs or delay patterns have changed since UnmatchedDelayedTopics
-// returned the revision, because a new rule may now match the pair. A release is itself such a
-// change, so call UnmatchedDelayedTopics before each one. Releasing a pair that is not in use
-// succeeds.
+// Release removes a topic and delay from the list of topics with delayed redelivery, and returns
+// once a quorum has stored that. Removing an entry that is not listed succeeds.
+//
+// revision must come from UnmatchedDelayedTopics. If the list or any member's redelivery rules have
+// changed since, the call fails with ErrChanged, because a new rule may need the topic. A removal
+// is itself such a change, so get a new revision before each call.
 func (n *Node) Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error {
 	if _, err := n.propose(ctx, state.Release{Topic: topic, Delay: delay, Revision: revision}); err != nil {
 		return fmt.Errorf("recording that topic %q no longer uses the delay %s: %w", topic, delay, err)

@@ -140,7 +140,7 @@ func TestRegisterDelayRules_IgnoresOrder(t *testing.T) {
 	}
 }
 
-// A node may restart with its rules of two versions ago. Their delay patterns can equal those in
+// A node may restart with its rules of two versions ago. Their redelivery rules can equal those in
 // the snapshot, while the log holds newer ones that are not applied yet.
 func TestRegisterDelayRules_WritesOnlyIfStoredRulesDiffer(t *testing.T) {
 	dir := t.TempDir()

@@ -165,10 +165,10 @@ func (d *disk) markRaftStarted() {
 
 // enableTimeout makes writes time out whenever the callback reports that the other nodes have a
 // quorum without this one.
-func (d *disk) enableTimeout(expendable func() bool) {
+func (d *disk) enableTimeout(othersHaveQuorum func() bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.expendable = expendable
+	d.expendable = othersHaveQuorum
 }
 
 func (d *disk) hasRaftStarted() bool {
@@ -177,6 +177,7 @@ func (d *disk) hasRaftStarted() bool {
 	return d.running
 }
 
-// unblockFailedTermWrite unblocks SetUint64. It is called once, when the node has been disconnected
-// or Raft has stopped.
+// unblockFailedTermWrite lets a blocked SetUint64 return. SetUint64 blocks after it has failed to
+// store the Raft term, so that the node cannot talk to its peers in a term that is not on disk.
+// This method is called once, when the node has been disconnected or Raft has stopped.
 func (d *disk) unblockFailedTermWrite() { close(d.released) }

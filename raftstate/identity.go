@@ -34,11 +34,11 @@ func serverAddress(address, incarnation string) raft.ServerAddress {
 	return raft.ServerAddress(appendDataDirID(address, incarnation))
 }
 
-func appendDataDirID(s, incarnation string) string {
-	if incarnation == "" {
-		return s
+func appendDataDirID(idOrAddress, dataDirID string) string {
+	if dataDirID == "" {
+		return idOrAddress
 	}
-	return s + incarnationMark + incarnation
+	return idOrAddress + incarnationMark + dataDirID
 }
 
 // nodeIDOf returns the node ID part of a member ID.

@@ -53,15 +53,16 @@ func newDiscovery(n *Node, s *storage) *discovery {
 	}
 }
 
-// joinOrBootstrap makes an empty node join the existing cluster. If all nodes are empty and this
-// node is the first in the config file, it returns the initial configuration of a new cluster
-// instead. After a join, the returned configuration is empty.
+// joinOrBootstrap makes a node with an empty data directory join the existing cluster, and returns
+// an empty configuration. If all nodes are empty and this node is the first in the config file, it
+// instead returns the initial configuration of a new cluster.
 //
-// Only the first node bootstraps, so two partitioned nodes cannot form two clusters. It does so
-// only after seeing that all other nodes are empty, so it does not form a second cluster after
-// losing its data directory (see detectExistingCluster if the config file lists no other node).
-// It starts as the only voter. The others are nonvoters from the first entry on, under the
-// incarnations that were seen, and are promoted one by one.
+// Only the first node bootstraps, so two partitioned nodes cannot form two clusters. It first
+// checks that all other nodes are empty, so that it does not form a second cluster after losing its
+// data directory (see detectExistingCluster if the config file lists no other node).
+//
+// The first node starts as the only voter. The initial configuration lists the others as nonvoters,
+// with the data directory IDs that they reported. They are promoted one by one.
 //
 // A crash is safe at any point. Before the first entry is stored, nothing has happened. Afterwards
 // the directory holds everything that the node needs to resume. If the directory is also lost while

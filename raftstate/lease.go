@@ -78,9 +78,9 @@ func (l *Lease) Epoch() uint64 { return l.epoch }
 // MarkSetupStarted does not change it.
 func (l *Lease) SetupStarted() bool { return l.declared }
 
-// HasSkippedChanges reports whether part of the WAL or binlog was skipped before the position at
-// which this lease starts reading. That part is later recorded as gaps (missed changes) of the
-// tables.
+// HasSkippedChanges reports whether part of the WAL or binlog was skipped, and the affected tables
+// are not yet marked as having missed changes. The next Commit marks them. The result is fixed when
+// the lease is acquired.
 func (l *Lease) HasSkippedChanges() bool { return l.gaveUp }
 
 // FirstSequence returns the first sequence number of this lease; all numbers that earlier leases
@@ -130,15 +130,16 @@ func (l *Lease) MarkSetupStarted(ctx context.Context) error {
 	return nil
 }
 
-// RaiseSequenceLimit returns once a quorum has stored the new upper limit of the reserved sequence
-// numbers. It does nothing if the limit is not higher than the current one.
-func (l *Lease) RaiseSequenceLimit(ctx context.Context, ceiling int64) error {
-	if ceiling <= l.SequenceLimit() {
+// RaiseSequenceLimit reserves the sequence numbers below limit for this pipeline's messages (their
+// seq header), and returns once a quorum has stored that. The next leader starts at the limit, so
+// it never reuses a number. The call does nothing unless limit is higher than the current one.
+func (l *Lease) RaiseSequenceLimit(ctx context.Context, limit int64) error {
+	if limit <= l.SequenceLimit() {
 		return nil
 	}
-	r, err := l.node.propose(ctx, state.Raise{Pipeline: l.pipeline, Epoch: l.epoch, Ceiling: ceiling})
+	r, err := l.node.propose(ctx, state.Raise{Pipeline: l.pipeline, Epoch: l.epoch, Ceiling: limit})
 	if err != nil {
-		return fmt.Errorf("reserving sequence numbers for pipeline %q up to %d: %w", l.pipeline, ceiling, err)
+		return fmt.Errorf("reserving sequence numbers for pipeline %q up to %d: %w", l.pipeline, limit, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -170,11 +171,12 @@ func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverag
 	return nil
 }
 
-// RegisterDelayedTopic returns once a quorum has recorded that messages of the topic p.Topic may
-// ask for redelivery after p.Delay. Call it before publishing the first such message. A topic that
-// is already stored with this delay keeps its original end offsets, unless the topic was recreated.
-// Call Node.RegisterDelayRules first: an entry that no member's rules match may be removed while
-// this call is in progress.
+// RegisterDelayedTopic records that messages in p.Topic may ask to be redelivered after p.Delay,
+// and returns once a quorum has stored that. Call it before publishing the first such message.
+//
+// Redelivery starts reading at the offsets p.Ends. Registering the same topic and delay again does
+// not move that start, unless the topic was recreated. Call Node.RegisterDelayRules first: a topic
+// that no node's rules mention counts as unused, and may be unregistered during this call.
 func (l *Lease) RegisterDelayedTopic(ctx context.Context, p kafkasync.Pair) error {
 	if _, err := l.node.propose(ctx, state.Use{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
 		return fmt.Errorf("recording that pipeline %q publishes to topic %q with a delay of %s: %w", l.pipeline, p.Topic, p.Delay, err)
@@ -182,15 +184,16 @@ func (l *Lease) RegisterDelayedTopic(ctx context.Context, p kafkasync.Pair) erro
 	return nil
 }
 
-// SourceState returns the position at which the source last verified that its tables were still
-// captured, or "" if unknown.
+// SourceState returns a value that the database source keeps with the checkpoint: the last binlog
+// file position on MySQL, and the name of the replication slot on Postgres. It is "" if unknown.
 func (l *Lease) SourceState() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.intact
 }
 
-// SetSourceState sets what SourceState returns. It is stored with the next Commit of another
+// SetSourceState sets the value that the database source keeps with the checkpoint, such as the
+// name of its replication slot. The value is written to Raft by the next Commit that moves the
 // position.
 func (l *Lease) SetSourceState(p source.Position) {
 	l.mu.Lock()
@@ -213,13 +216,15 @@ func (l *Lease) Verify(ctx context.Context) error {
 	return nil
 }
 
-// Skip abandons the changes between the pipeline's position and p, records them as a gap (missed
-// changes) with the given cause for each captured table, and makes p the pipeline's position. If p
-// is "", the source must be prepared again, and the gaps end where it then starts. Afterwards the
-// lease may only be used to start a run.
-func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error {
+// Skip moves the pipeline's checkpoint to resumeAt without reading the changes in between. Each
+// captured table is marked as having missed those changes, with the given cause. If resumeAt is "",
+// the database is set up again as on a first start, for example with a new replication slot, and
+// the missed range ends wherever reading then begins.
+//
+// Afterwards, the lease may only be used to start the pipeline.
+func (l *Lease) Skip(ctx context.Context, resumeAt source.Position, cause string) error {
 	l.SetSourceState("") // the state machine clears it too, and a later commit must not restore it
-	if _, err := l.node.propose(ctx, state.Skip{Pipeline: l.pipeline, Epoch: l.epoch, Position: p, Cause: cause}); err != nil {
+	if _, err := l.node.propose(ctx, state.Skip{Pipeline: l.pipeline, Epoch: l.epoch, Position: resumeAt, Cause: cause}); err != nil {
 		return fmt.Errorf("skipping changes of pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
@@ -235,7 +240,8 @@ func (l *Lease) Pause(ctx context.Context, since time.Time) error {
 	return nil
 }
 
-// SlotOverflowTimes returns the times last stored by SaveSlotOverflowTimes, under any lease.
+// SlotOverflowTimes returns the times at which the pipeline resumed, on any node, after its
+// replication slot had exceeded the WAL retention limit.
 func (l *Lease) SlotOverflowTimes() []time.Time {
 	return bucketValue(l.node.machine, state.SlotOverflowTimes(), l.pipeline)
 }
@@ -255,7 +261,7 @@ func (l *Lease) Topics() []string {
 }
 
 // SaveTopicOffsets returns once a quorum has stored the offsets that Kafka has acknowledged for the
-// pipeline's topics. See pipeline.Topics.
+// pipeline's topics. See pipeline.TopicStateStore.
 func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
 	if _, err := l.node.propose(ctx, state.TopicOffsetsBucket().Put(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
@@ -286,8 +292,8 @@ func (l *Lease) Drop(ctx context.Context) error {
 // are now repaired), and returns the stored backfill once a quorum has it. ID 0 creates a backfill;
 // empty Data deletes one. It fails with ErrBackfillChanged if f.Revision is stale. Only the leader
 // may call it, after checking that every member's Level is at least BackfillsSince.
-func (n *Node) StoreBackfill(ctx context.Context, pipeline string, f Backfill, closed []source.Gap) (Backfill, error) {
-	r, err := n.propose(ctx, state.StoreBackfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: closed})
+func (n *Node) StoreBackfill(ctx context.Context, pipeline string, f Backfill, repaired []source.Gap) (Backfill, error) {
+	r, err := n.propose(ctx, state.StoreBackfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: repaired})
 	if err != nil {
 		return Backfill{}, fmt.Errorf("storing a backfill of pipeline %q: %w", pipeline, err)
 	}
@@ -310,8 +316,9 @@ type positionHistory struct {
 	since   time.Time       // when next was the pipeline's position
 }
 
-// advance records the pipeline's new position, and returns the earlier one.
-func (t *positionHistory) advance(p source.Position, now time.Time) source.Position {
+// advance records the pipeline's new position, and returns its position of 5 to 10 minutes ago, or
+// the oldest one known if the history is shorter.
+func (t *positionHistory) advance(p source.Position, now time.Time) (minutesAgo source.Position) {
 	if t.next == "" || now.Sub(t.since) >= historyInterval {
 		t.earlier, t.next, t.since = t.next, p, now
 	}
@@ -321,16 +328,16 @@ func (t *positionHistory) advance(p source.Position, now time.Time) source.Posit
 	return t.earlier
 }
 
-// joinPositionsWithSpace packs two positions into the Intact field of a commit, separated by a
-// space: the source's state (intact), and the pipeline's position of some minutes ago (earlier).
-// Older releases could not decode a new field. They ignore what follows the space (MySQL), or
-// ignore the whole value, which only makes them overestimate missed changes (Postgres).
+// joinPositionsWithSpace packs the values of Lease.SourceState and Lease.EarlierPosition into one
+// string, separated by a space. They share one field of the commit command (Intact), because older
+// releases could not decode an additional field. Those releases ignore what follows the space
+// (MySQL), or ignore the whole value, which only makes them overestimate missed changes (Postgres).
 
-func joinPositionsWithSpace(intact, earlier source.Position) source.Position {
-	return intact + " " + earlier
+func joinPositionsWithSpace(sourceState, minutesAgo source.Position) source.Position {
+	return sourceState + " " + minutesAgo
 }
 
-func splitPositionsAtSpace(stored source.Position) (intact, earlier source.Position) {
+func splitPositionsAtSpace(stored source.Position) (sourceState, minutesAgo source.Position) {
 	first, second, _ := strings.Cut(string(stored), " ")
 	return source.Position(first), source.Position(second)
 }

@@ -39,9 +39,10 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 		case err != nil && !errors.Is(err, ErrLeadershipLost):
 			return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 		}
-		// Raft starts rejecting commands before trackLeadership ends the term, so wait for the term
-		// to end instead of spinning. The timeout covers a failed leadership transfer, after which
-		// Raft briefly rejects commands in a new term that does not end.
+		// Raft rejected the command because this node is losing leadership, but trackLeadership may
+		// not have noticed yet. Wait until it closes t.ended, instead of retrying in a busy loop.
+		// The timeout is for a failed leadership transfer: Raft then rejects commands briefly
+		// although this node stays the leader, so t.ended is never closed.
 		select {
 		case <-t.ended:
 		case <-ctx.Done():
@@ -102,9 +103,9 @@ func (n *Node) addLeaseHolder(t *term) bool {
 	return true
 }
 
-// acquireLease grants the pipeline's lease to this node. The barrier comes first: until all
-// committed entries are applied, the cluster may seem to have no ID, and would be given a second
-// one.
+// acquireLease grants the pipeline's lease to this node. Before the cluster's first lease, it also
+// assigns the cluster ID. It starts with a Raft barrier, because an existing ID may be in an entry
+// that is not applied yet, and the cluster would then be given a second one.
 func (n *Node) acquireLease(ctx context.Context, t *term, pipeline string) (*Lease, error) {
 	if err := n.barrier(ctx); err != nil {
 		return nil, err
@@ -147,8 +148,9 @@ func (n *Node) assignClusterID(ctx context.Context, t *term) error {
 		case <-time.After(maintainInterval):
 		}
 	}
-	// In the Raft log, this entry follows those that promoted members to voters, so a quorum of the
-	// new voters must store it.
+	// This entry comes after the promotions to voter in the Raft log, so it commits only once a
+	// quorum of the enlarged set of voters has stored it. It thus survives the loss of this node's
+	// disk.
 	if _, err := n.propose(ctx, state.Identify{ClusterID: n.localClusterID()}); err != nil {
 		return fmt.Errorf("storing the cluster id: %w", err)
 	}

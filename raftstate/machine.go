@@ -54,8 +54,9 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	}
 	revision := m.state.Revision()
 	r, err := m.state.Apply(c)
-	// The revision counts changes of the delay rules (the command state.Name) and of the delayed
-	// topics. So if another command has incremented it, the delayed topics have changed.
+	// Wake the watchers if the list of topics with delayed redelivery has changed. The revision
+	// grows with each change of that list, but also with each change of a member's redelivery
+	// rules, so the command that sets those rules is excluded.
 	if _, registers := c.(state.Name); !registers && m.state.Revision() != revision {
 		m.notifyDelaysChanged()
 	}
@@ -78,7 +79,7 @@ func (m *stateMachine) haltOnUndecodable(what string, cause error) {
 	close(m.broken)
 }
 
-// notifyDelaysChanged wakes the goroutines that wait for a change of the delayed topics. m.mu is
+// notifyDelaysChanged wakes the goroutines that wait for a change of the redelivery topics. m.mu is
 // held, so that no reader gets the list from before a change with the channel from after it.
 func (m *stateMachine) notifyDelaysChanged() {
 	close(m.pairsChanged)
@@ -96,10 +97,12 @@ func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot(state.EncodeSnapshot(m.state)), nil
 }
 
-// Restore replaces the state, or leaves it unchanged on failure. After a snapshot from a newer
-// release it rejects all others, including the older snapshot that the library falls back to at
-// startup: the log after that one contains the entry that this release cannot read. The library
+// Restore replaces the state with a snapshot, or leaves it unchanged on failure. The Raft library
 // closes the reader.
+//
+// A snapshot written by a newer release halts the state machine, and every later Restore fails too.
+// At startup the library would otherwise fall back to an older snapshot, and then replay log
+// entries that this release cannot read either.
 func (m *stateMachine) Restore(from io.ReadCloser) error {
 	data, err := io.ReadAll(from)
 	if err != nil {
@@ -144,17 +147,17 @@ func (m *stateMachine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 	return slices.Clone(m.state.DelayedTopics()), m.pairsChanged
 }
 
-// delayRules returns the delay rules (topic glob and delay) that a member has registered. The state
-// never modifies the returned slice.
+// delayRules returns the redelivery rules (topic glob and delay) that a member has registered. The
+// state never modifies the returned slice.
 func (m *stateMachine) delayRules(member string) []DelayRule {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.DelayRules()[member]
 }
 
-// delayState returns a consistent view of the delayed topics in use, the delay patterns registered
-// by all members, and the revision that covers both.
-func (m *stateMachine) delayState() ([]kafkasync.Pair, []DelayRule, uint64) {
+// delayState returns the topics with delayed redelivery, the redelivery rules of all members, and a
+// revision number that grows whenever either list changes. All three are read under one lock.
+func (m *stateMachine) delayState() (topics []kafkasync.Pair, rules []DelayRule, revision uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.DelayedTopics(), slices.Concat(slices.Collect(maps.Values(m.state.DelayRules()))...), m.state.Revision()

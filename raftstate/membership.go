@@ -78,7 +78,8 @@ func checkPeer(p Peer) error {
 	return nil
 }
 
-// remove removes a node other than this one, along with its registered delay rules.
+// remove removes a node other than this one from the cluster. It also deletes the node's redelivery
+// rules, which say for which topics its config file requests delayed redelivery.
 func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -89,8 +90,9 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 	if err := m.checkRemainingQuorum(ctx, members, id); err != nil {
 		return err
 	}
-	// Delete the member's delay rules first. If the call were interrupted after removing the
-	// member, a retry would fail with ErrNotMember and the rules would stay forever.
+	// Delete the settings that the node has registered in Raft before removing the node itself. In
+	// the opposite order, a retry after an interruption would fail with ErrNotMember, and the
+	// settings would stay forever.
 	if _, err := m.proposer.propose(ctx, state.Name{Member: id}); err != nil {
 		return err
 	}
@@ -204,8 +206,8 @@ func (m *membership) nonMemberFault(ctx context.Context, id, address string) err
 }
 
 // maintainWhileLeader runs for as long as this node is the leader. It promotes nonvoters that have
-// caught up, removes old incarnations left by a previous leader, and corrects this node's own
-// address.
+// caught up, and corrects this node's own address. If a node has rejoined with a new data directory
+// and the previous leader did not get to remove its old Raft member, it removes that member.
 func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self raft.Server, ended <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -285,8 +287,8 @@ func (n *Node) AddMember(ctx context.Context, p Peer) error {
 	return nil
 }
 
-// RemoveMember removes a node and its registered delay rules. A running node detects its removal
-// and stops. A leader transfers leadership first.
+// RemoveMember removes a node and its registered redelivery rules. A running node detects its
+// removal and stops. A leader transfers leadership first.
 func (n *Node) RemoveMember(ctx context.Context, id string) error {
 	_, err := n.runOnLeader(ctx, askRemove, codec.PutString(nil, id), func(r *raft.Raft) ([]byte, error) {
 		return nil, n.removeMember(ctx, r, id)

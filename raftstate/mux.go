@@ -42,7 +42,8 @@ type mux struct {
 	isCutOff bool
 }
 
-// openMux opens the mux. Dialing fails once ctx is canceled.
+// openMux opens the TCP listener that Raft RPCs and other requests between nodes share. Outgoing
+// connections through the returned mux fail once ctx is canceled.
 func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 	listen, dialSelf := listenTCP, dialTCP
 	if n.cfg.NewListener != nil {

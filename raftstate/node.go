@@ -114,7 +114,8 @@ func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 	}
 }
 
-// beginTerm begins a term.
+// beginTerm records that this node has become the leader, so that pipeline leases can be acquired.
+// If the node listens for peers, it also starts maintaining the cluster's membership.
 func (n *Node) beginTerm(ctx context.Context) {
 	t := &term{ended: make(chan struct{})}
 	n.setTerm(t, ErrLeadershipLost)

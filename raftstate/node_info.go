@@ -107,8 +107,8 @@ type addressOverrides struct {
 	to map[raft.ServerAddress]raft.ServerAddress // keyed by the configured address
 }
 
-// updateFromPoll replaces the relocations with the addresses at which the members responded to a
-// poll.
+// updateFromPoll rebuilds the overrides from a poll of the nodes: each member's configured address
+// maps to the address at which the member responded.
 func (v *addressOverrides) updateFromPoll(members []raft.Server, found pollResult) {
 	to := map[raft.ServerAddress]raft.ServerAddress{}
 	for _, m := range members {

@@ -136,8 +136,8 @@ type pollResult struct {
 	hangUps map[Peer]error // missing nodes that closed the connection, with the error
 }
 
-// reply is the response to a poll of the node in the field asked. The responder may not be the
-// expected node.
+// reply is one node's response to a poll. asked is the peer that was dialed, and nodeInfo describes
+// the node that answered, which may be a different one.
 type reply struct {
 	nodeInfo
 

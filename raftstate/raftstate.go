@@ -1,19 +1,19 @@
 // Package raftstate replicates the cluster's state through Raft. A single node runs the same code
 // as a larger cluster.
 //
-// For each pipeline, the state holds the lease and its epoch, the checkpoint, the upper bound of
-// its sequence numbers (ceiling), whether its database setup has started (declaration), its
-// captured tables (coverage), gaps and backfills. For the whole cluster, it holds the combinations
-// of topic and delay that are in use (pairs), and the delay patterns of each member's rules
-// (delay rules).
+// For each pipeline, the state holds who may run it (the lease and its epoch), its checkpoint, the
+// reserved message sequence numbers, whether its database setup has started, its captured tables,
+// the changes that they have missed, and its backfills. For the whole cluster, it holds the topics
+// whose messages are redelivered after a delay, and each member's rules that request such
+// redelivery.
 //
 // It guarantees:
 //   - A Commit, RaiseSequenceLimit, MarkSetupStarted or RegisterDelayedTopic that returned nil is
 //     on the disks of a quorum, and survives the crash of any smaller number of nodes.
 //   - Every grant of a pipeline's lease increments the epoch, and nothing is ever stored under an
-//     older epoch. A lingering run is fenced even if its successor is on the same node.
-//   - A pair stays in use until it is released by a caller that has seen the latest pairs and the
-//     latest delay patterns of all members.
+//     older epoch. A previous lease holder is fenced even if its successor is on the same node.
+//   - A topic stays registered for redelivery until it is unregistered by a caller that has seen
+//     the latest list of topics and the latest rules of all members.
 //   - A lease holder's context is canceled when this node loses leadership.
 //   - A cluster is bootstrapped only once. A node that lost its data directory rejoins as a new
 //     member that has neither voted nor acknowledged an entry. The cluster stops if a majority has
@@ -61,13 +61,13 @@ const (
 )
 
 var (
-	// ErrFenced is returned when another lease of the pipeline has been granted
-	// since, or when a commit is not newer than the last one of its lease.
+	// ErrFenced is returned for a write through a lease that a newer lease of the same pipeline has
+	// superseded, and for a commit that arrives after a later commit.
 	ErrFenced = state.ErrFenced
-	// ErrChanged is returned by Release if the delayed topics or delay rules have
-	// changed since the caller read them.
+	// ErrChanged means that a topic was not unregistered from delayed redelivery, because the
+	// registered topics or the members' redelivery rules changed after the caller had read them.
 	ErrChanged = state.ErrChanged
-	// ErrBackfillChanged is returned by StoreBackfill if the backfill was changed or deleted since
+	// ErrBackfillChanged is returned for the update of a backfill that was changed or deleted since
 	// the caller read it.
 	ErrBackfillChanged = state.ErrBackfillChanged
 

@@ -56,7 +56,8 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	return n.trackLeadership(ctx, r.LeaderCh())
 }
 
-// startMux opens the mux. It returns nil for a node without an address.
+// startMux starts accepting connections from other nodes. It returns nil for a single node, which
+// has no address and does not listen.
 func (n *Node) startMux(ctx context.Context, s *storage) (*mux, error) {
 	n.mu.Lock()
 	n.storage = s

@@ -185,9 +185,9 @@ func checkMajorityLost(members []raft.Server, nodes []nodeInfo) error {
 	}
 }
 
-// hasLostData reports whether the member's node responded with an empty data directory, and the
-// member itself responded at no address. An unreachable member is not lost: it may return with its
-// data.
+// hasLostData reports whether Raft member m has lost its data directory. That is the case if a node
+// with m's node ID responded with an empty directory, and no response came from m's original
+// directory. An unreachable member does not count, because it may return with its data.
 func hasLostData(m raft.Server, nodes []nodeInfo) bool {
 	lost := false
 	for _, w := range nodes {

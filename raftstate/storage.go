@@ -156,16 +156,16 @@ func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raf
 	return nil
 }
 
-// recoverFromDamage calls fn and converts a panic to an error. bbolt and the Raft library panic on
-// a damaged file, and reading a truncated file through its memory map causes a fault.
-func (s *storage) recoverFromDamage(fn func() error) (err error) {
+// recoverFromDamage calls readFiles and converts a panic to an error. bbolt and the Raft library
+// panic on a damaged file, and reading a truncated file through its memory map causes a fault.
+func (s *storage) recoverFromDamage(readFiles func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
 			err = s.damagedFault(fmt.Errorf("reading the directory: %v", p))
 		}
 	}()
-	return fn()
+	return readFiles()
 }
 
 func (s *storage) damagedFault(cause error) error {

@@ -14,8 +14,8 @@ func (n *Node) Stores() map[string]string {
 	return state.StoreRecordsBucket().All(&n.machine.state)
 }
 
-// Store returns the record of one store, as far as this node has applied the log; "" if it has
-// none.
+// Store returns the encoded state of the named store (a search index or cache kept equal to a
+// query), as far as this node has applied the log. It returns "" for an unknown store.
 func (n *Node) Store(name string) string {
 	return bucketValue(n.machine, state.StoreRecordsBucket(), name)
 }
@@ -24,8 +24,8 @@ func (n *Node) Store(name string) string {
 // stored it. "" means no record. Only the leader may call it, and calls for the same store must not
 // overlap.
 func (n *Node) ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error {
-	// Without the barrier, a newly elected leader could change a record that its predecessor has
-	// already replaced.
+	// Apply all committed entries first. Otherwise a newly elected leader could pass an outdated
+	// record to change, and so overwrite the previous leader's last update.
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the replicated state of store %s: %w", name, err)
 	}
@@ -39,14 +39,15 @@ func (n *Node) ChangeStore(ctx context.Context, name string, change func(record 
 	return nil
 }
 
-// Ownership returns a value from state.Ownership (the installation's ID, or a store's permission to
-// take over a target), as far as this node has applied the log.
+// Ownership returns the value of a key in state.TargetOwnershipBucket, as far as this node has
+// applied the log. These values keep two kafkasync installations from writing to the same index or
+// cache.
 func (n *Node) Ownership(key string) string {
 	return bucketValue(n.machine, state.TargetOwnershipBucket(), key)
 }
 
-// ChangeOwnership replaces the value that Ownership returns for key with the result of change. The
-// rules of ChangeStore apply.
+// ChangeOwnership replaces the value that IndexOwnershipValue returns for key with the result of
+// change. The rules of ChangeStore apply.
 func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(value string) string) error {
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)

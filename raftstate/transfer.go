@@ -23,8 +23,8 @@ type handover struct {
 }
 
 // TransferLeadership transfers leadership to the given node, or to the voter with the longest log
-// if to is "". The old leader's lease holders are canceled first and may commit what is durable, so
-// they do not fail and nothing is published twice.
+// if to is "". The pipelines on the old leader are stopped first, and get time to checkpoint what
+// Kafka has acknowledged. That way they do not fail, and nothing is published twice.
 func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	_, err := n.runOnLeader(ctx, askTransfer, codec.PutString(nil, to), func(*raft.Raft) ([]byte, error) {
 		return nil, n.requestTransfer(ctx, to)
@@ -57,8 +57,9 @@ func (n *Node) requestTransfer(ctx context.Context, to string) error {
 	}
 }
 
-// drainAndTransfer hands leadership over while this node keeps running. It ends the term first,
-// because the library refuses commands during the transfer, and holders would fail with them.
+// drainAndTransfer hands leadership over while this node keeps running. It first cancels the
+// callers of HoldLease and waits for them to return. The Raft library refuses commands during a
+// transfer, so their last commits would otherwise fail.
 func (n *Node) drainAndTransfer(ctx context.Context, h handover) error {
 	r, err := n.leadingRaft()
 	if err != nil {

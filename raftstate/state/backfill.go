@@ -23,8 +23,9 @@ const (
 	// commands about backfills.
 	BackfillsSince = 1
 	// DependenciesSince is the lowest feature level (see Level) at which a node tracks changes in
-	// all tables that a store's query reads. An older leader would drop these dependencies from the
-	// store records, and would wait for the config file to list the tables that only stores need.
+	// all tables that a store's query reads, including joined tables. A leader below this level
+	// would drop the joined tables from the stores' saved state. It also captures only tables that
+	// the config file lists, so it would wait for the operator to add the others.
 	DependenciesSince = 3
 	// Level is this release's feature level. A node stops permanently at an unknown command, so a
 	// command is proposed only if every member has the level that it requires. The release that
@@ -59,8 +60,9 @@ func (s *State) applyStoreBackfill(c StoreBackfill) (Record, error) {
 		return r, fmt.Errorf("the backfill's state is too large (%d bytes, at most %d); if you used --where, shorten the condition: %w",
 			len(c.Data), maxBackfillData, errRejected)
 	case c.ID == 0:
-		// Increment even if the command creates no backfill and only removes repaired gaps: a
-		// nonzero value shows that the log has held a backfill command.
+		// Increment the counter even if the command creates no backfill. A nonzero counter proves
+		// that the Raft log already holds a backfill command, so later ones can be proposed without
+		// checking that every node's release supports them.
 		s.lastBackfill++
 		if c.Data != "" {
 			r.Backfills = append(slices.Clip(r.Backfills), Backfill{ID: s.lastBackfill, Revision: 1, Data: c.Data})

@@ -12,18 +12,22 @@ const PausesSince = 2
 
 // Bucket is a typed key-value map in the replicated state.
 //
-// A node stops permanently at an unknown Raft command, so buckets have no command of their own.
-// They reuse Name, the command that registers a member's delay rules, which every release can
-// decode. A value is stored as the delay rules of a fictitious member whose ID is the bucket's
-// prefix followed by the key. No node has such an ID, and the rules match no topic, because a topic
-// name is never empty and never contains a space. Only this file depends on that encoding.
+// Buckets are a workaround for rolling upgrades. A node stops permanently at a Raft command that it
+// does not know, so new kinds of data are disguised as a command that every release can decode:
+// SetRedeliveryRules, which stores a list of rules under a member ID. A bucket puts its prefix and
+// the key in place of the member ID, and encodes the value as rules.
+//
+// The disguised entries have no effect. No node has such an ID, and the rules match no topic,
+// because a topic name is never empty and never contains a space. Only this file depends on the
+// encoding.
 type Bucket[T any] struct {
 	prefix string
 	encode func(T) []DelayRule // returns nil for the zero value
 	decode func([]DelayRule) T // never called with an empty slice
 }
 
-// Put returns the command that stores a value. The zero value deletes the key.
+// Put returns the Raft command that stores value under key; the zero value deletes the key. See
+// Bucket for why the command has this unrelated type.
 func (b Bucket[T]) Put(key string, value T) Name {
 	return Name{Member: b.prefix + key, DelayRules: b.encode(value)}
 }
@@ -67,8 +71,9 @@ func SlotOverflowTimes() Bucket[[]time.Time] {
 	return newSliceBucket("overflows/", timeToDelayRule, delayRuleToTime)
 }
 
-// TopicOffsetsBucket holds, for each pipeline, the offsets that Kafka has acknowledged: sorted
-// strings in the format of package pipeline, each containing a space.
+// TopicOffsetsBucket holds, for each pipeline, the offsets that Kafka has acknowledged, as strings
+// such as "products TOPIC_ID 120,98". Package pipeline defines the format. Every string must
+// contain a space, so that it cannot be mistaken for a topic name (see Bucket).
 func TopicOffsetsBucket() Bucket[[]string] {
 	return newSliceBucket("topics/", func(text string) DelayRule { return DelayRule{Topics: text} }, func(n DelayRule) string { return n.Topics })
 }
@@ -77,8 +82,9 @@ func TopicOffsetsBucket() Bucket[[]string] {
 // equal to it), by store name.
 func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
 
-// TargetOwnershipBucket holds the installation's id, and which stores may take over another owner's
-// target.
+// TargetOwnershipBucket holds the data that keeps two kafkasync installations, such as staging and
+// production, from writing to the same index or cache. That is this installation's random ID, and
+// the permissions that `kafkasync store adopt` has given to take over another installation's index.
 func TargetOwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 
 func newStringBucket(prefix string) Bucket[string] {
@@ -94,13 +100,15 @@ func newStringBucket(prefix string) Bucket[string] {
 	}
 }
 
-// DeletePipelineCommands returns the commands that delete a pipeline from all buckets.
+// DeletePipelineCommands returns the Raft commands that delete a pipeline's pause time, its
+// acknowledged Kafka offsets, and the times at which its slot exceeded the WAL retention limit.
 func DeletePipelineCommands(pipeline string) []Name {
 	return []Name{PauseTimesBucket().Put(pipeline, time.Time{}), TopicOffsetsBucket().Put(pipeline, nil), SlotOverflowTimes().Put(pipeline, nil)}
 }
 
-// newSliceBucket returns a bucket of slices that encodes each element as one DelayRule, the only
-// type that a Bucket can store.
+// newSliceBucket returns a Bucket whose values are slices. To stay readable by older releases, a
+// Bucket must disguise each value as a list of DelayRule (see Bucket), so encode and decode convert
+// one element to and from that type.
 func newSliceBucket[E any](prefix string, encode func(E) DelayRule, decode func(DelayRule) E) Bucket[[]E] {
 	return Bucket[[]E]{
 		prefix: prefix,

@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/glob"
 )
 
-// The first release decodes a pause as a member's delay patterns. It must neither stop at the pause
-// nor keep a pair in use because of it.
+// The first release decodes a pause as a member's redelivery rules. It must neither stop at the
+// pause nor keep a pair in use because of it.
 func TestPauses_EncodingIsBackwardCompatible(t *testing.T) {
 	since := time.Date(2026, 12, 1, 8, 30, 0, 123000, time.UTC)
 	data := Encode(PauseTimesBucket().Put("shop", since))

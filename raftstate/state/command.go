@@ -42,7 +42,7 @@ type Command interface {
 	appendFields(b []byte) []byte
 }
 
-// Identify sets the cluster ID. Only the first Identify has an effect.
+// Identify is the command that sets the cluster ID. Only the first one has an effect.
 type Identify struct{ ClusterID string }
 
 // Grant gives the lease of a pipeline to a node.
@@ -51,8 +51,8 @@ type Grant struct {
 	Micros           int64 // the proposer's clock, microseconds since 1970
 }
 
-// Commit moves a pipeline's checkpoint, and stores the position at which the source last verified
-// that its tables were still captured.
+// Commit moves a pipeline's checkpoint. Intact is data that the database source keeps with the
+// checkpoint, such as the name of its replication slot.
 type Commit struct {
 	Pipeline string
 	Epoch, N uint64
@@ -84,9 +84,10 @@ type Cover struct {
 	Gaps     []source.Gap
 }
 
-// Skip abandons the changes between a pipeline's position and Position, and records them as a gap
-// (missed changes) for each captured table. An empty Position means that the source must be
-// prepared again; the gaps then end at the first committed position.
+// Skip is the command that moves a pipeline's checkpoint to Position without reading the changes in
+// between. Each captured table is marked as having missed those changes. If Position is empty, the
+// database is set up again as on a first start, and the missed range ends at the next committed
+// position.
 type Skip struct {
 	Pipeline string
 	Epoch    uint64
@@ -109,8 +110,8 @@ type Use struct {
 	Pair     kafkasync.Pair
 }
 
-// Name is the command that replaces a member's delay rules (which topics get delayed redelivery,
-// and after how long). An empty list deletes the member's entry.
+// Name is the command that stores which topics a node wants redelivered, and after which delays. It
+// replaces the node's previous rules; an empty list deletes them.
 type Name struct {
 	Member     string
 	DelayRules []DelayRule // sorted, without duplicates

@@ -12,10 +12,11 @@ import (
 // state must stay small meanwhile.
 const maxGaps = 16
 
-// addGap adds more to a list of gaps (ranges of missed changes), and returns the list. Duplicates
-// are ignored, because a run that stopped before learning that its gap was stored proposes the gap
-// again. A gap with an empty From replaces all earlier gaps of its table, because it spans them.
-func addGap(gaps []source.Gap, more ...source.Gap) []source.Gap {
+// addGap returns the list gaps, which holds ranges of missed changes, with the added ranges.
+// Duplicates are ignored, because a run that stopped before learning that its gap was stored
+// proposes the gap again. A gap with an empty From replaces all earlier gaps of its table, because
+// it spans them.
+func addGap(gaps []source.Gap, added ...source.Gap) []source.Gap {
 	all := slices.Clone(gaps) // readers share the slice, so copy it
 	// Index the gaps by table: one loss of WAL or binlog can add gaps (missed changes) for 10,000
 	// tables at once.
@@ -24,7 +25,7 @@ func addGap(gaps []source.Gap, more ...source.Gap) []source.Gap {
 		byTable[all[i].Table] = append(byTable[all[i].Table], i)
 	}
 	replaced := map[int]bool{}
-	for _, g := range more {
+	for _, g := range added {
 		own := byTable[g.Table]
 		if slices.ContainsFunc(own, func(i int) bool { return all[i] == g }) {
 			continue
@@ -93,10 +94,10 @@ func (r *Record) replaceCapturedTables(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// recordSkippedAsGaps turns a skipped range of the WAL or binlog into gaps (missed changes that
-// need a backfill), now that its end is known: one for each table that is being captured. A table
-// whose capture is interrupted gets its gap when capture resumes. While no captured tables are
-// stored, the range stays open.
+// recordSkippedAsGaps marks each captured table as having missed the changes that an earlier
+// command skipped: those from r.lost.from to the current position. A table that is temporarily not
+// captured is left out, because its missed changes are recorded when capture resumes. If no tables
+// are stored yet, nothing happens, and a later commit tries again.
 func (r *Record) recordSkippedAsGaps() {
 	if r.lost == nil || len(r.Covered) == 0 {
 		return

@@ -13,8 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// maxPartitions bounds the size of a delayed topic's entry in the log and in snapshots. Like every
-// condition that rejects a command, it must be the same in every release.
+// maxPartitions limits the partitions of a topic that is registered for delayed redelivery, because
+// the Raft log and snapshots hold one offset per partition. Like every condition that rejects a
+// command, it must be the same in every release.
 const maxPartitions = 100_000
 
 // DelayRule is a topic glob with a delay: messages of the matching topics are redelivered after
@@ -41,14 +42,15 @@ func (s *State) registerDelayedTopic(c Use) (Record, error) {
 	}
 	switch known := s.pairs[at]; {
 	case known.ID == c.Pair.ID, c.Pair.ID == "":
-		// Keep the original end offsets: delayed messages may precede the current ones. A missing
-		// ID does not imply a new topic, because some brokers report none during an upgrade.
+		// The topic is already registered, so keep the stored offsets. Redelivery starts reading
+		// there, and the newer offsets would skip the messages published in between. A missing ID
+		// does not imply a new topic, because some brokers report none during an upgrade.
 		return r, nil
 	case known.ID == "":
 		c.Pair.Ends = known.Ends // for the same reason
 	default:
-		// The topic was recreated, and a run may have written to the new topic before noticing.
-		// Delayed messages may therefore start at offset 0 rather than at the current end.
+		// The topic was recreated, and a pipeline may have published to the new topic before
+		// noticing. So redelivery must read each partition from offset 0, not from its current end.
 		c.Pair.Ends = make([]int64, len(c.Pair.Ends))
 	}
 	s.setDelayedTopics(slices.Concat(s.pairs[:at], []kafkasync.Pair{c.Pair}, s.pairs[at+1:]))
@@ -69,7 +71,7 @@ func validateDelayedTopic(p kafkasync.Pair) error {
 	return nil
 }
 
-// setDelayRules replaces one member's delay rules (topic glob and delay).
+// setDelayRules replaces one member's redelivery rules (topic glob and delay).
 func (s *State) setDelayRules(c Name) (Record, error) {
 	if slices.Equal(s.rulesByMember[c.Member], c.DelayRules) {
 		return Record{}, nil
@@ -83,9 +85,10 @@ func (s *State) setDelayRules(c Name) (Record, error) {
 	return Record{}, nil
 }
 
-// releaseDelayedTopic removes a pair of topic and delay if the state is still at the revision that
-// the proposer read. The proposer checks that no member's delay rules match the pair. If the state
-// machine checked that, a later release could never change how globs match.
+// releaseDelayedTopic unregisters a topic from redelivery with the given delay, provided that the
+// state is still at the revision that the proposer read. The proposer, not the state machine,
+// checks that no node's topic patterns still match the topic. The state machine must behave the
+// same in every kafkasync version, so a check here would freeze the rules of glob matching.
 func (s *State) releaseDelayedTopic(c Release) (Record, error) {
 	at, found := s.findDelayedTopic(c.Topic, c.Delay)
 	switch {
@@ -99,8 +102,8 @@ func (s *State) releaseDelayedTopic(c Release) (Record, error) {
 	return Record{}, nil
 }
 
-// setDelayedTopics stores a new list of delayed topics. The caller must not change the old one in
-// place, because readers may still use it.
+// setDelayedTopics stores a new list of redelivery topics. The caller must not change the old one
+// in place, because readers may still use it.
 func (s *State) setDelayedTopics(pairs []kafkasync.Pair) {
 	s.pairs = pairs
 	s.revision++
@@ -112,8 +115,8 @@ func (s *State) findDelayedTopic(topic string, delay time.Duration) (at int, fou
 	return slices.BinarySearchFunc(s.pairs, kafkasync.Pair{Topic: topic, Delay: delay}, compareDelayedTopics)
 }
 
-// compareDelayedTopics orders delayed topics by name, then by delay. Those two fields identify an
-// entry.
+// compareDelayedTopics orders redelivery topics by name, then by delay. Those two fields identify
+// an entry.
 func compareDelayedTopics(a, b kafkasync.Pair) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Delay, b.Delay))
 }
@@ -171,10 +174,10 @@ func (r *commandReader) readDelayRules() []DelayRule {
 	return delayRules
 }
 
-func putRulesByMember(b []byte, named map[string][]DelayRule) []byte {
-	b = codec.PutUint(b, uint64(len(named)))
-	for _, member := range slices.Sorted(maps.Keys(named)) {
-		b = putDelayRules(codec.PutString(b, member), named[member])
+func putRulesByMember(b []byte, byMember map[string][]DelayRule) []byte {
+	b = codec.PutUint(b, uint64(len(byMember)))
+	for _, member := range slices.Sorted(maps.Keys(byMember)) {
+		b = putDelayRules(codec.PutString(b, member), byMember[member])
 	}
 	return b
 }

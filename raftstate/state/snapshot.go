@@ -11,7 +11,7 @@ import (
 
 // snapshotVersion is the first byte of a snapshot. As with commands, the encoding of a version
 // never changes. Version 2 added the captured tables, their missed changes (gaps) and
-// Record.Intact, version 3 the delayed topics, and version 4 backfills.
+// PipelineState.Intact, version 3 the redelivery topics, and version 4 backfills.
 const snapshotVersion = 4
 
 // EncodeSnapshot encodes the state deterministically. It writes version 3 until the first backfill,

@@ -27,10 +27,10 @@ var (
 	// ErrFenced refuses a command if another lease of the pipeline has been granted
 	// since, or if a commit is not newer than the last one of its lease.
 	ErrFenced = errors.New("the pipeline's lease was superseded by a newer lease")
-	// ErrChanged rejects a Release command if the delayed topics or delay rules have changed since
-	// its proposer read them.
+	// ErrChanged rejects a command that unregisters a topic from delayed redelivery, if the
+	// registered topics or the members' redelivery rules changed after the proposer had read them.
 	ErrChanged = errors.New("the cluster's delay settings were changed concurrently")
-	// ErrBackfillChanged rejects a StoreBackfill if the backfill was changed or deleted since its
+	// ErrBackfillChanged rejects the update of a backfill that was changed or deleted since the
 	// proposer read it.
 	ErrBackfillChanged = errors.New("the backfill was changed or removed concurrently")
 	// ErrNewer is returned for a snapshot whose version this release does not know.
@@ -44,7 +44,7 @@ type State struct {
 	clusterID     string
 	pipelines     map[string]Record
 	pairs         []kafkasync.Pair       // in use, by topic and delay
-	rulesByMember map[string][]DelayRule // delay patterns by member; never an empty list
+	rulesByMember map[string][]DelayRule // redelivery rules by member; never an empty list
 	revision      uint64                 // incremented by every change of pairs or rulesByMember
 	lastBackfill  uint64                 // ID of the newest backfill of any pipeline
 }
@@ -55,7 +55,7 @@ type Record struct {
 	holder    string
 	N         uint64 // number of the last commit under Epoch
 	Position  source.Position
-	Intact    source.Position // position at which the coverage was last verified; "" if not known
+	Intact    source.Position // opaque data of the database source; "" if not known
 	Ceiling   int64
 	Declared  bool
 	Covered   []source.Coverage
@@ -64,8 +64,9 @@ type Record struct {
 	Backfills []Backfill
 }
 
-// skippedRange is the start and cause of a range of skipped changes. The range ends at the
-// pipeline's next position, and is then recorded as a gap (missed changes) for each table.
+// skippedRange is a part of the WAL or binlog that the pipeline will never read, for example
+// because the server has deleted it. Its end is unknown until the pipeline has a new position. Each
+// table is then marked as having missed the changes in the range.
 type skippedRange struct {
 	from  source.Position
 	cause string
@@ -118,18 +119,19 @@ func (s *State) Apply(c Command) (Record, error) {
 	}
 }
 
-// ClusterID returns the cluster's ID, or "" before the first Identify.
+// ClusterID returns the cluster's ID, or "" if none has been set.
 func (s *State) ClusterID() string { return s.clusterID }
 
-// DelayedTopics returns the delayed topics in use, sorted by topic and delay. The caller must not
-// modify the slice.
+// DelayedTopics returns the topics with delayed redelivery, sorted by topic and delay. The caller
+// must not modify the slice.
 func (s *State) DelayedTopics() []kafkasync.Pair { return s.pairs }
 
-// DelayRules returns each member's delay rules. The caller must not modify the map, which Apply
-// updates in place.
+// DelayRules returns each member's redelivery rules. The caller must not modify the map, which
+// Apply updates in place.
 func (s *State) DelayRules() map[string][]DelayRule { return s.rulesByMember }
 
-// Revision returns a counter that every change of the delayed topics or delay rules increments.
+// Revision returns a counter that every change of the redelivery topics or redelivery rules
+// increments.
 func (s *State) Revision() uint64 { return s.revision }
 
 // HasSeenBackfill reports whether a command about backfills was ever applied.
@@ -146,8 +148,10 @@ func (s *State) grantLease(c Grant) (Record, error) {
 	r.Epoch++
 	r.holder = c.Holder
 	r.N = 0
-	// Sequence numbers below the old limit may have been used, so the new lease starts there. The
-	// clock keeps sequence numbers increasing even if this state was wiped.
+	// The previous lease holder may have used every sequence number that it had reserved (those
+	// below r.Ceiling), so the new holder starts at r.Ceiling or higher. It also starts no lower
+	// than the current time in microseconds. If the Raft state is wiped and r.Ceiling is lost, the
+	// numbers thus still keep increasing.
 	r.Ceiling = max(r.Ceiling, c.Micros, 1)
 	s.pipelines[c.Pipeline] = r
 	return r, nil
