@@ -36,8 +36,8 @@ type Sink interface {
 	// Publish.
 	Partition(m *kafkasync.Message) int32
 	// SetKnownEndOffsets supplies the end offsets that earlier Sinks have seen, so that Publish
-	// fails if a record gets a lower offset than an earlier one. Call it after Prepare and before
-	// the first message. It ignores topics that were not prepared.
+	// fails if a record gets a lower offset than an earlier one. Call it after EnsureTopicsExist
+	// and before the first message. It ignores topics that were not prepared.
 	SetKnownEndOffsets(topics []Topic)
 	// AckedEndOffsets returns the topics in use, with the end offsets known from SetKnownEndOffsets
 	// and from acknowledgements. It may run concurrently with Publish.
@@ -50,13 +50,16 @@ type Sink interface {
 	Close() error
 }
 
-// Topic is a topic's ID and end offsets, either as Kafka reports them or as acknowledgements imply.
+// Topic holds a topic's ID and end offsets. They are either fetched from Kafka, or derived from the
+// offsets of the records that Kafka has acknowledged.
 type Topic struct {
 	Name string
 	// ID is Kafka's topic ID, which changes when the topic is recreated. It is "" if unknown.
 	ID string
-	// Ends holds each partition's end offset, or -1 if unknown. Once a record is acknowledged with
-	// a lower offset than an earlier one, the entry is the complement (^end) of the highest end:
-	// the log was truncated, and may have grown again since.
+	// Ends holds each partition's end offset, or -1 if unknown.
+	//
+	// Other negative values mean that the log was truncated: Kafka acknowledged a record at a lower
+	// offset than an earlier record. The value is then ^end, where end is the end offset before the
+	// truncation. It stays negative even if the log grows past end again.
 	Ends []int64
 }

@@ -59,8 +59,8 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 	return findings
 }
 
-// checkBrokersRespond returns the number of brokers, or 0 unless all of them responded. Otherwise
-// the topic checks would time out one by one.
+// checkBrokersRespond returns the number of brokers if all of them respond. If any does not, it
+// returns 0, so that the caller skips the topic checks, which would time out one by one.
 func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Finding) {
 	reach := checkReach
 	if allBrokersRefuse(ctx, s.cfg.Brokers) {

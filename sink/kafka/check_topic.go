@@ -188,7 +188,8 @@ func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDe
 	return findings
 }
 
-// checkRetentionTime compares retention.ms with the delay.
+// checkRetentionTime checks that retention.ms keeps messages long enough for their delayed
+// redelivery, which rereads them from the topic t.Delay after they were published.
 func (s *Sink) checkRetentionTime(t Topic, settings map[string]string) *kafkasync.Finding {
 	ms, err := strconv.ParseInt(settings[retentionTime], 10, 64)
 	retention := time.Duration(ms) * time.Millisecond
@@ -208,8 +209,9 @@ func (s *Sink) checkRetentionTime(t Topic, settings map[string]string) *kafkasyn
 	return found
 }
 
-// checkRetentionBytes checks whether retention.bytes deletes records before their delay has passed.
-// The write rate is unknown, so it looks for partitions where that has already happened.
+// checkRetentionBytes checks whether retention.bytes deletes messages before their delayed
+// redelivery, which rereads them from the topic after t.Delay. The write rate is unknown, so it
+// looks for partitions where that has already happened.
 func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) *kafkasync.Finding {
 	limit, err := strconv.ParseInt(settings[retentionBytes], 10, 64)
 	if err != nil || limit < 0 { // negative means unlimited
@@ -253,15 +255,16 @@ func (s *Sink) countPrematurelyTrimmed(ctx context.Context, t Topic, described c
 		}
 	}
 	begin, young, end := offsets[0], offsets[1], offsets[2]
-	// An invalid setting parses as 0, and then hardly any partition counts as trimmed.
+	// If the setting is invalid, largest is 0. minRecords below then equals limit, which is so high
+	// that hardly any partition is reported.
 	largest, _ := strconv.ParseInt(settings["max.message.bytes"], 10, 64)
-	// retention.bytes leaves at least limit bytes in a partition, so full is the fewest records
-	// that it can leave. A partition with fewer was trimmed manually, or by retention.ms during a
-	// long idle period.
-	full := (limit-1)/max(1, largest) + 1
+	// retention.bytes leaves at least limit bytes in a partition, which is at least minRecords
+	// records even if all have the maximum size. A partition with fewer records was emptied by
+	// something else: by hand, or by retention.ms during a long idle period.
+	minRecords := (limit-1)/max(1, largest) + 1
 	count := 0
 	for p := range begin {
-		if begin[p] > 0 && young[p] == begin[p] && end[p]-begin[p] >= full {
+		if begin[p] > 0 && young[p] == begin[p] && end[p]-begin[p] >= minRecords {
 			count++
 		}
 	}

@@ -142,8 +142,8 @@ func (c Config) producerProperties(inFlight int64) map[string]string {
 		"enable.idempotence":       "true",
 		"message.timeout.ms":       "0", // never give up
 		"allow.auto.create.topics": "false",
-		// A backstop for the in-flight limit (see window), which includes the overhead and so is
-		// reached first.
+		// These queue limits are only a backstop. The Sink's own limit on in-flight bytes is
+		// normally reached first, because it also counts each record's memory overhead.
 		"queue.buffering.max.kbytes":   strconv.FormatInt(max(1, 2*inFlight/1024), 10),
 		"queue.buffering.max.messages": strconv.FormatInt(max(1, inFlight/512), 10),
 	})
@@ -156,11 +156,11 @@ func (c Config) String() string {
 	return fmt.Sprintf("{Brokers:%v Properties:%v Topics:%+v}", c.Brokers, slices.Sorted(maps.Keys(c.Properties)), c.Topics)
 }
 
-// GoString returns String, so that %#v shows no secret either.
+// GoString hides the property values, which may be secrets, from the %#v format.
 func (c Config) GoString() string { return c.String() }
 
-// MarshalText returns String, so that no encoder shows a secret either.
+// MarshalText hides the property values, which may be secrets, from encoders.
 func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
-// LogValue returns String, so that no log shows a secret either.
+// LogValue hides the property values, which may be secrets, from slog.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }

@@ -42,11 +42,13 @@ func (c Config) defaultSettings() map[string]string {
 	return defaults
 }
 
-// settingsToOmitPerAttempt returns the default settings to omit in each attempt to create a topic.
-// Hosted Kafka services reject some settings without saying which. The attempts omit as few as
-// possible, the least important first. Without broker timestamps, the delayer waits until the delay
-// has passed by both clocks. Without its own retention, a topic inherits the brokers', usually a
-// week with no size limit.
+// settingsToOmitPerAttempt lists, for each attempt to create a topic, the default settings to leave
+// out. Hosted Kafka services reject some settings without saying which. The attempts omit as few as
+// possible, the least important first.
+//
+// Without broker timestamps, a delayed redelivery waits until the delay has passed on both the
+// node's and the broker's clock. Without its own retention, a topic inherits the brokers', usually
+// a week with no size limit.
 func settingsToOmitPerAttempt() [][]string {
 	return [][]string{
 		nil,

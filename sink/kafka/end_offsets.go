@@ -82,8 +82,8 @@ func (s *Sink) PrepareDelayedTopic(ctx context.Context, topic string, delay time
 	return pair, nil
 }
 
-// fetchEndOffsets returns the topic's id and the end of each of its partitions, as in
-// kafkasync.Pair.
+// fetchEndOffsets returns the topic's ID and the end offset of each partition. The offset is 0 for
+// a partition without a leader.
 func (s *Sink) fetchEndOffsets(ctx context.Context, name string) (id string, ends []int64, err error) {
 	started := time.Now()
 	err = s.retry(ctx, func(ctx context.Context) error {

@@ -164,9 +164,9 @@ func fetchCommittedOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, group
 	return all, nil
 }
 
-// computeLags compares the committed offsets with the end offsets. Like `kafkasync consumer lag`,
-// it counts every partition of a topic that the group has started on, from the oldest available
-// record.
+// computeLags returns each group's lag: the end offsets minus the committed offsets. Once a group
+// has committed an offset in a topic, all partitions of that topic count, as in `kafkasync consumer
+// lag`. A partition without a commit counts from its oldest available record.
 func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]int64) ([]Group, error) {
 	var names []string
 	for _, of := range committed {

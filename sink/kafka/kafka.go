@@ -8,10 +8,10 @@
 // again after a failure.
 //
 // A Sink has two goroutines. The caller's goroutine, inside Publish, owns the Sink and hands
-// records to librdkafka, several hundred per call. The watcher runs from Open to
-// Close and polls librdkafka for delivery reports, many in one call, errors and log
-// lines. They share only the window. Each additional producer (see parallel_producers.go) has a
-// watcher too.
+// records to librdkafka, several hundred per call. The watcher goroutine runs from Open to Close,
+// and polls librdkafka for batches of delivery reports, errors and log lines. The two share only an
+// inFlightWindow, which counts the unacknowledged bytes. Each additional producer (see
+// parallel_producers.go) has a watcher too.
 package kafka
 
 import (
@@ -42,9 +42,10 @@ type Options struct {
 	// a *kafkasync.Fault. It receives nil when acknowledgements resume, or on Close. It must not
 	// block.
 	Notify func(error)
-	// Appended, if set, is called on a watcher's goroutine with the newest broker timestamp
-	// (LogAppendTime) among each poll's acknowledged records. It must not block. A record that was
-	// resent after a lost response keeps the time of its first arrival, so a timestamp may be old.
+	// Appended, if set, receives the newest broker timestamp (LogAppendTime) of each batch of
+	// acknowledged records. It is called from the goroutines that poll delivery reports, and must
+	// not block. A record that was resent after a lost response keeps the time of its first
+	// arrival, so a timestamp may be old.
 	Appended func(at time.Time)
 	// InFlight limits the unacknowledged bytes, including librdkafka's overhead. 0 means
 	// DefaultInFlight.
@@ -64,7 +65,7 @@ type Sink struct {
 	files    rdkafka.Files  // certificate files as of the clients' creation
 	window   *inFlightWindow
 	watched  chan struct{}           // closed when the watcher has ended
-	lanes    chan *parallelProducers // holds the lanes, except while they connect
+	lanes    chan *parallelProducers // holds the additional producers, except while they connect
 	broken   error                   // the first failure; nothing is published after it
 
 	topicsMu sync.Mutex                // held to modify topics, and by other goroutines to read it

@@ -12,8 +12,8 @@ import (
 
 // librdkafka sends one produce request per partition (confluentinc/librdkafka#1700), and a broker
 // handles the requests of a connection one at a time. A batch of a few changes for each of 12
-// partitions therefore takes 12 round trips. Lanes are additional producers that send such a batch
-// over parallel connections.
+// partitions therefore takes 12 round trips. Additional producers send such a batch over parallel
+// connections.
 //
 // The order within a partition holds, because all of a batch's records for a partition use one
 // producer, and Publish returns only after all producers have their acknowledgements.
@@ -22,9 +22,10 @@ const (
 	// minSpreadPartitions is the fewest partitions for which a batch is sent through several
 	// producers in parallel.
 	minSpreadPartitions = 3
-	// maxSpreadMessages keeps bulk changes on the main producer, where they cost less CPU.
+	// maxSpreadMessages is the largest batch that is split across several producers. A larger batch
+	// goes through the main producer alone, which costs less CPU.
 	maxSpreadMessages = 256
-	// laneRetryDelay is the pause after an additional producer (lane) has failed to connect.
+	// laneRetryDelay is the pause after an additional producer has failed to connect.
 	laneRetryDelay = time.Minute
 )
 
@@ -37,10 +38,10 @@ type parallelProducers struct {
 	watchers  sync.WaitGroup
 }
 
-// laneTopic holds a topic's librdkafka handle for each additional producer (lane).
+// laneTopic holds a topic's librdkafka handle for each additional producer.
 type laneTopic struct {
 	handles    []*rdkafka.Topic
-	partitions int32 // known to all lanes
+	partitions int32 // known to all additional producers
 }
 
 // spreadPartition is a partition with its share of a batch.
@@ -148,7 +149,7 @@ func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) e
 }
 
 // publishInParallel publishes a batch in parallel: its partitions are assigned round-robin to the
-// main producer and the additional producers (lanes).
+// main producer and the additional producers.
 func (s *Sink) publishInParallel(ctx context.Context, l *parallelProducers, partitions []spreadPartition) error {
 	for i, p := range partitions {
 		// The main producer partitions its records itself, and so notices added partitions.

@@ -18,8 +18,9 @@ func pollProducerEvents(p *rdkafka.Producer, w *inFlightWindow, log *slog.Logger
 		if !report.Appended.IsZero() {
 			appended(report.Appended) // before the window wakes Publish, which may then return
 		}
-		// Record the failure before waking Publish, because the records may also count as
-		// acknowledged.
+		// One report can hold both a failure and acknowledgements, as when an acknowledged offset
+		// reveals a truncated log. Store the failure first. Otherwise Publish could wake up, find
+		// nothing in flight, and return nil.
 		if report.Refused != nil {
 			w.fail(&deliveryError{topic: report.Topic, err: report.Refused})
 		}
@@ -93,11 +94,12 @@ func (j *logForwarder) add(line ck.LogEvent) {
 	}
 }
 
-// inStartupGrace reports whether a producer ID line may still be part of a healthy start.
-// librdkafka requests the ID over a bootstrap connection, drops that connection once it knows the
-// broker by ID, and warns "Broker handle destroyed without termination: retrying". If the broker
-// has just started too, it warns "Coordinator load in progress". It retries twice a second, so a
-// real problem keeps producing warnings.
+// inStartupGrace reports whether a librdkafka warning about acquiring the idempotent producer's ID
+// is recent enough in a series to be harmless. Even a healthy start logs such warnings: librdkafka
+// requests the ID over a bootstrap connection, drops that connection once it knows the broker by
+// ID, and warns "Broker handle destroyed without termination: retrying". If the broker has just
+// started too, it warns "Coordinator load in progress". It retries twice a second, so a real
+// problem keeps producing warnings for longer than pidGrace.
 func (j *logForwarder) inStartupGrace(at time.Time) bool {
 	if at.Sub(j.pidLatest) > pidGrace {
 		j.pidFirst = at

@@ -22,8 +22,10 @@ const flushFor = 10 * time.Millisecond
 
 // Publish returns nil once all in-sync replicas have every message. When ctx ends, it returns ctx's
 // error within 10 ms; messages in flight may still arrive. While Kafka is unreachable, it waits:
-// see Options.Notify. It fails while stalled if a file named in the properties, such as a
-// certificate, has changed, so that the next sink reads the new file.
+// see Options.Notify.
+//
+// If a certificate or key file changes during that wait, Publish fails instead. librdkafka reads
+// those files only once, so the caller must open a new Sink to use them.
 func (s *Sink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if s.broken != nil {
 		return fmt.Errorf("publishing after the Kafka producer has failed: %w", s.broken)
@@ -79,7 +81,8 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 // the truncate must also reach. The same response tells librdkafka about new partitions before it
 // gets a record for them.
 func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m *kafkasync.Message) error {
-	// Let librdkafka partition the earlier records first, so that the refreshed count covers them.
+	// Hand the earlier records to librdkafka first, which assigns their partitions. The partition
+	// count fetched below then includes every partition that got one of those records.
 	if err := s.produceBatch(ctx); err != nil {
 		return err
 	}
@@ -174,9 +177,9 @@ func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("waiting for Kafka's acknowledgements: %w", context.Cause(ctx))
 		}
-		// If Flush returns true, the polling goroutine has received all delivery reports, and
-		// signals wake once it has counted them. But an additional producer may still be waiting
-		// for Kafka.
+		// Flush returns true at once if the main producer has nothing in flight. Bytes may still be
+		// outstanding, because the polling goroutine has not subtracted them yet, or because one of
+		// the parallel producers is waiting for Kafka. So wait for a signal rather than spin.
 		if s.producer.Flush(flushFor) {
 			select {
 			case <-w.wake:

@@ -54,7 +54,8 @@ func (w *inFlightWindow) failure() error {
 	return w.failed
 }
 
-// setLastError stores why Kafka may acknowledge nothing; nil clears it.
+// setLastError stores the latest client error, which is shown as the likely cause if
+// acknowledgements stop arriving. nil clears it.
 func (w *inFlightWindow) setLastError(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -92,16 +93,16 @@ type batch struct {
 	values  []byte             // reused
 }
 
-func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message, cost int64) {
+func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message, memoryBytes int64) {
 	if n := len(b.messages); n > 0 && sameHeadersExceptSeq(m, b.messages[n-1]) {
 		b.values = strconv.AppendInt(b.values[:0], m.Seq, 10)
-		b.records.AddWithSameHeaders(topic, partition, cost, m.Key, m.Value, b.values)
+		b.records.AddWithSameHeaders(topic, partition, memoryBytes, m.Key, m.Value, b.values)
 	} else {
 		b.headers, b.values = m.AppendHeaders(b.headers[:0], b.values[:0])
-		b.records.Add(topic, partition, cost, m.Key, m.Value, b.headers)
+		b.records.Add(topic, partition, memoryBytes, m.Key, m.Value, b.headers)
 	}
 	b.messages = append(b.messages, m)
-	b.cost += cost
+	b.cost += memoryBytes
 }
 
 // sameHeadersExceptSeq reports whether two messages' headers differ only in the last one, Seq, as

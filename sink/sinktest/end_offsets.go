@@ -88,7 +88,7 @@ func (m *Memory) TruncateLog(topic string, end int64) {
 	}
 }
 
-// Prepare makes the topics exist in the store. It never waits.
+// Prepare creates the topics in the in-memory Kafka. It never waits.
 func (s *MemorySink) Prepare(ctx context.Context, topics []string) error {
 	err := s.checkUsable(ctx)
 	for _, topic := range topics {
@@ -109,8 +109,9 @@ func (s *MemorySink) ensureTopic(topic string) []int64 {
 }
 
 // trackEndOffsets records the end offsets of the messages' topics before the messages are stored.
-// Call grown afterwards; it returns ErrCutBack if the messages got lower offsets than earlier ones.
-func (s *MemorySink) trackEndOffsets(msgs []kafkasync.Message) (grown func() error) {
+// Call checkTruncation afterwards; it returns ErrCutBack if the messages got lower offsets than
+// earlier ones.
+func (s *MemorySink) trackEndOffsets(msgs []kafkasync.Message) (checkTruncation func() error) {
 	before := map[string][]int64{}
 	for i := range msgs {
 		if topic := msgs[i].Topic; before[topic] == nil {
