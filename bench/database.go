@@ -35,8 +35,9 @@ type database interface {
 	senderThreadID(ctx context.Context, pipeline string) (tid int, err error)
 	// endReplicationConns returns once the server no longer streams to any stopped node.
 	endReplicationConns(ctx context.Context) error
-	// wouldResumeAfter reports whether a restarted kafkasync would start decoding the WAL or binlog
-	// after the position target, given that its checkpoint has reached target.
+	// wouldResumeAfter reports whether a restart of kafkasync would skip all WAL or binlog before
+	// target. Call it once kafkasync's checkpoint has reached target. The checkpoint alone does not
+	// suffice for Postgres, which may start decoding at an earlier position.
 	wouldResumeAfter(ctx context.Context, target logPosition) (bool, error)
 	// discardOldLog discards the existing WAL or binlog: a baseline reader such as pg_recvlogical
 	// will not get it, and the server may remove it.

@@ -122,12 +122,14 @@ func (b *bench) measureRounds(ctx context.Context, r *benchReport) error {
 	return nil
 }
 
-// runWarmUpRound runs the benchmarks once as a warm-up. Streaming sends Kafka other requests than
-// bulk producing does, and the JVM takes a core from everything else while it compiles their code.
+// runWarmUpRound runs the benchmarks once and discards the results, to warm up the Kafka broker.
+// The broker's JVM takes a core from everything else while it compiles the code for a new kind of
+// request. Bulk producing does not warm up all of that code, because streaming uses different
+// requests.
 func (b *bench) runWarmUpRound(ctx context.Context) error {
 	for _, p := range b.o.selectedBenchmarks() {
 		if p.name != partCommit {
-			// measured rounds start at 1
+			// Round 0 is the warm-up. The rounds that are reported start at 1.
 			if err := p.measure(b, ctx, 0, newBenchReport(nil)); err != nil {
 				return fmt.Errorf("rehearsing the %s: %w", p.name, err)
 			}
@@ -154,7 +156,8 @@ func (b *bench) compareBulkUpdateLatency(ctx context.Context, round int, r *benc
 	})
 }
 
-// measureBulkUpdate changes all rows while a program runs.
+// measureBulkUpdate starts the CDC program p, updates all rows in one statement, and measures how
+// long the changes take from the commit to Kafka.
 func (b *bench) measureBulkUpdate(ctx context.Context, p publisher) (s sample, err error) {
 	run, err := p.start(ctx)
 	if err != nil {

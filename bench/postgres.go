@@ -186,11 +186,12 @@ func (p *postgres) walsender(ctx context.Context, slot string) (pid int, err err
 // endReplicationConns does nothing, because a walsender ends with its connection.
 func (p *postgres) endReplicationConns(context.Context) error { return nil }
 
-// wouldResumeAfter nudges the slot's restart_lsn forward, and reports whether it is past target.
-// The confirmed position is not enough, because decoding starts at restart_lsn, which may still
-// precede a large transaction that was just confirmed. A CHECKPOINT logs the running transactions,
-// and restart_lsn advances once the reader confirms a later position: that of the transaction that
-// writeMarkerRow commits.
+// wouldResumeAfter tries to advance the slot's restart_lsn, and reports whether restart_lsn has
+// reached target. After a restart, Postgres decodes from restart_lsn and not from the confirmed
+// position, so it could decode a large, already confirmed transaction again.
+//
+// Advancing restart_lsn takes two steps. A CHECKPOINT logs the running transactions. Then
+// writeMarkerRow commits a small transaction, so that the reader has a later position to confirm.
 func (p *postgres) wouldResumeAfter(ctx context.Context, target logPosition) (past bool, err error) {
 	if err := p.checkpoint(ctx); err != nil {
 		return false, err

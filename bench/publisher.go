@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// publisher is a program that streams the WAL or binlog and publishes every change: kafkasync, or a
-// peer.
+// publisher is a CDC program under test, which streams the WAL or binlog and publishes every
+// change. It is either kafkasync or a competing product.
 type publisher struct {
 	name  string                                       // in the report
 	start func(context.Context) (*publisherRun, error) // returns once the program has caught up

@@ -116,7 +116,8 @@ func (b *bench) skipReadersToLogEnd(ctx context.Context) error {
 	return b.db.discardOldLog(ctx)
 }
 
-// awaitResumeAfter waits until the next node would begin after target.
+// awaitResumeAfter waits until the running kafkasync has advanced so far that a restart would skip
+// all WAL or binlog before target.
 func (b *bench) awaitResumeAfter(ctx context.Context, run process, target logPosition) error {
 	if _, err := b.awaitReplicationConn(ctx, databaseName, run.checkAlive); err != nil {
 		return err

@@ -216,7 +216,8 @@ type indexer struct {
 // measureStep takes one measurement of an indexer whose index is complete.
 type measureStep func(*shop, context.Context, *indexer, metricValues) error
 
-// measureIndexer returns a function that measures an indexer: its initial load, and then the steps.
+// measureIndexer returns a function that starts an indexer and times its initial load. That
+// function then runs the further measurements in steps, one after another.
 func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, error), steps ...measureStep) func(context.Context, *shop) (metricValues, error) {
 	return func(ctx context.Context, s *shop) (_ metricValues, err error) {
 		p, err := start(ctx, s)

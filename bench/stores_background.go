@@ -12,12 +12,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// partBackground names the benchmark that times one background reconciliation, which compares all
-// documents with the database. Throttled to 1% of the time that is slow, so the benchmark runs only
-// if -only names it.
+// partBackground names the benchmark that times one background reconciliation: a comparison of all
+// documents with the database. This benchmark is slow, because a reconciliation may be throttled to
+// work only 1% of the time. So it runs only if the flag -only names it.
 const partBackground = "background"
 
-// The row labels of the background reconciliation report.
+// The row labels of the report on the background comparison of all documents with the database.
 const (
 	passTime    = "a background pass, s"
 	passWork    = "its work by its own account, s"
@@ -27,12 +27,12 @@ const (
 
 // backgroundScenarios returns a scenario for each value of the flag -shares, the percentages of
 // time that background reconciliation may take.
-func (b *bench) backgroundScenarios() (sides []scenario) {
+func (b *bench) backgroundScenarios() (scenarios []scenario) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
 		setup := storeSetup{delay: noDelay, backgroundShare: share}
-		sides = append(sides, scenario{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncStarter(setup), (*shop).measureBackgroundReconcile)})
+		scenarios = append(scenarios, scenario{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncStarter(setup), (*shop).measureBackgroundReconcile)})
 	}
-	return sides
+	return scenarios
 }
 
 // measureBackgroundReconcile waits for the store's first background comparison of all documents
@@ -63,8 +63,8 @@ func (s *shop) measureBackgroundReconcile(ctx context.Context, p *indexer, f met
 	return err
 }
 
-// serverBusyTime returns how long Postgres and OpenSearch have been busy with the shop, according
-// to their statistics.
+// serverBusyTime returns the time that Postgres has spent on statements in the test database, plus
+// the time that OpenSearch has spent on searches. Both come from the servers' own statistics.
 func (s *shop) serverBusyTime(ctx context.Context) (time.Duration, error) {
 	const active = "SELECT active_time FROM pg_stat_database WHERE datname = current_database()"
 	var millis float64

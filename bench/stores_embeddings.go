@@ -26,7 +26,7 @@ const (
 
 const (
 	smallVectors, largeVectors = 384, 3072
-	// largeShare divides the number of products in the scenario with large vectors.
+	// The scenario with large vectors uses only 1/largeShare of the products.
 	largeShare = 8
 )
 

@@ -174,9 +174,9 @@ func (b *bench) measureBulkAPIBaseline(ctx context.Context, s *shop) (metricValu
 
 // sendDocuments indexes the documents that satisfy an SQL condition, and returns the seconds until
 // want documents match a search query.
-func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query string, want int) (float64, error) {
+func (b *bench) sendDocuments(ctx context.Context, s *shop, sqlCondition, searchQuery string, want int) (float64, error) {
 	rows, _ := s.conn.Query(ctx, `SELECT string_agg(format(E'{"index":{"_id":"%s"}}\n%s\n', id, to_jsonb(q)), '') FROM (`+shopQuery+`) q `+
-		`WHERE `+condition+` GROUP BY (id - 1) / 5000`)
+		`WHERE `+sqlCondition+` GROUP BY (id - 1) / 5000`)
 	bodies, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
 	if err != nil {
 		return 0, fmt.Errorf("making the documents: %w", err)
@@ -195,7 +195,7 @@ func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query str
 		})
 	}
 	senders.Wait()
-	got, err := s.count(ctx, query)
+	got, err := s.count(ctx, searchQuery)
 	if err = errors.Join(append(errs, err)...); err == nil && got != want {
 		err = fmt.Errorf("got %d documents, want %d", got, want)
 	}

@@ -49,7 +49,8 @@ const fleetStore = `  - name: s%[1]d
     opensearch: {url: %[2]q, index: %[3]s, settings: %[4]q}
 `
 
-// manyStores is a database and a node with many stores, for one round.
+// manyStores is the fixture for one run of the benchmark with many stores. It holds the test
+// database and the kafkasync node that runs the stores.
 type manyStores struct {
 	shop
 	manyStoresSize

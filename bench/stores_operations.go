@@ -155,8 +155,9 @@ func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err er
 	return c, nil
 }
 
-// measureBulkUpdateAlone measures the baseline of measureLatencyDuringBulkUpdate, and removes the
-// dead rows that it leaves.
+// measureBulkUpdateAlone measures how long a bulk UPDATE takes to be indexed while nothing else
+// changes. measureLatencyDuringBulkUpdate compares its own time with this baseline. A VACUUM then
+// removes the dead rows.
 func (s *shop) measureBulkUpdateAlone(ctx context.Context, p *indexer, f metricValues) error {
 	change, err := s.raisePrices(ctx, 5000)
 	if err != nil {
@@ -171,9 +172,10 @@ func (s *shop) measureLatencyDuringBulkUpdate(ctx context.Context, p *indexer, f
 	if err != nil {
 		return err
 	}
-	// The pipeline publishes in commit order, so this edit arrives only after Kafka has all
-	// messages of the bulk UPDATE. The edit is an INSERT: with an existing product, the bulk
-	// UPDATE's message for that product could make the store load the edit earlier.
+	// Time a single edit right after the bulk UPDATE. The pipeline publishes in commit order, so
+	// the edit waits behind all messages of the bulk UPDATE. The edit must insert a new product. An
+	// existing product also has a message from the bulk UPDATE, and the store could pick up the
+	// edit early when it reloads the product for that message.
 	const insert = "INSERT INTO products (name, id, price) VALUES ('%s', %d, 0)"
 	if f[bulkFirstEdit], err = s.measureUpdateLatency(ctx, p, insert, s.products+1); err != nil {
 		return err
@@ -228,8 +230,9 @@ func (s *shop) searchEngineUsageAfterPause(ctx context.Context, p *indexer, paus
 	return engineWork{writes, cpu}, errors.Join(err, cpuErr)
 }
 
-// measureDelayMessageCost changes a quarter of the prices, and measures the search engine's work
-// for the original messages and for their delayed second copies.
+// measureDelayMessageCost measures the extra work that delayed redelivery causes in the search
+// engine. It changes a quarter of the prices. kafkasync sends each message twice, at once and again
+// after a delay, and the engine's work is measured for both.
 func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f metricValues) error {
 	// lets the engine merge the segments of the initial load
 	before, err := s.searchEngineUsageAfterPause(ctx, p, shortDelay/2)
@@ -241,8 +244,8 @@ func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f metric
 		return fmt.Errorf("changing prices: %w", err)
 	}
 	committed := time.Now()
-	// Segment merges and garbage collection follow the writes. Wait for them, so that they count as
-	// the cost of the original messages and not of the delayed copies.
+	// Wait for the segment merges and garbage collection that follow the writes. Otherwise their
+	// cost would be attributed to the second delivery of the messages instead of the first.
 	first, err := s.searchEngineUsageAfterPause(ctx, p, shortDelay-time.Second)
 	if err != nil {
 		return err

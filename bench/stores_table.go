@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// partTable names the benchmark that compares a materialized view with a table of the same database
-// that kafkasync keeps in sync with the same query.
+// partTable names the benchmark that compares two ways to keep a query's result in Postgres: a
+// materialized view, and a plain table that kafkasync keeps up to date.
 const partTable = "table"
 
 // copyTable creates an empty table for the rows of shopQuery.
@@ -37,8 +37,9 @@ const (
 	singleUpdates = 200
 )
 
-// compareTableWithView measures partTable in each round, and returns its report. The view and the
-// store each get a new database.
+// compareTableWithView benchmarks a table that kafkasync keeps up to date against a materialized
+// view of the same query, and returns the report. In every round, each of the two gets a new
+// database.
 func (b *bench) compareTableWithView(ctx context.Context) (string, error) {
 	var rounds []metricValues
 	for round := range b.o.rounds + 1 { // round 0 only warms up Kafka

@@ -283,9 +283,9 @@ func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
 	return ended, f.show(all, rest)
 }
 
-// show prints the backfills, followed by the text in below.
-func (f *backfillWatcher) show(all []api.Backfill, below string) error {
-	const ofBelow = 0 // the key of below in f.printed; no backfill has this id
+// show prints the backfills, followed by footer.
+func (f *backfillWatcher) show(all []api.Backfill, footer string) error {
+	const footerKey = 0 // the key of footer in f.printed; no backfill has this id
 	var text strings.Builder
 	redrawn := isTerminal(f.out)
 	if redrawn && f.drawn > 0 {
@@ -312,11 +312,11 @@ func (f *backfillWatcher) show(all []api.Backfill, below string) error {
 			text.WriteString(progressLine(b, time.Now()) + "\n")
 		}
 	}
-	if !f.asJSON && (redrawn || f.printed[ofBelow] != below) {
-		text.WriteString(below)
-		f.drawn += strings.Count(below, "\n")
+	if !f.asJSON && (redrawn || f.printed[footerKey] != footer) {
+		text.WriteString(footer)
+		f.drawn += strings.Count(footer, "\n")
 	}
-	f.printed[ofBelow] = below
+	f.printed[footerKey] = footer
 	_, err := io.WriteString(f.out, text.String())
 	return err
 }

@@ -21,7 +21,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// groupTimeout bounds the time of all requests about a consumer.
+// groupTimeout limits the total time of one operation on a consumer group, such as fetching its
+// lag, however many requests the operation needs.
 const groupTimeout = 30 * time.Second
 
 func newConsumerCmd() *cobra.Command {
@@ -348,7 +349,8 @@ func (g *consumerGroupFlags) backfillRequestsForConsumer(cmd *cobra.Command, nam
 			return nil, err
 		}
 		tables := now.Pipelines[at].Tables
-		// the error is ignored, since the pipeline itself reports a table without a topic
+		// Topics fails for a table that has no topic. That error can be ignored here, because the
+		// running pipeline already reports it.
 		reached, _ := router.Topics(tables)
 		for _, t := range reached {
 			for _, table := range t.Tables {

@@ -33,12 +33,12 @@ when they expire, even if the pipeline still needs them.
 
 Delay messages for changes published before the pause are still sent.`
 
-// newPipelineActionCmd returns the subcommand of 'kafkasync pipeline' that is named do. It sends
-// request to the pipeline's HTTP endpoint of the same name.
-func newPipelineActionCmd(do, short, long string, request any) *cobra.Command {
+// newPipelineActionCmd returns the command 'kafkasync pipeline ACTION', such as pause or resume.
+// The command sends request to the pipeline's HTTP endpoint for that action.
+func newPipelineActionCmd(action, short, long string, request any) *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: do + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + do + " shop", Args: needArgs("PIPELINE"),
-	}, (*nodeClientFlags).completePipelineNames, func(args []string) (string, any) { return pipelineAPIPath(args[0], do), request })
+		Use: action + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + action + " shop", Args: needArgs("PIPELINE"),
+	}, (*nodeClientFlags).completePipelineNames, func(args []string) (string, any) { return pipelineAPIPath(args[0], action), request })
 }
 
 func newPipelineDropCmd() *cobra.Command {

@@ -25,7 +25,8 @@ func (r *nodeClientFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.asJSON, "json", false, "print JSON")
 }
 
-// newClient returns a client of the node. An admin command needs the key http.token.
+// newClient returns an HTTP client for the node that the flags select. keys lists additional
+// settings to load from the config file. For example, admin commands pass "http.token".
 func (r *nodeClientFlags) newClient(cmd *cobra.Command, keys ...string) (*client.Client, error) {
 	return newNodeClient(cmd, r.file, r.address, keys...)
 }

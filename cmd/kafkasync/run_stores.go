@@ -59,8 +59,9 @@ func (c *storesSupervisor) run(ctx context.Context, hasStores bool) {
 	}
 }
 
-// runProcessUntilExit runs the process until it exits by itself. A reload kills a process that is
-// still starting, because it has no signal handler yet; its replacement reads the new config file.
+// runProcessUntilExit runs the child process 'kafkasync stores' and returns its exit error. If
+// SIGHUP killed the child, it starts a new one instead. That happens when a config reload arrives
+// before the child has installed its signal handler. The new child reads the new config file.
 func (c *storesSupervisor) runProcessUntilExit(ctx context.Context, program string) error {
 	for {
 		err := c.forwardReloads(ctx, program)
@@ -71,7 +72,8 @@ func (c *storesSupervisor) runProcessUntilExit(ctx context.Context, program stri
 	}
 }
 
-// forwardReloads starts the process, and sends it a SIGHUP for each reload until it exits.
+// forwardReloads starts the child process 'kafkasync stores' and waits for it to exit. Meanwhile it
+// sends the child a SIGHUP for each config reload.
 func (c *storesSupervisor) forwardReloads(ctx context.Context, program string) error {
 	cmd := exec.CommandContext(ctx, program, append([]string{"stores", "--supervised"}, c.args...)...)
 	cmd.Stdout, cmd.Stderr = c.stderr, c.stderr
@@ -104,9 +106,12 @@ func (c *storesSupervisor) forwardReloads(ctx context.Context, program string) e
 // shutdownTimeout exceeds the time that a node needs to stop its pipelines and drain its stores.
 const shutdownTimeout = 15 * time.Second
 
-// contextUntilNodeDrained returns the context of a supervised store process. Ctrl-C and systemd
-// signal the node and this process at once, but with the embedded broker the node still needs the
-// stores. Such a node provides a pipe as stdin, and closes it to stop this process.
+// contextUntilNodeDrained returns the context for 'kafkasync stores' when it runs as the child
+// process of a node. Normally the context ends with the shutdown signal.
+//
+// Ctrl-C and systemd signal the parent and the child at once. But a parent with the embedded broker
+// needs the child to consume the remaining messages first. That parent passes a pipe as stdin. The
+// context then ends when the pipe is closed, or shutdownTimeout after the signal.
 func contextUntilNodeDrained(signaled context.Context, stdin *os.File) (context.Context, context.CancelFunc) {
 	if info, err := stdin.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return context.WithCancel(signaled)

@@ -53,10 +53,12 @@ With --json --watch, each poll prints one line.`,
 
 // newNodeClient returns a client for the nodes in the config file, or for the node at address. With
 // an address, the file is read only for its token and certificate, and only if it exists or was
-// named with -c. keys are the config keys that the command needs beyond those for read requests.
+// named with -c. The settings for read-only requests are always loaded. keys lists additional ones,
+// such as "http.token" for an admin command.
 //
-// The installed config file is used without the user naming it. So if address is not one of its
-// nodes, reads are sent without its credentials, and admin commands fail.
+// Without -c, the file may be /etc/kafkasync/kafkasync.yaml, which the user did not ask for. If
+// that file does not list address, its credentials are not used: read-only requests are sent
+// without them, and admin commands fail.
 func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*client.Client, error) {
 	path, err := findConfigFile(cmd, file)
 	if err != nil && address != "" {

@@ -188,7 +188,8 @@ func appendError(text *strings.Builder, t api.LastError) {
 // maxTables is the maximum number of table names in each list of a pipeline's status.
 const maxTables = 100
 
-// appendDelayMessageStatus prints the delays, the shortest first.
+// appendDelayMessageStatus appends the status table of delayed redeliveries. It has a row for each
+// topic and delay, with the shortest delay first.
 func appendDelayMessageStatus(text *strings.Builder, all []api.Delay, now time.Time) {
 	var shown []api.Delay
 	for _, sum := range health.SumDelays(all) {
