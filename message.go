@@ -49,8 +49,8 @@ type Message struct {
 	// Pos is the transaction's position in the WAL or binlog, for consumers that wait for a
 	// replica; "" if unknown.
 	Pos string
-	// Delay is set on an original message: a copy (the delay message) follows after this time. 0
-	// means that none follows.
+	// Delay, if not 0, announces that kafkasync sends this message again after that time. The
+	// second copy, called the delay message, repairs a consumer that loaded an outdated row.
 	Delay   time.Duration
 	Delayed time.Duration // on a delay message: the delay that has passed; else 0
 

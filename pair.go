@@ -10,8 +10,8 @@ type Pair struct {
 	// ID is Kafka's id of the topic. A topic that is deleted and recreated gets a new id. "" if the
 	// brokers have no ids.
 	ID string
-	// Ends holds the end offset of each partition when the topic and delay were registered: no
-	// message with the delay has a lower offset. It is 0 for a partition that had no leader then. A
-	// partition beyond the length of Ends was added later, and is read from its beginning.
+	// Ends holds the end offset of each partition at the time this Pair was created. No earlier
+	// message needs to be resent after Delay. The offset is 0 for a partition that had no leader
+	// then. A partition beyond the length of Ends was added later, and is read from its beginning.
 	Ends []int64
 }

@@ -61,11 +61,13 @@ func (b *batch) firstUnfinishedOffset() int64 {
 	return done
 }
 
-// Version returns a message's version, for stores that keep a version with each row. It increases
-// with every change of the row, and a delay message has a higher version than its original. The
-// store must reject a version strictly lower than the stored one, and must keep a deleted row's
-// version for longer than a process can be paused. Versions are comparable only within one
-// pipeline.
+// Version returns the version number to save with the row that m is about, so that an old write
+// cannot replace a newer one. The version increases with every change of the row. The delayed
+// redelivery of a message has a higher version than the original.
+//
+// The application's data store must reject a version strictly lower than the saved one, and must
+// keep a deleted row's version for longer than a process can be paused. Versions are comparable
+// only within one pipeline.
 func Version(m *kafkasync.Message) int64 {
 	if m.Delayed > 0 {
 		return 2*m.Seq + 1
@@ -73,10 +75,12 @@ func Version(m *kafkasync.Message) int64 {
 	return 2 * m.Seq
 }
 
-// deduplicateByRow deduplicates messages by row. The message with the highest version stays at its
-// position and inherits the highest Sweep (the end-of-backfill marker). Tombstones and truncates
-// are kept, and nothing collapses across a truncate. The result reuses the backing array of
-// messages.
+// deduplicateByRow keeps only the message with the highest version for each row, without reordering
+// messages. A dropped message may have marked the end of a backfill with a nonzero Sweep field, so
+// the kept message takes the larger Sweep of the two.
+//
+// Tombstones and truncates are always kept, and messages on different sides of a truncate are never
+// merged. The result reuses the backing array of messages.
 func deduplicateByRow(rows *group.MessageIndexByRow, messages []kafkasync.Message) []kafkasync.Message {
 	rows.Reset()
 	folded := false

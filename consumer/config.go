@@ -40,9 +40,10 @@ type Config struct {
 	Start Start
 	// OnGap is called when messages were deleted before this group read them. If it returns nil,
 	// the consumer resumes at the earliest available message; an error ends Run. OnGap may refresh
-	// the store before it returns, which blocks only that partition. It is not called again for
-	// lost messages older than its last call. Its context ends with Run's context, or when the
-	// partition moves to another process, which then calls its own OnGap.
+	// the store before it returns, which blocks only that partition. Retention may delete more
+	// messages meanwhile. If they were all published before the call, OnGap is not called again for
+	// them. Its context ends with Run's context, or when the partition moves to another process,
+	// which then calls its own OnGap.
 	//
 	// Without OnGap, a gap caused by the topic's retention ends Run with an error that describes
 	// the gap. If the topic was recreated or lost its latest messages, kafkasync resends all rows,
@@ -80,7 +81,8 @@ type Config struct {
 	pool *group.Pool // nil if the consumer has its own admin clients
 }
 
-// WithPool returns c with the admin clients of a pool, for the stores of this module.
+// WithPool returns a copy of c whose consumer shares the Kafka admin clients in pool instead of
+// opening its own. It is for kafkasync's internal use, where one process runs many consumers.
 func (c Config) WithPool(pool *group.Pool) Config {
 	c.pool = pool
 	return c

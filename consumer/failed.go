@@ -50,8 +50,8 @@ func failedMessages(err error) map[int64]*failure {
 	return found
 }
 
-// collectFailures adds the errors in err that Failed created to found, and reports whether err
-// contains nothing else.
+// collectFailures walks the error tree of err, and adds each error that came from Failed to the map
+// found. It returns false if the tree also contains any other error.
 func collectFailures(err error, found map[int64]*failure) bool {
 	switch e := err.(type) { //nolint:errorlint // each layer is looked at by itself
 	case *failure:
@@ -116,8 +116,10 @@ const (
 const maxError = 2000
 
 // sendDeadLetters sends undecodable records, and messages that have failed more than Config.Retries
-// times, to the dead-letter topic. They are done once acknowledged. err is the error of the last
-// attempt. It returns nil if nothing is left of the batch.
+// times, to the dead-letter topic. Once Kafka acknowledges them, they are removed from the batch.
+//
+// err is the error of the last attempt to handle the batch. sendDeadLetters returns nil if the
+// batch is now empty, and otherwise err, together with any error from sending.
 func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error {
 	var letters []broker.Letter
 	for i := range b.broken {

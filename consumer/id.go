@@ -19,11 +19,14 @@ import (
 //
 // T is the type of the id's column: an integer, string, float or bool type, an array of bytes (for
 // columns in hexadecimal, such as a UUID), or a type that implements encoding.TextUnmarshaler. If
-// the payload has several columns, ID reads the one that equals the key.
+// the payload has several columns, the id is the column whose value equals the message key.
 //
 // For a composite id, T is a struct of such fields, each with the name of its column or with a json
-// tag that names it. A tombstone has only a key: its parts are read in the order of the fields. The
-// key of an Avro or Protobuf message is read the same way, so ID needs no schema registry.
+// tag that names it.
+//
+// A tombstone has no payload, so ID parses the message key instead, and assigns the key's values to
+// the struct's fields in order. ID also uses the key of an Avro or Protobuf message, so it needs no
+// schema registry.
 func ID[T comparable](m *kafkasync.Message) (T, error) {
 	plan, err := idDecoderFor[T]()
 	if err != nil {
@@ -157,7 +160,7 @@ type idField struct {
 	at     int // index of the struct's field
 }
 
-// idDecoderFor returns the plan for T, or an error if T cannot be the type of an id.
+// idDecoderFor returns a decoder for row ids of type T, or an error if T cannot hold a row id.
 func idDecoderFor[T comparable]() (*idDecoder, error) {
 	p := &idDecoder{of: reflect.TypeFor[T]()}
 	if isColumnType(p.of) {
@@ -205,7 +208,7 @@ func isColumnType(t reflect.Type) bool {
 	}
 }
 
-// readID reads the id of a message; T is the plan's type.
+// readID decodes the row id of a message. p must come from idDecoderFor[T].
 func readID[T comparable](p *idDecoder, m *kafkasync.Message) (id T, err error) {
 	if m.Op == kafkasync.Truncated {
 		return id, fmt.Errorf("the message has no row id, because it reports a TRUNCATE of table %s", m.Table)
@@ -257,8 +260,9 @@ func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) e
 			if err == nil {
 				return nil
 			}
-			// The column does not fit the id's type, but another column with the same text may be
-			// the key: {"shop_id":12,"code":"12"}.
+			// This column cannot be parsed as the id's type. Keep looking, because several columns
+			// may equal the message key. For the key 12 and a string id, the right column of
+			// {"shop_id":12,"code":"12"} is code.
 			if unfit == nil {
 				unfit = err
 			}

@@ -138,8 +138,8 @@ func (c Config) consumerSettings(partitions int) group.Settings {
 		Token: c.Token,
 		Fixed: map[string]string{
 			"queued.min.messages": strconv.Itoa(max(share/2/sizeOfFetched, minFetched)),
-			// This byte limit bounds prefetching when values are large; the count above does
-			// otherwise.
+			// This byte limit bounds prefetching when values are large. When they are small,
+			// queued.min.messages bounds it.
 			"queued.max.messages.kbytes": strconv.Itoa(max(share/2, group.LeastFetch) / 1024),
 			"fetch.message.max.bytes":    strconv.Itoa(fetch),
 			// librdkafka requires at least message.max.bytes, whose default is just below 1 MiB.
@@ -243,14 +243,15 @@ func (s *kafkaSender) Send(ctx context.Context, letters []broker.Letter) error {
 	return s.cfg.explainProducerError(s.topic, err)
 }
 
-// sendOnce sends letters with the current producer, and returns that producer.
-func (s *kafkaSender) sendOnce(ctx context.Context, letters []broker.Letter) (used *producer, err error) {
+// sendOnce makes one attempt to send the records. It returns the producer that it used, so that the
+// caller can replace that producer after an error.
+func (s *kafkaSender) sendOnce(ctx context.Context, records []broker.Letter) (used *producer, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
 		return nil, errors.New("the consumer has stopped")
 	}
-	if err = s.producer.send(ctx, s.topic, letters); err != nil {
+	if err = s.producer.send(ctx, s.topic, records); err != nil {
 		if fatal := s.producer.GetFatalError(); fatal != nil {
 			err = fatal // the delivery errors only say that a fatal error occurred
 		}
@@ -274,13 +275,13 @@ func (s *kafkaSender) replaceProducer(old *producer) error {
 	return nil
 }
 
-func (p *producer) send(ctx context.Context, topic string, letters []broker.Letter) error {
-	reports := make(chan ck.Event, len(letters))
+func (p *producer) send(ctx context.Context, topic string, records []broker.Letter) error {
+	reports := make(chan ck.Event, len(records))
 	sent := 0
 	var errs []error
-	for i := range letters {
-		message := &ck.Message{TopicPartition: ck.TopicPartition{Topic: &topic, Partition: ck.PartitionAny}, Key: letters[i].Key, Value: letters[i].Value}
-		for _, h := range letters[i].Headers {
+	for i := range records {
+		message := &ck.Message{TopicPartition: ck.TopicPartition{Topic: &topic, Partition: ck.PartitionAny}, Key: records[i].Key, Value: records[i].Value}
+		for _, h := range records[i].Headers {
 			message.Headers = append(message.Headers, ck.Header{Key: h.Key, Value: h.Value})
 		}
 		if err := p.Produce(message, reports); err != nil {

@@ -290,15 +290,15 @@ func (o *offsetClient) diagnoseTimeout(ctx context.Context, err error) error {
 // authTimeout is how long to wait for the brokers to report an authentication failure.
 const authTimeout = 2 * time.Second
 
-// awaitAuthError returns the authentication or TLS error that client reports, or else err.
-func awaitAuthError(ctx context.Context, client *group.Kafka, err error) error {
+// awaitAuthError returns the authentication or TLS error that client reports, or fallback.
+func awaitAuthError(ctx context.Context, client *group.Kafka, fallback error) error {
 	for until := time.Now().Add(authTimeout); ctx.Err() == nil && time.Now().Before(until); {
 		event, _ := client.Poll(barrierEvery)
 		if kafkaErr, ok := event.(error); ok && isAuthOrTLSError(kafkaErr) {
 			return &rejoinError{kafkaErr} // retriable: the brokers' settings may be about to change
 		}
 	}
-	return err
+	return fallback
 }
 
 // fetchOffsets returns the offsets of all partitions of topics. It retries transient errors until

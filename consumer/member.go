@@ -169,7 +169,7 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 
 // startWorkers starts a worker for each idle partition that has records, and restarts the
 // partitions whose offset is no longer valid. It returns how long Poll may wait.
-func (m *groupMember) startWorkers(ctx context.Context) (time.Duration, error) {
+func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration, _ error) {
 	limit := wait.ClockAlignedPause(idleEvery)
 	var gone []rdkafka.Position
 	for at, p := range m.Partitions {
@@ -209,17 +209,17 @@ const fetchErrorTTL = 5 * time.Second
 
 // showFetchError reports a partition's fetch error in the status and the log. The other partitions
 // continue.
-func (m *groupMember) showFetchError(ctx context.Context, p *partition, took bool) {
+func (m *groupMember) showFetchError(ctx context.Context, p *partition, gotRecords bool) {
 	err := p.takeFetchError()
 	switch {
-	case err != nil && !took:
+	case err != nil && !gotRecords:
 		p.fetchErrs, p.fetchErrAt = p.fetchErrs+1, time.Now()
 		err = fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explainKafkaError(err))
 		m.status.recordFailure(p, p.fetchErrs, err)
 		if p.fetchErrs == 1 {
 			m.log.WarnContext(ctx, "fetching records from a partition failed; retrying", "topic", p.Topic, "partition", p.Number, "err", err)
 		}
-	case p.fetchErrs > 0 && (took || time.Since(p.fetchErrAt) > fetchErrorTTL):
+	case p.fetchErrs > 0 && (gotRecords || time.Since(p.fetchErrAt) > fetchErrorTTL):
 		p.fetchErrs = 0
 		m.status.clearFailure(p)
 	}

@@ -93,10 +93,12 @@ func (m *groupMember) withStoredOffset(ctx context.Context, f *group.Partition) 
 	return &resumed, stored, nil
 }
 
-// storedOffsetGoneError returns Run's error if the messages at the offset in the application's
-// database were deleted. Unlike in messagesExpiredError, no Kafka tool can reset that offset. It
-// also applies to a truncated partition, where resuming at the oldest message would repeat the
-// effects of all messages.
+// storedOffsetGoneError returns the error that ends Run when the offset saved in the application's
+// database no longer exists in Kafka. The error asks the user to correct that offset, because
+// Kafka's tools cannot reset it.
+//
+// The messages may have been deleted, or the partition's log may have been truncated. Resuming at
+// the oldest message after a truncation would repeat the effects of all messages.
 func (c Config) storedOffsetGoneError(g *Gap) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -107,9 +109,12 @@ func (c Config) storedOffsetGoneError(g *Gap) error {
 	}
 }
 
-// attemptBatchWithStoredOffset is attemptBatch with Config.LoadOffset. A batch is one transaction,
-// so it succeeds or fails as a whole. The handler is called even for an empty batch: if the stored
-// offset stayed before skipped records, their expiry would look like lost messages.
+// attemptBatchWithStoredOffset calls the handler of an application that saves offsets in its own
+// database (Config.LoadOffset). A batch is one transaction, so it succeeds or fails as a whole.
+//
+// The handler is called even if all records of the batch were skipped, so that it saves the new
+// offset. Otherwise retention would later delete records beyond the saved offset, which would look
+// like lost messages.
 func (w *worker) attemptBatchWithStoredOffset(ctx context.Context, p *partition, b *batch) error {
 	next, broken := b.next, error(nil)
 	// An undecodable record blocks the partition, so the stored offset must not pass it.

@@ -18,9 +18,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// partition is a partition that is assigned to this process. Its worker goroutine reads its
-// records, or the group member's goroutine while there is no worker. mu guards the fields below it.
-// The fields between called and mu belong to the member's goroutine, except for stop.
+// partition is the state of a Kafka partition that is assigned to this process. While the partition
+// has a worker goroutine, that worker reads the records. At other times, the groupMember's
+// goroutine checks for new records.
+//
+// The fields from end to fetchErrAt belong to the groupMember's goroutine, except for the channel
+// stop. mu guards the fields below it.
 type partition struct {
 	rdkafka.PartitionKey
 
@@ -155,8 +158,8 @@ func (p *partition) stopWorker() (busy bool) {
 	return p.busy
 }
 
-// close stops the worker and closes the feed. A worker whose handler still runs takes no further
-// batch.
+// close tells the worker to stop, and stops fetching the partition's records. If a handler call is
+// still running, the worker exits after that call.
 func (p *partition) close() {
 	p.stopWorker()
 	p.mu.Lock()
@@ -178,8 +181,8 @@ func (p *partition) offsetToCommit() rdkafka.Position {
 	return at
 }
 
-// readProgress returns what chooseStartOffsets needs if the partition is assigned to this process
-// again.
+// readProgress returns how far this process has read the partition. If the process gets the
+// partition back later, chooseStartOffsets uses the result to decide where to resume.
 func (p *partition) readProgress() lastRead {
 	p.mu.Lock()
 	defer p.mu.Unlock()

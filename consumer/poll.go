@@ -94,6 +94,7 @@ func (m *groupMember) isErrorObsolete(s offsetPoll, err error) bool {
 			return !slices.ContainsFunc(s.partitions, func(f group.Partition) bool { return f.Topic == topic })
 		})
 	}
-	// An offset poll needs only the Describe ACL, whereas a member needs Read.
+	// Successfully fetching offsets does not prove that an authorization error is resolved. It
+	// needs only the Describe ACL, whereas consuming needs Read.
 	return !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed)
 }

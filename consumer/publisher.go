@@ -37,9 +37,10 @@ type Publisher struct {
 //	MySQL with GTIDs     SELECT @@GLOBAL.gtid_executed
 //	MariaDB              SELECT @@GLOBAL.gtid_binlog_pos
 //
-// It does not wait for pending delay messages, for changes in a gap that an operator has skipped,
-// or for the messages of touched rows that need a database query, which arrive about a second
-// later.
+// BarrierAt does not wait for delayed redeliveries, or for changes that an operator told the
+// pipeline to skip. A change may also republish related rows (the touches setting). If finding
+// those rows takes a database query, their messages arrive about a second later, and BarrierAt does
+// not wait for them either.
 func BarrierAt(ctx context.Context, cfg Config, p Publisher, pos string) error {
 	if err := p.Await(ctx, pos); err != nil {
 		return err
@@ -70,8 +71,9 @@ func (p Publisher) Await(ctx context.Context, pos string) error {
 	}
 }
 
-// whyNotPublished queries the nodes in turn, and returns why pos may not be published yet, or nil
-// if it is. err is a permanent error.
+// whyNotPublished asks the nodes in turn whether everything up to pos is in Kafka. If a node
+// confirms that, both results are nil. Otherwise why says what is holding it up, or err is an error
+// that retrying cannot fix.
 func (p Publisher) whyNotPublished(ctx context.Context, pos string) (why, err error) {
 	for _, node := range p.Nodes {
 		s, missing := p.fetchStatus(ctx, node)
@@ -193,11 +195,11 @@ func positionReached(position, pos string) (bool, error) {
 	return passed, nil
 }
 
-// reachedLSN compares at, the end of a transaction, with pos, the start of a commit record. Equal
-// LSNs therefore mean that pos is not reached yet.
-func reachedLSN(at, pos string) (passed, ok bool) {
-	ours, ok := parseLSN(at)
-	theirs, fits := parseLSN(pos)
+// reachedLSN reports whether current is past target. current is the end of a transaction and target
+// is the start of a commit record, so equal LSNs mean that target is not reached yet.
+func reachedLSN(current, target string) (reached, ok bool) {
+	ours, ok := parseLSN(current)
+	theirs, fits := parseLSN(target)
 	return ours > theirs, ok && fits
 }
 
@@ -208,10 +210,12 @@ func parseLSN(text string) (uint64, bool) {
 	return h<<32 | l, err == nil && err2 == nil
 }
 
-// reachedBinlogOffset compares two transaction ends, given as binlog file and offset of one server.
-func reachedBinlogOffset(at, pos string) (passed, ok bool) {
-	base, ours, ok := parseBinlogPosition(at)
-	other, theirs, fits := parseBinlogPosition(pos)
+// reachedBinlogOffset reports whether current is at or after target. Both are the end of a
+// transaction on the same server, such as "binlog.000003:157". ok is false if the two cannot be
+// compared.
+func reachedBinlogOffset(current, target string) (reached, ok bool) {
+	base, ours, ok := parseBinlogPosition(current)
+	other, theirs, fits := parseBinlogPosition(target)
 	order := cmp.Or(cmp.Compare(ours[0], theirs[0]), cmp.Compare(ours[1], theirs[1]))
 	return order >= 0, ok && fits && base == other
 }
@@ -227,16 +231,18 @@ func parseBinlogPosition(text string) (base string, position [2]uint64, ok bool)
 	return text[:dot], [2]uint64{number, offset}, err == nil && err2 == nil
 }
 
-// reachedMariaDBGTID compares MariaDB GTID positions.
-func reachedMariaDBGTID(at, pos string) (passed, ok bool) {
-	ours, err := gtid.ParseMariaPosition(at)
-	theirs, err2 := gtid.ParseMariaPosition(pos)
+// reachedMariaDBGTID reports whether the MariaDB GTID position current is at or after target. ok is
+// false if either is invalid.
+func reachedMariaDBGTID(current, target string) (reached, ok bool) {
+	ours, err := gtid.ParseMariaPosition(current)
+	theirs, err2 := gtid.ParseMariaPosition(target)
 	return ours.Reached(theirs), err == nil && err2 == nil && !theirs.Empty()
 }
 
-// reachedMySQLGTIDSet compares MySQL GTID sets.
-func reachedMySQLGTIDSet(at, pos string) (passed, ok bool) {
-	ours, err := gtid.ParseSet(at)
-	theirs, err2 := gtid.ParseSet(pos)
+// reachedMySQLGTIDSet reports whether the MySQL GTID set current contains all of target. ok is
+// false if either is invalid.
+func reachedMySQLGTIDSet(current, target string) (reached, ok bool) {
+	ours, err := gtid.ParseSet(current)
+	theirs, err2 := gtid.ParseSet(target)
 	return ours.Contains(theirs), err == nil && err2 == nil && !theirs.Empty()
 }

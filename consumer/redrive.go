@@ -33,10 +33,10 @@ type DeadLetter struct {
 	Error           string    // the error of the last attempt
 }
 
-// DeadLetters calls each for every dead letter in topic, until the end of the topic or until each
+// DeadLetters calls visit for every dead letter in topic, until the end of the topic or until visit
 // returns an error. The letters of one partition come in order. Records that are not dead letters
-// are skipped and counted in others. It uses the fields Brokers and Kafka of cfg.
-func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadLetter) error) (others int, err error) {
+// are only counted, in skipped. It uses the fields Brokers and Kafka of cfg.
+func DeadLetters(ctx context.Context, cfg Config, topic string, visit func(*DeadLetter) error) (skipped int, err error) {
 	cfg.Name, cfg.Topics = "kafkasync-dead-letters", []string{topic}
 	cfg.pool = nil // reading needs a client of its own
 	o, found, err := cfg.fetchGroupOffsets(ctx)
@@ -57,11 +57,11 @@ func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadL
 	for i := range found {
 		positions[i] = rdkafka.Position{Topic: topic, Partition: found[i].Number, Offset: found[i].Begin}
 	}
-	others, err = o.readAllDeadLetters(ctx, positions, each)
+	skipped, err = o.readAllDeadLetters(ctx, positions, visit)
 	if err != nil {
-		return others, cfg.explainKafkaError(err)
+		return skipped, cfg.explainKafkaError(err)
 	}
-	return others, nil
+	return skipped, nil
 }
 
 // readAllDeadLetters reads each partition to its end, in turn.

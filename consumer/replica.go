@@ -20,9 +20,9 @@ const (
 )
 
 // AwaitReplica waits until the changes of all messages in batch are visible on a database server,
-// or until ctx ends. It is for handlers that read from a replica. On a primary it returns at once,
-// even if synchronous replication delays a commit of Postgres, which is then not visible until the
-// standby has confirmed it.
+// or until ctx ends. It is for handlers that read from a replica. On a primary it returns at once.
+// Note that with synchronous replication, a Postgres primary does not show a commit until the
+// standby has confirmed it. AwaitReplica does not wait for that.
 //
 // Give ctx a timeout, and load from the primary when it expires: a failover may have lost a
 // transaction, which then never becomes visible.
@@ -35,8 +35,8 @@ const (
 //	}
 //
 // MySQL without GTIDs gives binlog file positions, which are meaningless on a replica and cause an
-// error. Messages without a position are not waited for: those of a backfill, including a backfill
-// that looks up the rows that a change touches.
+// error. Messages that have no position are not waited for. These are the messages of a backfill,
+// and those for related rows that kafkasync found with a database query (the touches setting).
 func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx context.Context, query string) (bool, error)) error {
 	for _, pos := range newestPositions(batch) {
 		query, err := SeenQuery(pos)
@@ -59,19 +59,23 @@ func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx c
 	return nil
 }
 
-// series identifies messages whose positions increase and that replicas apply in order, so that the
-// last position covers all others.
+// series is the key for grouping a batch's messages by delay and replication domain. Within one
+// group, the WAL or binlog positions are in ascending order, and replicas apply them in that order.
+// So it is enough to wait for the last position of each group.
 type series struct {
 	delay  time.Duration // 0 for instant messages
 	domain string        // MariaDB replication domain; domains are applied in parallel
 }
 
-// newestPositions returns the last position of each series in batch, and the MySQL GTID set.
+// newestPositions returns the WAL or binlog positions that a replica must reach to have all changes
+// in batch. For Postgres and MariaDB, that is the last position for each delay and replication
+// domain. For MySQL, it is a single GTID set.
 func newestPositions(batch []kafkasync.Message) (positions []string) {
 	at := map[series]int{} // the index in positions
 	for i := range batch {
 		m := &batch[i]
-		// Backfill messages have no position, and newestGTIDs handles MySQL.
+		// Skip backfill messages, which have no position. Also skip MySQL positions, which contain
+		// a colon: they are combined into one GTID set after this loop.
 		if m.Pos == "" || strings.Contains(m.Pos, ":") {
 			continue
 		}
@@ -92,10 +96,12 @@ func newestPositions(batch []kafkasync.Message) (positions []string) {
 	return positions
 }
 
-// newestGTIDs returns all MySQL GTIDs in batch as one set, because a replica may apply transactions
-// out of order (replica_preserve_commit_order=OFF). It omits the GTIDs of an earlier primary. A
-// replica with the new primary's transactions has those too, unless the failover lost them, in
-// which case they never become visible.
+// newestGTIDs returns the set of MySQL GTIDs in batch that a replica must have applied. The last
+// GTID alone is not enough, because a replica may apply transactions out of order
+// (replica_preserve_commit_order=OFF).
+//
+// If the batch spans a failover, the old primary's GTIDs are left out. Either they were applied
+// before the new primary's transactions, or the failover lost them and the wait would never end.
 func newestGTIDs(batch []kafkasync.Message) string {
 	primary := map[time.Duration]string{} // the server UUID of the last GTID, by message delay
 	for i := range batch {

@@ -17,9 +17,10 @@ import (
 // that joins a new group with Latest may receive messages from up to this long before the start.
 const skew = time.Second
 
-// commitMeta is the metadata committed with each offset. id shows whether the topic has been
-// recreated since. count lets chooseStart distinguish a partition added later from one that the
-// group has not started reading yet.
+// commitMeta is the metadata committed with each offset. A change of id shows that the topic was
+// recreated. count decides where a partition without a committed offset starts. If its number is
+// below count, it existed when the group started, and is read from the group's start time.
+// Otherwise it was added later, and is read from its beginning.
 type commitMeta struct {
 	id    string // topic ID
 	count int64  // the topic's partition count when the group first read it
@@ -42,9 +43,10 @@ type startPoint struct {
 	meta   commitMeta // committed with the offsets
 }
 
-// startMetadataByTopic returns the metadata that says where the group started, for each topic with
-// a committed offset. A topic without an entry is new to the group. If partitions disagree, the
-// highest partition count wins.
+// startMetadataByTopic returns one commitMeta for each topic that has a committed offset. The
+// metadata says where the group started reading the topic. A topic without an entry is new to the
+// group. If a topic's partitions have different metadata, the one with the highest commitMeta.count
+// is used.
 func startMetadataByTopic(found []group.Partition) map[string]commitMeta {
 	known := map[string]commitMeta{}
 	for i := range found {
@@ -288,8 +290,9 @@ func (m *groupMember) lossPredatesLastOnGapCall(ctx context.Context, f *group.Pa
 		return false, nil
 	}
 	newer, err := m.group.OffsetAtTime(ctx, f.Topic, f.Number, asked.Add(-skew))
-	// The earlier OnGap call does not suffice if messages published after it may be among the
-	// deleted ones.
+	// newer is the offset of the first message published since OnGap was last called. Unless an
+	// older message still exists, retention may also have deleted messages published after that
+	// call, so OnGap must be called again.
 	if err != nil || newer <= f.Begin {
 		return false, err
 	}

@@ -82,10 +82,10 @@ func (s *status) errorIfSetBefore(t time.Time) error {
 	return s.err
 }
 
-func (s *status) addPartition(p *partition, stuck bool) {
+func (s *status) addPartition(p *partition, oldHandlerRunning bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.partitions[p] = &PartitionStatus{Topic: p.Topic, Partition: p.Number, Stuck: stuck}
+	s.partitions[p] = &PartitionStatus{Topic: p.Topic, Partition: p.Number, Stuck: oldHandlerRunning}
 }
 
 func (s *status) removePartition(p *partition) {
@@ -94,7 +94,9 @@ func (s *status) removePartition(p *partition) {
 	delete(s.partitions, p)
 }
 
-// clearStuckHandler records that the handler of an earlier assignment has ended.
+// clearStuckHandler clears the Stuck flag of a partition. The flag was set because the partition
+// was revoked and assigned again while its old handler call was still running. That call has now
+// returned.
 func (s *status) clearStuckHandler(at rdkafka.PartitionKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -24,9 +24,9 @@ import (
 // primary decides, not the operation in the message, so duplicate and reordered messages do no
 // harm.
 //
-// Each row comes with the version of the message that made Sync load it. A store that rejects lower
-// versions (see Version) never replaces a newer row with a row that a process loaded before it was
-// frozen.
+// Each row comes with the version of the message that made Sync load it. The store should reject
+// lower versions (see Version). Otherwise a process could load a row, stall, and later overwrite a
+// newer row that another process wrote in the meantime.
 type Sync[K comparable, Row any] struct {
 	Table string // as the source names it, such as "public.products"; other tables' messages fail
 
@@ -37,8 +37,9 @@ type Sync[K comparable, Row any] struct {
 	// and is not an error: the store has a newer version.
 	Upsert func(ctx context.Context, found []Item[K, Row]) error
 	Delete func(ctx context.Context, missing []Ref[K]) error
-	// Truncate deletes the rows that are stored with a lower version. It is called once for each
-	// partition of the topic. Without it, the message of a truncate fails.
+	// Truncate handles a TRUNCATE of the table. It must delete all stored rows whose version is
+	// lower than the argument. It is called once for each partition of the topic. If Truncate is
+	// nil, Sync reports every TRUNCATE message as failed.
 	Truncate func(ctx context.Context, version int64) error
 	// Stale returns ids that are stored with a lower version, a few thousand at a time. At the end
 	// of a backfill, Sync loads these rows and upserts or deletes them, and calls Stale again until
@@ -47,20 +48,22 @@ type Sync[K comparable, Row any] struct {
 	Stale func(ctx context.Context, version int64) ([]K, error)
 }
 
-// Item is a row that exists.
+// Item is a row that Sync found in the database, and passes to Upsert.
 type Item[K comparable, Row any] struct {
 	ID      K
 	Row     Row
 	Version int64 // Message's version; for a row from Stale, the backfill's start version
-	// Message is the row's newest message, or the one that ended a backfill. Pass it to Failed.
+	// Message is the message that made Sync load the row. For a row listed by Sync.Stale, that is
+	// the backfill's last message. If only this row cannot be written, return Failed(Message, err).
 	Message kafkasync.Message
 }
 
-// Ref is the id of a row that does not exist.
+// Ref identifies a row that Sync did not find in the database, and passes to Delete.
 type Ref[K comparable] struct {
 	ID      K
 	Version int64
-	// Message is the row's newest message, or the one that ended a backfill. Pass it to Failed.
+	// Message is the message that made Sync look for the row. For a row listed by Sync.Stale, that
+	// is the backfill's last message. If only this deletion fails, return Failed(Message, err).
 	Message kafkasync.Message
 }
 
@@ -68,8 +71,9 @@ const (
 	// reloadAfter is the wait before a missing row is loaded a second time. Databases send a commit
 	// to WAL and binlog readers slightly before other sessions can see it.
 	reloadAfter = 100 * time.Millisecond
-	// recentUpdate is the maximum age of an update whose missing row is reloaded. The same
-	// transaction may have inserted the row.
+	// If the row of an update message is not found, and the update is younger than recentUpdate,
+	// Sync loads the row a second time. The same transaction may have inserted the row, and may not
+	// be visible yet.
 	recentUpdate = time.Minute
 )
 
@@ -111,7 +115,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 			failed = append(failed, Failed(*m, fmt.Errorf("table %s was truncated, but Sync.Truncate is not set", m.Table)))
 			continue
 		}
-		// Apply the messages before the truncate first.
+		// This message is a TRUNCATE. Write the rows collected so far, and then truncate.
 		err := s.apply(ctx, rows)
 		if hasOnlyMessageFailures(err) {
 			err = errors.Join(err, s.Truncate(ctx, Version(m)))
@@ -173,10 +177,15 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 // load calls Load. A returned row whose id was not requested is an error, because it would
 // otherwise be silently ignored.
 //
-// A string id may differ in spelling, though. Many collations treat Bob and bob as equal, so after
-// an update from Bob to bob, Load returns bob for Bob. To Kafka and most stores they are two rows,
-// and a separate message deletes Bob. Until that message arrives, the row is stored under both ids:
-// if Load itself changed the spelling, no such message comes, and the row must not be lost.
+// The exception is a string id that differs only in spelling. Many collations treat Bob and bob as
+// equal, so Load may return bob when asked for Bob. load then keeps the row under the requested id,
+// Bob. There are two possible causes, and this is safe for both:
+//
+// An update changed the id from Bob to bob. To Kafka and most stores these are two rows, so a
+// separate message will delete Bob. Until then, the row is stored under both ids.
+//
+// Or the id is still Bob, and Load itself changed the spelling. Then no message for bob will come,
+// and treating Bob as missing would lose the row.
 func (s Sync[K, Row]) load(ctx context.Context, rows *changedRows[K], ids []K) (map[K]Row, error) {
 	loaded, err := s.Load(ctx, ids)
 	if err != nil {
@@ -225,7 +234,8 @@ type changedRows[K comparable] struct {
 	sweep  *kafkasync.Message // the message that ends a backfill, or nil
 	stale  bool               // the ids are from Stale, so no delete message may follow
 
-	// Set if Load returned an unrequested row, whose string id may be a variant of a requested one.
+	// unrequested is set if Load returned a row with a string id that was not requested. That id
+	// may be another spelling of a requested one, so missing rows fail instead of being deleted.
 	unrequested error
 }
 
@@ -248,8 +258,9 @@ func (r *changedRows[K]) add(id K, m *kafkasync.Message) {
 	}
 }
 
-// idsPossiblyNotYetVisible returns the ids that were not loaded although their rows may exist: see
-// reloadAfter.
+// idsPossiblyNotYetVisible returns the ids of inserted or recently updated rows that Load did not
+// find. These rows may exist after all, because a commit can reach WAL and binlog readers slightly
+// before other sessions see it.
 func (r *changedRows[K]) idsPossiblyNotYetVisible(loaded func(id K) bool) []K {
 	var ids []K
 	for _, id := range r.ids {
@@ -262,10 +273,11 @@ func (r *changedRows[K]) idsPossiblyNotYetVisible(loaded func(id K) bool) []K {
 	return ids
 }
 
-// staleRows is how many stale rows are loaded at once.
+// staleRows is how many of the ids from Sync.Stale are passed to one call of Load.
 const staleRows = 1000
 
-// apply syncs the rows of the messages and, at the end of a backfill, the stale rows.
+// apply loads the changed rows and writes them to the store. If one of the messages ends a
+// backfill, apply also rechecks the stored rows that are older than the backfill.
 func (s Sync[K, Row]) apply(ctx context.Context, rows *changedRows[K]) error {
 	err := s.syncRows(ctx, rows)
 	if rows.sweep == nil || !hasOnlyMessageFailures(err) {
@@ -278,8 +290,9 @@ func (s Sync[K, Row]) apply(ctx context.Context, rows *changedRows[K]) error {
 	return errors.Join(err, s.syncStaleRows(ctx, *rows.sweep))
 }
 
-// unswept warns once per table that deleted rows may stay in the store, because Sync.Stale is not
-// set. Run passes it in the context, because Sync has no logger.
+// unswept logs a warning, once per table, if a backfill ends and the optional callback Sync.Stale
+// is nil. Without that callback, rows whose delete message was missed stay in the store. Sync has
+// no logger, so Consumer.Run puts this value into the context.
 type unswept struct {
 	log    *slog.Logger
 	tables sync.Map // tables already warned about
@@ -298,16 +311,19 @@ func warnStaleRowsRemain(ctx context.Context, table string) {
 	}
 }
 
-// syncStaleRows syncs every row whose stored version predates the backfill that m ends. It deletes
+// syncStaleRows runs at the end of a backfill; m is the backfill's last message. It reloads every
+// stored row whose version is older than the backfill, and upserts or deletes the row. It deletes
 // only rows that the primary does not have, so it may safely run before the backfill's messages in
 // other partitions are handled.
 func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) error {
-	// Deduplication may have moved the end-of-backfill marker (Sweep) to an insert or update
-	// message. For those operations, syncRows would load missing rows twice.
+	// Every row below is synced as if m were its message. After deduplication, m may be an insert
+	// or update, and for those syncRows waits and loads missing rows a second time. Mark m as a
+	// backfill message to avoid that.
 	m.Op = kafkasync.Refreshed
-	// The rows get the backfill's start version. That makes them no longer stale, yet lets any
-	// later message replace them. Such a message may be waiting in another partition, and the row
-	// loaded now may come from a replica that lacks its change.
+	// Write the rows with the version at which the backfill started. That version is high enough
+	// that Stale no longer returns the rows, and low enough that any later message overwrites them.
+	// A later message may be waiting in another partition, and the row loaded now may come from a
+	// replica that lacks its change.
 	m.Seq = m.Sweep
 	before := map[K]bool{}
 	var failed error // Failed errors, which do not stop the other rows
@@ -320,8 +336,9 @@ func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) er
 		if len(fresh) == 0 {
 			return failed
 		}
-		// Rows that the store rejects keep their old version, so Stale returns them again. After a
-		// failure, remember all ids so that the loop ends.
+		// The loop ends when Stale returns only ids that are in before. Without failures, it is
+		// enough to keep the ids of the last round. A failed row keeps its old version and can
+		// reappear in any round, so after a failure, keep the ids of all rounds.
 		if failed == nil {
 			clear(before)
 		}

@@ -21,9 +21,10 @@ type batch struct {
 	size       int
 	full       bool // the next message goes into another batch
 
-	// probe is true while the broker clock is unknown. The batch then ends at the first message
-	// with a broker timestamp (LogAppendTime). That message's acknowledgement reveals the broker
-	// clock, and the remaining messages wait for it.
+	// probe is true while the node does not know the broker's clock, which decides when a message
+	// with a broker timestamp (LogAppendTime) is due. The batch then ends after the first such
+	// message. The acknowledgement of that message carries the broker's time, so at most this one
+	// message is sent too early.
 	probe    bool
 	hasProbe bool // the batch has a message with a broker timestamp
 
@@ -35,11 +36,11 @@ func newBatch() *batch {
 	return &batch{collapsed: map[string]uint64{}, rows: group.NewMessageIndexByRow()}
 }
 
-func (b *batch) reset(probe bool) {
+func (b *batch) reset(brokerClockUnknown bool) {
 	clear(b.messages) // the array would keep the memory of chunks alive
 	clear(b.partitions)
 	b.messages, b.due, b.partitions, b.size, b.full = b.messages[:0], b.due[:0], b.partitions[:0], 0, false
-	b.probe, b.hasProbe = probe, false
+	b.probe, b.hasProbe = brokerClockUnknown, false
 	clear(b.collapsed)
 	b.rows.Reset()
 }
@@ -61,9 +62,10 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	}
 }
 
-// add appends a message, and returns false if the batch is full. Of two messages for the same row,
-// only the newer is kept, at its own position. A message addressed to a single consumer is never
-// collapsed, because the other consumers still need their message.
+// add appends a message, and returns false if the batch is full. If the batch already has a message
+// for the same row, the older of the two is dropped; the order of the rest does not change. A
+// message with the field For is exempt. Only the named consumer reads it, so it cannot replace a
+// message that all consumers need.
 func (b *batch) add(h *heldMessage, at due) bool {
 	size := sizeOf(&h.Message)
 	b.full = b.full || b.hasProbe && b.probe || len(b.messages) > 0 && b.size+size > batchBytes
@@ -81,7 +83,7 @@ func (b *batch) add(h *heldMessage, at due) bool {
 			if b.messages[other].Seq > h.Seq {
 				return true
 			}
-			b.messages[other].Topic = "" // marks it for removal by compact
+			b.messages[other].Topic = "" // marks it for removal by removeSuperseded
 		}
 		b.rows.Put(len(b.messages))
 	}

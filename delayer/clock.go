@@ -26,18 +26,19 @@ type Clock struct {
 	previous time.Duration // the same for the previous window
 }
 
-// NewClock returns a clock that reads the node's time from now, which is time.Now except in tests.
+// NewClock returns a Clock that calls the function now to get the local time. Pass time.Now, except
+// in tests.
 func NewClock(now func() time.Time) *Clock { return &Clock{now: now, base: now()} }
 
 // Appended records the broker timestamp of a record that has just been acknowledged.
-func (c *Clock) Appended(at time.Time) {
+func (c *Clock) Appended(brokerTimestamp time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	since := c.now().Sub(c.base) // read under the lock, so that it never decreases
 	// The broker set the timestamp before the acknowledgement arrived, so this is a lower bound of
 	// how far the broker's clock is ahead of the node's. The largest such bound is the most
 	// accurate.
-	ahead := at.Sub(c.base.Add(since))
+	ahead := brokerTimestamp.Sub(c.base.Add(since))
 	switch {
 	case !c.known:
 		c.known, c.began, c.newest, c.previous = true, since, ahead, ahead
@@ -67,8 +68,8 @@ func (c *Clock) readNodeAndBrokerTime() clockReading {
 // nowForTimestampType returns the time to compare a record's timestamp with. For LogAppendTime that
 // is the brokers' time. A CreateTime timestamp comes from the unknown clock of another node, so the
 // delay must have passed by both the brokers' time and this node's.
-func (r clockReading) nowForTimestampType(appended bool) int64 {
-	if appended {
+func (r clockReading) nowForTimestampType(isLogAppendTime bool) int64 {
+	if isLogAppendTime {
 		return r.broker
 	}
 	return min(r.node, r.broker)

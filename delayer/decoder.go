@@ -21,9 +21,9 @@ func newDecoder(delay time.Duration) *decoder {
 	return &decoder{delay: delay, text: strconv.FormatInt(delay.Milliseconds(), 10)}
 }
 
-// decodeIntoChunk decodes a record into the chunk if the record has this decoder's delay, and skips
-// it otherwise. If the record has the delay but cannot be resent, add skips it and returns an
-// error.
+// decodeIntoChunk decodes a record and appends it to the buffer c, if the record's "delay" header
+// equals d.delay. Other records are skipped. A matching record that cannot be resent is also
+// skipped, and causes an error.
 func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32, r *group.Record) error {
 	c.next = r.Offset + 1
 	written := int64(never)
@@ -77,7 +77,7 @@ func (d *decoder) decodeHeaders(c *messageChunk, m *kafkasync.Message, r *group.
 	if m.Delayed != 0 {
 		err = errors.Join(err, errors.New("the record has both a \"delay\" and a \"delayed\" header"))
 	}
-	m.Delay = 0 // the delay message has Delayed instead, which add sets
+	m.Delay = 0 // the delay message has Delayed instead, which the caller sets
 	m.Extra = c.headers[at:len(c.headers):len(c.headers)]
 	return err
 }

@@ -1,20 +1,20 @@
 // Package delayer resends every message that has the header `delay` to the same topic once the
-// delay has passed. This delay message repairs the store of a consumer that has failed on the
-// message or has loaded an outdated row.
+// delay has passed. This second copy, the delay message, repairs the store of a consumer that has
+// failed on the original or has loaded an outdated row.
 //
 // There is no separate delay topic and no timer storage: the acknowledged original message is the
 // durable record of the pending delay message. The delayer reads the topics themselves, with one
 // consumer group for each delay, and holds each message until it is due.
 //
-//	group -> partitions -> messages that are due -> collapse -> sink.Publish -> committed offset
+//	group -> partitions -> due messages -> deduplicate by row -> sink.Publish -> committed offset
 //
 // The delayer guarantees:
-//   - Each message with the delay gets at least one delay message, or a newer message of the same
-//     row that was due with it does.
+//   - Each message is resent at least once. If several messages for one row are due together, only
+//     the newest is resent.
 //   - No delay message is sent before the delay has passed by the clock that stamped the record.
 //   - The delay messages of a partition are sent in the order of its messages.
-//   - An offset is committed only when every message with the delay before it has an acknowledged
-//     delay message.
+//   - An offset is committed only when Kafka has acknowledged the delay messages of all earlier
+//     records.
 //   - The memory for messages is bounded.
 //
 // Messages that were deleted before they were due are counted and logged, and records that cannot
@@ -50,8 +50,8 @@ type Config struct {
 	Properties map[string]string
 	Token      rdkafka.TokenFunc // for SASL/OAUTHBEARER
 
-	// Pairs returns the (topic, delay) pairs in use, including those of other delays, and a channel
-	// that is closed when they change.
+	// Pairs returns all (topic, delay) pairs in use, and a channel that is closed when they change.
+	// The delayer ignores the pairs whose delay differs from Delay.
 	Pairs    func() ([]kafkasync.Pair, <-chan struct{})
 	OpenSink func(context.Context) (sink.Sink, error) // called by each run
 	// Clock estimates the brokers' time. The whole node shares it, and the node's Kafka producers
@@ -141,8 +141,9 @@ func (d *Delayer) run(ctx context.Context) error {
 	return d.runWorkers(ctx, out, m)
 }
 
-// runWorkers runs the member, the publisher and the poller until one of them fails or ctx ends, and
-// waits for all three.
+// runWorkers runs three loops concurrently: m consumes the topics, a publisher resends the due
+// messages, and an offsetPoller watches the group's offsets. It stops them when one fails or ctx
+// ends, and waits for all three.
 func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember) error {
 	ctx, end := context.WithCancel(ctx)
 	flight, endFlight := wait.WithGracePeriod(ctx, flightGrace)
@@ -185,15 +186,16 @@ func topicsWithDelay(pairs []kafkasync.Pair, delay time.Duration) map[string]*ka
 }
 
 // countPartitions returns the total number of partitions of the topics.
-func countPartitions(pairs map[string]*kafkasync.Pair) int {
+func countPartitions(topics map[string]*kafkasync.Pair) int {
 	sum := 0
-	for _, p := range pairs {
+	for _, p := range topics {
 		sum += len(p.Ends)
 	}
 	return sum
 }
 
-// Names that the first release exported. No function of this package takes or returns their values.
+// These aliases remain only for compatibility with the first release. No function of this package
+// uses them.
 type (
 	// Group was exported by the first release.
 	//
@@ -203,7 +205,7 @@ type (
 	//
 	// Deprecated: it is not needed to use a Delayer.
 	Membership = group.Events
-	// Holder was exported by the first release.
+	// Holder assigns and unassigns partitions, and commits their offsets.
 	//
 	// Deprecated: it is not needed to use a Delayer.
 	Holder = group.Holder

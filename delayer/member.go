@@ -127,7 +127,8 @@ func (m *groupMember) sendReadAndCommitOnce(ctx context.Context) error {
 	return m.handleError(ctx, kafkaErr)
 }
 
-// readRecords fills the free chunks of every partition, and returns how many records it took.
+// readRecords moves fetched records into each partition's buffers, as far as there is room. It
+// returns the number of records.
 func (m *groupMember) readRecords(ctx context.Context) (int, error) {
 	sum := 0
 	var ended []rdkafka.Position
@@ -147,8 +148,8 @@ func (m *groupMember) readRecords(ctx context.Context) (int, error) {
 		default:
 			return sum, fmt.Errorf("reading partition %d of topic %s: %w", p.position.Partition, p.position.Topic, m.cfg.explainKafkaError(err))
 		}
-		// Restarting an out-of-range partition drops its buffered messages, which may no longer be
-		// in the topic. So wait until they have been resent.
+		// Restart a partition whose offset is out of range only after its buffered messages have
+		// been published. A restart drops the buffers, and Kafka may no longer have those messages.
 		if h, _ := p.firstUnbatchedMessage(); p.outOfRange && h == nil && !p.inFlight {
 			ended = append(ended, p.position)
 		}
@@ -156,8 +157,9 @@ func (m *groupMember) readRecords(ctx context.Context) (int, error) {
 	return sum, m.Restart(ctx, ended)
 }
 
-// sendDueMessages gives the messages that are due to the publisher, unless a batch is in flight. It
-// returns how long Poll may wait.
+// sendDueMessages collects the messages whose delay has passed, and hands them to the publisher
+// goroutine as one batch. It sends nothing while the previous batch is in flight. It returns how
+// long Poll may wait.
 func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 	if m.inFlight {
 		return pollEvery
@@ -255,7 +257,8 @@ func (m *groupMember) newChunk() *messageChunk {
 	return &messageChunk{}
 }
 
-// recycleChunk keeps a chunk for reuse, unless an oversized record has grown it beyond m.share.
+// recycleChunk keeps a message buffer for reuse. It drops the buffer if enough are spare, or if a
+// large record has grown the buffer beyond the size limit.
 func (m *groupMember) recycleChunk(c *messageChunk) {
 	if c.records.Size() <= m.share && len(m.free) < chunksHeld*len(m.order) {
 		m.free = append(m.free, c)
@@ -268,13 +271,13 @@ type publisher struct {
 	wake func()
 }
 
-// run publishes batches until the channel is closed or publishing fails. Canceling flight aborts
+// run publishes batches until the channel is closed or publishing fails. Canceling ctx aborts
 // publishing.
-func (p *publisher) run(flight context.Context, batches <-chan *batch, acked chan<- *batch) error {
+func (p *publisher) run(ctx context.Context, batches <-chan *batch, acked chan<- *batch) error {
 	defer p.wake()
 	defer close(acked)
 	for b := range batches {
-		if err := p.sink.Publish(flight, b.messages); err != nil {
+		if err := p.sink.Publish(ctx, b.messages); err != nil {
 			return fmt.Errorf("publishing delay messages: %w", err)
 		}
 		acked <- b // never blocks: there is only one batch

@@ -31,8 +31,8 @@ type partition struct {
 
 	taken  int64 // offset after the last record taken
 	newest int64 // timestamp of the last record taken
-	// safe is the timestamp to resume from after a log truncation: all older records lie before the
-	// offset in position, and so are done.
+	// safe is the timestamp to resume from if the broker loses the end of its log, for example in
+	// an unclean leader election. All records with an older timestamp have been processed.
 	safe          int64
 	afterTruncate bool // the last message taken is followed by a truncate
 }
@@ -47,8 +47,8 @@ const (
 func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 	sum := 0
 	var err error
-	// Records without the delay are skipped and fill no chunk, so takesInARow bounds the loop to
-	// let other partitions run.
+	// Limit the number of reads, so that other partitions get their turn. Waiting for full buffers
+	// is not enough: records that need no resending are skipped and take up no buffer.
 	for turns := 0; len(p.chunks) < chunksHeld && turns < takesInARow && !p.outOfRange && !p.stopped; turns++ {
 		c := m.newChunk()
 		c.reset(p.afterTruncate)
@@ -60,8 +60,9 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
 			}
 		})
-		// Read the clock after Take. Otherwise a process paused between the two calls could take
-		// records written after c.seen, and would resend them too early.
+		// Read the clock after the records, not before. A message is resent at the latest one delay
+		// after c.seen, so c.seen must not be earlier than the time the record was written. That
+		// could happen if the process read the clock, was paused, and then read the records.
 		c.seen = m.clock.readNodeAndBrokerTime().node
 		if unreadable != nil {
 			m.status.logUndecodableRecord(p.position.Topic, p.position.Partition, unreadable)
@@ -120,7 +121,7 @@ func (p *partition) advanceCommitOffset() {
 func (p *partition) isWritable() bool { return !p.topicMissing && !p.leaderless && !p.stopped }
 
 // stopBatching keeps further messages out of batches, and reports whether some are in flight.
-func (p *partition) stopBatching() (busy bool) {
+func (p *partition) stopBatching() (hasMessagesInFlight bool) {
 	p.stopped = true
 	return p.inFlight
 }
@@ -152,14 +153,14 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 	return due.at, max(1, min(h.written+delay-now.nowForTimestampType(h.appended), c.seen+delay-now.node))
 }
 
-// offsetToCommit returns the offset to commit, with its metadata. used is false if the topic no
-// longer has this delay.
-func (p *partition) offsetToCommit(delay int64, now clockReading, used bool) rdkafka.Position {
-	// commitMeta.at must not be in the future, or records written until then would be skipped after
-	// a log truncation.
+// offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
+// topic is no longer configured with this delay.
+func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay bool) rdkafka.Position {
+	// Cap the timestamp at the current time. If the broker loses the end of its log, reading
+	// resumes at this timestamp, and a timestamp in the future would skip records.
 	n := commitMeta{id: p.id, end: max(p.end, p.taken), at: min(p.safe, now.node, now.broker), truncated: p.outOfRange}
 	n.next, _ = p.nextDueTime(delay, now)
-	n.released = !used && n.next == 0
+	n.released = !topicHasDelay && n.next == 0
 	position := p.position
 	position.Metadata = n.String()
 	return position
@@ -201,22 +202,23 @@ type heldMessage struct {
 	afterTruncate bool  // follows a truncate, so it must not collapse with earlier messages
 }
 
-// never stands in for a missing record timestamp. Such a message is due one delay after it was
-// read. Adding a delay to never does not overflow.
+// The constant never is used as the timestamp of a record that has none. Such a message becomes due
+// one delay after it was read. The value is small enough that adding a delay cannot overflow.
 const never = 1 << 60
 
-// dueTime returns when a message is due, and whether it is due now. A future timestamp from a
-// skewed clock does not postpone the message: it was written before it was read, so it is due at
-// most one delay after seen.
-func (h *heldMessage) dueTime(seen, delay int64, now clockReading) (due, bool) {
+// dueTime returns when a message is due, and whether it is due now. Normally that is the record's
+// timestamp plus the delay. A skewed clock may have put the timestamp in the future, though. The
+// record was certainly written before this node read it, so the message is also due once the delay
+// has passed since readAt.
+func (h *heldMessage) dueTime(readAt, delay int64, now clockReading) (due, bool) {
 	clock := now.nowForTimestampType(h.appended)
 	at := h.written + delay
 	if clock >= at {
 		return due{at, h.appended}, true
 	}
-	isDue := now.node >= seen+delay
+	isDue := now.node >= readAt+delay
 	if !h.appended { // A broker timestamp is used as is, even while the broker clock is unknown.
-		at = min(at, seen+delay+clock-now.node)
+		at = min(at, readAt+delay+clock-now.node)
 	}
 	return due{at, h.appended}, isDue
 }

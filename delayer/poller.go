@@ -43,7 +43,8 @@ func (s *offsetPoller) run(ctx context.Context) {
 	}
 }
 
-// pollOffsets polls once, and passes the result to the status and the member.
+// pollOffsets fetches the committed and end offsets of all partitions once. It updates the backlog
+// in Status, and sends the offsets to the groupMember's goroutine.
 func (s *offsetPoller) pollOffsets(ctx context.Context) {
 	known, _ := s.cfg.Pairs()
 	pairs := topicsWithDelay(known, s.cfg.Delay)

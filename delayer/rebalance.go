@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// subscribe joins the group for the topics that have the delay now. changed is closed when the
-// registered topics or delays change again.
+// subscribe subscribes to the topics that are currently configured with the delay m.cfg.Delay. The
+// channel changed is closed when the configured topics or delays change.
 func (m *groupMember) subscribe() (changed <-chan struct{}, err error) {
 	pairs, changed := m.cfg.Pairs()
 	m.pairs = topicsWithDelay(pairs, m.cfg.Delay)

@@ -18,7 +18,8 @@ const (
 	unreadPolls = 3
 )
 
-// offsetPoll is the result that the poller sends to the member.
+// offsetPoll is the result of one periodic fetch of the group's committed and end offsets.
+// offsetPoller sends it to the groupMember's goroutine.
 type offsetPoll struct {
 	partitions []group.Partition  // of all topics with the delay
 	unclaimed  []rdkafka.Position // stalled partitions not assigned to another member
@@ -84,9 +85,12 @@ func (m *groupMember) recordFetchError(ctx context.Context, p *partition, err er
 	m.status.setFetchError(err)
 }
 
-// showFetchErrors clears the fetch errors that are resolved and shows a remaining one in the
-// status. librdkafka repeats most errors twice a second, but reports an authorization error only
-// once. While that error lasts, fetch responses carry no end offset.
+// showFetchErrors clears the fetch errors that are resolved, and shows a remaining one in the
+// status. An error counts as resolved if it has not recurred for pollInterval, and a fetch response
+// has carried the partition's end offset.
+//
+// librdkafka repeats most errors twice a second. The second condition is for authorization errors,
+// which it reports only once: while they last, fetch responses carry no end offset.
 func (m *groupMember) showFetchErrors() {
 	var last error
 	for _, p := range m.order {

@@ -22,16 +22,20 @@ type commitMeta struct {
 	at   int64  // timestamp to resume from after a log truncation, in Unix milliseconds
 	next int64  // when the next message is due, in Unix milliseconds; 0 if none is known
 
-	// truncated is true if the log was truncated while the member was reading it. By the time
-	// another member starts, the log may have grown past the offset again with different records.
-	// It is encoded as a negative end, which older releases only take to mean that nothing was
-	// lost.
+	// truncated is true if the broker lost the end of its log while this member was reading it. The
+	// next owner of the partition could not detect that itself, because by then the log may have
+	// grown past the committed offset again, with different records.
+	//
+	// The flag is encoded by making end negative. Older releases tolerate that: they use end only
+	// to count lost messages, and count none.
 	truncated bool
 
-	// released is true if the topic no longer had this delay, and no message was pending, when the
-	// member gave up the partition. If the delay is configured again, the records in between need
-	// not be read. It is encoded as a fourth number; older releases take that for another tool's
-	// metadata and resume at the offset.
+	// released is true if, at the time of the commit, the topic was no longer configured with this
+	// delayer's delay and no message was waiting to be resent. If that delay is configured again
+	// later, the records written in the meantime can be skipped.
+	//
+	// The flag is encoded as an extra number after end, at and next. Older releases cannot parse
+	// such metadata, so they ignore it and resume at the committed offset.
 	released bool
 }
 
@@ -78,14 +82,17 @@ const (
 	expired // the group has committed nothing, or its offsets have expired
 )
 
-// expiredAge distinguishes expired offsets from a newly registered topic. If the group has no
-// committed offset, it is reported as expired only if some records are older than the delay plus
-// expiredAge.
+// expiredAge helps to explain why a group has no committed offset. Either the offset has expired,
+// or the topic's delay was configured only recently. An expired offset is reported only if the
+// partition has records to read that are older than the delay plus expiredAge.
 const expiredAge = time.Hour
 
-// chooseStart decides where reading a partition starts. Normally that is the committed offset. If
-// there is none, or the topic has stopped using this delay since, it is the end offset recorded
-// when the topic was registered with the delay; a partition added later starts at its beginning.
+// chooseStart decides at which offset reading a partition starts. Normally that is the committed
+// offset.
+//
+// Without a committed offset, reading starts where the partition ended when the topic's delay was
+// configured (pair.Ends). The same applies if the delay was removed from the config and later added
+// again. A partition that was created after the delay was configured starts at its beginning.
 //
 // outOfRange means that a member hit an offset that no longer existed. A truncated log may have
 // grown past that offset again since.
@@ -95,9 +102,9 @@ func chooseStart(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start
 	}
 	n, hasMeta := parseCommitMeta(p.Note)
 	if n.released {
-		// Another node, which has not yet seen that the topic stopped using this delay, may briefly
-		// own the partition. The end offset that it knows from the topic's earlier registration is
-		// much older, so never start before the committed offset.
+		// The delay was removed from the config and may have been added again, so skip to where it
+		// was added. But never move backwards: a node that has not yet seen the removal may briefly
+		// own the partition, and its pair still has the much older offset from the first time.
 		p.Committed = max(p.Committed, endOffsetAtRegistration(&p, pair))
 	}
 	switch {
@@ -114,7 +121,8 @@ func chooseStart(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start
 	}
 }
 
-// chooseStartWithoutCommit is chooseStart for a partition without a committed offset.
+// chooseStartWithoutCommit decides at which offset reading a partition starts if the group has no
+// committed offset for it.
 func chooseStartWithoutCommit(p group.Partition, pair *kafkasync.Pair) startPoint {
 	if pair != nil && group.TopicRecreated(pair.ID, p.ID) {
 		// The brokers deleted the committed offsets along with the old topic.
@@ -133,8 +141,8 @@ func chooseStartWithoutCommit(p group.Partition, pair *kafkasync.Pair) startPoin
 	}
 }
 
-// endOffsetAtRegistration returns the partition's end offset when its topic was registered with the
-// delay, or -1 if unknown.
+// endOffsetAtRegistration returns the end offset that the partition had when the topic's delay was
+// configured, or -1 if that is unknown. No earlier record needs to be resent.
 func endOffsetAtRegistration(p *group.Partition, pair *kafkasync.Pair) int64 {
 	if pair == nil || pair.ID != p.ID || int(p.Number) >= len(pair.Ends) || pair.Ends[p.Number] > p.End {
 		return -1
@@ -167,8 +175,9 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 	return positions, partitions, nil
 }
 
-// initPartition decides where one partition is read from, and adds what is lost or read again to
-// the report.
+// initPartition chooses the start offset of a partition, and returns the partition's initial state.
+// If reading cannot resume at the committed offset, it adds the numbers of lost and reread records
+// to report, for the log.
 func (m *groupMember) initPartition(ctx context.Context, f *group.Partition, report *offsetResetReport) (*partition, error) {
 	n, hasMeta := parseCommitMeta(f.Note)
 	s := chooseStart(*f, m.pairs[f.Topic], n.truncated || m.outOfRange[f.Key()])

@@ -12,20 +12,22 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/histogram"
 )
 
-// Counts describes the delay messages of one topic. Waiting, NextDue, Settled and Overdue cover the
-// whole group, as of the last offset poll.
+// Counts holds the statistics of one topic's delayed redeliveries. The fields Waiting, NextDue,
+// Settled and Overdue cover the whole consumer group, as of the last time its offsets were fetched.
 type Counts struct {
 	Topic                   string
 	Resent, Collapsed, Lost uint64 // by this process, since it started
-	// Late is the time from due to acknowledged, in seconds.
+	// Late measures the seconds from the end of a message's delay until Kafka acknowledged the
+	// resent copy.
 	Late    histogram.Histogram
 	Waiting int64     // records after the committed offsets (an upper bound); -1 if unknown
 	NextDue time.Time // when the next message is due; zero if none is known
-	// Settled is true if no message is pending: the group has committed the end offsets of the
-	// previous poll, and no member holds a message. Waiting cannot show this, because it is rarely
-	// 0 while other records are written to the topic.
+	// Settled is true if nothing is left to resend: the group has committed the end offsets that
+	// the previous poll saw, and no member has a message buffered. Testing for Waiting == 0 would
+	// not work, because Waiting also counts new records that need no resending.
 	Settled bool
-	// Overdue is how late the next message is. It keeps growing while offset polls fail.
+	// Overdue is how long ago the next message should have been resent. While the offsets cannot be
+	// fetched, the delayer assumes that nothing is resent, so Overdue keeps growing.
 	Overdue time.Duration
 }
 
@@ -149,8 +151,8 @@ func (s *Status) setPollResult(found map[string]backlog, leaderless error) {
 // unreadableEvery is the minimum interval between logs of a partition's undecodable records.
 const unreadableEvery = time.Minute
 
-// logUndecodableRecord logs a record that has the delay but cannot be decoded, and so cannot be
-// resent.
+// logUndecodableRecord logs a record that should be resent, according to its "delay" header, but
+// cannot be decoded. It logs at most once a minute for each partition.
 func (s *Status) logUndecodableRecord(topic string, partition int32, err error) {
 	s.mu.Lock()
 	key := rdkafka.KeyOf(topic, partition)

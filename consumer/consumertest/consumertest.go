@@ -68,9 +68,9 @@ func (k *Kafka) startOn(b broker.Broker, h consumer.Handler) {
 	synctest.Wait()
 }
 
-// orderedHandler locks the mutex order before and after each handler call, as do the Kafka methods
-// that advance time. The test can thus access the handler's data between calls without tripping the
-// race detector.
+// orderedHandler wraps a handler so that a test can access the handler's data between calls without
+// tripping the race detector. It briefly locks a mutex before and after each call. Kafka.Pass and
+// Kafka.Stop lock the same mutex in the test's goroutine, which creates the happens-before edges.
 type orderedHandler struct {
 	consumer.Handler
 
@@ -93,9 +93,9 @@ func (f *orderedHandler) Validate() error {
 }
 
 // synchronize establishes a happens-before edge from the last unlock of the mutex to the caller.
-func synchronize(order *sync.Mutex) {
-	order.Lock()
-	defer order.Unlock()
+func synchronize(mu *sync.Mutex) {
+	mu.Lock()
+	defer mu.Unlock()
 }
 
 // Stop ends the consumer as SIGTERM would, and waits for its handlers. It fails the test if the

@@ -38,7 +38,8 @@ const Partitions = 2
 
 func newKafka(t *testing.T, cfg consumer.Config) *Kafka {
 	if cfg.Logger == nil {
-		// An hour of retries takes no time, and would fill the test's output.
+		// Discard the log. In virtual time, a test can run through an hour of retries in an
+		// instant, and their log lines would flood its output.
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	return &Kafka{t: t, cfg: cfg, log: newMemory(cfg.Topics, cfg.Name)}

@@ -25,8 +25,8 @@ type memory struct {
 	lettersErr error // if set, sending dead letters fails with it
 }
 
-func newMemory(topics []string, name string) *memory {
-	m := &memory{Kafka: grouptest.New(), topics: topics, name: name}
+func newMemory(topics []string, groupName string) *memory {
+	m := &memory{Kafka: grouptest.New(), topics: topics, name: groupName}
 	for _, topic := range topics {
 		m.Create(topic, Partitions, false)
 	}
