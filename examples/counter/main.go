@@ -81,7 +81,8 @@ func (c *counter) Handle(ctx context.Context, batch []kafkasync.Message) error {
 		m := &batch[i]
 		// Skip backfill rows and truncates.
 		change := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
-		// also skip delay messages and tombstones
+		// Also skip tombstones, and the second copy of a message that kafkasync sends after a
+		// delay.
 		if !change || m.Delayed > 0 || m.Value == nil {
 			continue
 		}

@@ -86,8 +86,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	d.began = readCPUUsage(os.DirFS("/proc"), os.Getpid())
 	shown := d.runDemoStepsWithConsumer(ctx)
 	if shown == nil {
-		// The consumer has stopped by now, because it can check only the messages for changes to
-		// the products table.
+		// Change the joined tables only now that the demo's consumer has stopped. That consumer can
+		// verify only messages that result from changes to the products table itself.
 		shown = d.changeJoinedTables(ctx)
 	}
 	if shown != nil && !errors.Is(shown, errMissing) {

@@ -11,9 +11,10 @@ import (
 // shown is how many messages of a transaction are kept for display.
 const shown = 5
 
-// messageLog records the messages that have arrived, by the WAL or binlog position of their
-// transaction. It cannot compare them with the changed rows at once, because they may arrive before
-// the database has returned these rows. The consumer adds the messages, and the demo reads them.
+// messageLog records the Kafka messages that have arrived, grouped by the WAL or binlog position of
+// their transaction. The demo compares them with the changed rows later, because a message may
+// arrive before the demo has learned from the database which rows a statement changed. The consumer
+// goroutine adds to the log, and the demo's steps read it.
 type messageLog struct {
 	parsePosition func(pos string) (uint64, error) // parses a message's position
 
@@ -33,7 +34,7 @@ type messageLog struct {
 // message (the second copy, sent later).
 type rowSeqs struct{ instant, delayMessage int64 }
 
-// existing holds the messages of a backfill, whose rows were not changed.
+// existing records the backfill's messages, which announce the rows that the table already had.
 type existing struct {
 	rows  map[string]bool // by payload
 	first []received
@@ -127,9 +128,9 @@ func (l *messageLog) backfillProgress() (rows int, first []received, over bool) 
 	return len(l.existing.rows), l.existing.first, l.existing.swept
 }
 
-// recordLeaderKillPosition must be called just before the leader is killed, with the end position
-// of the WAL or binlog. From then on, a repeated message, or one of a later commit, must come from
-// another node.
+// recordLeaderKillPosition records the end of the WAL or binlog just before the leader is killed.
+// The demo uses it to time the failover. The killed leader cannot have sent a duplicate, or a
+// message with a later position, so the first such message shows that another node has taken over.
 func (l *messageLog) recordLeaderKillPosition(position uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -143,10 +144,12 @@ func (l *messageLog) failoverTime() time.Time {
 	return l.failover
 }
 
-// countRowsAwaitingDelayMessage updates behind, the number of rows whose newest message has no
-// delay message yet. A delay message of an older message does not count. Neither does a message
-// that gets no delay message: when a backfill has lasted for longer than the delay, the rest of its
-// rows needs none.
+// countRowsAwaitingDelayMessage updates l.behind for a received message. kafkasync sends each
+// message again after a delay, and l.behind is the number of rows whose newest message has not
+// arrived that second time yet. The second copy of an older message does not reduce the number.
+//
+// Messages that will not be sent again are ignored. A backfill sends such messages once it has run
+// for longer than the delay.
 func (l *messageLog) countRowsAwaitingDelayMessage(m *kafkasync.Message) {
 	if m.Delay == 0 && m.Delayed == 0 {
 		return
@@ -170,8 +173,9 @@ func (l *messageLog) countRowsAwaitingDelayMessage(m *kafkasync.Message) {
 	}
 }
 
-// delayMessageCounts returns how many delay messages arrived, and how many rows still wait for one.
-func (l *messageLog) delayMessageCounts() (delayMessages, behind int) {
+// delayMessageCounts returns how many delayed redeliveries have arrived, and how many rows still
+// wait for one.
+func (l *messageLog) delayMessageCounts() (arrived, rowsWaiting int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.delayMessages, l.behind
@@ -205,7 +209,8 @@ func (l *messageLog) countArrivedRows(c *change) int {
 	return rows
 }
 
-// receivedTransactionsFor returns the arrivals whose commit lies between c.from and c.to.
+// receivedTransactionsFor returns the received messages of each transaction that committed between
+// the positions c.from and c.to.
 func (l *messageLog) receivedTransactionsFor(c *change) []*arrival {
 	var found []*arrival
 	for pos, a := range l.arrivals {
@@ -216,7 +221,8 @@ func (l *messageLog) receivedTransactionsFor(c *change) []*arrival {
 	return found
 }
 
-// deliveryTally compares changes with the messages that arrived.
+// deliveryTally compares the changed rows with the messages that arrived. Delayed redeliveries are
+// not counted.
 type deliveryTally struct {
 	rows       int // the number of changed rows
 	messages   int // the number of instant messages
@@ -252,7 +258,7 @@ func (l *messageLog) compareWithChanges(changes ...*change) deliveryTally {
 	return total
 }
 
-// firstMessages returns the first messages of a change, in the order of their arrival.
+// firstMessages returns the first few messages that arrived for a change, for display.
 func (l *messageLog) firstMessages(c *change) []received {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -263,7 +269,8 @@ func (l *messageLog) firstMessages(c *change) []received {
 	return all
 }
 
-// delayMessagesOf returns the first delay messages of a change's messages.
+// delayMessagesOf returns the first few delayed redeliveries that arrived for a change, for
+// display.
 func (l *messageLog) delayMessagesOf(c *change) []received {
 	l.mu.Lock()
 	defer l.mu.Unlock()

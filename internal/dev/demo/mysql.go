@@ -95,8 +95,9 @@ func (m *mysql) info() dbInfo {
 	}
 }
 
-// execChange compares the table before and after the statement, because MySQL does not expose which
-// transaction wrote a row.
+// execChange runs a statement in a transaction, and returns which rows it changed. It finds them by
+// comparing the table before and after the statement, because MySQL has nothing like Postgres's
+// xmin column to select the rows that a transaction wrote.
 func (m *mysql) execChange(ctx context.Context, sql string) (_ *change, err error) {
 	stop := context.AfterFunc(ctx, func() { _ = m.app.Close() }) // makes the current statement fail
 	defer stop()
@@ -179,8 +180,8 @@ func (m *mysql) nextTransactionNumber(ctx context.Context) (uint64, error) {
 
 // publishedPosition returns the number after the checkpoint's last transaction. Unlike Postgres,
 // these servers keep no confirmed position.
-func (m *mysql) publishedPosition(_ context.Context, position string) (uint64, error) {
-	n, err := parseGTID(position)
+func (m *mysql) publishedPosition(_ context.Context, checkpoint string) (uint64, error) {
+	n, err := parseGTID(checkpoint)
 	return n + 1, err
 }
 

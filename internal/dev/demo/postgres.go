@@ -106,7 +106,8 @@ func (p *postgres) execChange(ctx context.Context, sql string) (_ *change, err e
 	return c, err
 }
 
-// readChangedRows adds the payloads of the rows that this transaction has written.
+// readChangedRows finds the rows that the open transaction tx has written, and adds the expected
+// Kafka message value of each, such as {"id":7}, to c.rows.
 func (c *change) readChangedRows(ctx context.Context, tx pgx.Tx, affected int64) error {
 	rows, err := tx.Query(ctx, "SELECT id FROM products WHERE xmin = pg_current_xact_id()::xid")
 	if err != nil {

@@ -99,15 +99,15 @@ func (d *demo) execAndPrint(ctx context.Context, sql string) (*change, error) {
 	return c, d.screen.err
 }
 
-// printFirstMessages prints the first messages of a change.
-func (d *demo) printFirstMessages(c *change, measured bool) {
-	d.printMessages(d.ledger.firstMessages(c), measured)
+// printFirstMessages prints the first few messages that arrived for a change.
+func (d *demo) printFirstMessages(c *change, showLatency bool) {
+	d.printMessages(d.ledger.firstMessages(c), showLatency)
 }
 
-func (d *demo) printMessages(messages []received, measured bool) {
+func (d *demo) printMessages(messages []received, showLatency bool) {
 	for _, m := range messages {
 		after, delayMessage := "", ""
-		if measured {
+		if showLatency {
 			after = "   " + formatDuration(m.after) + " after commit"
 		}
 		if m.Delayed != 0 {
@@ -123,8 +123,9 @@ const killAt = 0.25
 // killLeader kills the leader while it publishes a large transaction, and leaves it down.
 func (d *demo) killLeader(ctx context.Context) error {
 	d.screen.title("kill -9 of the leader, in the middle of a larger update")
-	// Count at the broker: the consumer may lag so far behind that everything is published before
-	// the kill. The count includes no delay messages of the bulk update, because none is due yet.
+	// Measure the progress by the number of records in the broker. The demo's consumer may lag so
+	// far behind that the whole update would be published before the kill. Delayed redeliveries of
+	// the update do not distort the number, because none is due yet.
 	before := d.stack.countTopicRecords()
 	bulk, err := d.execAndPrint(ctx, "UPDATE products SET price = price * 0.9")
 	if err != nil {
@@ -170,8 +171,8 @@ func (d *demo) awaitBulkUpdatePartlyPublished(ctx context.Context, before int) e
 // awaitTakeover waits until another node has published the rest of the bulk update and one more
 // change. held is the epoch of the killed node's lease.
 func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64) error {
-	// If the whole bulk update was published before the kill, this change is the first one for the
-	// other node.
+	// Make one more change, so that the new leader has something to publish even if the old leader
+	// finished the bulk update before it was killed.
 	meanwhile, err := d.execAndPrint(ctx, "INSERT INTO products (name) VALUES ('while no node leads')")
 	if err != nil {
 		return err
@@ -205,9 +206,9 @@ func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64)
 	return d.screen.err
 }
 
-// awaitDelayMessagesAfterKill waits for the delay messages of the large transaction. The killed
-// node was also a member of the delayer's consumer group, and Kafka reassigns its partitions only
-// after its session times out.
+// awaitDelayMessagesAfterKill waits for the delayed redelivery of the bulk update's messages, which
+// may be late. The nodes share the resending through a consumer group, and Kafka reassigns the
+// killed node's partitions only after its session times out.
 func (d *demo) awaitDelayMessagesAfterKill(ctx context.Context) error {
 	if err := d.awaitDelayMessages(ctx); err != nil {
 		return err

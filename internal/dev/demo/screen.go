@@ -135,7 +135,8 @@ func (d *demo) printSummaryRow(name, figure string, style func(string) string, m
 	d.screen.line("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.screen.dim(meaning))
 }
 
-// checkNoneLostOrUnexpected returns nil if messages of exactly the changed rows have arrived.
+// checkNoneLostOrUnexpected returns an error if a changed row got no message, or if a message
+// arrived for an unchanged row.
 func (a deliveryTally) checkNoneLostOrUnexpected() error {
 	switch {
 	case a.lost > 0:

@@ -22,7 +22,7 @@ import (
 
 const (
 	topic = "products"
-	// delay is the time between a message and its delay message.
+	// delay is how long kafkasync waits before it sends each message a second time.
 	delay = 5 * time.Second
 )
 
@@ -63,7 +63,8 @@ func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack
 		Lines: func(string, [][]int) ([][]string, error) {
 			return [][]string{{cfg.Executable, "stores", "-c", s.file}}, nil
 		},
-		// the nodes report the store's progress
+		// This process needs no readiness check, because the demo asks the nodes for the store's
+		// progress.
 		Ready: func(context.Context, []int) bool { return true },
 	})
 	if err != nil {
@@ -89,8 +90,8 @@ func (s *stack) countTopicRecords() int {
 	return total
 }
 
-// consume reads the topic from its beginning and records all messages in l until ctx ends. Its
-// error then wraps the cause.
+// consume reads the topic from its beginning and records all messages in l. When ctx ends, it
+// returns an error that wraps context.Cause(ctx).
 func (s *stack) consume(ctx context.Context, l *messageLog) error {
 	return tail.Run(ctx, tail.Options{Brokers: s.kafka.ListenAddrs(), Topic: topic, FromBeginning: true},
 		func(m kafkasync.Message) error { return l.add(m) })

@@ -15,7 +15,8 @@ import (
 // stallTimeout is how long the demo waits without any progress before it gives up.
 const stallTimeout = 30 * time.Second
 
-// errMissing ends the scenes early; the summary then shows what is missing.
+// errMissing skips the remaining steps of the demo. The final summary is still printed, and shows
+// which messages are missing.
 var errMissing = errors.New("some Kafka messages did not arrive")
 
 // get sends a GET request to a node, and decodes the JSON into response unless that is nil.
@@ -75,7 +76,8 @@ func pollUntilWithin(ctx context.Context, timeout, every time.Duration, ask func
 	}
 }
 
-// awaitDelayMessages waits until the delay message of every row's newest message has arrived.
+// awaitDelayMessages waits until the newest message of every row has arrived a second time, as a
+// delayed redelivery.
 func (d *demo) awaitDelayMessages(ctx context.Context) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		_, behind := d.ledger.delayMessageCounts()
@@ -94,8 +96,8 @@ func (d *demo) awaitDelayMessages(ctx context.Context) error {
 	return nil
 }
 
-// awaitRows waits until as many distinct rows have arrived as the change has. The summary checks
-// which rows they are.
+// awaitRows waits until messages have arrived for as many distinct rows as the statement c changed.
+// It only counts them; printSummary later checks that they are the right rows.
 func (d *demo) awaitRows(ctx context.Context, c *change) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		n := d.ledger.countArrivedRows(c)

@@ -37,9 +37,12 @@ type cleanupProcess struct {
 	pipe *os.File
 }
 
-// startCleanupProcess starts a guard that stops its server with the named signal and then removes
-// dir, unless dir is "". waiting holds the pipes of guards that must not clean up before this one:
-// the new guard keeps them open until it exits.
+// startCleanupProcess starts a shell process that cleans up once its pipe is closed, at the latest
+// when this process dies. It stops the server that launchServer registered with it, using the named
+// signal, and then removes dir, unless dir is "".
+//
+// waiting holds the pipes of other cleanup processes that must run after the new one. The new
+// process keeps these pipes open until it exits.
 func startCleanupProcess(signal, dir string, waiting ...*os.File) (*cleanupProcess, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -68,7 +71,8 @@ func (g *cleanupProcess) clearServerPID() error {
 	return nil
 }
 
-// close makes the guard clean up now, and waits for its end. Further calls do nothing.
+// close makes the cleanup process do its work now, and waits for it to exit. Further calls do
+// nothing.
 func (g *cleanupProcess) close() error {
 	if err := g.pipe.Close(); errors.Is(err, os.ErrClosed) {
 		return nil

@@ -10,7 +10,8 @@ import (
 	"syscall"
 )
 
-// serverInstance is a server across restarts: its directory, its guard, and its current process.
+// serverInstance is the state of a test server across restarts: its directory, its current process,
+// and the helper process that cleans up after it.
 type serverInstance struct {
 	name  string
 	dir   string
@@ -61,7 +62,8 @@ func (i *serverInstance) kill() error {
 	return errors.Join(i.stopProcess(syscall.SIGKILL), killAll(children))
 }
 
-// close stops the process and the guard, which removes a temporary directory.
+// close stops the server, and then lets the cleanup process remove the server's directory if it is
+// temporary.
 func (i *serverInstance) close(sig syscall.Signal) error {
 	if i.guard == nil { // the server is shared, and another process owns it
 		return nil

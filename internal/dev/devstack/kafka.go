@@ -145,9 +145,9 @@ func (k *Kafka) addProxyListeners(settings map[string]string) {
 	settings["listener.security.protocol.map"] = strings.Join(protocols, ",")
 }
 
-// formatStorage initializes an empty log directory. It runs Kafka's storage tool only if there is
-// no startup cache: the tool takes seconds, and its output differs between clusters only in the
-// IDs.
+// formatStorage initializes an empty log directory. Kafka's storage tool takes seconds, and its
+// output differs between clusters only in the IDs. So if output from an earlier run is cached,
+// formatStorage copies that and writes new IDs. Otherwise it runs the tool.
 func (k *Kafka) formatStorage(ctx context.Context) error {
 	properties := filepath.Join(k.filePath("data"), "meta.properties")
 	if exists(properties) {
@@ -190,11 +190,11 @@ func (k *Kafka) Version() string { return kafkaVersion }
 // Brokers returns the address for clients, 127.0.0.1:port; it stays the same after a restart.
 func (k *Kafka) Brokers() string { return loopback(k.port) }
 
-// Behind returns the address to which the proxy at front must connect; it stays the same after a
-// restart.
-func (k *Kafka) Behind(front string) string {
+// Behind returns the broker address to which the proxy at proxyAddress must connect. It stays the
+// same after a restart.
+func (k *Kafka) Behind(proxyAddress string) string {
 	for i, address := range k.cfg.Fronts {
-		if address == front {
+		if address == proxyAddress {
 			return loopback(k.behind[i])
 		}
 	}

@@ -121,8 +121,8 @@ func createMySQL(ctx context.Context, tree unpackedPackageDir, data string, sett
 	if err := run(ctx, filepath.Dir(data), line...); err != nil {
 		return err
 	}
-	// The file holds the server's UUID. Each copy of the directory needs another one, which a
-	// server without the file creates.
+	// Remove auto.cnf, which holds the server's UUID. Every server that starts from a copy of this
+	// directory then generates a UUID of its own.
 	if err := os.Remove(filepath.Join(data, "auto.cnf")); err != nil {
 		return fmt.Errorf("removing the server's identity: %w", err)
 	}

@@ -25,8 +25,9 @@ func FreeAddress(ctx context.Context) (string, error) {
 	return loopback(port), err
 }
 
-// freePort returns a claimed port on which no process listens. An unrelated program may still take
-// the port before the server does, in which case onFreePort retries.
+// freePort returns a port on which no process listens, and reserves it so that no other test
+// process picks it. An unrelated program may still take the port before the server does, in which
+// case onFreePort retries.
 func freePort(ctx context.Context) (int, error) {
 	var listener net.ListenConfig
 	var err error

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// createDataDir creates the data directory. Without a password, it copies the cached result of an
-// earlier initdb, which takes more CPU than the rest of a server's start.
+// createDataDir creates the data directory. initdb takes more CPU than the rest of a server's
+// start, so a server without a password gets a copy of a cached data directory instead.
 func (p *Postgres) createDataDir(ctx context.Context) error {
 	line := []string{"-U", "postgres", "-E", "UTF8", "--locale=C", "--no-sync"}
 	if p.cfg.Password != "" {

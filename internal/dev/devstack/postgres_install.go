@@ -85,8 +85,8 @@ func postgresUser() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-// PostgresVersion returns the component for a PostgresConfig.Version: that version, unpacked into
-// the cache, for "14" to "18", and ComponentPostgres for "".
+// PostgresVersion returns the name to pass to Install for a Postgres version. The versions "14" to
+// "18" are unpacked into the cache directory. "" selects the default, ComponentPostgres.
 func PostgresVersion(version string) Component {
 	if version == "" {
 		return ComponentPostgres

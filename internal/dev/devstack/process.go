@@ -63,7 +63,8 @@ type command struct {
 	user *syscall.Credential // nil: the user of this process
 }
 
-// launchServer starts a server that the guard stops if this process dies.
+// launchServer starts a server, and registers it with the cleanup process g, which stops the server
+// if this process dies.
 func launchServer(g *cleanupProcess, c command) (*Process, error) {
 	cmd := exec.Command("/bin/sh", append([]string{"-c", wrapScript, "sh"}, c.line...)...) //nolint:noctx // the server must outlive the context of its start
 	cmd.Dir = c.dir

@@ -126,8 +126,8 @@ func (p *Programs) forEachInParallel(do func(*Program) error) error {
 	return errors.Join(errs...)
 }
 
-// Program is one of the Programs. Like a server, it does not outlive the process that
-// started it.
+// Program is a child process that StartPrograms started, such as a kafkasync node. It does not
+// outlive the process that started it.
 type Program struct {
 	*serverInstance
 	name  string
@@ -152,7 +152,7 @@ func (p *Program) Name() string { return p.name }
 // Addr returns the address of its first port, 127.0.0.1:port; it stays the same after a restart.
 func (p *Program) Addr() string { return loopback(p.ports[0]) }
 
-// PID returns the PID of the newest run; 0 after Kill.
+// PID returns the program's process ID, which changes with each restart. It is 0 after Kill.
 func (p *Program) PID() int { return p.pid() }
 
 // Ended returns a channel that is closed when the newest process of the program exits. After Kill
@@ -169,8 +169,9 @@ func (p *Program) Ended() <-chan struct{} {
 // Kill ends the program with SIGKILL and waits for its end.
 func (p *Program) Kill() error { return p.stopProcess(syscall.SIGKILL) }
 
-// newProgram prepares one of the programs. dirGuard guards the shared directory, and must wait for
-// the program to exit.
+// newProgram returns a Program that is not started yet. dirGuard is the cleanup process that
+// removes the directory shared by all programs. newProgram makes it wait until this program has
+// exited.
 func newProgram(name, dir string, ready func(context.Context, []int) bool, dirGuard *cleanupProcess) (*Program, error) {
 	// SIGKILL, because a clean stop may need other servers, which end with this process too.
 	g, err := startCleanupProcess("KILL", "", dirGuard.pipe)

@@ -152,8 +152,9 @@ func forward(from, to net.Conn) {
 	}()
 	go func() {
 		for chunk := range chunks {
-			// Write fails only if the peer has closed. The opposite direction's forward then closes
-			// our source.
+			// The error can be ignored. Write fails only if the receiver has closed its end. The
+			// goroutine that copies in the opposite direction sees that too, and closes the pipe
+			// that this direction reads from.
 			_, _ = to.Write(chunk)
 		}
 		_ = to.Close() // as above

@@ -26,20 +26,20 @@ type Tier string
 
 // The tiers. CI runs all but Soak and Model on every change.
 const (
-	// Smoke is the part of the real-server tests that make test runs: conformance suites, type
-	// tables, a kill and a store on each database. Together with the unit tests, the tier has a
-	// budget of 600 CPU seconds.
+	// Smoke holds the tests against real servers that `make test` runs. For each database, they
+	// cover the conformance suites, the column types, a killed node and one store. Together with
+	// the unit tests, they have a budget of 600 CPU seconds.
 	Smoke Tier = "smoke"
-	// Integration holds the other tests against real servers, and the planted bugs that are quick
-	// to find.
+	// Integration holds the tests against real servers that fit no other tier. It also holds the
+	// quick mutation tests, which patch a bug into the code and expect a test to fail.
 	Integration Tier = "integration"
 	// Outage tests kill, silence or replace servers, and mostly wait for timeouts.
 	Outage Tier = "outage"
 	// Delivery tests what is shipped with the program: packages, manifests, the demo, the examples,
 	// the test servers.
 	Delivery Tier = "delivery"
-	// Soak repeats what other tests do once: many faults, millions of rows, the slower planted
-	// bugs. It runs nightly.
+	// Soak holds the long tests, which run nightly: those with many faults or millions of rows, and
+	// the slow mutation tests.
 	Soak Tier = "soak"
 	// Model tests download and run a real embedding model. They run nightly.
 	Model Tier = "model"
@@ -64,7 +64,8 @@ func Set(t testing.TB, tier Tier) {
 	t.Cleanup(func() { declared.Delete(t.Name()) })
 }
 
-// Default is Set for helpers. It does nothing if the test or one of its parents has a tier already.
+// Default puts a test into a tier, unless the test or one of its parents has already chosen one
+// with Set. Like Set, it skips the test if the run does not select that tier. Test helpers call it.
 func Default(t testing.TB, tier Tier) {
 	t.Helper()
 	for name := t.Name(); name != ""; name = name[:max(strings.LastIndexByte(name, '/'), 0)] {

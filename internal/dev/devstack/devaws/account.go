@@ -1,6 +1,5 @@
 // Package devaws provides local stand-ins for AWS: an endpoint that issues temporary credentials,
-// and authentication for MSK, RDS and RequireOpenSearchSignature Service that verifies signature
-// and expiry.
+// and authentication for MSK, RDS and Amazon OpenSearch Service that verifies signature and expiry.
 //
 // It implements Signature Version 4 itself, so that the SDK does not check its own work.
 package devaws
@@ -45,10 +44,11 @@ type key struct {
 	expiredForRDS   bool
 }
 
-// NewAccount starts an account whose credentials expire after lifetime. It ends with the test.
-func NewAccount(t testing.TB, lifetime time.Duration) *Account {
+// NewAccount starts a fake AWS account that ends with the test. The credentials that it issues
+// expire after credentialTTL.
+func NewAccount(t testing.TB, credentialTTL time.Duration) *Account {
 	t.Helper()
-	a := &Account{dir: t.TempDir(), lifetime: lifetime, keys: map[string]*key{}}
+	a := &Account{dir: t.TempDir(), lifetime: credentialTTL, keys: map[string]*key{}}
 	server := httptest.NewServer(http.HandlerFunc(a.issueCredentials))
 	t.Cleanup(server.Close)
 	a.url = server.URL

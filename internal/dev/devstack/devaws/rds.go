@@ -23,8 +23,8 @@ func (a *Account) StartRDSPostgresProxy(t testing.TB, server string) string {
 	return a.proxy(t, server, (*handshake).authenticatePostgres)
 }
 
-// StartRDSMySQLProxy is like Postgres, for a StartRDSMySQLProxy or MariaDB server whose user has no
-// password.
+// StartRDSMySQLProxy returns the address of an RDS stand-in that proxies a MySQL or MariaDB server
+// whose user has no password. The stand-in requires TLS, and an IAM token as the password.
 func (a *Account) StartRDSMySQLProxy(t testing.TB, server string) string {
 	t.Helper()
 	return a.proxy(t, server, (*handshake).authenticateMySQL)

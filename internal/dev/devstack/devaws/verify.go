@@ -122,7 +122,7 @@ func (a *Account) VerifyDatabaseToken(token, address, user string) error {
 }
 
 // RequireOpenSearchSignature returns a handler that forwards correctly signed requests to next, and
-// rejects others as RequireOpenSearchSignature Service does.
+// rejects others as Amazon OpenSearch Service does.
 func (a *Account) RequireOpenSearchSignature(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body) // a truncated body fails the signature check

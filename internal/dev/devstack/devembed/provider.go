@@ -41,7 +41,7 @@ const (
 	probe = "kafkasync probe"
 )
 
-// Provider is an http.Handler.
+// Provider is an http.Handler that fakes OpenAI's embeddings API.
 type Provider struct {
 	Dimensions int
 	APIKey     string // required unless ""
@@ -51,15 +51,15 @@ type Provider struct {
 	texts, requests int
 }
 
-// Fail sets the fault of the following requests.
+// Fail makes all following requests fail in the given way. Pass None to make them succeed again.
 func (p *Provider) Fail(fault Fault) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.fault = fault
 }
 
-// ReadAndResetRequestCounts returns the number of texts, other than the probe, that were answered
-// since the last call, and the number of requests.
+// ReadAndResetRequestCounts returns the numbers of embedded texts and of requests since the last
+// call. The fixed text with which kafkasync tests a provider is not counted as a text.
 func (p *Provider) ReadAndResetRequestCounts() (texts, requests int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

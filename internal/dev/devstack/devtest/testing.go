@@ -193,7 +193,8 @@ func MySQL(t testing.TB) *devstack.MySQL {
 	}, devstack.ComponentMySQL)
 }
 
-// MariaDB returns the process's MariaDB, under the same conditions as MySQL.
+// MariaDB returns the MariaDB server that all tests of this process share. A test that stops or
+// configures its server, or purges its binlog, must start its own with devstack.StartMariaDB.
 func MariaDB(t testing.TB) *devstack.MySQL {
 	t.Helper()
 	return mariadb.getOrStart(t, func(ctx context.Context) (*devstack.MySQL, error) {

@@ -19,8 +19,9 @@ import (
 // mark is the first line of a file that this program has written, and so may overwrite.
 const mark = "# Written by `make servers`, which writes it anew each time; delete this line to keep the file.\n"
 
-// data_dir is in Kafka's directory, so the checkpoints are removed together with the
-// servers: a checkpoint of another database would stop the pipeline.
+// configText is the template of the kafkasync config file for the development servers. It puts
+// data_dir inside the Kafka server's directory, so that the saved WAL or binlog positions are
+// deleted with the servers. A position left over from an earlier database would stop the pipeline.
 const configText = mark + `name: kafkasync
 data_dir: {{.Data}}
 
