@@ -89,7 +89,7 @@ chaos: ## Three nodes under load and random faults for MINUTES=30; SEED=... repr
 	E2E_CHAOS_SOURCE=$(SOURCE) E2E_CHAOS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 180 ))m -run '^TestChaos_DetectsPlantedBugs$$|^TestChaos$$' ./e2e
 
 chaos-consumers: ## An index and a cache fed by consumers that are killed, frozen and rebalanced for MINUTES=30; SEED=... reproduces a run
-	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_MatchTableUnderFaults$$' ./e2e
+	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_CopiesEqualSourceTableDespiteFaults$$' ./e2e
 
 page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and screenshots in .cache/page
 	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/control/web

@@ -63,7 +63,7 @@ func (b *bench) measureReadingAllIDs(ctx context.Context) (s sample, err error) 
 		return s, err
 	}
 	began := time.Now()
-	if err := b.db.readIDs(ctx); err != nil {
+	if err := b.db.scanAndDiscardRowIDs(ctx); err != nil {
 		return s, fmt.Errorf("reading the ids: %w", err)
 	}
 	s.rows, s.took = b.o.rows, time.Since(began)
@@ -120,7 +120,7 @@ func (b *bench) runBackfill(ctx context.Context, node process, rate int) (done a
 	var started api.Result
 	// retries until the node knows the table
 	err = pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
-		code, err := b.program.callHTTPAPI(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.reportLabels().table, Rate: rate}, &started)
+		code, err := b.program.callHTTPAPI(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.nameAndHeaderValues().table, Rate: rate}, &started)
 		return code == http.StatusOK, errors.Join(node.checkAlive(), err)
 	})
 	if err != nil || len(started.Backfills) != 1 {

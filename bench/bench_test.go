@@ -85,7 +85,7 @@ func TestCPUTime_GrowsWithWork(t *testing.T) {
 	}
 }
 
-func TestPercentile_ReturnsMeasuredValue(t *testing.T) {
+func TestPercentile_ReturnsInputValueWithoutInterpolating(t *testing.T) {
 	values := make([]int, 1000)
 	for i := range values {
 		values[i] = i + 1

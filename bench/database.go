@@ -14,7 +14,7 @@ import (
 type database interface {
 	session
 
-	reportLabels() databaseLabels
+	nameAndHeaderValues() databaseLabels
 	// versionAndRowSize returns the version, with the settings that differ from the defaults, and
 	// the average size of a row in bytes.
 	versionAndRowSize(ctx context.Context) (version string, width float64, err error)
@@ -24,9 +24,9 @@ type database interface {
 	connect(ctx context.Context) (session, error)
 
 	runMaintenance(ctx context.Context) error
-	// writeMarkerRow updates one row, which makes all earlier transactions available to readers of
-	// the log.
-	writeMarkerRow(ctx context.Context) error
+	// commitDummyUpdate updates one row, which makes all earlier transactions available to readers
+	// of the log.
+	commitDummyUpdate(ctx context.Context) error
 	logEnd(ctx context.Context) (logPosition, error)
 	parsePosition(position string) (logPosition, error) // "" is the beginning of the log
 
@@ -35,15 +35,16 @@ type database interface {
 	senderThreadID(ctx context.Context, pipeline string) (tid int, err error)
 	// endReplicationConns returns once the server no longer streams to any stopped node.
 	endReplicationConns(ctx context.Context) error
-	// wouldResumeAfter reports whether a restart of kafkasync would skip all WAL or binlog before
-	// target. Call it once kafkasync's checkpoint has reached target. The checkpoint alone does not
-	// suffice for Postgres, which may start decoding at an earlier position.
-	wouldResumeAfter(ctx context.Context, target logPosition) (bool, error)
+	// restartWouldSkipLogUpTo reports whether a restart of kafkasync would skip all WAL or binlog
+	// before target. Call it once kafkasync's checkpoint has reached target. The checkpoint alone
+	// does not suffice for Postgres, which may start decoding at an earlier position.
+	restartWouldSkipLogUpTo(ctx context.Context, target logPosition) (bool, error)
 	// discardOldLog discards the existing WAL or binlog: a baseline reader such as pg_recvlogical
 	// will not get it, and the server may remove it.
 	discardOldLog(ctx context.Context) error
-	// readIDs reads the id of every row of the table in one statement, and discards it.
-	readIDs(ctx context.Context) error
+	// scanAndDiscardRowIDs reads the id of every row of the table in one statement, and discards
+	// it.
+	scanAndDiscardRowIDs(ctx context.Context) error
 	// removePipeline removes a pipeline's objects from the server.
 	removePipeline(ctx context.Context, pipeline string) error
 }

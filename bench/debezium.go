@@ -93,7 +93,7 @@ func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*pu
 	if err := errors.Join(b.db.runMaintenance(ctx), b.db.endReplicationConns(ctx)); err != nil {
 		return nil, err
 	}
-	table := b.db.reportLabels().table
+	table := b.db.nameAndHeaderValues().table
 	p := &publisherRun{pipeline: peerDebezium, topic: "debezium." + table}
 	if err := b.createTopic(ctx, p.topic); err != nil {
 		return nil, err
@@ -161,7 +161,7 @@ func (b *bench) warmDebezium(ctx context.Context, p *publisherRun) error {
 	err = pollEvery(ctx, time.Second, func() (bool, error) {
 		now, err := b.countTopicRecords(ctx, p.topic)
 		if err == nil && now == before {
-			err = b.db.writeMarkerRow(ctx)
+			err = b.db.commitDummyUpdate(ctx)
 		}
 		still := now > before && now == last
 		last = now

@@ -97,16 +97,16 @@ func (b *bench) measureLatency(
 	return l, err
 }
 
-// measureParentRowLatency measures the time from a change to a child table until the message that
-// republishes its parent row, a product (the touches setting).
-func (b *bench) measureParentRowLatency(ctx context.Context, table string) (l latency, err error) {
+// measureChildToParentLatency measures the time from a change to a child table until the message
+// that republishes its parent row, a product (the touches setting).
+func (b *bench) measureChildToParentLatency(ctx context.Context, table string) (l latency, err error) {
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)
 	}
 	if err := b.createTopic(ctx, table); err != nil {
 		return l, err
 	}
-	notes := strings.TrimSuffix(b.db.reportLabels().table, "products") + table
+	notes := strings.TrimSuffix(b.db.nameAndHeaderValues().table, "products") + table
 	p, err := b.writeNodeConfig(ctx, table, table, notes)
 	if err != nil {
 		return l, err

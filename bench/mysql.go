@@ -63,7 +63,7 @@ func (m *mysql) close(ctx context.Context) error {
 	return errors.Join(m.mysqlSession.close(ctx), m.server.Close())
 }
 
-func (m *mysql) reportLabels() databaseLabels { return m.labels }
+func (m *mysql) nameAndHeaderValues() databaseLabels { return m.labels }
 
 func (m *mysql) versionAndRowSize(ctx context.Context) (version string, width float64, err error) {
 	if err := m.exec(ctx, "ANALYZE TABLE products"); err != nil {
@@ -128,7 +128,7 @@ const (
 			FROM (%s) numbers`
 )
 
-func (m *mysql) readIDs(ctx context.Context) error {
+func (m *mysql) scanAndDiscardRowIDs(ctx context.Context) error {
 	conn, err := m.server.Connect(ctx, databaseName)
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func (m *mysql) runMaintenance(ctx context.Context) error {
 	return nil
 }
 
-func (m *mysql) writeMarkerRow(ctx context.Context) error {
+func (m *mysql) commitDummyUpdate(ctx context.Context) error {
 	if err := m.exec(ctx, updateOneSQL(1)); err != nil {
 		return fmt.Errorf("marking the end: %w", err)
 	}
@@ -237,8 +237,9 @@ func (m *mysql) endReplicationConns(ctx context.Context) error {
 	return nil
 }
 
-// wouldResumeAfter always returns true, because a node starts reading exactly at its checkpoint.
-func (m *mysql) wouldResumeAfter(context.Context, logPosition) (bool, error) { return true, nil }
+// restartWouldSkipLogUpTo always returns true, because a node starts reading exactly at its
+// checkpoint.
+func (m *mysql) restartWouldSkipLogUpTo(context.Context, logPosition) (bool, error) { return true, nil }
 
 // discardOldLog purges the binlog files before the current one, which runMaintenance has started.
 func (m *mysql) discardOldLog(ctx context.Context) error {

@@ -43,21 +43,21 @@ func benchmarkNames() []string {
 func (o options) selectedBenchmarks() []benchmarkPart {
 	var parts []benchmarkPart
 	for _, p := range pipelineBenchmarks() {
-		if o.onlyFlagAllows(p.name) && (p.name != partLatency || o.latency > 0) {
+		if o.isBenchmarkSelected(p.name) && (p.name != partLatency || o.latency > 0) {
 			parts = append(parts, p)
 		}
 	}
 	return parts
 }
 
-func (o options) onlyFlagAllows(name string) bool {
+func (o options) isBenchmarkSelected(name string) bool {
 	return o.only == "" || slices.Contains(strings.Split(o.only, ","), name)
 }
 
 // runsBenchmark reports whether the named benchmark runs with these command-line flags.
 func (o options) runsBenchmark(name string) bool {
 	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
-		return o.onlyFlagAllows(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
+		return o.isBenchmarkSelected(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
 }
@@ -86,7 +86,7 @@ func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 	}
 	var table string
 	if b.o.runsBenchmark(partTable) {
-		if table, err = b.compareTableWithView(ctx); err != nil {
+		if table, err = b.benchmarkAgainstMaterializedView(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -110,7 +110,7 @@ func (b *bench) measureRounds(ctx context.Context, r *benchReport) error {
 		return err
 	}
 	for round := 1; round <= b.o.rounds; round++ {
-		if err := b.compareProducer(ctx, round, r); err != nil {
+		if err := b.benchmarkPlainCProducer(ctx, round, r); err != nil {
 			return fmt.Errorf("round %d of %s: %w", round, bareProducer, err)
 		}
 		for _, p := range b.o.selectedBenchmarks() {
@@ -171,7 +171,7 @@ func (b *bench) measureBulkUpdate(ctx context.Context, p publisher) (s sample, e
 }
 
 func (b *bench) measureLatencyRound(ctx context.Context, round int, r *benchReport) error {
-	l, err := b.measureParentRowLatency(ctx, fmt.Sprint("notes", round))
+	l, err := b.measureChildToParentLatency(ctx, fmt.Sprint("notes", round))
 	if err != nil {
 		return fmt.Errorf("touched rows: %w", err)
 	}

@@ -51,7 +51,7 @@ func (p *postgres) close(ctx context.Context) error {
 	return errors.Join(p.postgresSession.close(ctx), p.server.Close())
 }
 
-func (p *postgres) reportLabels() databaseLabels {
+func (p *postgres) nameAndHeaderValues() databaseLabels {
 	return databaseLabels{server: "Postgres", table: "public.products", pos: "0/16B3748"}
 }
 
@@ -100,7 +100,7 @@ func (p *postgres) createProductsTable(ctx context.Context, rows int) error {
 	return nil
 }
 
-func (p *postgres) readIDs(ctx context.Context) error {
+func (p *postgres) scanAndDiscardRowIDs(ctx context.Context) error {
 	_, err := p.conn.PgConn().CopyTo(ctx, io.Discard, "COPY (SELECT id FROM products) TO STDOUT")
 	return err
 }
@@ -152,8 +152,8 @@ func (p *postgres) logEnd(ctx context.Context) (logPosition, error) {
 	return parseLSN(text)
 }
 
-// writeMarkerRow commits synchronously, which also flushes all earlier commits.
-func (p *postgres) writeMarkerRow(ctx context.Context) error {
+// commitDummyUpdate commits synchronously, which also flushes all earlier commits.
+func (p *postgres) commitDummyUpdate(ctx context.Context) error {
 	if err := p.exec(ctx, "BEGIN; SET LOCAL synchronous_commit = on; "+updateOneSQL(1)+"; COMMIT"); err != nil {
 		return fmt.Errorf("marking the end: %w", err)
 	}
@@ -186,17 +186,18 @@ func (p *postgres) walsender(ctx context.Context, slot string) (pid int, err err
 // endReplicationConns does nothing, because a walsender ends with its connection.
 func (p *postgres) endReplicationConns(context.Context) error { return nil }
 
-// wouldResumeAfter tries to advance the slot's restart_lsn, and reports whether restart_lsn has
-// reached target. After a restart, Postgres decodes from restart_lsn and not from the confirmed
+// restartWouldSkipLogUpTo tries to advance the slot's restart_lsn, and reports whether restart_lsn
+// has reached target. After a restart, Postgres decodes from restart_lsn and not from the confirmed
 // position, so it could decode a large, already confirmed transaction again.
 //
 // Advancing restart_lsn takes two steps. A CHECKPOINT logs the running transactions. Then
-// writeMarkerRow commits a small transaction, so that the reader has a later position to confirm.
-func (p *postgres) wouldResumeAfter(ctx context.Context, target logPosition) (past bool, err error) {
+// commitDummyUpdate commits a small transaction, so that the reader has a later position to
+// confirm.
+func (p *postgres) restartWouldSkipLogUpTo(ctx context.Context, target logPosition) (past bool, err error) {
 	if err := p.checkpoint(ctx); err != nil {
 		return false, err
 	}
-	if err := p.writeMarkerRow(ctx); err != nil {
+	if err := p.commitDummyUpdate(ctx); err != nil {
 		return false, err
 	}
 	slot := replicationSlotName(databaseName)
@@ -246,7 +247,7 @@ func (p *postgres) removePipeline(ctx context.Context, pipeline string) error {
 }
 
 // runRecvlogical measures pg_recvlogical, which exits when it reads the first position past end:
-// that of the transaction that writeMarkerRow has committed.
+// that of the transaction that commitDummyUpdate has committed.
 func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sample, err error) {
 	cmd := p.server.Command(ctx, "pg_recvlogical", "-d", p.server.URL(databaseName), "--slot", recvlogicalSlot, "--start", "--no-loop",
 		"--endpos", end.lsn(), "-o", "proto_version=1", "-o", "publication_names="+replicationSlotName(databaseName), "-f", "/dev/null")

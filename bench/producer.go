@@ -21,9 +21,9 @@ import (
 // without reading a database.
 const sameRecords = "same records, no database"
 
-// compareProducer measures how fast Kafka accepts the records of the bulk UPDATE on this machine:
-// with a loop in C over librdkafka.
-func (b *bench) compareProducer(ctx context.Context, round int, r *benchReport) error {
+// benchmarkPlainCProducer measures how fast Kafka accepts the records of the bulk UPDATE on this
+// machine: with a loop in C over librdkafka.
+func (b *bench) benchmarkPlainCProducer(ctx context.Context, round int, r *benchReport) error {
 	if err := b.awaitIdle(ctx); err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (b *bench) produceRecordPerRow(ctx context.Context, p *C.producer) error {
 
 // kafkasyncHeadersInC returns the headers that kafkasync writes, in C memory.
 func (b *bench) kafkasyncHeadersInC() (headers *[C.MAX_HEADERS]C.header, free func()) {
-	labels := b.db.reportLabels()
+	labels := b.db.nameAndHeaderValues()
 	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: labels.table, Committed: time.Now(), Pos: labels.pos, Delay: noDelay}
 	all, _ := m.AppendHeaders(nil, nil)
 	headers = (*[C.MAX_HEADERS]C.header)(C.calloc(C.MAX_HEADERS, C.sizeof_header))

@@ -67,7 +67,7 @@ func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, notes stri
 	if p.address, err = devstack.FreeAddress(ctx); err != nil {
 		return nil, err
 	}
-	table := b.db.reportLabels().table
+	table := b.db.nameAndHeaderValues().table
 	var format, registry string // the binary of -binary may predate these keys
 	if b.registry != nil {
 		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())

@@ -55,7 +55,7 @@ func (b *bench) startKafkasync(ctx context.Context) (*publisherRun, error) {
 	}
 	target, err := b.db.logEnd(ctx)
 	if err == nil {
-		err = b.awaitResumeAfter(ctx, run, target)
+		err = b.awaitRestartPositionPast(ctx, run, target)
 	}
 	if err != nil {
 		return nil, errors.Join(err, run.stop())

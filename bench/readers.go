@@ -51,7 +51,7 @@ func (b *bench) runWorkload(ctx context.Context, w workload) (logPosition, error
 	if err != nil {
 		return 0, err
 	}
-	return end, b.db.writeMarkerRow(ctx)
+	return end, b.db.commitDummyUpdate(ctx)
 }
 
 // compareLogReaders writes each workload once, and measures kafkasync on it. On Postgres,
@@ -110,26 +110,26 @@ func (b *bench) skipReadersToLogEnd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(b.awaitResumeAfter(ctx, run, target), run.stop()); err != nil {
+	if err := errors.Join(b.awaitRestartPositionPast(ctx, run, target), run.stop()); err != nil {
 		return err
 	}
 	return b.db.discardOldLog(ctx)
 }
 
-// awaitResumeAfter waits until the running kafkasync has advanced so far that a restart would skip
-// all WAL or binlog before target.
-func (b *bench) awaitResumeAfter(ctx context.Context, run process, target logPosition) error {
+// awaitRestartPositionPast waits until the running kafkasync has advanced so far that a restart
+// would skip all WAL or binlog before target.
+func (b *bench) awaitRestartPositionPast(ctx context.Context, run process, target logPosition) error {
 	if _, err := b.awaitReplicationConn(ctx, databaseName, run.checkAlive); err != nil {
 		return err
 	}
 	return pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
-		if err := errors.Join(run.checkAlive(), b.db.writeMarkerRow(ctx)); err != nil {
+		if err := errors.Join(run.checkAlive(), b.db.commitDummyUpdate(ctx)); err != nil {
 			return false, err
 		}
 		if at, err := b.program.fetchCheckpoint(ctx); err != nil || at < target {
 			return false, err
 		}
-		return b.db.wouldResumeAfter(ctx, target)
+		return b.db.restartWouldSkipLogUpTo(ctx, target)
 	})
 }
 

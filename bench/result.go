@@ -124,7 +124,7 @@ func (r *benchReport) markdown() string {
 	text.WriteString("\nMedians; in brackets the slowest and the fastest round. A ratio is the median of the rounds' ratios.\n" +
 		"All others are Kafka, where it takes part, this program, and strangers: beside a bare reader of a log, next to nothing on a quiet machine.\n\n")
 	r.writeReadersTable(&text)
-	r.writePeersTable(&text)
+	r.writeCompetitorsTable(&text)
 	writeLatencyTable(&text, r.latencies[ours], "")
 	writeLatencyTable(&text, r.busy[ours], ", while other processes kept all cores busy")
 	writeLatencyTable(&text, r.touched, " about a row that the written one touches")
@@ -246,8 +246,8 @@ func mapValues[T any](all []T, f func(T) float64) []float64 {
 	return values
 }
 
-// writePeersTable prints the comparison with the programs that -peer names, if there are any.
-func (r *benchReport) writePeersTable(text *strings.Builder) {
+// writeCompetitorsTable prints the comparison with the programs that -peer names, if there are any.
+func (r *benchReport) writeCompetitorsTable(text *strings.Builder) {
 	if len(r.programs) < 2 {
 		return
 	}

@@ -94,9 +94,9 @@ func (b *bench) storeScenarios() []scenario {
 	plain := b.kafkasyncStarter(storeSetup{delay: noDelay})
 	// Each bulk change starts from a freshly loaded index. Otherwise only the second would pay for
 	// merging away the documents that the first replaced.
-	edits := scenario{"edits", b.measureIndexer(plain, (*shop).measureBulkUpdateAlone, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
+	edits := scenario{"edits", b.measureIndexer(plain, (*shop).measureBulkUpdateWhileIdle, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
 	if b.o.runsBenchmark(partBackground) {
-		return b.backgroundScenarios()
+		return b.throttledReconcileScenarios()
 	}
 	if b.o.runsBenchmark(partEmbeddings) {
 		return b.embeddingScenarios()
@@ -108,7 +108,7 @@ func (b *bench) storeScenarios() []scenario {
 		{"kafkasync", b.measureIndexer(plain, slices.Concat([]measureStep{(*shop).measureStoreVerifyCommand}, changes, operations)...)},
 		edits,
 		{"`kafka: embedded`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: noDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureDelayMessageCost)},
+		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
 		{"two joins", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: noDelay, stock: true}), (*shop).measureUpdateTwoJoinsAway)},
 		{"`_bulk` alone", b.measureBulkAPIBaseline},
 		{"the database alone", b.measureDatabaseBaseline},

@@ -25,9 +25,9 @@ const (
 	serverShare = "statement time in Postgres and search time in OpenSearch, % of the time"
 )
 
-// backgroundScenarios returns a scenario for each value of the flag -shares, the percentages of
-// time that background reconciliation may take.
-func (b *bench) backgroundScenarios() (scenarios []scenario) {
+// throttledReconcileScenarios returns a scenario for each value of the flag -shares, the
+// percentages of time that background reconciliation may take.
+func (b *bench) throttledReconcileScenarios() (scenarios []scenario) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
 		setup := storeSetup{delay: noDelay, backgroundShare: share}
 		scenarios = append(scenarios, scenario{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncStarter(setup), (*shop).measureBackgroundReconcile)})

@@ -35,7 +35,7 @@ const embedConfig = "embed: [{from: name, to: embedding, url: %q, model: bench}]
 func (b *bench) embeddingScenarios() []scenario {
 	return []scenario{
 		{fmt.Sprint(smallVectors, " dimensions"), b.measureLoadWithVectors(smallVectors)},
-		{"the same documents by `_bulk` alone", b.measureVectorBulkBaseline},
+		{"the same documents by `_bulk` alone", b.measureDirectVectorIndexing},
 		{fmt.Sprintf("%d dimensions, 1/%d of the products", largeVectors, largeShare), func(ctx context.Context, s *shop) (metricValues, error) {
 			s.products /= largeShare
 			if err := s.exec(ctx, fmt.Sprintf("TRUNCATE variants; DELETE FROM products WHERE id > %d", s.products)); err != nil {
@@ -79,9 +79,9 @@ func (s *shop) microsecondsPerProduct(d time.Duration) float64 {
 	return float64(d.Microseconds()) / float64(s.products)
 }
 
-// measureVectorBulkBaseline sends prebuilt documents with vectors, 1,000 per request on four
+// measureDirectVectorIndexing sends prebuilt documents with vectors, 1,000 per request on four
 // connections. To save memory, all requests have the same vectors.
-func (b *bench) measureVectorBulkBaseline(ctx context.Context, s *shop) (metricValues, error) {
+func (b *bench) measureDirectVectorIndexing(ctx context.Context, s *shop) (metricValues, error) {
 	const perRequest, senders = 1000, 4
 	var vectors [perRequest][]byte
 	for i := range vectors {

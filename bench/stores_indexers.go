@@ -109,7 +109,7 @@ const pgsyncSchema = `[{"database": %[1]q, "index": %[1]q, "nodes": {"table": "p
 // startPGSync lets PGSync create its triggers and its slot, which is not measured, and starts it
 // with its own Redis.
 func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error) {
-	python, err := devstack.PythonPackages(ctx, b.progress, peerPGSync, pgsyncPackages)
+	python, err := devstack.InstallPythonPackages(ctx, b.progress, peerPGSync, pgsyncPackages)
 	if err != nil {
 		return nil, err
 	}
@@ -161,20 +161,20 @@ func (b *bench) measureBulkAPIBaseline(ctx context.Context, s *shop) (metricValu
 	if _, err := s.sendRequest(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`)); err != nil {
 		return nil, err
 	}
-	loaded, err := b.sendDocuments(ctx, s, "true", "*", s.products)
+	loaded, err := b.timeDirectBulkIndexing(ctx, s, "true", "*", s.products)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := s.changePrices(ctx); err != nil {
 		return nil, fmt.Errorf("changing prices: %w", err)
 	}
-	changed, err := b.sendDocuments(ctx, s, "price >= 1000", "price:>=1000", s.products/2)
+	changed, err := b.timeDirectBulkIndexing(ctx, s, "price >= 1000", "price:>=1000", s.products/2)
 	return metricValues{fillRate: float64(s.products) / loaded, pricesTime: changed}, err
 }
 
-// sendDocuments indexes the documents that satisfy an SQL condition, and returns the seconds until
-// want documents match a search query.
-func (b *bench) sendDocuments(ctx context.Context, s *shop, sqlCondition, searchQuery string, want int) (float64, error) {
+// timeDirectBulkIndexing indexes the documents that satisfy an SQL condition, and returns the
+// seconds until want documents match a search query.
+func (b *bench) timeDirectBulkIndexing(ctx context.Context, s *shop, sqlCondition, searchQuery string, want int) (float64, error) {
 	rows, _ := s.conn.Query(ctx, `SELECT string_agg(format(E'{"index":{"_id":"%s"}}\n%s\n', id, to_jsonb(q)), '') FROM (`+shopQuery+`) q `+
 		`WHERE `+sqlCondition+` GROUP BY (id - 1) / 5000`)
 	bodies, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])

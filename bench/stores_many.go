@@ -190,7 +190,7 @@ func (f *manyStores) measureRowUpdateLatency(ctx context.Context, got metricValu
 			return fmt.Errorf("editing a row: %w", err)
 		}
 		committed := time.Now()
-		if err := f.storeIndex(store).awaitDocumentContains(ctx, f.indexer, 1, text); err != nil {
+		if err := f.searchIndexOfStore(store).awaitDocumentContains(ctx, f.indexer, 1, text); err != nil {
 			return fmt.Errorf("waiting for an edit: %w", err)
 		}
 		took = append(took, time.Since(committed))

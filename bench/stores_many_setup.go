@@ -106,8 +106,8 @@ func (f *manyStores) createTables(ctx context.Context) error {
 	return nil
 }
 
-// storeIndex returns the alias of a store. No alias is a prefix of another store's indexes.
-func (f *manyStores) storeIndex(i int) index {
+// searchIndexOfStore returns the alias of a store. No alias is a prefix of another store's indexes.
+func (f *manyStores) searchIndexOfStore(i int) index {
 	return index{f.engine, fmt.Sprintf("%s-s%dx", f.name, i)}
 }
 
@@ -126,7 +126,7 @@ func (f *manyStores) writeNodeConfig(ctx context.Context) error {
 	}
 	text := fmt.Appendf(nil, fleetConfig, f.name, f.file+".data", address, token, brokers, f.server.URL(f.name), rate)
 	for i := range f.stores {
-		text = fmt.Appendf(text, fleetStore, i, f.engine, f.storeIndex(i).name, f.file+".json")
+		text = fmt.Appendf(text, fleetStore, i, f.engine, f.searchIndexOfStore(i).name, f.file+".json")
 	}
 	settings := []byte(`{"settings": {"number_of_replicas": 0}}`)
 	if err := errors.Join(os.WriteFile(f.file, text, 0o600), os.WriteFile(f.file+".json", settings, 0o600)); err != nil {
@@ -162,7 +162,7 @@ func (f *manyStores) awaitLoaded(ctx context.Context) error {
 func (f *manyStores) awaitTextInAllStores(ctx context.Context, id int, text string) error {
 	var pending []string
 	for i := range f.stores {
-		pending = append(pending, fmt.Sprintf(`{"_index": %q, "_id": "%d"}`, f.storeIndex(i).name, id))
+		pending = append(pending, fmt.Sprintf(`{"_index": %q, "_id": "%d"}`, f.searchIndexOfStore(i).name, id))
 	}
 	return pollUntilDone(ctx, f.indexer, 10*time.Millisecond, func() (bool, error) {
 		body, err := index{f.engine, "_mget"}.sendRequest(ctx, http.MethodPost, "", []byte(`{"docs": [`+strings.Join(pending, ",")+`]}`))

@@ -155,10 +155,10 @@ func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err er
 	return c, nil
 }
 
-// measureBulkUpdateAlone measures how long a bulk UPDATE takes to be indexed while nothing else
+// measureBulkUpdateWhileIdle measures how long a bulk UPDATE takes to be indexed while nothing else
 // changes. measureLatencyDuringBulkUpdate compares its own time with this baseline. A VACUUM then
 // removes the dead rows.
-func (s *shop) measureBulkUpdateAlone(ctx context.Context, p *indexer, f metricValues) error {
+func (s *shop) measureBulkUpdateWhileIdle(ctx context.Context, p *indexer, f metricValues) error {
 	change, err := s.raisePrices(ctx, 5000)
 	if err != nil {
 		return err
@@ -230,10 +230,10 @@ func (s *shop) searchEngineUsageAfterPause(ctx context.Context, p *indexer, paus
 	return engineWork{writes, cpu}, errors.Join(err, cpuErr)
 }
 
-// measureDelayMessageCost measures the extra work that delayed redelivery causes in the search
+// measureRedeliveryCost measures the extra work that delayed redelivery causes in the search
 // engine. It changes a quarter of the prices. kafkasync sends each message twice, at once and again
 // after a delay, and the engine's work is measured for both.
-func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f metricValues) error {
+func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricValues) error {
 	// lets the engine merge the segments of the initial load
 	before, err := s.searchEngineUsageAfterPause(ctx, p, shortDelay/2)
 	if err != nil {

@@ -37,10 +37,10 @@ const (
 	singleUpdates = 200
 )
 
-// compareTableWithView benchmarks a table that kafkasync keeps up to date against a materialized
-// view of the same query, and returns the report. In every round, each of the two gets a new
-// database.
-func (b *bench) compareTableWithView(ctx context.Context) (string, error) {
+// benchmarkAgainstMaterializedView benchmarks a table that kafkasync keeps up to date against a
+// materialized view of the same query, and returns the report. In every round, each of the two gets
+// a new database.
+func (b *bench) benchmarkAgainstMaterializedView(ctx context.Context) (string, error) {
 	var rounds []metricValues
 	for round := range b.o.rounds + 1 { // round 0 only warms up Kafka
 		f := metricValues{}
@@ -107,7 +107,7 @@ func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f metricVa
 	if err != nil {
 		return err
 	}
-	if f[plainSingle], _, err = s.timeVariantUpdates(ctx, func(int, string) error { return nil }); err != nil {
+	if f[plainSingle], _, err = s.measureSingleSKUUpdates(ctx, func(int, string) error { return nil }); err != nil {
 		return err
 	}
 	if err := s.exec(ctx, "REFRESH MATERIALIZED VIEW refreshed; UPDATE variants SET sku = 'changed' WHERE id = 1"); err != nil {
@@ -140,7 +140,7 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 		return fmt.Errorf("waiting for the end of the initial load: %w", err)
 	}
 	var took []time.Duration
-	f[storeSingle], took, err = s.timeVariantUpdates(ctx, func(product int, sku string) error {
+	f[storeSingle], took, err = s.measureSingleSKUUpdates(ctx, func(product int, sku string) error {
 		return s.awaitSQL(ctx, p, 500*time.Microsecond, "SELECT strpos(skus::text, $2) > 0 FROM stored WHERE id = $1", product, sku)
 	})
 	if err := errors.Join(err, b.awaitIdle(ctx)); err != nil {
@@ -156,9 +156,9 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 	return err
 }
 
-// timeVariantUpdates updates variants one at a time, and calls await after each. It returns the
-// median milliseconds of the statements, and the sorted durations of await.
-func (s *shop) timeVariantUpdates(ctx context.Context, await func(product int, sku string) error) (float64, []time.Duration, error) {
+// measureSingleSKUUpdates updates variants one at a time, and calls await after each. It returns
+// the median milliseconds of the statements, and the sorted durations of await.
+func (s *shop) measureSingleSKUUpdates(ctx context.Context, await func(product int, sku string) error) (float64, []time.Duration, error) {
 	var updates, waits []time.Duration
 	for n := range min(singleUpdates, s.products/20) {
 		if err := sleep(ctx, rand.N(50*time.Millisecond)); err != nil {

@@ -161,7 +161,7 @@ func (o *yamlMapping) readHostPort(key string) (string, bool) {
 		if _, err := strconv.ParseUint(t.value, 10, 16); err == nil && t.plain && strings.HasSuffix(key, "listen") {
 			fix = fmt.Sprintf("add a host: 127.0.0.1:%s for local connections only, 0.0.0.0:%[1]s for all interfaces", t.value)
 		}
-		o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.quotedAddress()), fix)
+		o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.addressForErrorMessage()), fix)
 		return "", false
 	}
 	return t.value, true

@@ -23,14 +23,14 @@ const maxNesting = 100
 
 // parseDocument parses the file and returns its root, or reports a problem.
 func (r *reader) parseDocument(source string) (field, bool) {
-	source = Decode(source) // the lexer miscounts lines unless they end in \n
+	source = NormalizeTextEncoding(source) // the lexer miscounts lines unless they end in \n
 	if at := strings.IndexFunc(source, isControlChar); at >= 0 {
 		r.reportProblem(tokenAtEndOfText(source[:at]), "the config file contains a control character or other non-text character here", "save the file as UTF-8 text")
 		return field{}, false
 	}
 	r.view = newRedactedFile(source)
 	if !utf8.ValidString(source) {
-		r.view.markSimpleLinesVisible()
+		r.view.unredactPlainKeyValueLines()
 		valid, _, _ := strings.Cut(strings.ToValidUTF8(source, "\x00"), "\x00")
 		r.reportProblem(tokenAtEndOfText(valid), "the config file contains invalid UTF-8 here", "save the file as UTF-8 text")
 		return field{}, false
@@ -43,12 +43,12 @@ func (r *reader) parseDocument(source string) (field, bool) {
 	}
 	file, err := parseYAML(tokens)
 	if err != nil {
-		r.view.markSimpleLinesVisible()
+		r.view.unredactPlainKeyValueLines()
 		r.reportSyntaxError(err)
 		return field{}, false
 	}
 	// The lexer runs again, because the parser may have changed the tokens.
-	(&redactor{view: r.view}).walk(tokenize(source))
+	(&redactor{view: r.view}).unredactHarmlessTokens(tokenize(source))
 	return r.singleDocumentRoot(file)
 }
 
@@ -89,7 +89,7 @@ func (r *reader) reportSyntaxError(err error) {
 	if known, ok := errors.AsType[yaml.Error](err); ok {
 		at = known.GetToken()
 		switch message := known.GetMessage(); {
-		case at != nil && r.view.markKafkaPropertiesVisible(r.view.line(at.Position.Line)):
+		case at != nil && r.view.unredactKeysIfPropertiesSyntax(r.view.line(at.Position.Line)):
 			what = "this line has the syntax of a .properties file, not of YAML"
 			fix = "write \"key: value\""
 		case at != nil && strings.Contains(r.view.line(at.Position.Line)+r.view.line(at.Position.Line-1), "\u00a0"):
@@ -113,7 +113,7 @@ func (r *reader) reportSyntaxError(err error) {
 		case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"):
 			what = "invalid YAML: unquoted text cannot start with this character"
 			fix = "put the text in quotes"
-		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.tokenFollowsQuote(at):
+		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.isPrecededByQuoteChar(at):
 			what = "invalid YAML: text continues after a closing quote"
 			fix = "enclose the whole value in the other kind of quotes, as in '\"a.b\".c'"
 		case strings.HasPrefix(message, "found unknown escape character"):
@@ -132,9 +132,9 @@ func (r *reader) reportSyntaxError(err error) {
 	r.reportProblem(at, what, fix)
 }
 
-// Decode returns the content of a text file as UTF-8, without a byte order mark, and with \n as its
-// line end.
-func Decode(source string) string {
+// NormalizeTextEncoding returns the content of a text file as UTF-8, without a byte order mark, and
+// with \n as its line end.
+func NormalizeTextEncoding(source string) string {
 	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(decodeUTF16(source), "\ufeff"))
 }
 
@@ -255,13 +255,13 @@ func tokenize(source string) token.Tokens {
 	for _, tk := range tokens {
 		tk.Value, tk.Origin = unescape.Replace(tk.Value), unescape.Replace(tk.Origin)
 	}
-	return addValuesToBareTags(joinBrokerAddressTokens(tokens))
+	return addEmptyValueAfterLoneYAMLTags(joinBrokerAddressTokens(tokens))
 }
 
-// addValuesToBareTags adds an empty value after a tag that has none, as in password: !Secret1.
-// Otherwise the parser would take the following keys as its value, and they would be reported as
-// missing.
-func addValuesToBareTags(tokens token.Tokens) token.Tokens {
+// addEmptyValueAfterLoneYAMLTags adds an empty value after a tag that has none, as in password:
+// !Secret1. Otherwise the parser would take the following keys as its value, and they would be
+// reported as missing.
+func addEmptyValueAfterLoneYAMLTags(tokens token.Tokens) token.Tokens {
 	var ended token.Tokens
 	for i, tk := range tokens {
 		ended.Add(tk)

@@ -67,7 +67,7 @@ func (r *reader) readBrokers(f field) []string {
 			broker = strings.Trim(strings.TrimSpace(broker), `"'`)
 			host, ok := splitAddress(broker)
 			if !ok || host == "" || strings.HasSuffix(broker, ":0") {
-				r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", entry.path, t.quotedAddress()),
+				r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", entry.path, t.addressForErrorMessage()),
 					"write host:port, such as 127.0.0.1:9092; TLS and SASL are set under kafka.config")
 				break
 			}

@@ -303,7 +303,7 @@ func TestParse_ReadsDelayInAllDurationUnits(t *testing.T) {
 	}
 }
 
-func TestParse_TopicDelayIsLongestOfAllPipelines(t *testing.T) {
+func TestParse_TopicSettingsGetLongestRedeliveryDelayOfAllRules(t *testing.T) {
 	const more = `
   - name: crm
     source: {postgres: {url: "postgres://cdc@db/crm"}}
@@ -516,7 +516,7 @@ pipelines:
 }
 
 // The file is valid once all of its references are expanded.
-func TestLoadPart_SkippedValuesCauseNoValidationErrors(t *testing.T) {
+func TestLoadPart_UnsetEnvVarsInUnneededKeysCauseNoErrors(t *testing.T) {
 	const text = `
 kafka: {brokers: ["127.0.0.1:9092"], topics: {config: {cleanup.policy: compact}}}
 pipelines:

@@ -30,7 +30,7 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 	pipelines := make([]Pipeline, 0, len(entries))
 	names := map[string]bool{}
 	taken := usedReplicationIDs{slots: map[string]string{}, nodes: max(1, len(cfg.Cluster.Nodes))}
-	routes := &routes{delays: map[string]bool{}}
+	routes := &allPipelineRules{delays: map[string]bool{}}
 	_, hasStores := o.get("stores")
 	for _, entry := range entries {
 		p := r.readObject(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "recover", "tables")
@@ -38,10 +38,10 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 		var c Pipeline
 		c.Name = name.value
 		r.readSource(p, name, cfg.Name, &c, &taken)
-		c.Encoding.BigintAsString = p.hasNonDefaultValue("bigint", "number", "string")
-		c.Encoding.BinaryAsBase64 = p.hasNonDefaultValue("binary", "hex", "base64")
-		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundShare()
-		c.ByHand = p.hasNonDefaultValue("recover", "auto", "manual")
+		c.Encoding.BigintAsString = p.isSetToAlternative("bigint", "number", "string")
+		c.Encoding.BinaryAsBase64 = p.isSetToAlternative("binary", "hex", "base64")
+		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundCheckTimeFraction()
+		c.ByHand = p.isSetToAlternative("recover", "auto", "manual")
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"
 		if !hasStores { // stores need no rules
@@ -52,7 +52,7 @@ func (r *reader) readPipelines(o *yamlMapping, cfg *Config) []Pipeline {
 			if c.Encoding.MySQL {
 				systemSchemas = mysql.SystemSchemas()
 			}
-			c.Rules = r.readRules(f, fix, name, systemSchemas, routes)
+			c.Rules = r.readTableRules(f, fix, name, systemSchemas, routes)
 			if c.Rules != nil && !hasStores && !slices.ContainsFunc(c.Rules, func(one route.Rule) bool { return !one.Skip }) {
 				r.reportProblem(f.key, f.path+" captures no table, because all of its rules have skip: true", "add a rule without skip: true")
 			}

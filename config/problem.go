@@ -80,7 +80,7 @@ func (r *reader) sortedProblems() error {
 }
 
 // redactedFile is the text of the config file, with the parts that error messages may quote in an
-// excerpt. Every character is hidden until markVisible finds harmless text at exactly its position.
+// excerpt. Every character is hidden until unredact finds harmless text at exactly its position.
 // So if a token's position is wrong, or the file is not YAML, an excerpt shows too little, never
 // too much.
 type redactedFile struct {
@@ -106,9 +106,9 @@ func newRedactedFile(source string) *redactedFile {
 	return v
 }
 
-// markVisible allows error messages to quote text, if the config file has it at this line and
+// unredact allows error messages to quote text, if the config file has it at this line and
 // column, both counted from 1.
-func (v *redactedFile) markVisible(line, column int, text string) {
+func (v *redactedFile) unredact(line, column int, text string) {
 	runes := []rune(text)
 	if line < 1 || line > len(v.lines) || column < 1 || len(v.lines[line-1]) < column-1+len(runes) {
 		return
@@ -131,7 +131,7 @@ func (v *redactedFile) line(number int) string {
 	return strings.TrimLeft(string(v.lines[number-1]), " \t")
 }
 
-func (v *redactedFile) tokenFollowsQuote(tk *token.Token) bool {
+func (v *redactedFile) isPrecededByQuoteChar(tk *token.Token) bool {
 	if tk == nil || tk.Position.Line > len(v.lines) {
 		return false
 	}
@@ -139,9 +139,9 @@ func (v *redactedFile) tokenFollowsQuote(tk *token.Token) bool {
 	return column > 1 && column <= len(line) && (line[column-2] == '"' || line[column-2] == '\'')
 }
 
-// markComment marks the YAML comment that begins at this line and column, so that error messages do
-// not quote it.
-func (v *redactedFile) markComment(line, column int) {
+// omitCommentFromExcerpts marks the YAML comment that begins at this line and column, so that error
+// messages do not quote it.
+func (v *redactedFile) omitCommentFromExcerpts(line, column int) {
 	if line < 1 || line > len(v.lines) || column < 1 || column > len(v.lines[line-1]) || v.lines[line-1][column-1] != '#' {
 		return
 	}
@@ -187,7 +187,7 @@ func (v *redactedFile) renderLine(line, column int) (text, blanks string) {
 			i++
 		default:
 			out = append(out, '*', '*', '*')
-			i = v.hiddenRunEnd(line, i)
+			i = v.endOfRedactedSpan(line, i)
 		}
 	}
 	text = strings.TrimRightFunc(string(out), unicode.IsSpace)
@@ -203,10 +203,10 @@ func (v *redactedFile) renderLine(line, column int) (text, blanks string) {
 	return text, blanks
 }
 
-// hiddenRunEnd returns the index just past the redacted text that begins at index i of the line.
-// Spaces between redacted words count as part of that text, so that an excerpt does not reveal how
-// many words a secret has.
-func (v *redactedFile) hiddenRunEnd(line, i int) int {
+// endOfRedactedSpan returns the index just past the redacted text that begins at index i of the
+// line. Spaces between redacted words count as part of that text, so that an excerpt does not
+// reveal how many words a secret has.
+func (v *redactedFile) endOfRedactedSpan(line, i int) int {
 	runes, state := v.lines[line-1], v.state[line-1]
 	end := i
 	for ; i < len(runes) && state[i] == hidden; i++ {

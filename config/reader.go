@@ -94,7 +94,7 @@ func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
 		if len(known) > 0 {
 			fix += "; the valid keys here are " + strings.Join(known, ", ")
 		}
-		if text, ok := node.(*ast.StringNode); ok && r.view.markKafkaPropertiesVisible(text.Value) {
+		if text, ok := node.(*ast.StringNode); ok && r.view.unredactKeysIfPropertiesSyntax(text.Value) {
 			fix = "this is the syntax of a .properties file: write each line as \"key: value\""
 		} else if ok && missingSpace.MatchString(text.Value) {
 			fix = "put a space after the colon: \"key: value\""

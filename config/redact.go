@@ -40,14 +40,14 @@ func redactionClassOf(key string) redactionClass {
 	if kafka.WhyPropertyForbidden(key) != "" || key != "api_key" && slices.Contains(embeddingConfigKeys(), key) {
 		return classPlain
 	}
-	c, _ := targetRedactionClass(key)
+	c, _ := redactionClassOfStoreKey(key)
 	return c
 }
 
-// targetRedactionClass returns how much of a config key's value an error message may quote, for the
-// keys that configure a store's target. known reports whether configKey is such a key: a type of
-// target, such as redis, or one of a target's settings, such as url.
-func targetRedactionClass(configKey string) (_ redactionClass, known bool) {
+// redactionClassOfStoreKey returns how much of a config key's value an error message may quote, for
+// the keys that configure a store's target. known reports whether configKey is such a key: a type
+// of target, such as redis, or one of a target's settings, such as url.
+func redactionClassOfStoreKey(configKey string) (_ redactionClass, known bool) {
 	for _, kind := range targets.All() {
 		if kind.Name == configKey {
 			return classGroup, true
@@ -67,27 +67,28 @@ func targetRedactionClass(configKey string) (_ redactionClass, known bool) {
 
 // redactor walks the tokens of a valid YAML file, and reveals those that error messages may quote.
 type redactor struct {
-	view  *redactedFile
-	depth int            // how many { and [ are open
-	owner redactionClass // the class of the last key
-	scope *scope         // nil unless the current token is inside one
+	view         *redactedFile
+	depth        int            // how many { and [ are open
+	lastKeyClass redactionClass // the class of the last key
+	subtree      *keySubtree    // nil unless the current token is inside one
 }
 
-// scope is a YAML key together with everything nested under it, when all of it is treated alike.
-// Under a secret key everything is redacted; under a key that lists columns everything is shown.
-type scope struct {
+// keySubtree is a YAML key together with everything nested under it, when all of it is treated
+// alike. Under a secret key everything is redacted; under a key that lists columns everything is
+// shown.
+type keySubtree struct {
 	class               redactionClass
 	line, column, depth int
 }
 
-func (s *redactor) walk(tokens token.Tokens) {
+func (s *redactor) unredactHarmlessTokens(tokens token.Tokens) {
 	var before *token.Token
 	for i, tk := range tokens {
 		if tk.Position == nil {
 			continue
 		}
 		if tk.Type == token.CommentType {
-			s.view.markComment(tk.Position.Line, tk.Position.Column)
+			s.view.omitCommentFromExcerpts(tk.Position.Line, tk.Position.Column)
 			continue
 		}
 		var after *token.Token
@@ -114,14 +115,14 @@ func (s *redactor) visitToken(before, tk, after *token.Token) {
 		} else {
 			s.hideValue(tk)
 		}
-	case s.scope != nil && s.scope.class == classSecret && !isColonAfterScopeKey(s.scope, before, tk):
+	case s.subtree != nil && s.subtree.class == classSecret && !isColonOfSubtreeKey(s.subtree, before, tk):
 		if isEnvOrFileReference(tk.Value) {
-			s.markTokenVisible(tk)
+			s.unredactToken(tk)
 		}
 	case isPunctuation(tk):
-		s.markTokenVisible(tk)
+		s.unredactToken(tk)
 	case s.mayShowValue(tk) || isAnchorName(before, tk.Value):
-		s.markTokenVisible(tk)
+		s.unredactToken(tk)
 	}
 }
 
@@ -131,47 +132,47 @@ func (s *redactor) trackNesting(tk *token.Token) {
 	if tk.Type == token.MappingEndType || tk.Type == token.SequenceEndType {
 		s.depth--
 	}
-	if s.scope != nil && s.tokenEndsKeyValue(tk) {
-		s.scope, s.owner = nil, classSecret
+	if s.subtree != nil && s.tokenEndsSubtree(tk) {
+		s.subtree, s.lastKeyClass = nil, classSecret
 	}
 	if tk.Type == token.MappingStartType || tk.Type == token.SequenceStartType {
 		s.depth++
 	}
 }
 
-func (s *redactor) tokenEndsKeyValue(tk *token.Token) bool {
-	if s.scope.depth > 0 {
-		return s.depth < s.scope.depth || tk.Type == token.CollectEntryType && s.depth == s.scope.depth
+func (s *redactor) tokenEndsSubtree(tk *token.Token) bool {
+	if s.subtree.depth > 0 {
+		return s.depth < s.subtree.depth || tk.Type == token.CollectEntryType && s.depth == s.subtree.depth
 	}
-	if s.depth > 0 || tk.Position.Line <= s.scope.line {
+	if s.depth > 0 || tk.Position.Line <= s.subtree.line {
 		return false
 	}
 	if tk.Type == token.SequenceEntryType {
 		// a list may have the same indentation as its key
-		return tk.Position.Column < s.scope.column
+		return tk.Position.Column < s.subtree.column
 	}
-	return tk.Position.Column <= s.scope.column
+	return tk.Position.Column <= s.subtree.column
 }
 
 func (s *redactor) visitKey(tk *token.Token) {
-	if s.scope != nil && s.scope.class == classSecret {
+	if s.subtree != nil && s.subtree.class == classSecret {
 		return
 	}
-	s.markTokenVisible(tk)
-	if s.scope != nil { // names of columns, even if they are also keys of the file
+	s.unredactToken(tk)
+	if s.subtree != nil { // names of columns, even if they are also keys of the file
 		return
 	}
-	s.owner = redactionClassOf(tk.Value)
-	if s.owner == classSecret || s.owner == classColumns {
-		s.scope = &scope{s.owner, tk.Position.Line, tk.Position.Column, s.depth}
+	s.lastKeyClass = redactionClassOf(tk.Value)
+	if s.lastKeyClass == classSecret || s.lastKeyClass == classColumns {
+		s.subtree = &keySubtree{s.lastKeyClass, tk.Position.Line, tk.Position.Column, s.depth}
 	}
 }
 
 // hideValue keeps error messages from quoting the value after tk, a token that looks like a key but
 // may not be one.
 func (s *redactor) hideValue(tk *token.Token) {
-	if s.scope == nil || s.scope.class != classSecret {
-		s.scope = &scope{classSecret, tk.Position.Line, tk.Position.Column, s.depth}
+	if s.subtree == nil || s.subtree.class != classSecret {
+		s.subtree = &keySubtree{classSecret, tk.Position.Line, tk.Position.Column, s.depth}
 	}
 }
 
@@ -182,19 +183,19 @@ func (s *redactor) mayShowValue(tk *token.Token) bool {
 		return true
 	case strings.Contains(tk.Value, "-----BEGIN"): // a private key pasted in place of its file name
 		return false
-	case s.scope != nil:
-		return s.scope.class == classColumns
-	case s.owner == classURL:
+	case s.subtree != nil:
+		return s.subtree.class == classColumns
+	case s.lastKeyClass == classURL:
 		return urlHoldsNoSecret(tk.Value)
 	}
-	return s.owner == classPlain && !mayHoldCredentials(tk.Value)
+	return s.lastKeyClass == classPlain && !mayHoldCredentials(tk.Value)
 }
 
 // mayHoldCredentials reports whether text may be an address that includes a password, such as
 // sasl_ssl://USER:PASSWORD@HOST:PORT in place of HOST:PORT.
 func mayHoldCredentials(text string) bool { return strings.Contains(text, "@") }
 
-func (s *redactor) markTokenVisible(tk *token.Token) {
+func (s *redactor) unredactToken(tk *token.Token) {
 	text := tk.Value
 	switch tk.Type {
 	case token.DoubleQuoteType:
@@ -203,7 +204,7 @@ func (s *redactor) markTokenVisible(tk *token.Token) {
 		text = "'" + text + "'"
 	default:
 	}
-	s.view.markVisible(tk.Position.Line, tk.Position.Column, text)
+	s.view.unredact(tk.Position.Line, tk.Position.Column, text)
 }
 
 // isMappingKey reports whether a token before a colon is a key. It is not if it stands in a text
@@ -220,7 +221,7 @@ func isMappingKey(before, tk *token.Token) bool {
 	}
 }
 
-func isColonAfterScopeKey(s *scope, before, tk *token.Token) bool {
+func isColonOfSubtreeKey(s *keySubtree, before, tk *token.Token) bool {
 	return tk.Type == token.MappingValueType && before != nil &&
 		before.Position.Line == s.line && before.Position.Column == s.column
 }
@@ -255,10 +256,10 @@ func isEnvOrFileReference(text string) bool { return references.MatchString(text
 // meaning in YAML.
 var plainLine = regexp.MustCompile(`^((?:- )*)([a-z_]+):( [^{}"'#&*!|>%@\x60]*)?$`)
 
-// markSimpleLinesVisible reveals lines of a file that does not parse. There a single wrong
+// unredactPlainKeyValueLines reveals lines of a file that does not parse. There a single wrong
 // quote turns secrets into structure and structure into text, so it reveals only lines
 // that cannot be part of a secret in any context.
-func (v *redactedFile) markSimpleLinesVisible() {
+func (v *redactedFile) unredactPlainKeyValueLines() {
 	for i, line := range v.lines {
 		text := strings.TrimLeft(string(line), " \t")
 		indent := len(line) - len([]rune(text))
@@ -267,14 +268,14 @@ func (v *redactedFile) markSimpleLinesVisible() {
 		m := plainLine.FindStringSubmatch(text)
 		switch {
 		case strings.HasPrefix(text, "#"):
-			v.markComment(i+1, indent+1)
+			v.omitCommentFromExcerpts(i+1, indent+1)
 		case m != nil && redactionClassOf(m[2]) == classPlain && !strings.Contains(m[3], ": "):
-			v.markVisible(i+1, indent+1, text)
+			v.unredact(i+1, indent+1, text)
 		default:
 			key, _, _ := strings.Cut(strings.TrimLeft(text, "- "), ":")
 			if isKnownKey(key) {
 				at := strings.Index(text, key)
-				v.markVisible(i+1, indent+1, text[:at]+key+":")
+				v.unredact(i+1, indent+1, text[:at]+key+":")
 			}
 		}
 	}
@@ -287,16 +288,16 @@ var (
 	propertyOfAuth = regexp.MustCompile(`^(bootstrap|security|sasl|ssl)(\.[a-z]+)+`)
 )
 
-// markKafkaPropertiesVisible reports whether text is written as in a .properties file. If so, it
-// reveals the names in the file that match propertyOfAuth.
-func (v *redactedFile) markKafkaPropertiesVisible(text string) bool {
+// unredactKeysIfPropertiesSyntax reports whether text is written as in a .properties file. If so,
+// it reveals the names in the file that match propertyOfAuth.
+func (v *redactedFile) unredactKeysIfPropertiesSyntax(text string) bool {
 	if !properties.MatchString(text) {
 		return false
 	}
 	for i, line := range v.lines {
 		text := strings.TrimLeft(string(line), " \t")
 		if properties.MatchString(text) {
-			v.markVisible(i+1, len(line)-len([]rune(text))+1, propertyOfAuth.FindString(text))
+			v.unredact(i+1, len(line)-len([]rune(text))+1, propertyOfAuth.FindString(text))
 		}
 	}
 	return true
@@ -308,6 +309,6 @@ func isKnownKey(word string) bool {
 	case "token", "read_token", "password":
 		return true
 	}
-	_, known := targetRedactionClass(word)
+	_, known := redactionClassOfStoreKey(word)
 	return known || redactionClassOf(word) != classSecret
 }

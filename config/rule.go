@@ -27,15 +27,15 @@ type parsedRule struct {
 	touches  []field      // of rule.Touches
 }
 
-// routes holds the rules of all pipelines.
-type routes struct {
+// allPipelineRules holds the rules of all pipelines.
+type allPipelineRules struct {
 	all    []parsedRule
 	delays map[string]bool // the distinct delays
 }
 
-// readRules reads the rules of a pipeline. systemSchemas are matched only by their exact name,
+// readTableRules reads the rules of a pipeline. systemSchemas are matched only by their exact name,
 // never by a wildcard.
-func (r *reader) readRules(f field, remedy string, pipelineName text, systemSchemas []string, routes *routes) []route.Rule {
+func (r *reader) readTableRules(f field, remedy string, pipelineName text, systemSchemas []string, routes *allPipelineRules) []route.Rule {
 	entries, ok := r.readList(f, remedy)
 	if !ok {
 		return nil
@@ -49,11 +49,11 @@ func (r *reader) readRules(f field, remedy string, pipelineName text, systemSche
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
 	}
-	r.checkFanOutTables(rules, routes.all[first:])
+	r.validateTablesToRepublish(rules, routes.all[first:])
 	return rules
 }
 
-func (r *reader) readRule(f field, pipeline text, routes *routes) parsedRule {
+func (r *reader) readRule(f field, pipeline text, routes *allPipelineRules) parsedRule {
 	unlessSkipped := []string{"topic", "payload", "key", "delay", "truncate", "tombstones", "refresh", "ignore", "touches", "publish", "format", "subject", "schema_id", "avro_unions", "key_format"}
 	o := r.readObject(f, append([]string{"match", "skip"}, unlessSkipped...)...)
 	one := parsedRule{pipeline: pipeline, path: f.path, at: o.at}
@@ -68,14 +68,14 @@ func (r *reader) readRule(f field, pipeline text, routes *routes) parsedRule {
 		}
 		return one
 	}
-	r.readFanOutTables(o, &one)
+	r.readTablesToRepublish(o, &one)
 	if f, ok := o.get("key"); ok {
 		one.rule.Key = r.readColumnNames(f, "list columns that are NOT NULL and unique together, such as [id], or omit key to use the primary key")
 	}
 	if f, ok := o.get("ignore"); ok {
 		one.rule.Ignore = r.readColumnNames(f, "list columns, such as [updated_at]; an update of only these columns publishes no message")
 	}
-	if r.readPublishDisabled(o, &one) {
+	if r.readsAsPublishFalse(o, &one) {
 		return one
 	}
 	if t, ok := o.readString("topic"); ok {
@@ -86,12 +86,12 @@ func (r *reader) readRule(f field, pipeline text, routes *routes) parsedRule {
 		one.rule.Payload = r.readPayloadColumns(f)
 	}
 	r.readKeyAndValueFormats(o, &one)
-	if o.hasNonDefaultValue("truncate", "send", "skip") {
+	if o.isSetToAlternative("truncate", "send", "skip") {
 		one.rule.Truncate = route.SkipTruncate
 	}
 	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+
 		"or 0 (the default) to disable recurring backfills")
-	r.readDelayAndTombstones(o, &one, routes)
+	r.readRedeliveryAndTombstoneKeys(o, &one, routes)
 	return one
 }
 
@@ -114,10 +114,10 @@ func (r *reader) readMatchPattern(o *yamlMapping, one *parsedRule) bool {
 	return true
 }
 
-// readDelayAndTombstones reads a rule's delay setting (send each message a second time after this
-// long) and its tombstones setting. The two exclude each other: in a compacted topic, a message
-// that is sent again after the row's tombstone would bring the deleted row back.
-func (r *reader) readDelayAndTombstones(o *yamlMapping, one *parsedRule, routes *routes) {
+// readRedeliveryAndTombstoneKeys reads a rule's delay setting (send each message a second time
+// after this long) and its tombstones setting. The two exclude each other: in a compacted topic, a
+// message that is sent again after the row's tombstone would bring the deleted row back.
+func (r *reader) readRedeliveryAndTombstoneKeys(o *yamlMapping, one *parsedRule, routes *allPipelineRules) {
 	delay, ok := defaultDelay, true
 	if _, given := o.get("delay"); given {
 		delay, ok = o.readDuration("delay", minDelay, maxDelay,
@@ -215,16 +215,17 @@ func (r *reader) readColumnNames(f field, fix string) []string {
 const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
 	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
-// readFanOutTables reads a rule's touches setting: the related tables whose rows are republished
-// when a row changes. checkFanOutTables validates them once all rules of the pipeline are known.
-func (r *reader) readFanOutTables(o *yamlMapping, one *parsedRule) {
+// readTablesToRepublish reads a rule's touches setting: the related tables whose rows are
+// republished when a row changes. validateTablesToRepublish validates them once all rules of the
+// pipeline are known.
+func (r *reader) readTablesToRepublish(o *yamlMapping, one *parsedRule) {
 	f, ok := o.get("touches")
 	if !ok {
 		return
 	}
 	entries, _ := r.readList(f, touchFix)
-	if len(entries) > route.MaxTouches {
-		r.reportProblem(f.errorToken(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouches))
+	if len(entries) > route.MaxFanOutRules {
+		r.reportProblem(f.errorToken(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxFanOutRules))
 	}
 	for _, entry := range entries {
 		if node, _ := r.resolveAliases(entry.node); node != nil {
@@ -235,17 +236,17 @@ func (r *reader) readFanOutTables(o *yamlMapping, one *parsedRule) {
 		}
 		pairs, _ := r.readMappingEntries(entry)
 		for _, pair := range pairs {
-			one.rule.Touches = append(one.rule.Touches, r.readFanOutTable(pair))
+			one.rule.Touches = append(one.rule.Touches, r.readTableToRepublish(pair))
 			one.touches = append(one.touches, pair)
 		}
 	}
 }
 
-// readFanOutTable reads one entry of a rule's touches setting, such as `public.products: {id:
+// readTableToRepublish reads one entry of a rule's touches setting, such as `public.products: {id:
 // product_id}`. The entry names a table, and says by key columns or by a condition which of its
 // rows to republish when a row of the rule's own table changes.
-func (r *reader) readFanOutTable(f field) route.Touch {
-	t := route.Touch{Table: route.TableName(f.key.Value)}
+func (r *reader) readTableToRepublish(f field) route.Touch {
+	t := route.Touch{Table: route.UnquoteTableName(f.key.Value)}
 	columns, ok := r.readMappingEntries(f)
 	if at := slices.IndexFunc(columns, func(c field) bool { return c.key.Value == "changed" }); at >= 0 {
 		t.Changed = r.readColumnNames(columns[at], "list the columns to watch, such as [name], or omit the changed key to watch all columns")
@@ -270,9 +271,9 @@ func (r *reader) readFanOutTable(f field) route.Touch {
 	return t
 }
 
-// readPublishDisabled reads publish: false, with which a rule publishes only the related rows that
+// readsAsPublishFalse reads publish: false, with which a rule publishes only the related rows that
 // its touches setting names.
-func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
+func (r *reader) readsAsPublishFalse(o *yamlMapping, one *parsedRule) bool {
 	publish, ok := o.readBool("publish")
 	if !ok || publish {
 		return false
@@ -292,13 +293,13 @@ func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 	return true
 }
 
-// checkFanOutTables validates the tables that rules list under touches, whose rows are republished
-// when another table changes. For example, another rule of the pipeline must publish each such
-// table, and must not send tombstones.
-func (r *reader) checkFanOutTables(rules []route.Rule, all []parsedRule) {
+// validateTablesToRepublish validates the tables that rules list under touches, whose rows are
+// republished when another table changes. For example, another rule of the pipeline must publish
+// each such table, and must not send tombstones.
+func (r *reader) validateTablesToRepublish(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {
-			if what, fix := route.ValidateRelatedRowRule(rules, t); what != "" {
+			if what, fix := route.ValidateFanOutRule(rules, t); what != "" {
 				r.reportConflict(one.touches[i].key, fmt.Sprintf("%s cannot list this table under touches: %s", one.path, what), fix)
 			}
 		}

@@ -27,8 +27,8 @@ type text struct {
 	at     *token.Token
 }
 
-// quotedAddress returns t.quoted for an address, or a mask if it may contain a password.
-func (t text) quotedAddress() string {
+// addressForErrorMessage returns t.quoted for an address, or a mask if it may contain a password.
+func (t text) addressForErrorMessage() string {
 	if mayHoldCredentials(t.quoted) {
 		return `"***"`
 	}
@@ -142,9 +142,9 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	return false, false
 }
 
-// hasNonDefaultValue reports whether a key that allows exactly two values is set to alternative
+// isSetToAlternative reports whether a key that allows exactly two values is set to alternative
 // rather than defaultValue. Any third value is reported as a config error.
-func (o *yamlMapping) hasNonDefaultValue(key, defaultValue, alternative string) bool {
+func (o *yamlMapping) isSetToAlternative(key, defaultValue, alternative string) bool {
 	t, ok := o.readString(key)
 	word := strings.ToLower(t.value)
 	if ok && word != defaultValue && word != alternative {
@@ -203,8 +203,8 @@ var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // index matches a list index in the path of a field.
 var index = regexp.MustCompile(`\[[0-9]+\]`)
 
-// commandUsesField reports whether the running command needs a config value: see LoadPart.
-func (r *reader) commandUsesField(f field) bool {
+// isNeededByCLICommand reports whether the running command needs a config value: see LoadPart.
+func (r *reader) isNeededByCLICommand(f field) bool {
 	return r.used == nil || r.used(index.ReplaceAllString(f.path, ""))
 }
 
@@ -236,7 +236,7 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 		} else {
 			what, fix = "a ${ in the value has no closing }", "add the }, or write $${ for a literal ${"
 		}
-		if (what != "" || value == "") && !r.commandUsesField(f) {
+		if (what != "" || value == "") && !r.isNeededByCLICommand(f) {
 			r.omitted = true
 			return "", false
 		}

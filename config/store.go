@@ -33,14 +33,14 @@ type Store struct {
 // TargetTableIn returns the table that the store writes in a pipeline's database; "" if the store's
 // target is elsewhere.
 func (s *Store) TargetTableIn(p *Pipeline) string {
-	if s.Target.Kind != "postgres" || p.Postgres.URL == "" || !postgres.SameDatabase(s.Target.Text("url"), p.Postgres.URL) {
+	if s.Target.Kind != "postgres" || p.Postgres.URL == "" || !postgres.SameDatabase(s.Target.TextSetting("url"), p.Postgres.URL) {
 		return ""
 	}
-	return route.TableName(s.Target.Text("table"))
+	return route.UnquoteTableName(s.Target.TextSetting("table"))
 }
 
-// TargetTablesIn returns the tables that stores write in the database of the named pipeline.
-func (c *Config) TargetTablesIn(pipelineName string) (tables []string) {
+// TablesWrittenByStores returns the tables that stores write in the database of the named pipeline.
+func (c *Config) TablesWrittenByStores(pipelineName string) (tables []string) {
 	at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == pipelineName })
 	for i := 0; at >= 0 && i < len(c.Stores); i++ {
 		if table := c.Stores[i].TargetTableIn(&c.Pipelines[at]); table != "" {
@@ -59,8 +59,8 @@ type Place struct {
 	Block bool
 }
 
-// Files returns the paths of the files that the store refers to.
-func (s *Store) Files() []string {
+// ReferencedFilePaths returns the paths of the files that the store refers to.
+func (s *Store) ReferencedFilePaths() []string {
 	paths := s.Target.Files()
 	for _, e := range s.Embed {
 		paths = append(paths, e.CA)
@@ -101,7 +101,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 			}
 			names[t.value] = true
 		}
-		one.Pipeline = r.readStorePipeline(s, c)
+		one.Pipeline = r.readPipelineNameOfStore(s, c)
 		s.requireKey("table", "name the table, such as table: public.products; the store has one document per row of that table")
 		if t, ok := s.readString("table"); ok {
 			one.Table = t.value
@@ -112,7 +112,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 		if t, ok := s.readString("query"); ok {
 			one.Query, one.QueryAt = t.value, r.filePositionOf(t)
 		}
-		one.PassShare = s.readReconcileShare()
+		one.PassShare = s.readReconcileTimeFraction()
 		r.readStoreTarget(s, &one, c.Embedded)
 		r.readEmbeddingConfigs(s, &one)
 		destinations = append(destinations, one.Target.Destination())
@@ -124,8 +124,8 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 	}
 }
 
-// readReconcileShare reads reconcile_share.
-func (o *yamlMapping) readReconcileShare() float64 {
+// readReconcileTimeFraction reads reconcile_share.
+func (o *yamlMapping) readReconcileTimeFraction() float64 {
 	t, ok := o.readString("reconcile_share")
 	share := parsePercentage(t.value)
 	if ok && share == 0 {
@@ -134,8 +134,8 @@ func (o *yamlMapping) readReconcileShare() float64 {
 	return share
 }
 
-// readBackgroundShare reads a pipeline's background_share.
-func (o *yamlMapping) readBackgroundShare() float64 {
+// readBackgroundCheckTimeFraction reads a pipeline's background_share.
+func (o *yamlMapping) readBackgroundCheckTimeFraction() float64 {
 	t, ok := o.readString("background_share")
 	if !ok {
 		return 0.01
@@ -156,8 +156,8 @@ func parsePercentage(text string) float64 {
 	return 0
 }
 
-// readStorePipeline returns the pipeline whose table a store follows.
-func (r *reader) readStorePipeline(s *yamlMapping, c *Config) string {
+// readPipelineNameOfStore returns the pipeline whose table a store follows.
+func (r *reader) readPipelineNameOfStore(s *yamlMapping, c *Config) string {
 	var names []string
 	for _, p := range c.Pipelines {
 		names = append(names, p.Name)
@@ -220,7 +220,7 @@ func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 				"replace kafka: embedded with kafka: {brokers: [HOST:PORT]}")
 		}
 		one.Target.Kind = kind.Name
-		o := r.readObject(f, kind.KeyNames()...)
+		o := r.readObject(f, kind.ConfigKeyNames()...)
 		for _, key := range kind.Keys {
 			r.readTargetKey(o, key, &one.Target)
 		}

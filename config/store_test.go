@@ -50,7 +50,7 @@ func TestParse_StoreErrorsAreNotFatal(t *testing.T) {
 		}
 	}
 	cfg, err := config.Parse("f.yaml", []byte(oneTable+"  - {name: s, table: public.products, elasticsearch: {url: http://s:9200, index: products}}"), nil)
-	if err != nil || cfg.StoresProblem != nil || len(cfg.Stores) != 1 || cfg.Stores[0].Pipeline != "shop" || cfg.Stores[0].Target.Text("index") != "products" {
+	if err != nil || cfg.StoresProblem != nil || len(cfg.Stores) != 1 || cfg.Stores[0].Pipeline != "shop" || cfg.Stores[0].Target.TextSetting("index") != "products" {
 		t.Errorf("got %+v, %v, want the store of the only pipeline", cfg, err)
 	}
 }

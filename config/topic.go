@@ -51,7 +51,7 @@ func (r *reader) checkTopicName(one *parsedRule) {
 // checkSharedTopics reports topics that two tables share by accident. Two tables may
 // share a topic only if both rules name it, and never with tombstones: a tombstone
 // for row 42 of one table would remove row 42 of the other.
-func (r *reader) checkSharedTopics(routes *routes) {
+func (r *reader) checkSharedTopics(routes *allPipelineRules) {
 	first := map[string]parsedRule{}
 	for _, one := range routes.all {
 		topic, known := one.exampleTopic()
@@ -84,7 +84,7 @@ func (r *reader) checkSharedTopics(routes *routes) {
 // makes new topics compacted. A message that is redelivered after its row's tombstone would restore
 // the deleted key. Truncate messages are incompatible with compaction too, but the first release
 // accepted them and most tables are never truncated, so only 'kafkasync check' reports them.
-func (r *reader) rejectDelayOnCompactedTopic(topics *kafka.Topics, routes *routes) {
+func (r *reader) rejectDelayOnCompactedTopic(topics *kafka.Topics, routes *allPipelineRules) {
 	if !strings.Contains(topics.Config["cleanup.policy"], "compact") {
 		return
 	}

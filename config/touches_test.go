@@ -29,7 +29,7 @@ pipelines:
 	expect(t, "SQL", p.Encoding.MySQL, true)
 }
 
-func TestParse_AcceptsQuotedNameOfRelatedTable(t *testing.T) {
+func TestParse_AcceptsQuotedNameOfTableToRepublish(t *testing.T) {
 	c := mustParse(t, `kafka: {brokers: ["127.0.0.1:9092"]}
 pipelines:
   - name: shop

@@ -226,7 +226,7 @@ func parseMySQLURL(s string) (database, string) {
 	case given.Has("ssl-cert") && given.Get("tls") == "disabled":
 		return db, "has an ssl-cert parameter, which has no effect with tls=disabled"
 	}
-	if name := unknownParameter(s); name != "" {
+	if name := firstUnknownURLParamName(s); name != "" {
 		return db, "has the unknown parameter " + name + ": the supported parameters are " + strings.Join(allowedMySQLURLParams(), ", ")
 	}
 	for name, values := range given {
@@ -243,11 +243,11 @@ func parseMySQLURL(s string) (database, string) {
 // parameterName matches the names of the parameters that applications put into their URLs.
 var parameterName = regexp.MustCompile(`^[a-zA-Z][a-zA-Z_-]*$`)
 
-// unknownParameter returns the name of the first unsupported parameter of a MySQL URL, for an error
-// message. It returns "" if that name could really be part of a password that contains ? or &.
-// Later parameters are never named: the first unsupported one may hold a password, and whatever
-// follows may be the rest of that password.
-func unknownParameter(mysqlURL string) string {
+// firstUnknownURLParamName returns the name of the first unsupported parameter of a MySQL URL, for
+// an error message. It returns "" if that name could really be part of a password that contains ?
+// or &. Later parameters are never named: the first unsupported one may hold a password, and
+// whatever follows may be the rest of that password.
+func firstUnknownURLParamName(mysqlURL string) string {
 	authority, query, _ := strings.Cut(mysqlURL, "?")
 	if strings.Count(authority, "@") != 1 || strings.Contains(query, "@") {
 		return ""
@@ -355,7 +355,7 @@ func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 // String returns the settings without the tokens.
 func (h HTTP) String() string {
-	return fmt.Sprintf("{Listen:%s Token:%s ReadToken:%s TLS:%+v}", h.Listen, human.Secret(h.Token), human.Secret(h.ReadToken), h.TLS)
+	return fmt.Sprintf("{Listen:%s Token:%s ReadToken:%s TLS:%+v}", h.Listen, human.RedactSecret(h.Token), human.RedactSecret(h.ReadToken), h.TLS)
 }
 
 // GoString returns String, so that %#v shows no secret either.

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
-func TestBarrier_WaitsForAllMessages(t *testing.T) {
+func TestBarrier_BlocksUntilConsumerHasCommittedEveryPartitionToItsEnd(t *testing.T) {
 	s := newKafkaFixture(t, 3) // of which one stays empty
 	s.publish(t, 0, 0, 100)
 	s.publish(t, 1, 0, 10)
@@ -62,7 +62,7 @@ func TestBarrier_WaitsForAllMessages(t *testing.T) {
 
 // A barrier waits only for the named consumer, and only for the messages that were in the topic
 // when it was called.
-func TestBarrier_WaitsOnlyForNamedConsumerAndExistingMessages(t *testing.T) {
+func TestBarrier_IgnoresOtherConsumerGroupsAndMessagesPublishedLater(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	var other recorder
@@ -93,7 +93,7 @@ func TestBarrier_WaitsOnlyForNamedConsumerAndExistingMessages(t *testing.T) {
 }
 
 // The barrier keeps waiting when a process handles some of the messages and exits.
-func TestBarrier_KeepsWaitingWhenConsumerProcessExits(t *testing.T) {
+func TestBarrier_BlocksUntilMessagesAreHandledEvenIfConsumerRestarts(t *testing.T) {
 	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	cfg := s.config()

@@ -12,10 +12,10 @@ import (
 // batch holds the messages from one read of a partition that have not been handled successfully
 // yet.
 type batch struct {
-	todo   []kafkasync.Message // deduplicated by row, in order
-	broken []undecodable
-	marks  map[int64]messageFailure // failures marked with Failed, by offset
-	next   int64                    // offset after the last record and any transaction markers that follow it
+	todo             []kafkasync.Message // deduplicated by row, in order
+	broken           []undecodable
+	failuresByOffset map[int64]messageFailure // failures marked with Failed, by offset
+	next             int64                    // offset after the last record and any transaction markers that follow it
 }
 
 // messageFailure records how often the handler has reported a message as failed (see Failed), and
@@ -92,14 +92,14 @@ func deduplicateByRow(rows *group.MessageIndexByRow, messages []kafkasync.Messag
 		}
 		at, found := rows.Find(messages, newer)
 		if !found {
-			rows.Put(i)
+			rows.RecordNewestMessageIndex(i)
 			continue
 		}
 		older := &messages[at]
 		if Version(older) > Version(newer) {
 			older, newer = newer, older
 		} else {
-			rows.Put(i)
+			rows.RecordNewestMessageIndex(i)
 		}
 		newer.Sweep = max(newer.Sweep, older.Sweep)
 		older.Topic, folded = "", true // marks it for removal below
@@ -124,7 +124,7 @@ type decoder struct {
 // decodeMessage decodes a record. On error, the message holds what could be decoded.
 func (d *decoder) decodeMessage(r *group.Record) (kafkasync.Message, error) {
 	m := kafkasync.Message{Topic: d.topic, Partition: d.partition, Offset: r.Offset, Key: d.copy(r.Key), Value: d.copy(r.Value)}
-	err := d.Read(&m, r.Headers, func(name string, value []byte) {
+	err := d.DecodeHeaders(&m, r.Headers, func(name string, value []byte) {
 		m.Extra = append(m.Extra, kafkasync.Header{Key: name, Value: d.copy(value)})
 	})
 	return m, err

@@ -130,16 +130,16 @@ func (c *Consumer) Run(ctx context.Context, h Handler) error {
 		}
 	}
 	c.missing, c.running = nil, newHandlers()
-	ctx = context.WithValue(ctx, unsweptKey{}, &unswept{log: c.log})
-	err := c.runMemberships(ctx, h)
+	ctx = context.WithValue(ctx, staleRowWarnerKey{}, &staleRowWarner{log: c.log})
+	err := c.consumeAndRejoinOnError(ctx, h)
 	return errors.Join(err, c.running.closeAndCheckDrained())
 }
 
-// runMemberships keeps rejoining the group until ctx ends or a permanent error occurs.
-func (c *Consumer) runMemberships(ctx context.Context, h Handler) error {
+// consumeAndRejoinOnError keeps rejoining the group until ctx ends or a permanent error occurs.
+func (c *Consumer) consumeAndRejoinOnError(ctx context.Context, h Handler) error {
 	for n := 1; ; n++ {
 		began := time.Now()
-		err := c.runMembership(ctx, h)
+		err := c.joinGroupAndConsume(ctx, h)
 		switch {
 		case errors.Is(err, group.ErrOutgrown):
 			n = 0
@@ -165,8 +165,8 @@ func (c *Consumer) isCertRenewalError(err error) bool {
 	return c.missing != nil && errors.As(err, new(*configError))
 }
 
-// runMembership joins the group, reads until the membership ends, and leaves the group.
-func (c *Consumer) runMembership(ctx context.Context, h Handler) error {
+// joinGroupAndConsume joins the group, reads until the membership ends, and leaves the group.
+func (c *Consumer) joinGroupAndConsume(ctx context.Context, h Handler) error {
 	files := rdkafka.HashCredentialFiles(c.cfg.Kafka)
 	var letters broker.Sender
 	if c.cfg.DeadLetters != "" {

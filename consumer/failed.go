@@ -90,11 +90,11 @@ func (b *batch) keepOnlyFailedMessages(err error) error {
 	if len(failed) != len(failures) {
 		return fmt.Errorf("retrying the whole batch, because the handler called consumer.Failed for a message outside the batch: %w", err)
 	}
-	if b.marks == nil {
-		b.marks = map[int64]messageFailure{}
+	if b.failuresByOffset == nil {
+		b.failuresByOffset = map[int64]messageFailure{}
 	}
 	for _, m := range failed {
-		b.marks[m.Offset] = messageFailure{b.marks[m.Offset].times + 1, failures[m.Offset].err}
+		b.failuresByOffset[m.Offset] = messageFailure{b.failuresByOffset[m.Offset].times + 1, failures[m.Offset].err}
 	}
 	b.todo = failed
 	return err
@@ -121,14 +121,14 @@ const maxError = 2000
 // err is the error of the last attempt to handle the batch. sendDeadLetters returns nil if the
 // batch is now empty, and otherwise err, together with any error from sending.
 func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error {
-	var letters []broker.Letter
+	var letters []broker.Record
 	for i := range b.broken {
 		one := &b.broken[i]
 		letters = append(letters, w.buildDeadLetter(&one.message, one.headers, 0, one.err))
 	}
 	for i := range b.todo {
 		m := &b.todo[i]
-		if mark := b.marks[m.Offset]; mark.times > w.cfg.Retries {
+		if mark := b.failuresByOffset[m.Offset]; mark.times > w.cfg.Retries {
 			headers, _ := m.AppendHeaders(nil, nil)
 			letters = append(letters, w.buildDeadLetter(m, headers, mark.times, mark.err))
 		}
@@ -143,7 +143,7 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 		"count", len(letters), "err", err)
 	w.status.addDeadLetters(len(letters))
 	b.broken = nil
-	b.todo = slices.DeleteFunc(b.todo, func(m kafkasync.Message) bool { return b.marks[m.Offset].times > w.cfg.Retries })
+	b.todo = slices.DeleteFunc(b.todo, func(m kafkasync.Message) bool { return b.failuresByOffset[m.Offset].times > w.cfg.Retries })
 	if len(b.todo) == 0 {
 		return nil
 	}
@@ -151,10 +151,10 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 }
 
 // buildDeadLetter builds the dead letter for a message.
-func (w *worker) buildDeadLetter(m *kafkasync.Message, headers []kafkasync.Header, attempts int, cause error) broker.Letter {
+func (w *worker) buildDeadLetter(m *kafkasync.Message, headers []kafkasync.Header, attempts int, cause error) broker.Record {
 	// Drop the headers of an earlier dead letter, which a message has if a tool copied it from a
 	// dead-letter topic.
-	l := broker.Letter{Key: m.Key, Value: m.Value, Headers: slices.DeleteFunc(headers, func(h kafkasync.Header) bool { return strings.HasPrefix(h.Key, deadPrefix) })}
+	l := broker.Record{Key: m.Key, Value: m.Value, Headers: slices.DeleteFunc(headers, func(h kafkasync.Header) bool { return strings.HasPrefix(h.Key, deadPrefix) })}
 	text := strings.ToValidUTF8(cause.Error(), "?")
 	if len(text) > maxError {
 		text = strings.ToValidUTF8(text[:maxError], "")

@@ -126,7 +126,7 @@ func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
 	}
 }
 
-func TestFailed_RetriesForeverWithoutDeadLetterTopic(t *testing.T) {
+func TestFailedMessage_IsRetriedForeverWithoutDeadLetterTopic(t *testing.T) {
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 10)
 	cfg := s.config()

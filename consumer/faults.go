@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// isInstanceTaken reports whether another process has joined the group with the same
+// isDuplicateGroupInstanceID reports whether another process has joined the group with the same
 // Config.Instance.
-func isInstanceTaken(err error) bool { return rdkafka.IsCode(err, ck.ErrFencedInstanceID) }
+func isDuplicateGroupInstanceID(err error) bool { return rdkafka.IsCode(err, ck.ErrFencedInstanceID) }
 
 // isAuthOrTLSError reports whether authentication or the TLS handshake failed.
 func isAuthOrTLSError(err error) bool {
@@ -56,7 +56,7 @@ func (c Config) explainKafkaError(err error) error {
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow this consumer to read at least one of its topics (" + strings.Join(c.Topics, ", ") + ")"
 		fault.Fix = c.grantACLCommand("--topic TOPIC --operation Describe --operation Read")
-	case isInstanceTaken(err):
+	case isDuplicateGroupInstanceID(err):
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("another process has joined the consumer group %s with the same instance id, %s", c.Name, c.Instance)
 		fault.Fix = "give each process its own Config.Instance, and start a replacement only after the old process has exited"
@@ -65,7 +65,7 @@ func (c Config) explainKafkaError(err error) error {
 		fault.Fix = "if a topic name is wrong, correct Config.Topics; otherwise wait until kafkasync creates the topic"
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Kafka, BrokersKey: "Config.Brokers", PropertiesPlace: "in Config.Kafka"}
-		if fault = client.Fault(err); fault == nil {
+		if fault = client.ExplainConnectionError(err); fault == nil {
 			return err
 		}
 	}

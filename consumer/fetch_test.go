@@ -106,7 +106,7 @@ func TestRun_LogsMissingTopic(t *testing.T) {
 	})
 }
 
-func TestConfig_DefaultsToSlogDefault(t *testing.T) {
+func TestConfig_NilLoggerUsesSlogDefault(t *testing.T) {
 	s, _ := newKfakeFixture(t, 1)
 	s.publish(t, 0, 0, 1)
 	var logged syncBuffer

@@ -107,7 +107,7 @@ func TestID_ExplainsInvalidIDs(t *testing.T) {
 	}
 }
 
-func TestIDs_Deduplicates(t *testing.T) {
+func TestIDs_ReturnsEachRowIDOfBatchOnce(t *testing.T) {
 	batch := []kafkasync.Message{*payload("2", `{"id":2}`), *payload("1", `{"id":1}`), *payload("2", `{"id":2,"x":1}`)}
 	got, err := consumer.IDs[int](batch)
 	if err != nil || fmt.Sprint(got) != "[2 1]" {

@@ -43,7 +43,7 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 	}
 	found, err := partitions(ctx, k.cfg.Topics)
 	if err != nil {
-		rdkafka.Release(admin.Close)
+		rdkafka.CloseWithTimeout(admin.Close)
 		return nil, nil, k.diagnoseTimeout(ctx, err)
 	}
 	for _, topic := range k.cfg.Topics {
@@ -53,7 +53,7 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 	}
 	if pool := k.cfg.pool; pool != nil && pool.Exclusive {
 		settings := k.cfg.consumerSettings(max(1, len(found)))
-		standalone, err := pool.Admin(k.cfg.Brokers, k.cfg.Name, settings).OpenStandalone(ctx, k.cfg.Topics, found, k.cfg.Logger)
+		standalone, err := pool.Admin(k.cfg.Brokers, k.cfg.Name, settings).OpenStandaloneConsumer(ctx, k.cfg.Topics, found, k.cfg.Logger)
 		if err != nil {
 			return nil, nil, k.cfg.badPropertiesFault(err)
 		}
@@ -78,7 +78,7 @@ func (k *kafka) diagnoseTimeout(ctx context.Context, err error) error {
 		return failed
 	}
 	defer client.Close()
-	return awaitAuthError(ctx, client, err)
+	return pollBrieflyForAuthError(ctx, client, err)
 }
 
 func (c Config) openAdmin() (group.Admin, error) {
@@ -170,8 +170,8 @@ type kafkaSender struct {
 type producer struct {
 	*ck.Producer
 
-	files      rdkafka.Files // certificate files as of the producer's creation
-	drained    chan struct{} // closed after the last event
+	files      rdkafka.CredentialFiles // certificate files as of the producer's creation
+	drained    chan struct{}           // closed after the last event
 	stopTokens func()
 }
 
@@ -219,7 +219,7 @@ func (c Config) checkTopicExists(ctx context.Context, topic string) error {
 	if err != nil {
 		return err
 	}
-	defer rdkafka.Release(admin.Close)
+	defer rdkafka.CloseWithTimeout(admin.Close)
 	found, err := (&rdkafka.Offsets{Admin: admin}).Partitions(ctx, []string{topic})
 	if err != nil {
 		return err
@@ -235,23 +235,23 @@ func (c Config) checkTopicExists(ctx context.Context, topic string) error {
 
 // Send implements broker.Sender. It replaces the producer after a fatal error, and after any Kafka
 // error if the producer's files, such as its certificate, have changed.
-func (s *kafkaSender) Send(ctx context.Context, letters []broker.Letter) error {
-	used, err := s.sendOnce(ctx, letters)
+func (s *kafkaSender) Send(ctx context.Context, letters []broker.Record) error {
+	used, err := s.sendWithCurrentProducer(ctx, letters)
 	if e, ok := errors.AsType[ck.Error](err); ok && (e.IsFatal() || used.files.Changed()) {
 		err = errors.Join(err, s.replaceProducer(used))
 	}
 	return s.cfg.explainProducerError(s.topic, err)
 }
 
-// sendOnce makes one attempt to send the records. It returns the producer that it used, so that the
-// caller can replace that producer after an error.
-func (s *kafkaSender) sendOnce(ctx context.Context, records []broker.Letter) (used *producer, err error) {
+// sendWithCurrentProducer makes one attempt to send the records. It returns the producer that it
+// used, so that the caller can replace that producer after an error.
+func (s *kafkaSender) sendWithCurrentProducer(ctx context.Context, records []broker.Record) (used *producer, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
 		return nil, errors.New("the consumer has stopped")
 	}
-	if err = s.producer.send(ctx, s.topic, records); err != nil {
+	if err = s.producer.produceAndAwaitAcks(ctx, s.topic, records); err != nil {
 		if fatal := s.producer.GetFatalError(); fatal != nil {
 			err = fatal // the delivery errors only say that a fatal error occurred
 		}
@@ -275,7 +275,7 @@ func (s *kafkaSender) replaceProducer(old *producer) error {
 	return nil
 }
 
-func (p *producer) send(ctx context.Context, topic string, records []broker.Letter) error {
+func (p *producer) produceAndAwaitAcks(ctx context.Context, topic string, records []broker.Record) error {
 	reports := make(chan ck.Event, len(records))
 	sent := 0
 	var errs []error
@@ -313,7 +313,7 @@ func (s *kafkaSender) Close() {
 
 func (p *producer) close() {
 	p.stopTokens()
-	rdkafka.Release(func() {
+	rdkafka.CloseWithTimeout(func() {
 		p.Close()
 		<-p.drained
 	})

@@ -160,7 +160,7 @@ func (o *offsetClient) offsetsForReset(ctx context.Context, found []rdkafka.Part
 	positions := make([]rdkafka.Position, len(found))
 	for i := range found {
 		p := &found[i]
-		n := commitMeta{id: p.ID, count: counts[p.Topic]}
+		n := offsetCommitMetadata{id: p.ID, count: counts[p.Topic]}
 		at := p.Begin
 		switch {
 		case to.latest:
@@ -218,7 +218,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 		if !wait.For(ctx, barrierEvery) {
 			return fmt.Errorf("consumer %s has not caught up to %s: %w", cfg.Name, describePartitions(behind), errors.Join(context.Cause(ctx), err))
 		}
-		if err = o.Refresh(ctx, goal); err != nil && !rdkafka.IsTransient(err) && ctx.Err() == nil {
+		if err = o.FetchCommittedOffsets(ctx, goal); err != nil && !rdkafka.IsTransient(err) && ctx.Err() == nil {
 			return cfg.explainKafkaError(err)
 		}
 	}
@@ -284,14 +284,14 @@ func (o *offsetClient) diagnoseTimeout(ctx context.Context, err error) error {
 	if o.client == nil {
 		return (&kafka{o.cfg}).diagnoseTimeout(ctx, err)
 	}
-	return awaitAuthError(ctx, o.client, err)
+	return pollBrieflyForAuthError(ctx, o.client, err)
 }
 
 // authTimeout is how long to wait for the brokers to report an authentication failure.
 const authTimeout = 2 * time.Second
 
-// awaitAuthError returns the authentication or TLS error that client reports, or fallback.
-func awaitAuthError(ctx context.Context, client *group.Kafka, fallback error) error {
+// pollBrieflyForAuthError returns the authentication or TLS error that client reports, or fallback.
+func pollBrieflyForAuthError(ctx context.Context, client *group.Kafka, fallback error) error {
 	for until := time.Now().Add(authTimeout); ctx.Err() == nil && time.Now().Before(until); {
 		event, _ := client.Poll(barrierEvery)
 		if kafkaErr, ok := event.(error); ok && isAuthOrTLSError(kafkaErr) {

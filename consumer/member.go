@@ -33,7 +33,7 @@ type groupMember struct {
 	log    *slog.Logger
 	status *status
 	group  group.Client
-	files  rdkafka.Files // certificate files as of the client's creation
+	files  rdkafka.CredentialFiles // certificate files as of the client's creation
 
 	*group.Assignment[*partition]
 	*handlers
@@ -76,7 +76,7 @@ func (m *groupMember) interruptPoll() {
 	m.wakeMu.Lock()
 	defer m.wakeMu.Unlock()
 	if !m.groupClosed {
-		m.group.Wake()
+		m.group.InterruptPoll()
 	}
 }
 
@@ -87,7 +87,7 @@ type recordWaker interface {
 
 var _ recordWaker = (*group.Kafka)(nil)
 
-// run joins the group and calls workAndPollOnce until ctx ends or an error occurs.
+// run joins the group and calls runEventLoopIteration until ctx ends or an error occurs.
 func (m *groupMember) run(ctx context.Context) error {
 	m.idleWait = checkInterval
 	// If the client cannot wake Poll when records arrive, idle partitions are checked every
@@ -106,17 +106,17 @@ func (m *groupMember) run(ctx context.Context) error {
 	defer poller.Wait() // before the group is closed
 	defer end()
 	for ctx.Err() == nil {
-		if err := m.workAndPollOnce(ctx); err != nil {
+		if err := m.runEventLoopIteration(ctx); err != nil {
 			return err
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// workAndPollOnce does the work that is due, then waits for the next event of the group and handles
-// it.
-func (m *groupMember) workAndPollOnce(ctx context.Context) error {
-	if err := m.handlePendingResults(ctx); err != nil {
+// runEventLoopIteration does the work that is due, then waits for the next event of the group and
+// handles it.
+func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
+	if err := m.handleWorkerExitsAndOffsetPolls(ctx); err != nil {
 		return err
 	}
 	limit, err := m.startWorkers(ctx)
@@ -133,9 +133,9 @@ func (m *groupMember) workAndPollOnce(ctx context.Context) error {
 	return m.handleError(ctx, kafkaErr)
 }
 
-// handlePendingResults processes the workers that have exited, and the result of the last offset
-// poll.
-func (m *groupMember) handlePendingResults(ctx context.Context) error {
+// handleWorkerExitsAndOffsetPolls processes the workers that have exited, and the result of the
+// last offset poll.
+func (m *groupMember) handleWorkerExitsAndOffsetPolls(ctx context.Context) error {
 	for {
 		select {
 		case p := <-m.ended:
@@ -164,7 +164,7 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 	if p.gap == nil {
 		return nil
 	}
-	return m.handleOnGapResult(ctx, p)
+	return m.finishLostMessagesCallback(ctx, p)
 }
 
 // startWorkers starts a worker for each idle partition that has records, and restarts the
@@ -179,11 +179,11 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 		}
 		if p.gap != nil {
 			limit = min(limit, commitEvery)
-			m.callOnGap(ctx, p)
+			m.startLostMessagesCallback(ctx, p)
 			continue
 		}
 		b := p.nextBatch()
-		m.showFetchError(ctx, p, b != nil)
+		m.updateFetchErrorStatus(ctx, p, b != nil)
 		if b == nil {
 			limit = min(limit, m.idleWait)
 			switch err := p.readError(); {
@@ -198,7 +198,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 		// The end of ctx does not cancel a handler: leaveGroup waits for it.
 		handling, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 		p.busy, p.cancel, limit = true, cancel, min(limit, commitEvery)
-		m.working.Go(func() { m.worker.run(handling, p, b) })
+		m.working.Go(func() { m.worker.processBatches(handling, p, b) })
 	}
 	return limit, m.Restart(ctx, gone)
 }
@@ -207,9 +207,9 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 // librdkafka retries twice a second.
 const fetchErrorTTL = 5 * time.Second
 
-// showFetchError reports a partition's fetch error in the status and the log. The other partitions
-// continue.
-func (m *groupMember) showFetchError(ctx context.Context, p *partition, gotRecords bool) {
+// updateFetchErrorStatus reports a partition's fetch error in the status and the log. The other
+// partitions continue.
+func (m *groupMember) updateFetchErrorStatus(ctx context.Context, p *partition, gotRecords bool) {
 	err := p.takeFetchError()
 	switch {
 	case err != nil && !gotRecords:
@@ -232,7 +232,7 @@ func (m *groupMember) showFetchError(ctx context.Context, p *partition, gotRecor
 // that like a second process with the same Instance. There is no such process, so the member
 // rejoins.
 func (m *groupMember) explainMembershipError(err error) error {
-	if m.Lost && isInstanceTaken(err) {
+	if m.Lost && isDuplicateGroupInstanceID(err) {
 		return &rejoinError{fmt.Errorf("the session of instance %s in consumer group %s expired while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
 	}
 	return m.cfg.explainKafkaError(err)
@@ -243,7 +243,7 @@ const warnEvery = 5 * time.Minute
 
 // handleError handles an error event from Kafka.
 func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
-	if isInstanceTaken(kafkaErr) {
+	if isDuplicateGroupInstanceID(kafkaErr) {
 		return m.explainMembershipError(kafkaErr)
 	}
 	err := m.cfg.explainKafkaError(kafkaErr)
@@ -253,16 +253,16 @@ func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
 	}
 	m.log.Log(ctx, level, "Kafka reported an error", "err", err)
 	m.status.setError(err)
-	if renewed := m.files.RestartErrorIfChanged(err); renewed != nil {
+	if renewed := m.files.ErrorIfChangedOnDisk(err); renewed != nil {
 		return &rejoinError{renewed}
 	}
 	return nil
 }
 
 // openPartition starts reading a partition.
-func (m *groupMember) openPartition(p *partition, feed group.Feed) {
+func (m *groupMember) openPartition(p *partition, feed group.PartitionReader) {
 	p.feed = feed // it has no worker yet
-	m.status.addPartition(p, m.lingering[p.PartitionKey] != nil)
+	m.status.trackAssignedPartition(p, m.lingering[p.PartitionKey] != nil)
 }
 
 // offsetsToCommit returns the offsets to commit. See group.Work.
@@ -284,7 +284,7 @@ func (m *groupMember) dropPartition(p *partition) {
 	}
 	p.close()
 	if p.gap == nil { // with a gap, nothing was read
-		m.lastRead[p.PartitionKey] = p.readProgress()
+		m.lastRead[p.PartitionKey] = p.lastReadPosition()
 	}
 	m.status.removePartition(p)
 }

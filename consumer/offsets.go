@@ -63,9 +63,9 @@ func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (Stored
 	return stored, nil
 }
 
-// withStoredOffset returns a copy of f in which the stored offset, if any, replaces the group's
-// committed offset.
-func (m *groupMember) withStoredOffset(ctx context.Context, f *group.Partition) (*group.Partition, StoredOffset, error) {
+// applyOffsetFromAppDatabase returns a copy of f in which the stored offset, if any, replaces the
+// group's committed offset.
+func (m *groupMember) applyOffsetFromAppDatabase(ctx context.Context, f *group.Partition) (*group.Partition, StoredOffset, error) {
 	if m.cfg.LoadOffset == nil {
 		return f, StoredOffset{}, nil
 	}
@@ -89,7 +89,7 @@ func (m *groupMember) withStoredOffset(ctx context.Context, f *group.Partition) 
 		}
 	}
 	resumed := *f
-	resumed.Committed, resumed.Note = stored.Offset, commitMeta{id: stored.TopicID}.String()
+	resumed.Committed, resumed.Note = stored.Offset, offsetCommitMetadata{id: stored.TopicID}.String()
 	return &resumed, stored, nil
 }
 
@@ -109,13 +109,13 @@ func (c Config) storedOffsetGoneError(g *Gap) error {
 	}
 }
 
-// attemptBatchWithStoredOffset calls the handler of an application that saves offsets in its own
+// handleBatchWithAppManagedOffset calls the handler of an application that saves offsets in its own
 // database (Config.LoadOffset). A batch is one transaction, so it succeeds or fails as a whole.
 //
 // The handler is called even if all records of the batch were skipped, so that it saves the new
 // offset. Otherwise retention would later delete records beyond the saved offset, which would look
 // like lost messages.
-func (w *worker) attemptBatchWithStoredOffset(ctx context.Context, p *partition, b *batch) error {
+func (w *worker) handleBatchWithAppManagedOffset(ctx context.Context, p *partition, b *batch) error {
 	next, broken := b.next, error(nil)
 	// An undecodable record blocks the partition, so the stored offset must not pass it.
 	if len(b.broken) > 0 {

@@ -27,11 +27,11 @@ import (
 type partition struct {
 	rdkafka.PartitionKey
 
-	meta  commitMeta // committed with the offsets
-	began time.Time  // when it was assigned
+	meta  offsetCommitMetadata // committed with the offsets
+	began time.Time            // when it was assigned
 
-	unfolded bool         // batches are not deduplicated
-	stored   StoredOffset // as last loaded or stored; only the worker uses it
+	skipDeduplication bool         // batches are not deduplicated
+	stored            StoredOffset // as last loaded or stored; only the worker uses it
 
 	done   atomic.Int64              // all messages before this offset are done
 	called atomic.Pointer[time.Time] // start of the running handler call; nil if none
@@ -43,20 +43,20 @@ type partition struct {
 	stop     chan struct{}           // closed to stop the worker after the current handler call
 	stopping bool                    // stop is closed
 
-	gap    *Gap      // blocks reading until Config.OnGap accepts it
-	gapErr error     // OnGap's result; set before the send to handlers.ended
-	asked  time.Time // when OnGap was last called; zero if never
+	gap           *Gap      // blocks reading until Config.OnGap accepts it
+	gapErr        error     // OnGap's result; set before the send to handlers.ended
+	onGapCalledAt time.Time // when OnGap was last called; zero if never
 
 	fetchErrs  int       // fetch errors since the last record
 	fetchErrAt time.Time // when the last fetch error occurred
 
 	mu         sync.Mutex
-	feed       group.Feed // nil once it is closed
-	maxRecords int        // of a batch
-	maxBytes   int        // of a batch
-	readErr    error      // why no more records can be taken
-	fetchErr   error      // latest retriable error, until takeFetchError returns it
-	newest     time.Time  // timestamp of the last record taken
+	feed       group.PartitionReader // nil once it is closed
+	maxRecords int                   // of a batch
+	maxBytes   int                   // of a batch
+	readErr    error                 // why no more records can be taken
+	fetchErr   error                 // latest retriable error, until takeFetchError returns it
+	newest     time.Time             // timestamp of the last record taken
 	decode     decoder
 	rows       group.MessageIndexByRow
 	buffer     []kafkasync.Message // holds the current batch; the next one reuses it
@@ -109,7 +109,7 @@ func (p *partition) nextBatch() *batch {
 		b.next = max(b.next, end)
 	}
 	p.buffer = b.todo
-	if !p.unfolded {
+	if !p.skipDeduplication {
 		b.todo = deduplicateByRow(&p.rows, b.todo)
 	}
 	return &b
@@ -181,12 +181,12 @@ func (p *partition) offsetToCommit() rdkafka.Position {
 	return at
 }
 
-// readProgress returns how far this process has read the partition. If the process gets the
+// lastReadPosition returns how far this process has read the partition. If the process gets the
 // partition back later, chooseStartOffsets uses the result to decide where to resume.
-func (p *partition) readProgress() lastRead {
+func (p *partition) lastReadPosition() lastRead {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return lastRead{offset: p.done.Load(), outOfRange: rdkafka.IsOutOfRange(p.readErr), newest: p.newest, asked: p.asked}
+	return lastRead{offset: p.done.Load(), outOfRange: rdkafka.IsOutOfRange(p.readErr), newest: p.newest, onGapCalledAt: p.onGapCalledAt}
 }
 
 // worker hands batches to the handler. The goroutines of all partitions share it.
@@ -200,8 +200,9 @@ type worker struct {
 	letters broker.Sender // nil: there is no dead-letter topic
 }
 
-// run handles b and the following batches, until there are none or the worker is stopped.
-func (w *worker) run(ctx context.Context, p *partition, b *batch) {
+// processBatches handles b and the following batches, until there are none or the worker is
+// stopped.
+func (w *worker) processBatches(ctx context.Context, p *partition, b *batch) {
 	for ; b != nil; b = p.nextBatch() {
 		if !w.retryUntilDone(ctx, p, b) {
 			break
@@ -257,7 +258,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 // remains.
 func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error {
 	if w.cfg.LoadOffset != nil {
-		return w.attemptBatchWithStoredOffset(ctx, p, b)
+		return w.handleBatchWithAppManagedOffset(ctx, p, b)
 	}
 	var err error
 	if len(b.todo) > 0 {

@@ -51,7 +51,7 @@ func (m *groupMember) handleOffsetPoll(s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoinError{s.lost}
 	}
-	if err := m.status.errorIfSetBefore(s.began); err != nil && m.isErrorObsolete(s, err) {
+	if err := m.status.lastErrorIfOlderThan(s.began); err != nil && m.pollProvesErrorResolved(s, err) {
 		m.status.setError(nil)
 	}
 	for i := range s.partitions {
@@ -83,10 +83,10 @@ func (m *groupMember) handleOffsetPoll(s offsetPoll) error {
 	return nil
 }
 
-// isErrorObsolete reports whether the successful offset poll s proves that err, the error shown in
-// Status, no longer applies.
-func (m *groupMember) isErrorObsolete(s offsetPoll, err error) bool {
-	if !m.IsIdle() {
+// pollProvesErrorResolved reports whether the successful offset poll s proves that err, the error
+// shown in Status, no longer applies.
+func (m *groupMember) pollProvesErrorResolved(s offsetPoll, err error) bool {
+	if !m.HasNoPendingAssignOrCommit() {
 		return false // the pending requests clear the error once they succeed
 	}
 	if rdkafka.IsTopicMissing(err) {

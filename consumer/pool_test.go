@@ -90,7 +90,7 @@ func TestAdminPool_PreservesOffsetCommitMetadata(t *testing.T) {
 		t.Errorf("got %+v (%v), want %+v", got, err, want)
 	}
 	for range 2 { // the second time, the group is missing
-		if err := admin.Delete(t.Context()); err != nil {
+		if err := admin.DeleteGroup(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

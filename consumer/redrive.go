@@ -84,7 +84,7 @@ func (o *offsetClient) readPartitionDeadLetters(ctx context.Context, position rd
 	defer p.Close()
 	var records rdkafka.Records
 	for {
-		if err := p.Take(&records, 100, maxBatch); err != nil {
+		if err := p.ReadFetchedRecords(&records, 100, maxBatch); err != nil {
 			return others, fmt.Errorf("reading partition %d of topic %s: %w", position.Partition, position.Topic, err)
 		}
 		for i := range records.Len() {
@@ -148,14 +148,14 @@ func decodeDeadLetter(partition int32, records *rdkafka.Records, i int) (*DeadLe
 // so a second call sends the messages again, which costs work but does no harm. It uses the fields
 // Brokers and Kafka of cfg.
 func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
-	byTopic := map[string][]broker.Letter{}
+	byTopic := map[string][]broker.Record{}
 	var topics []string
 	for i := range letters {
 		l := &letters[i]
 		if _, known := byTopic[l.Topic]; !known {
 			topics = append(topics, l.Topic)
 		}
-		byTopic[l.Topic] = append(byTopic[l.Topic], broker.Letter{Key: l.Key, Value: l.Value, Headers: l.Headers})
+		byTopic[l.Topic] = append(byTopic[l.Topic], broker.Record{Key: l.Key, Value: l.Value, Headers: l.Headers})
 	}
 	for _, topic := range topics {
 		if err := cfg.resendDeadLettersTo(ctx, topic, byTopic[topic]); err != nil {
@@ -168,7 +168,7 @@ func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 // redriveBatchSize limits the messages handed to the producer at once, because it copies them.
 const redriveBatchSize = 1000
 
-func (c Config) resendDeadLettersTo(ctx context.Context, topic string, letters []broker.Letter) error {
+func (c Config) resendDeadLettersTo(ctx context.Context, topic string, letters []broker.Record) error {
 	c.Name, c.Topics = "kafkasync-dead-letters", []string{topic}
 	c = c.withDefaults()
 	if err := errors.Join(c.validate(), c.requireBrokers()); err != nil {

@@ -61,7 +61,7 @@ func TestCertRenewal_DeadLetterProducerUsesNewCertificate(t *testing.T) {
 	}
 	s := opened.(*kafkaSender)
 	defer s.Close()
-	tooLarge := []broker.Letter{{Value: make([]byte, 2<<20)}} // librdkafka refuses it at once
+	tooLarge := []broker.Record{{Value: make([]byte, 2<<20)}} // librdkafka refuses it at once
 	first := s.producer
 	if err := s.Send(t.Context(), tooLarge); err == nil || s.producer != first {
 		t.Errorf("after an error (%v) with the present files: got another producer, or no error", err)
@@ -70,7 +70,7 @@ func TestCertRenewal_DeadLetterProducerUsesNewCertificate(t *testing.T) {
 	if err := s.Send(t.Context(), tooLarge); err == nil || s.producer == first {
 		t.Errorf("after an error (%v) with renewed files: got the same producer, or no error", err)
 	}
-	if err := s.Send(t.Context(), []broker.Letter{{Value: []byte("{}")}}); err != nil {
+	if err := s.Send(t.Context(), []broker.Record{{Value: []byte("{}")}}); err != nil {
 		t.Errorf("with the next producer: %v", err)
 	}
 }

@@ -38,7 +38,7 @@ const (
 // error. Messages that have no position are not waited for. These are the messages of a backfill,
 // and those for related rows that kafkasync found with a database query (the touches setting).
 func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx context.Context, query string) (bool, error)) error {
-	for _, pos := range newestPositions(batch) {
+	for _, pos := range logPositionsReplicaMustReach(batch) {
 		query, err := SeenQuery(pos)
 		if err != nil {
 			return err
@@ -59,19 +59,19 @@ func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx c
 	return nil
 }
 
-// series is the key for grouping a batch's messages by delay and replication domain. Within one
-// group, the WAL or binlog positions are in ascending order, and replicas apply them in that order.
-// So it is enough to wait for the last position of each group.
-type series struct {
+// orderedPositionGroup is the key for grouping a batch's messages by delay and replication domain.
+// Within one group, the WAL or binlog positions are in ascending order, and replicas apply them in
+// that order. So it is enough to wait for the last position of each group.
+type orderedPositionGroup struct {
 	delay  time.Duration // 0 for instant messages
 	domain string        // MariaDB replication domain; domains are applied in parallel
 }
 
-// newestPositions returns the WAL or binlog positions that a replica must reach to have all changes
-// in batch. For Postgres and MariaDB, that is the last position for each delay and replication
-// domain. For MySQL, it is a single GTID set.
-func newestPositions(batch []kafkasync.Message) (positions []string) {
-	at := map[series]int{} // the index in positions
+// logPositionsReplicaMustReach returns the WAL or binlog positions that a replica must reach to
+// have all changes in batch. For Postgres and MariaDB, that is the last position for each delay and
+// replication domain. For MySQL, it is a single GTID set.
+func logPositionsReplicaMustReach(batch []kafkasync.Message) (positions []string) {
+	at := map[orderedPositionGroup]int{} // the index in positions
 	for i := range batch {
 		m := &batch[i]
 		// Skip backfill messages, which have no position. Also skip MySQL positions, which contain
@@ -79,7 +79,7 @@ func newestPositions(batch []kafkasync.Message) (positions []string) {
 		if m.Pos == "" || strings.Contains(m.Pos, ":") {
 			continue
 		}
-		one := series{delay: m.Delayed}
+		one := orderedPositionGroup{delay: m.Delayed}
 		if parts := mariaDBPos.FindStringSubmatch(m.Pos); parts != nil {
 			one.domain = parts[1]
 		}
@@ -90,19 +90,19 @@ func newestPositions(batch []kafkasync.Message) (positions []string) {
 		}
 		positions[n] = m.Pos
 	}
-	if gtids := newestGTIDs(batch); gtids != "" {
+	if gtids := gtidSetReplicaMustReach(batch); gtids != "" {
 		positions = append(positions, gtids)
 	}
 	return positions
 }
 
-// newestGTIDs returns the set of MySQL GTIDs in batch that a replica must have applied. The last
-// GTID alone is not enough, because a replica may apply transactions out of order
+// gtidSetReplicaMustReach returns the set of MySQL GTIDs in batch that a replica must have applied.
+// The last GTID alone is not enough, because a replica may apply transactions out of order
 // (replica_preserve_commit_order=OFF).
 //
 // If the batch spans a failover, the old primary's GTIDs are left out. Either they were applied
 // before the new primary's transactions, or the failover lost them and the wait would never end.
-func newestGTIDs(batch []kafkasync.Message) string {
+func gtidSetReplicaMustReach(batch []kafkasync.Message) string {
 	primary := map[time.Duration]string{} // the server UUID of the last GTID, by message delay
 	for i := range batch {
 		if server, _, found := strings.Cut(batch[i].Pos, ":"); found {

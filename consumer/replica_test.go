@@ -137,7 +137,7 @@ func TestSeenQuery_TellsIfTransactionIsVisibleOnMySQLAndMariaDB(t *testing.T) {
 	}
 }
 
-func TestSeenQuery_RejectsInvalidWALOrBinlogPosition(t *testing.T) {
+func TestReplicaCatchUpQuery_RejectsInvalidWALOrBinlogPosition(t *testing.T) {
 	for _, pos := range []string{"", "binlog.000003:1234", "0/16B3748'; DROP TABLE products", "1-2", "3e11fa47:1"} {
 		if query, err := consumer.SeenQuery(pos); err == nil {
 			t.Errorf("%q: got the query %s, want an error", pos, query)
@@ -150,7 +150,7 @@ func TestSeenQuery_RejectsInvalidWALOrBinlogPosition(t *testing.T) {
 	}
 }
 
-func TestAwaitReplica_WaitsOnlyForNewestPositions(t *testing.T) {
+func TestAwaitReplica_ChecksOnlyTheLatestLSNsOrGTIDsOfBatch(t *testing.T) {
 	const source, other = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "4e11fa47-71ca-11e1-9e33-c80aa9429562"
 	tests := []struct {
 		name  string

@@ -80,7 +80,7 @@ func TestStandalone_GroupsOnOneTopicResumeAtTheirOwnOffsets(t *testing.T) {
 	awaitOffsets(t, &restarted, []int64{3, 4})
 }
 
-func TestStandalone_BlockedConsumerDoesNotBlockItsSharedClient(t *testing.T) {
+func TestSharedKafkaClient_BlockedHandlerDoesNotStallOtherConsumers(t *testing.T) {
 	t.Parallel()
 	const backlog = 20000 // more than a partition prefetches
 	s, _ := newKfakeFixture(t, 1)
@@ -127,7 +127,7 @@ func TestStandalone_StopDoesNotRecreateDeletedGroup(t *testing.T) {
 	r := run(t, cfg, &recorder{})
 	s.publish(t, 0, 0, 3)
 	eventually(t, "the commit", func() bool { return s.committed(t, 1)[0] == 3 })
-	if err := pool.Admin(cfg.Brokers, cfg.Name, group.Settings{}).Delete(t.Context()); err != nil {
+	if err := pool.Admin(cfg.Brokers, cfg.Name, group.Settings{}).DeleteGroup(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _ = r.end(t); cluster.GroupInfo(cfg.Name) != nil {

@@ -17,20 +17,20 @@ import (
 // that joins a new group with Latest may receive messages from up to this long before the start.
 const skew = time.Second
 
-// commitMeta is the metadata committed with each offset. A change of id shows that the topic was
-// recreated. count decides where a partition without a committed offset starts. If its number is
-// below count, it existed when the group started, and is read from the group's start time.
-// Otherwise it was added later, and is read from its beginning.
-type commitMeta struct {
+// offsetCommitMetadata is the metadata committed with each offset. A change of id shows that the
+// topic was recreated. count decides where a partition without a committed offset starts. If its
+// number is below count, it existed when the group started, and is read from the group's start
+// time. Otherwise it was added later, and is read from its beginning.
+type offsetCommitMetadata struct {
 	id    string // topic ID
 	count int64  // the topic's partition count when the group first read it
 	from  int64  // the group's start time in Unix milliseconds; 0 means earliest
 }
 
-func (n commitMeta) String() string { return group.FormatMetadata(n.id, n.count, n.from) }
+func (n offsetCommitMetadata) String() string { return group.FormatMetadata(n.id, n.count, n.from) }
 
 // parseCommitMeta parses the result of String. It returns false for any other text.
-func parseCommitMeta(text string) (n commitMeta, ok bool) {
+func parseCommitMeta(text string) (n offsetCommitMetadata, ok bool) {
 	n.id, ok = group.ParseMetadata(text, &n.count, &n.from)
 	return n, ok
 }
@@ -40,15 +40,15 @@ type startPoint struct {
 	offset int64
 	since  time.Time // if set, start at the first message at or after this time
 	gap    *Gap
-	meta   commitMeta // committed with the offsets
+	meta   offsetCommitMetadata // committed with the offsets
 }
 
-// startMetadataByTopic returns one commitMeta for each topic that has a committed offset. The
-// metadata says where the group started reading the topic. A topic without an entry is new to the
-// group. If a topic's partitions have different metadata, the one with the highest commitMeta.count
-// is used.
-func startMetadataByTopic(found []group.Partition) map[string]commitMeta {
-	known := map[string]commitMeta{}
+// commitMetadataByTopic returns one offsetCommitMetadata for each topic that has a committed
+// offset. The metadata says where the group started reading the topic. A topic without an entry is
+// new to the group. If a topic's partitions have different metadata, the one with the highest
+// offsetCommitMetadata.count is used.
+func commitMetadataByTopic(found []group.Partition) map[string]offsetCommitMetadata {
+	known := map[string]offsetCommitMetadata{}
 	for i := range found {
 		if found[i].Committed < 0 {
 			continue
@@ -63,10 +63,10 @@ func startMetadataByTopic(found []group.Partition) map[string]commitMeta {
 
 // chooseStart decides where reading a partition starts: at the committed offset if there is one, at
 // start if the topic is new to the group, and at the beginning if the partition was added later.
-// known comes from startMetadataByTopic, and count is the topic's partition count.
-func chooseStart(p *group.Partition, known map[string]commitMeta, count int64, start Start, now time.Time) startPoint {
+// known comes from commitMetadataByTopic, and count is the topic's partition count.
+func chooseStart(p *group.Partition, known map[string]offsetCommitMetadata, count int64, start Start, now time.Time) startPoint {
 	origin, found := known[p.Topic]
-	b := startPoint{offset: p.Committed, meta: commitMeta{id: p.ID, count: origin.count, from: origin.from}}
+	b := startPoint{offset: p.Committed, meta: offsetCommitMetadata{id: p.ID, count: origin.count, from: origin.from}}
 	if p.Committed >= 0 {
 		b.gap = detectLostMessages(p)
 		if b.gap != nil {
@@ -145,17 +145,17 @@ func (c Config) messagesExpiredError(g *Gap, found []group.Partition) error {
 
 // lastRead is what this process remembers about a partition that it has released.
 type lastRead struct {
-	offset     int64     // all messages before this offset were done
-	outOfRange bool      // the next offset was out of range
-	newest     time.Time // timestamp of the last record taken; zero if none
-	asked      time.Time // when OnGap was called for the last accepted gap; zero if none
+	offset        int64     // all messages before this offset were done
+	outOfRange    bool      // the next offset was out of range
+	newest        time.Time // timestamp of the last record taken; zero if none
+	onGapCalledAt time.Time // when OnGap was called for the last accepted gap; zero if none
 }
 
-// rereadTimeAfterTruncation returns the time from which a partition must be reread, or zero if it
-// can resume at the committed offset. After a log truncation (an unclean election), librdkafka
-// finds the next offset out of range. By the time the partition restarts, the log may have grown
-// past that offset again, with records that were never read (KIP-320).
-func (l *lastRead) rereadTimeAfterTruncation(f *group.Partition) time.Time {
+// seekTimestampAfterLogTruncation returns the time from which a partition must be reread, or zero
+// if it can resume at the committed offset. After a log truncation (an unclean election),
+// librdkafka finds the next offset out of range. By the time the partition restarts, the log may
+// have grown past that offset again, with records that were never read (KIP-320).
+func (l *lastRead) seekTimestampAfterLogTruncation(f *group.Partition) time.Time {
 	// A committed offset above l.offset means that another process has read further since.
 	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset {
 		return time.Time{}
@@ -165,22 +165,22 @@ func (l *lastRead) rereadTimeAfterTruncation(f *group.Partition) time.Time {
 
 // chooseStartOffsets decides where each partition is read from. See group.Work.
 func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Partition, all []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
-	if err := group.CheckPartitionsFitBuffers(m.group, len(m.Partitions)+len(found)); err != nil {
+	if err := group.CheckPrefetchBuffersSuffice(m.group, len(m.Partitions)+len(found)); err != nil {
 		return nil, nil, err
 	}
-	known, counts := startMetadataByTopic(all), map[string]int64{}
+	known, counts := commitMetadataByTopic(all), map[string]int64{}
 	for i := range all {
 		counts[all[i].Topic]++
 	}
 	for _, f := range found {
-		f, stored, err := m.withStoredOffset(ctx, f)
+		f, stored, err := m.applyOffsetFromAppDatabase(ctx, f)
 		if err != nil {
 			return nil, nil, err
 		}
 		b := chooseStart(f, known, counts[f.Topic], m.cfg.Start, time.Now())
 		last := m.lastRead[f.Key()]
 		if b.gap == nil && f.Committed >= 0 {
-			b.since = last.rereadTimeAfterTruncation(f)
+			b.since = last.seekTimestampAfterLogTruncation(f)
 		}
 		// The topic did not exist when Run started, so all of its messages are newer than that.
 		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] {
@@ -193,9 +193,9 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 			return nil, nil, err
 		}
 		p := &partition{
-			PartitionKey: f.Key(), meta: b.meta, began: time.Now(), stop: make(chan struct{}), gap: b.gap, asked: last.asked,
+			PartitionKey: f.Key(), meta: b.meta, began: time.Now(), stop: make(chan struct{}), gap: b.gap, onGapCalledAt: last.onGapCalledAt,
 			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewMessageIndexByRow(), buffers: m.buffers,
-			stored: stored, unfolded: m.cfg.LoadOffset != nil,
+			stored: stored, skipDeduplication: m.cfg.LoadOffset != nil,
 		}
 		p.done.Store(b.offset)
 		positions, partitions = append(positions, rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: b.offset}), append(partitions, p)
@@ -209,7 +209,7 @@ func (m *groupMember) handleLostMessages(ctx context.Context, f *group.Partition
 	switch {
 	case b.gap == nil:
 	case m.cfg.OnGap != nil:
-		answered, err := m.lossPredatesLastOnGapCall(ctx, f, b.gap)
+		answered, err := m.isMessageLossAlreadyHandled(ctx, f, b.gap)
 		if err != nil {
 			return fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 		}
@@ -248,9 +248,9 @@ func (m *groupMember) resolveStartTime(ctx context.Context, f *group.Partition, 
 	return nil
 }
 
-// callOnGap calls Config.OnGap in a goroutine, for one gap at a time. As with a handler, only the
-// partition waits, so the application may refresh its store before it returns.
-func (m *groupMember) callOnGap(ctx context.Context, p *partition) {
+// startLostMessagesCallback calls Config.OnGap in a goroutine, for one gap at a time. As with a
+// handler, only the partition waits, so the application may refresh its store before it returns.
+func (m *groupMember) startLostMessagesCallback(ctx context.Context, p *partition) {
 	all := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
@@ -258,7 +258,7 @@ func (m *groupMember) callOnGap(ctx context.Context, p *partition) {
 	m.log.WarnContext(ctx, "unread messages were lost: calling Config.OnGap to decide whether to continue",
 		"topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
 	asking, cancel := context.WithCancelCause(ctx)
-	p.busy, p.cancel, p.asked = true, cancel, time.Now()
+	p.busy, p.cancel, p.onGapCalledAt = true, cancel, time.Now()
 	gap := *p.gap
 	m.working.Go(func() {
 		p.gapErr = m.cfg.OnGap(asking, gap)
@@ -266,9 +266,9 @@ func (m *groupMember) callOnGap(ctx context.Context, p *partition) {
 	})
 }
 
-// handleOnGapResult resumes a partition if Config.OnGap accepted the loss of its unread messages,
-// and returns OnGap's error otherwise.
-func (m *groupMember) handleOnGapResult(ctx context.Context, p *partition) error {
+// finishLostMessagesCallback resumes a partition if Config.OnGap accepted the loss of its unread
+// messages, and returns OnGap's error otherwise.
+func (m *groupMember) finishLostMessagesCallback(ctx context.Context, p *partition) error {
 	if p.gapErr != nil {
 		return &onGapError{p.gapErr}
 	}
@@ -280,12 +280,12 @@ func (m *groupMember) handleOnGapResult(ctx context.Context, p *partition) error
 	return nil
 }
 
-// lossPredatesLastOnGapCall reports whether the last OnGap call also accounts for newly lost
+// isMessageLossAlreadyHandled reports whether the last OnGap call also accounts for newly lost
 // messages. Retention keeps deleting messages while OnGap refreshes the store. If all of them
 // predate the call, the refresh has seen their changes. Without this check, OnGap could be called
 // forever.
-func (m *groupMember) lossPredatesLastOnGapCall(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
-	asked := m.lastRead[f.Key()].asked
+func (m *groupMember) isMessageLossAlreadyHandled(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
+	asked := m.lastRead[f.Key()].onGapCalledAt
 	if asked.IsZero() || g.From == g.To { // From == To means that retention was not the cause.
 		return false, nil
 	}

@@ -69,11 +69,11 @@ func (s *status) snapshot() Status {
 func (s *status) setError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err, s.errAt = rdkafka.ErrorToShow(s.err, err), time.Now()
+	s.err, s.errAt = rdkafka.MoreInformativeError(s.err, err), time.Now()
 }
 
-// errorIfSetBefore returns the error, unless it was set after t.
-func (s *status) errorIfSetBefore(t time.Time) error {
+// lastErrorIfOlderThan returns the error, unless it was set after t.
+func (s *status) lastErrorIfOlderThan(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.errAt.After(t) {
@@ -82,7 +82,7 @@ func (s *status) errorIfSetBefore(t time.Time) error {
 	return s.err
 }
 
-func (s *status) addPartition(p *partition, oldHandlerRunning bool) {
+func (s *status) trackAssignedPartition(p *partition, oldHandlerRunning bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.partitions[p] = &PartitionStatus{Topic: p.Topic, Partition: p.Number, Stuck: oldHandlerRunning}

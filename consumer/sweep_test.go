@@ -107,7 +107,7 @@ func TestStaleRowCleanup_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 
 // A row has changed since the backfill began, and the message about that waits in another
 // partition. The sweep loads the row from a replica that does not show the change yet.
-func TestStaleRowCleanup_LaterMessageOverwritesOutdatedReload(t *testing.T) {
+func TestStaleRowCleanup_LaterUpdateOverwritesRowReadFromLaggingReplica(t *testing.T) {
 	v := newVersioned()
 	v.hold(7, 20, "before")
 	v.primary[7] = "before"
@@ -151,7 +151,7 @@ func TestStaleRowCleanup_WarnsOnceIfStaleFuncIsUnset(t *testing.T) {
 	}
 }
 
-func TestDeduplicateByRow_KeepsStaleRowCleanupOfOlderMessage(t *testing.T) {
+func TestDeduplicateByRow_KeepsEndOfBackfillMarkerOfDroppedMessage(t *testing.T) {
 	v := newVersioned()
 	v.hold(1, 20, "deleted")
 	v.primary[3] = "three"
@@ -161,9 +161,9 @@ func TestDeduplicateByRow_KeepsStaleRowCleanupOfOlderMessage(t *testing.T) {
 	}
 }
 
-func TestDeduplicate_InjectedBugIsCaught(t *testing.T) {
+func TestDeduplicate_TestFailsIfCodeIsPatchedToDropEndOfBackfillMarker(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestDeduplicateByRow_KeepsStaleRowCleanupOfOlderMessage")
+	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestDeduplicateByRow_KeepsEndOfBackfillMarkerOfDroppedMessage")
 }
 
 // Other consumers skip a message addressed to one consumer, so fold must never let it replace a

@@ -273,8 +273,8 @@ func (r *changedRows[K]) idsPossiblyNotYetVisible(loaded func(id K) bool) []K {
 	return ids
 }
 
-// staleRows is how many of the ids from Sync.Stale are passed to one call of Load.
-const staleRows = 1000
+// staleRowsPerLoad is how many of the ids from Sync.Stale are passed to one call of Load.
+const staleRowsPerLoad = 1000
 
 // apply loads the changed rows and writes them to the store. If one of the messages ends a
 // backfill, apply also rechecks the stored rows that are older than the backfill.
@@ -287,21 +287,21 @@ func (s Sync[K, Row]) apply(ctx context.Context, rows *changedRows[K]) error {
 		warnStaleRowsRemain(ctx, s.Table)
 		return err
 	}
-	return errors.Join(err, s.syncStaleRows(ctx, *rows.sweep))
+	return errors.Join(err, s.reloadRowsOlderThanBackfill(ctx, *rows.sweep))
 }
 
-// unswept logs a warning, once per table, if a backfill ends and the optional callback Sync.Stale
-// is nil. Without that callback, rows whose delete message was missed stay in the store. Sync has
-// no logger, so Consumer.Run puts this value into the context.
-type unswept struct {
+// staleRowWarner logs a warning, once per table, if a backfill ends and the optional callback
+// Sync.Stale is nil. Without that callback, rows whose delete message was missed stay in the store.
+// Sync has no logger, so Consumer.Run puts this value into the context.
+type staleRowWarner struct {
 	log    *slog.Logger
 	tables sync.Map // tables already warned about
 }
 
-type unsweptKey struct{}
+type staleRowWarnerKey struct{}
 
 func warnStaleRowsRemain(ctx context.Context, table string) {
-	u, ok := ctx.Value(unsweptKey{}).(*unswept)
+	u, ok := ctx.Value(staleRowWarnerKey{}).(*staleRowWarner)
 	if !ok { // Sync was not called by a Consumer
 		return
 	}
@@ -311,11 +311,11 @@ func warnStaleRowsRemain(ctx context.Context, table string) {
 	}
 }
 
-// syncStaleRows runs at the end of a backfill; m is the backfill's last message. It reloads every
-// stored row whose version is older than the backfill, and upserts or deletes the row. It deletes
-// only rows that the primary does not have, so it may safely run before the backfill's messages in
-// other partitions are handled.
-func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) error {
+// reloadRowsOlderThanBackfill runs at the end of a backfill; m is the backfill's last message. It
+// reloads every stored row whose version is older than the backfill, and upserts or deletes the
+// row. It deletes only rows that the primary does not have, so it may safely run before the
+// backfill's messages in other partitions are handled.
+func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasync.Message) error {
 	// Every row below is synced as if m were its message. After deduplication, m may be an insert
 	// or update, and for those syncRows waits and loads missing rows a second time. Mark m as a
 	// backfill message to avoid that.
@@ -345,7 +345,7 @@ func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) er
 		for _, id := range stale {
 			before[id] = true
 		}
-		for some := range slices.Chunk(fresh, staleRows) {
+		for some := range slices.Chunk(fresh, staleRowsPerLoad) {
 			rows := newChangedRows[K]()
 			rows.stale = true
 			for _, id := range some {

@@ -50,7 +50,7 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	first := len(b.messages)
 	b.rows.Forget() // messages of different partitions do not collapse
 	for h, c := p.firstUnbatchedMessage(); h != nil; h, c = p.firstUnbatchedMessage() {
-		due, ok := h.dueTime(c.seen, delay, now)
+		due, ok := h.dueTime(c.readAt, delay, now)
 		if !ok || !b.add(h, due) {
 			break
 		}
@@ -66,7 +66,7 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 // for the same row, the older of the two is dropped; the order of the rest does not change. A
 // message with the field For is exempt. Only the named consumer reads it, so it cannot replace a
 // message that all consumers need.
-func (b *batch) add(h *heldMessage, at due) bool {
+func (b *batch) add(h *waitingMessage, at due) bool {
 	size := sizeOf(&h.Message)
 	b.full = b.full || b.hasProbe && b.probe || len(b.messages) > 0 && b.size+size > batchBytes
 	if b.full {
@@ -83,9 +83,9 @@ func (b *batch) add(h *heldMessage, at due) bool {
 			if b.messages[other].Seq > h.Seq {
 				return true
 			}
-			b.messages[other].Topic = "" // marks it for removal by removeSuperseded
+			b.messages[other].Topic = "" // marks it for removal by removeOlderDuplicates
 		}
-		b.rows.Put(len(b.messages))
+		b.rows.RecordNewestMessageIndex(len(b.messages))
 	}
 	b.messages, b.due = append(b.messages, h.Message), append(b.due, at)
 	return true
@@ -99,8 +99,8 @@ func sizeOf(m *kafkasync.Message) int {
 	return size
 }
 
-// removeSuperseded removes the messages that a newer one has replaced.
-func (b *batch) removeSuperseded() {
+// removeOlderDuplicates removes the messages that a newer one has replaced.
+func (b *batch) removeOlderDuplicates() {
 	kept := 0
 	for i := range b.messages {
 		if b.messages[i].Topic == "" {

@@ -22,7 +22,7 @@ func partitionOf(texts ...string) *partition {
 			p.chunks = append(p.chunks, &messageChunk{})
 			continue
 		}
-		h := heldMessage{Message: kafkasync.Message{Topic: "products", Offset: int64(i), Op: kafkasync.Updated, Pipeline: "shop", Table: "products"}, appended: true}
+		h := waitingMessage{Message: kafkasync.Message{Topic: "products", Offset: int64(i), Op: kafkasync.Updated, Pipeline: "shop", Table: "products"}, appended: true}
 		for at, word := range strings.Fields(text) {
 			switch {
 			case at == 0:
@@ -60,7 +60,7 @@ func gathered(b *batch, partitions ...*partition) (seqs []int64, collapsed uint6
 	for _, p := range partitions {
 		b.addDueMessages(p, 0, clockReading{node: dueNow, broker: dueNow})
 	}
-	b.removeSuperseded()
+	b.removeOlderDuplicates()
 	for i := range b.messages {
 		seqs = append(seqs, b.messages[i].Seq)
 	}
@@ -130,11 +130,11 @@ func TestBatch_DoesNotDeduplicateAcrossPartitions(t *testing.T) {
 	}
 }
 
-func TestPartition_AdvancesToAcknowledgedOffset(t *testing.T) {
+func TestPartition_CommitOffsetAdvancesOnlyAfterResendIsAcknowledged(t *testing.T) {
 	p := partitionOf("a 1", "b 2", "/", "c 3", "d 4")
 	p.taken = 100
 	for _, c := range p.chunks {
-		c.seen = never // so that only the timestamps decide
+		c.readAt = never // so that only the timestamps decide
 		for i := range c.held {
 			c.held[i].written = c.held[i].Seq
 		}
@@ -157,7 +157,7 @@ func TestPartition_AdvancesToAcknowledgedOffset(t *testing.T) {
 		if len(b.messages) == 0 || p.position.Offset != step.flying {
 			t.Errorf("at %d: got %d messages in flight, the place %d, want %d", step.now, len(b.messages), p.position.Offset, step.flying)
 		}
-		if free := p.markAcked(); len(free) != step.free || p.position.Offset != step.landed {
+		if free := p.releaseAckedBuffers(); len(free) != step.free || p.position.Offset != step.landed {
 			t.Errorf("at %d: got %d chunks free, the place %d, want %d, %d", step.now, len(free), p.position.Offset, step.free, step.landed)
 		}
 	}
@@ -179,7 +179,7 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 		for _, extra := range []bool{false, true} {
 			p := partitionOf()
 			for i := range 10 {
-				h := heldMessage{Message: kafkasync.Message{Topic: "products", Pipeline: "shop", Table: "products", Key: fmt.Appendf(nil, "ke%d", i), Seq: int64(i)}}
+				h := waitingMessage{Message: kafkasync.Message{Topic: "products", Pipeline: "shop", Table: "products", Key: fmt.Appendf(nil, "ke%d", i), Seq: int64(i)}}
 				if bulk := make([]byte, tt.size); extra {
 					h.Extra = []kafkasync.Header{{Value: bulk}}
 				} else {
@@ -204,7 +204,7 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 	}
 }
 
-func TestBatch_EndsAtFirstBrokerTimestampWhileClockIsUnknown(t *testing.T) {
+func TestBatch_HoldsOneLogAppendTimeMessageUntilBrokerClockIsKnown(t *testing.T) {
 	tests := []struct {
 		name       string
 		partitions []*partition
@@ -225,7 +225,7 @@ func TestBatch_EndsAtFirstBrokerTimestampWhileClockIsUnknown(t *testing.T) {
 	}
 }
 
-func TestBatch_ReleasesDroppedMessages(t *testing.T) {
+func TestBatch_ResetKeepsNoReferencesToOldMessages(t *testing.T) {
 	b := newBatch()
 	gathered(b, partitionOf("a 1", "a 2", "b 3"))
 	b.reset(false)
@@ -265,7 +265,7 @@ func decodeAndGather(tb testing.TB) func() {
 		p := &partition{chunks: []*messageChunk{c}}
 		into.reset(false)
 		into.addDueMessages(p, 0, clockReading{node: dueNow, broker: dueNow})
-		if into.removeSuperseded(); len(into.messages) != maxRecords {
+		if into.removeOlderDuplicates(); len(into.messages) != maxRecords {
 			tb.Fatalf("got %d messages, want %d", len(into.messages), maxRecords)
 		}
 	}

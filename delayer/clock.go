@@ -65,10 +65,10 @@ func (c *Clock) readNodeAndBrokerTime() clockReading {
 	return clockReading{node: node.UnixMilli(), broker: node.Add(max(c.newest, c.previous)).UnixMilli(), known: c.known}
 }
 
-// nowForTimestampType returns the time to compare a record's timestamp with. For LogAppendTime that
-// is the brokers' time. A CreateTime timestamp comes from the unknown clock of another node, so the
-// delay must have passed by both the brokers' time and this node's.
-func (r clockReading) nowForTimestampType(isLogAppendTime bool) int64 {
+// nowToCompareWithRecord returns the time to compare a record's timestamp with. For LogAppendTime
+// that is the brokers' time. A CreateTime timestamp comes from the unknown clock of another node,
+// so the delay must have passed by both the brokers' time and this node's.
+func (r clockReading) nowToCompareWithRecord(isLogAppendTime bool) int64 {
 	if isLogAppendTime {
 		return r.broker
 	}

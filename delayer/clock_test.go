@@ -32,7 +32,7 @@ func (c *clocks) behind() time.Duration {
 	return c.true.Add(c.broker).Sub(time.UnixMilli(c.clock.readNodeAndBrokerTime().broker))
 }
 
-func TestClock_UsesNodeTimeBeforeFirstSample(t *testing.T) {
+func TestClock_UsesLocalTimeUntilFirstBrokerTimestampArrives(t *testing.T) {
 	c := newClocks(10*time.Minute, 0)
 	c.true = c.true.Add(time.Hour)
 	if now := c.clock.readNodeAndBrokerTime(); now.known || now.node != now.broker || now.node != c.true.Add(c.node).UnixMilli() {
@@ -82,7 +82,7 @@ func TestClock_EstimatesBrokerTimeFromFastestAck(t *testing.T) {
 	}
 }
 
-func TestClock_FollowsBrokerClockChangeWithinTwoSampleWindows(t *testing.T) {
+func TestClock_FollowsBrokerClockJumpWithinAboutAMinute(t *testing.T) {
 	tests := []struct {
 		name  string
 		by    time.Duration
@@ -121,8 +121,8 @@ func TestClockReading_SelectsClockByTimestampType(t *testing.T) {
 		{200, 100, 100, 100},
 	} {
 		r := clockReading{node: tt.node, broker: tt.broker, known: true}
-		if r.nowForTimestampType(true) != tt.appended || r.nowForTimestampType(false) != tt.created {
-			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d", tt.node, tt.broker, r.nowForTimestampType(true), r.nowForTimestampType(false), tt.appended, tt.created)
+		if r.nowToCompareWithRecord(true) != tt.appended || r.nowToCompareWithRecord(false) != tt.created {
+			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d", tt.node, tt.broker, r.nowToCompareWithRecord(true), r.nowToCompareWithRecord(false), tt.appended, tt.created)
 		}
 	}
 }

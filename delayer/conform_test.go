@@ -59,7 +59,7 @@ func TestGroupClient_InMemoryFakePassesConformanceSuite(t *testing.T) {
 					return x
 				},
 			})
-			for _, wrong := range m.Violations() {
+			for _, wrong := range m.ClientAPIMisuses() {
 				t.Error(wrong)
 			}
 		})
@@ -208,13 +208,13 @@ type testMember struct {
 
 	t     *testing.T
 	topic string
-	feeds map[int32]group.Feed
+	feeds map[int32]group.PartitionReader
 	lost  int // partitions
 }
 
 func enroll(t *testing.T, h harness, topic string) *testMember {
 	t.Helper()
-	x := &testMember{membership: h.join(t, topic), t: t, topic: topic, feeds: map[int32]group.Feed{}}
+	x := &testMember{membership: h.join(t, topic), t: t, topic: topic, feeds: map[int32]group.PartitionReader{}}
 	t.Cleanup(func() { // before the group is closed
 		for _, f := range x.feeds {
 			f.Close()
@@ -520,10 +520,10 @@ func woken(t *testing.T, h harness) {
 	}
 	wake := func() time.Duration {
 		quiet()
-		x.Wake()
+		x.InterruptPoll()
 		began := time.Now()
 		x.turn(20 * time.Second)
-		timer := time.AfterFunc(100*time.Millisecond, x.Wake)
+		timer := time.AfterFunc(100*time.Millisecond, x.InterruptPoll)
 		defer timer.Stop()
 		x.turn(20 * time.Second)
 		return time.Since(began)
@@ -605,7 +605,7 @@ func claimed(t *testing.T, h harness) {
 	x := enroll(t, h, topic)
 	x.all()
 	free := func(of *testMember) int {
-		left, err := of.UnassignedPartitions(t.Context(), both)
+		left, err := of.ExcludePartitionsOfOthers(t.Context(), both)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -31,7 +31,7 @@ func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32
 		written = min(r.Written.UnixMilli(), never)
 		c.newest = written
 	}
-	hasDelay, truncated := d.peekDelayAndTruncate(r)
+	hasDelay, truncated := d.peekDelayAndOpHeaders(r)
 	if truncated {
 		c.afterTruncate = true
 	}
@@ -41,7 +41,7 @@ func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32
 	case truncated:
 		return errors.New("a truncate message cannot be resent as a delay message")
 	}
-	c.held = append(c.held, heldMessage{written: written, appended: r.Appended, afterTruncate: c.afterTruncate})
+	c.held = append(c.held, waitingMessage{written: written, appended: r.Appended, afterTruncate: c.afterTruncate})
 	h := &c.held[len(c.held)-1]
 	if err := d.decodeHeaders(c, &h.Message, r); err != nil {
 		c.held = c.held[:len(c.held)-1]
@@ -53,10 +53,10 @@ func (d *decoder) decodeIntoChunk(c *messageChunk, topic string, partition int32
 	return nil
 }
 
-// peekDelayAndTruncate reports whether a record's delay header matches this decoder's delay, and
+// peekDelayAndOpHeaders reports whether a record's delay header matches this decoder's delay, and
 // whether the record is a table truncate. Most records are resent copies already, or have another
 // delay, and need no further decoding.
-func (d *decoder) peekDelayAndTruncate(r *group.Record) (hasDelay, truncated bool) {
+func (d *decoder) peekDelayAndOpHeaders(r *group.Record) (hasDelay, truncated bool) {
 	for i := range r.Headers {
 		switch h := &r.Headers[i]; string(h.Name) {
 		case "delay":
@@ -71,7 +71,7 @@ func (d *decoder) peekDelayAndTruncate(r *group.Record) (hasDelay, truncated boo
 // decodeHeaders decodes a record's headers into m.
 func (d *decoder) decodeHeaders(c *messageChunk, m *kafkasync.Message, r *group.Record) error {
 	at := len(c.headers)
-	err := d.Read(m, r.Headers, func(name string, value []byte) {
+	err := d.DecodeHeaders(m, r.Headers, func(name string, value []byte) {
 		c.headers = append(c.headers, kafkasync.Header{Key: name, Value: value})
 	})
 	if m.Delayed != 0 {

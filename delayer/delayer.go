@@ -134,7 +134,7 @@ func (d *Delayer) run(ctx context.Context) error {
 		group: joined, files: files, decoder: newDecoder(d.cfg.Delay), outOfRange: d.outOfRange, batch: newBatch(),
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
-		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopBatching, Drop: m.dropPartition, Divide: m.resizeMessageBuffers,
+		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopResendingMessages, Drop: m.dropPartition, Divide: m.resizeMessageBuffers,
 		Explain: d.cfg.explainKafkaError, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: stallPolls,
 	}, d.lastKnown, d.log)
 	m.resizeMessageBuffers()
@@ -151,16 +151,16 @@ func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *groupMember)
 	batches, acked := make(chan *batch, 1), make(chan *batch, 1)
 	found := make(chan offsetPoll, 1)
 	m.batches, m.acked, m.found = batches, acked, found
-	publish := &publisher{sink: out, wake: m.group.Wake}
-	polls := &offsetPoller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, found: found, wake: m.group.Wake}
+	publish := &publisher{sink: out, wake: m.group.InterruptPoll}
+	polls := &offsetPoller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, found: found, wake: m.group.InterruptPoll}
 
 	var wg sync.WaitGroup
 	var failed error // the publisher's
-	wg.Go(func() { failed = publish.run(flight, batches, acked) })
+	wg.Go(func() { failed = publish.publishBatches(flight, batches, acked) })
 	wg.Go(func() { polls.run(ctx) })
 	wg.Go(func() { // joined, because Wake must not be called on a closed group
 		<-ctx.Done()
-		m.group.Wake()
+		m.group.InterruptPoll()
 	})
 	err := m.run(ctx)
 	end()
@@ -212,7 +212,7 @@ type (
 	// Feed was exported by the first release.
 	//
 	// Deprecated: it is not needed to use a Delayer.
-	Feed = group.Feed
+	Feed = group.PartitionReader
 	// Offsets was exported by the first release.
 	//
 	// Deprecated: it is not needed to use a Delayer.

@@ -144,7 +144,7 @@ func TestClockSkew_CreateTimeMessageIsNotUsedToMeasureBrokerClock(t *testing.T) 
 	})
 }
 
-func TestClockSkew_NewPartitionOwnerResendsAtMostOneMessageEarly(t *testing.T) {
+func TestClockSkew_NoMoreThanOneMessagePerNodeIsResentBeforeItIsDue(t *testing.T) {
 	const delay = 5 * time.Minute
 	for _, by := range []time.Duration{10 * time.Minute, -10 * time.Minute} {
 		simulate(t, func(t *testing.T, w *simulation) {
@@ -246,7 +246,7 @@ func TestRun_InvalidRecordsDoNotBlock(t *testing.T) {
 	})
 }
 
-func TestRun_SixHundredPartitionsAreOnTime(t *testing.T) {
+func TestRun_ResendsMessagesOnTimeWith600Partitions(t *testing.T) {
 	const delay = 10 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 600, delay)
@@ -262,7 +262,7 @@ func TestRun_SixHundredPartitionsAreOnTime(t *testing.T) {
 	})
 }
 
-func TestRun_FullPartitionDoesNotStarveOthers(t *testing.T) {
+func TestRun_LargeBacklogInOnePartitionDoesNotDelayOthers(t *testing.T) {
 	const delay = 10 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("full", 1, delay)
@@ -364,7 +364,7 @@ func TestRun_DeduplicatesDueMessagesOfSameRow(t *testing.T) {
 
 // A chunk ends after a truncate. The next chunk's messages must still not collapse with earlier
 // ones.
-func TestRun_DoesNotDeduplicateAcrossTruncateAtChunkBoundary(t *testing.T) {
+func TestRun_ResendsRowFromBeforeAndAfterTableTruncateForAnyFetchSize(t *testing.T) {
 	const delay = 5 * time.Second
 	for _, atOnce := range []int{1, 2, 3, 4, 5} {
 		simulate(t, func(t *testing.T, w *simulation) {

@@ -84,7 +84,7 @@ func TestRevoke_FinishesBatchInFlight(t *testing.T) {
 	})
 }
 
-func TestRevoke_StopsWaitingAfterGracePeriod(t *testing.T) {
+func TestRevoke_WaitsForUnacknowledgedBatchOnlyUntilGracePeriodEnds(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 4, delay)
@@ -147,7 +147,7 @@ func TestFrozenMember_ResendsNothingAfterSessionTimeout(t *testing.T) {
 }
 
 // A member is frozen while it publishes a batch.
-func TestFrozenMember_RepeatsOnlyBatchInFlight(t *testing.T) {
+func TestProcessPause_PastSessionTimeoutDuplicatesOnlyBatchInFlight(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 4, delay)
@@ -190,7 +190,7 @@ func TestFrozenMember_RepeatsOnlyBatchInFlight(t *testing.T) {
 
 // A member is frozen, for less than its session timeout, between reading the clock and taking
 // records.
-func TestFrozenMember_ResendsNothingEarlyIfPausedBeforeReadingRecords(t *testing.T) {
+func TestProcessPause_BeforeFetchDoesNotShortenTheRedeliveryDelay(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
@@ -354,7 +354,7 @@ func TestLogTruncation_ResumesByTimestamp(t *testing.T) {
 
 // The member keeps the messages that it holds. By the time they are due, the log has grown past the
 // lost offset.
-func TestLogTruncation_CurrentMemberResumesByTimestamp(t *testing.T) {
+func TestKafkaLogTruncation_RunningConsumerResumesByTimestamp(t *testing.T) {
 	const delay = 10 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
@@ -380,7 +380,7 @@ func TestLogTruncation_CurrentMemberResumesByTimestamp(t *testing.T) {
 
 // The partition moves to another member after the first has sent some of its held messages, so the
 // committed offset is above the truncation point.
-func TestLogTruncation_NextOwnerResumesByTimestamp(t *testing.T) {
+func TestKafkaLogTruncation_ConsumerTakingOverPartitionResumesByTimestamp(t *testing.T) {
 	const delay = 30 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("orders", 1, delay)
@@ -395,7 +395,7 @@ func TestLogTruncation_NextOwnerResumesByTimestamp(t *testing.T) {
 		w.send("orders", 11, 30, delay)
 		w.sleep(delay - 3500*time.Millisecond)
 		r.stop()
-		if at, records := w.Group("kafkasync-delayer-30000").Committed("orders", 0), len(w.Log("orders", 0)); at != 8 || records < 25 {
+		if at, records := w.Group("kafkasync-delayer-30000").Committed("orders", 0), len(w.PartitionRecords("orders", 0)); at != 8 || records < 25 {
 			t.Fatalf("got offset %d committed of %d records, want 8 of more than 25", at, records)
 		}
 		next := w.node(nil).run(delay)
@@ -410,7 +410,7 @@ func TestLogTruncation_NextOwnerResumesByTimestamp(t *testing.T) {
 }
 
 // Records are deleted, including some that a member has prefetched: the member still resends those.
-func TestDeletedRecords_HeldMessagesAreStillResent(t *testing.T) {
+func TestRun_ResendsBufferedMessagesEvenIfKafkaHasDeletedThem(t *testing.T) {
 	const delay = 10 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
@@ -427,7 +427,7 @@ func TestDeletedRecords_HeldMessagesAreStillResent(t *testing.T) {
 		w.sleep(2 * delay)
 		r.stop()
 		kept := map[string]bool{}
-		for _, record := range w.Log("products", 0) {
+		for _, record := range w.PartitionRecords("products", 0) {
 			if m, _ := parse(&record); m != nil && m.Delayed != 0 {
 				kept[string(m.Key)] = true
 			}
@@ -579,7 +579,7 @@ func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 }
 
 // Delay messages that become due during a Kafka outage are late, and the run continues.
-func TestRun_SurvivesOutage(t *testing.T) {
+func TestRun_ResendsEveryMessageOnceAfterKafkaOutage(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
@@ -599,7 +599,7 @@ func TestRun_SurvivesOutage(t *testing.T) {
 	})
 }
 
-func TestRun_ExplainsErrors(t *testing.T) {
+func TestNew_ErrorNamesTheMissingConfigField(t *testing.T) {
 	simulate(t, func(t *testing.T, w *simulation) {
 		valid := Config{
 			Name: "kafkasync", Delay: time.Second, Brokers: []string{"localhost:9092"}, Pairs: w.known,
@@ -624,7 +624,7 @@ func TestRun_ExplainsErrors(t *testing.T) {
 
 // While the group refuses commits, no message is sent, and commits are tried no more often than
 // every pollEvery.
-func TestCommit_RateLimitedWhileRejected(t *testing.T) {
+func TestOffsetCommit_RetriesAreRateLimitedWhileBrokerRejectsThem(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
@@ -664,7 +664,7 @@ func TestCommit_SlowResponsesDoNotBlockPublishing(t *testing.T) {
 	})
 }
 
-func TestDelayedTopics_MissingTopicLogsNoWarning(t *testing.T) {
+func TestRun_LogsNoWarningIfConfiguredTopicDoesNotExist(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.mu.Lock()

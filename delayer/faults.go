@@ -23,7 +23,7 @@ func (c Config) explainKafkaError(err error) error {
 		fault.Fix = rdkafka.GrantACLCommand(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
-		if fault = client.Fault(err); fault == nil {
+		if fault = client.ExplainConnectionError(err); fault == nil {
 			return err
 		}
 	}

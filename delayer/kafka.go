@@ -36,7 +36,7 @@ func (c Config) openKafka(partitions int) (membership, error) {
 
 // badSettingsFault returns the Fault for properties that librdkafka does not accept.
 func (c Config) badSettingsFault(err error) error {
-	return rdkafka.HashCredentialFiles(c.Properties).Refused("librdkafka cannot create a consumer with the settings under kafka.config", err)
+	return rdkafka.HashCredentialFiles(c.Properties).InvalidConfigError("librdkafka cannot create a consumer with the settings under kafka.config", err)
 }
 
 // consumerSettings returns the librdkafka properties for a consumer of this many partitions.

@@ -40,7 +40,7 @@ type groupMember struct {
 	log     *slog.Logger
 	status  *Status
 	group   membership
-	files   rdkafka.Files // certificate files as of the clients' creation
+	files   rdkafka.CredentialFiles // certificate files as of the clients' creation
 	decoder *decoder
 
 	*group.Assignment[*partition]
@@ -53,8 +53,8 @@ type groupMember struct {
 
 	tookAt time.Time // when a record was last taken, or a partition opened
 
-	share, maxRecords int             // maximum size of a chunk, in bytes and in records
-	free              []*messageChunk // for newChunk
+	maxChunkBytes, maxRecords int             // maximum size of a chunk, in bytes and in records
+	free                      []*messageChunk // for newChunk
 
 	batches  chan<- *batch
 	acked    <-chan *batch
@@ -67,7 +67,7 @@ type groupMember struct {
 	unconfirmed int // consecutive offset polls that found the membership in need of confirmation
 }
 
-// run subscribes to the topics and calls sendReadAndCommitOnce until ctx ends or an error occurs.
+// run subscribes to the topics and calls runEventLoopIteration until ctx ends or an error occurs.
 func (m *groupMember) run(ctx context.Context) error {
 	changed, err := m.subscribe()
 	if err != nil {
@@ -89,7 +89,7 @@ func (m *groupMember) run(ctx context.Context) error {
 				return err
 			}
 		default:
-			if err := m.sendReadAndCommitOnce(ctx); err != nil {
+			if err := m.runEventLoopIteration(ctx); err != nil {
 				return err
 			}
 		}
@@ -101,9 +101,9 @@ func (m *groupMember) run(ctx context.Context) error {
 // runWorkers returns that goroutine's error instead.
 var errPublishing = errors.New("the publisher of delay messages has stopped")
 
-// sendReadAndCommitOnce sends the due messages, reads new records, commits, and then waits for the
+// runEventLoopIteration sends the due messages, reads new records, commits, and then waits for the
 // next group event. It sends first so that publishing overlaps with reading.
-func (m *groupMember) sendReadAndCommitOnce(ctx context.Context) error {
+func (m *groupMember) runEventLoopIteration(ctx context.Context) error {
 	now := m.clock.readNodeAndBrokerTime()
 	wait := m.sendDueMessages(now)
 	took, err := m.readRecords(ctx)
@@ -171,7 +171,7 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 	b := m.batch
 	b.reset(!m.probed && !now.known)
 	for i, p := range m.order {
-		if !p.isWritable() {
+		if !p.canPublishNow() {
 			continue
 		}
 		if at, left := p.nextDueTime(m.delay, now); left > 0 {
@@ -190,7 +190,7 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 	if len(b.messages) == 0 {
 		return pause
 	}
-	b.removeSuperseded()
+	b.removeOlderDuplicates()
 	m.inFlight = true
 	m.batches <- b // never blocks: there is one batch
 	return pollEvery
@@ -221,10 +221,10 @@ func (m *groupMember) handleOffsetPoll(ctx context.Context, s offsetPoll) error 
 		}
 		p.topicMissing, p.leaderless = false, f.Leaderless
 		switch {
-		// The topic was recreated. Keep the old topic's end offset in p.end: chooseStart uses it to
-		// count the lost messages.
+		// The topic was recreated. Keep the old topic's end offset in p.end: chooseStartOffset uses
+		// it to count the lost messages.
 		case p.id != f.ID && f.ID != "":
-			if !p.stopBatching() { // otherwise the next offset poll retries
+			if !p.stopResendingMessages() { // otherwise the next offset poll retries
 				others = append(others, p.position)
 			}
 		case f.Leaderless: // its end is not known
@@ -241,7 +241,7 @@ func (m *groupMember) handleBatchAck(b *batch) {
 	m.inFlight, m.probed = false, m.probed || b.hasProbe
 	m.status.countAcked(b, now)
 	for _, p := range b.partitions {
-		for _, c := range p.markAcked() {
+		for _, c := range p.releaseAckedBuffers() {
 			m.recycleChunk(c)
 		}
 	}
@@ -260,7 +260,7 @@ func (m *groupMember) newChunk() *messageChunk {
 // recycleChunk keeps a message buffer for reuse. It drops the buffer if enough are spare, or if a
 // large record has grown the buffer beyond the size limit.
 func (m *groupMember) recycleChunk(c *messageChunk) {
-	if c.records.Size() <= m.share && len(m.free) < chunksHeld*len(m.order) {
+	if c.records.Size() <= m.maxChunkBytes && len(m.free) < chunksHeld*len(m.order) {
 		m.free = append(m.free, c)
 	}
 }
@@ -271,9 +271,9 @@ type publisher struct {
 	wake func()
 }
 
-// run publishes batches until the channel is closed or publishing fails. Canceling ctx aborts
-// publishing.
-func (p *publisher) run(ctx context.Context, batches <-chan *batch, acked chan<- *batch) error {
+// publishBatches publishes batches until the channel is closed or publishing fails. Canceling ctx
+// aborts publishing.
+func (p *publisher) publishBatches(ctx context.Context, batches <-chan *batch, acked chan<- *batch) error {
 	defer p.wake()
 	defer close(acked)
 	for b := range batches {

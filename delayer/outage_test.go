@@ -158,7 +158,7 @@ func says(log *syncBuffer, wanted ...string) string {
 	return fmt.Sprintf("the log has no line with %q:\n%s", wanted, log)
 }
 
-func TestKafka_CountsRecordsDeletedWhileReading(t *testing.T) {
+func TestDelayer_CountsRecordsAsLostIfKafkaDeletesThemBeforeResend(t *testing.T) {
 	t.Parallel()
 	const messages, left = 60_000, 5_000 // many more than are fetched ahead
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
@@ -299,7 +299,7 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 	}
 }
 
-func TestKafka_WithoutCommitsStartsAtOffsetWhereDelayWasEnabled(t *testing.T) {
+func TestDelayer_WithoutCommittedOffsetSkipsRecordsOlderThanItsConfiguration(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 2, time.Second)
 	s.publish(t, 0, 100) // before the pair exists: these messages get no delay messages

@@ -15,7 +15,7 @@ type partition struct {
 	position rdkafka.Position // everything before this offset is done
 	id       string           // topic ID
 	end      int64            // end offset, as of the last offset poll
-	feed     group.Feed
+	feed     group.PartitionReader
 
 	chunks       []*messageChunk
 	batched      int  // messages already batched, counted from the start of chunks[0]
@@ -54,7 +54,7 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 		c.reset(p.afterTruncate)
 		n := 0
 		var unreadable error
-		err = p.feed.Take(&c.records, m.maxRecords, m.share, func(r *group.Record) {
+		err = p.feed.Take(&c.records, m.maxRecords, m.maxChunkBytes, func(r *group.Record) {
 			n++
 			if problem := m.decoder.decodeIntoChunk(c, p.position.Topic, p.position.Partition, r); problem != nil {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
@@ -63,7 +63,7 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 		// Read the clock after the records, not before. A message is resent at the latest one delay
 		// after c.seen, so c.seen must not be earlier than the time the record was written. That
 		// could happen if the process read the clock, was paused, and then read the records.
-		c.seen = m.clock.readNodeAndBrokerTime().node
+		c.readAt = m.clock.readNodeAndBrokerTime().node
 		if unreadable != nil {
 			m.status.logUndecodableRecord(p.position.Topic, p.position.Partition, unreadable)
 		}
@@ -92,7 +92,7 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 
 // firstUnbatchedMessage returns the first message that has not been put into a batch, and its
 // chunk, or nil if there is none.
-func (p *partition) firstUnbatchedMessage() (*heldMessage, *messageChunk) {
+func (p *partition) firstUnbatchedMessage() (*waitingMessage, *messageChunk) {
 	at := p.batched
 	for _, c := range p.chunks {
 		if at < len(c.held) {
@@ -115,20 +115,21 @@ func (p *partition) advanceCommitOffset() {
 	}
 }
 
-// isWritable reports whether messages can be written to the partition. If the topic was deleted,
+// canPublishNow reports whether messages can be written to the partition. If the topic was deleted,
 // the held messages are lost with it. Messages for a leaderless partition wait, because they would
 // block the whole batch.
-func (p *partition) isWritable() bool { return !p.topicMissing && !p.leaderless && !p.stopped }
+func (p *partition) canPublishNow() bool { return !p.topicMissing && !p.leaderless && !p.stopped }
 
-// stopBatching keeps further messages out of batches, and reports whether some are in flight.
-func (p *partition) stopBatching() (hasMessagesInFlight bool) {
+// stopResendingMessages keeps further messages out of batches, and reports whether some are in
+// flight.
+func (p *partition) stopResendingMessages() (hasMessagesInFlight bool) {
 	p.stopped = true
 	return p.inFlight
 }
 
-// markAcked records that the partition's messages in flight are acknowledged, and returns the
-// chunks that are free now.
-func (p *partition) markAcked() (free []*messageChunk) {
+// releaseAckedBuffers records that the partition's messages in flight are acknowledged, and returns
+// the chunks that are free now.
+func (p *partition) releaseAckedBuffers() (free []*messageChunk) {
 	p.inFlight = false
 	for len(p.chunks) > 0 && p.batched >= len(p.chunks[0].held) {
 		p.batched -= len(p.chunks[0].held)
@@ -146,11 +147,11 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 	if h == nil {
 		return 0, 0
 	}
-	due, ok := h.dueTime(c.seen, delay, now)
+	due, ok := h.dueTime(c.readAt, delay, now)
 	if ok {
 		return due.at, 0
 	}
-	return due.at, max(1, min(h.written+delay-now.nowForTimestampType(h.appended), c.seen+delay-now.node))
+	return due.at, max(1, min(h.written+delay-now.nowToCompareWithRecord(h.appended), c.readAt+delay-now.node))
 }
 
 // offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
@@ -170,8 +171,8 @@ func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay 
 // and the offset at which that read ended. The messages point into the memory of the field records.
 type messageChunk struct {
 	records rdkafka.Records
-	held    []heldMessage
-	seen    int64 // the node's time after Take, in Unix milliseconds
+	held    []waitingMessage
+	readAt  int64 // the node's time after Take, in Unix milliseconds
 	next    int64 // offset after the last record
 	newest  int64 // timestamp of the last record that has one; 0 if none has
 
@@ -187,14 +188,15 @@ func (c *messageChunk) reset(afterTruncate bool) {
 	c.newest, c.afterTruncate = 0, afterTruncate
 }
 
-// due is a message's due time in Unix milliseconds, on the clock that nowForTimestampType selects.
+// due is a message's due time in Unix milliseconds, on the clock that nowToCompareWithRecord
+// selects.
 type due struct {
 	at       int64
 	appended bool
 }
 
-// heldMessage is a message that waits until its delay has passed.
-type heldMessage struct {
+// waitingMessage is a message that waits until its delay has passed.
+type waitingMessage struct {
 	kafkasync.Message
 
 	written       int64 // record timestamp in Unix milliseconds, at most never
@@ -210,8 +212,8 @@ const never = 1 << 60
 // timestamp plus the delay. A skewed clock may have put the timestamp in the future, though. The
 // record was certainly written before this node read it, so the message is also due once the delay
 // has passed since readAt.
-func (h *heldMessage) dueTime(readAt, delay int64, now clockReading) (due, bool) {
-	clock := now.nowForTimestampType(h.appended)
+func (h *waitingMessage) dueTime(readAt, delay int64, now clockReading) (due, bool) {
+	clock := now.nowToCompareWithRecord(h.appended)
 	at := h.written + delay
 	if clock >= at {
 		return due{at, h.appended}, true

@@ -17,7 +17,7 @@ const pollInterval = 2 * time.Second
 type offsetPoller struct {
 	cfg     Config
 	offsets membership
-	files   rdkafka.Files // certificate files as of the clients' creation
+	files   rdkafka.CredentialFiles // certificate files as of the clients' creation
 	status  *Status
 	found   chan<- offsetPoll
 	wake    func()
@@ -70,12 +70,12 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 	for _, p := range partitions {
 		b, key := backlogs[p.Topic], p.Key()
 		before, inspected := s.ends[key]
-		b.settled = b.settled && inspected && p.Committed >= before && !hasPendingMessage(p) && !p.Leaderless
+		b.settled = b.settled && inspected && p.Committed >= before && !hasMessageToResend(p) && !p.Leaderless
 		if !p.Leaderless {
 			ends[key] = p.End
 		}
 		if p.Committed < p.End { // End was fetched first, so the group may have passed it
-			b.waiting += max(0, p.End-chooseStart(p, pairs[p.Topic], false).offset)
+			b.waiting += max(0, p.End-chooseStartOffset(p, pairs[p.Topic], false).offset)
 		}
 		if n, ok := parseCommitMeta(p.Note); ok && p.Committed >= 0 && n.id == p.ID && n.next != 0 {
 			if at := time.UnixMilli(n.next); b.next.IsZero() || at.Before(b.next) {
@@ -91,7 +91,7 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 			backlogs[topic] = b
 		}
 	}
-	unclaimed := s.findStalledUnownedPartitions(ctx, partitions)
+	unclaimed := s.findLaggingUnassignedPartitions(ctx, partitions)
 	s.ends = ends
 	s.status.setPollResult(backlogs, s.cfg.leaderlessFault(partitions))
 	select {
@@ -101,9 +101,9 @@ func (s *offsetPoller) pollOffsets(ctx context.Context) {
 	}
 }
 
-// hasPendingMessage reports whether the commit metadata shows that the partition's owner has a
+// hasMessageToResend reports whether the commit metadata shows that the partition's owner has a
 // message that is still to be resent.
-func hasPendingMessage(p group.Partition) bool {
+func hasMessageToResend(p group.Partition) bool {
 	n, ok := parseCommitMeta(p.Note)
 	return ok && n.id == p.ID && n.next != 0
 }
@@ -112,7 +112,7 @@ func hasPendingMessage(p group.Partition) bool {
 // certificates were renewed after the clients were created, or the member's client has permanently
 // lost its brokers although the admin client still reaches Kafka.
 func (s *offsetPoller) stopMemberIfClientUnusable(ctx context.Context, err error) {
-	if renewed := s.files.RestartErrorIfChanged(s.cfg.explainKafkaError(err)); renewed != nil {
+	if renewed := s.files.ErrorIfChangedOnDisk(s.cfg.explainKafkaError(err)); renewed != nil {
 		s.stopMember(renewed)
 		return
 	}
@@ -136,9 +136,9 @@ type progress struct {
 	polls     int // consecutive polls with pending records and an unchanged commit
 }
 
-// findStalledUnownedPartitions returns the partitions that have been stalled for stallPolls polls
-// and are not assigned to another member.
-func (s *offsetPoller) findStalledUnownedPartitions(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
+// findLaggingUnassignedPartitions returns the partitions that have been stalled for stallPolls
+// polls and are not assigned to another member.
+func (s *offsetPoller) findLaggingUnassignedPartitions(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
 	now := s.cfg.Clock.readNodeAndBrokerTime().broker
 	found := make(map[rdkafka.PartitionKey]progress, len(partitions))
 	var stalled []rdkafka.Position
@@ -158,7 +158,7 @@ func (s *offsetPoller) findStalledUnownedPartitions(ctx context.Context, partiti
 	if len(stalled) == 0 {
 		return nil
 	}
-	left, err := s.offsets.UnassignedPartitions(ctx, stalled)
+	left, err := s.offsets.ExcludePartitionsOfOthers(ctx, stalled)
 	if err != nil {
 		s.cfg.Logger.DebugContext(ctx, "cannot determine which group members own the stalled partitions", "err", err)
 	}

@@ -343,7 +343,7 @@ func TestFrozenProcess_RepeatsOnlyBatchInFlight(t *testing.T) {
 	}
 }
 
-func TestTerminatedProcess_HandsOverImmediately(t *testing.T) {
+func TestTerminatedProcess_ItsPartitionsMoveToAnotherProcessImmediately(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 4, 2*time.Second)
 	pair := s.locate(t)

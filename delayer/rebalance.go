@@ -16,7 +16,7 @@ import (
 func (m *groupMember) subscribe() (changed <-chan struct{}, err error) {
 	pairs, changed := m.cfg.Pairs()
 	m.pairs = topicsWithDelay(pairs, m.cfg.Delay)
-	if err := group.CheckPartitionsFitBuffers(m.group, countPartitions(m.pairs)); err != nil {
+	if err := group.CheckPrefetchBuffersSuffice(m.group, countPartitions(m.pairs)); err != nil {
 		return nil, err
 	}
 	topics := slices.Sorted(maps.Keys(m.pairs))
@@ -37,11 +37,11 @@ func (m *groupMember) handleError(ctx context.Context, kafkaErr error) error {
 	}
 	err := m.cfg.explainKafkaError(kafkaErr)
 	m.status.SetError(err)
-	return m.files.RestartErrorIfChanged(err)
+	return m.files.ErrorIfChangedOnDisk(err)
 }
 
 // openPartition starts reading a partition.
-func (m *groupMember) openPartition(p *partition, feed group.Feed) {
+func (m *groupMember) openPartition(p *partition, feed group.PartitionReader) {
 	p.feed, m.tookAt = feed, time.Now()
 	m.order = append(m.order, p)
 	delete(m.outOfRange, p.position.Key())
@@ -74,9 +74,9 @@ func (m *groupMember) dropPartition(p *partition) {
 // resizeMessageBuffers sets the size of the message buffers (chunks), so that those of all
 // partitions together stay within heldBytes.
 func (m *groupMember) resizeMessageBuffers() {
-	m.share = min(max(heldBytes/chunksHeld/max(1, len(m.order)), minShare), maxShare)
-	m.maxRecords = max(1, m.share/sizeOfRecord)
-	m.free = slices.DeleteFunc(m.free, func(c *messageChunk) bool { return c.records.Size() > m.share })
+	m.maxChunkBytes = min(max(heldBytes/chunksHeld/max(1, len(m.order)), minShare), maxShare)
+	m.maxRecords = max(1, m.maxChunkBytes/sizeOfRecord)
+	m.free = slices.DeleteFunc(m.free, func(c *messageChunk) bool { return c.records.Size() > m.maxChunkBytes })
 }
 
 // leaveGroup waits up to revokeGrace for the in-flight batch, commits all offsets and releases all
@@ -114,7 +114,7 @@ func (m *groupMember) isMembershipConfirmed() bool { return time.Since(m.Confirm
 // hasDueMessage reports whether any message is due.
 func (m *groupMember) hasDueMessage(now clockReading) bool {
 	for _, p := range m.order {
-		if at, left := p.nextDueTime(m.delay, now); at != 0 && left == 0 && p.isWritable() {
+		if at, left := p.nextDueTime(m.delay, now); at != 0 && left == 0 && p.canPublishNow() {
 			return true
 		}
 	}

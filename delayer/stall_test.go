@@ -119,7 +119,7 @@ func TestRun_EndsWhenOldCertificateIsRejected(t *testing.T) {
 }
 
 // After an authentication failure, librdkafka reports that all brokers are down.
-func TestStatus_KeepsAuthenticationError(t *testing.T) {
+func TestStatus_BrokersDownErrorDoesNotReplaceAuthenticationError(t *testing.T) {
 	quiet := slog.New(slog.DiscardHandler)
 	m := &groupMember{log: quiet, status: newStatus(quiet)}
 	for _, code := range []ck.ErrorCode{ck.ErrAuthentication, ck.ErrAllBrokersDown} {

@@ -87,8 +87,8 @@ const (
 // partition has records to read that are older than the delay plus expiredAge.
 const expiredAge = time.Hour
 
-// chooseStart decides at which offset reading a partition starts. Normally that is the committed
-// offset.
+// chooseStartOffset decides at which offset reading a partition starts. Normally that is the
+// committed offset.
 //
 // Without a committed offset, reading starts where the partition ended when the topic's delay was
 // configured (pair.Ends). The same applies if the delay was removed from the config and later added
@@ -96,16 +96,16 @@ const expiredAge = time.Hour
 //
 // outOfRange means that a member hit an offset that no longer existed. A truncated log may have
 // grown past that offset again since.
-func chooseStart(p group.Partition, pair *kafkasync.Pair, outOfRange bool) startPoint {
+func chooseStartOffset(p group.Partition, pair *kafkasync.Pair, outOfRange bool) startPoint {
 	if p.Committed < 0 {
-		return chooseStartWithoutCommit(p, pair)
+		return startOffsetIfNoneCommitted(p, pair)
 	}
 	n, hasMeta := parseCommitMeta(p.Note)
 	if n.released {
 		// The delay was removed from the config and may have been added again, so skip to where it
 		// was added. But never move backwards: a node that has not yet seen the removal may briefly
 		// own the partition, and its pair still has the much older offset from the first time.
-		p.Committed = max(p.Committed, endOffsetAtRegistration(&p, pair))
+		p.Committed = max(p.Committed, endOffsetWhenDelayWasConfigured(&p, pair))
 	}
 	switch {
 	case group.TopicRecreated(n.id, p.ID):
@@ -121,14 +121,14 @@ func chooseStart(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start
 	}
 }
 
-// chooseStartWithoutCommit decides at which offset reading a partition starts if the group has no
+// startOffsetIfNoneCommitted decides at which offset reading a partition starts if the group has no
 // committed offset for it.
-func chooseStartWithoutCommit(p group.Partition, pair *kafkasync.Pair) startPoint {
+func startOffsetIfNoneCommitted(p group.Partition, pair *kafkasync.Pair) startPoint {
 	if pair != nil && group.TopicRecreated(pair.ID, p.ID) {
 		// The brokers deleted the committed offsets along with the old topic.
 		return startPoint{offset: p.Begin, cause: recreated}
 	}
-	from := endOffsetAtRegistration(&p, pair)
+	from := endOffsetWhenDelayWasConfigured(&p, pair)
 	switch {
 	case from < 0:
 		return startPoint{offset: p.Begin}
@@ -141,9 +141,9 @@ func chooseStartWithoutCommit(p group.Partition, pair *kafkasync.Pair) startPoin
 	}
 }
 
-// endOffsetAtRegistration returns the end offset that the partition had when the topic's delay was
-// configured, or -1 if that is unknown. No earlier record needs to be resent.
-func endOffsetAtRegistration(p *group.Partition, pair *kafkasync.Pair) int64 {
+// endOffsetWhenDelayWasConfigured returns the end offset that the partition had when the topic's
+// delay was configured, or -1 if that is unknown. No earlier record needs to be resent.
+func endOffsetWhenDelayWasConfigured(p *group.Partition, pair *kafkasync.Pair) int64 {
 	if pair == nil || pair.ID != p.ID || int(p.Number) >= len(pair.Ends) || pair.Ends[p.Number] > p.End {
 		return -1
 	}
@@ -180,7 +180,7 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 // to report, for the log.
 func (m *groupMember) initPartition(ctx context.Context, f *group.Partition, report *offsetResetReport) (*partition, error) {
 	n, hasMeta := parseCommitMeta(f.Note)
-	s := chooseStart(*f, m.pairs[f.Topic], n.truncated || m.outOfRange[f.Key()])
+	s := chooseStartOffset(*f, m.pairs[f.Topic], n.truncated || m.outOfRange[f.Key()])
 	if s.cause == expired {
 		s.since = time.Now().Add(-m.cfg.Delay - expiredAge)
 	}

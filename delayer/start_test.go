@@ -33,7 +33,7 @@ func TestCommitMeta_RoundTrips(t *testing.T) {
 	}
 }
 
-func TestCommitMeta_RejectsForeignMetadata(t *testing.T) {
+func TestParseCommitMetadata_RejectsMalformedText(t *testing.T) {
 	for _, text := range []string{"", "x", "1", "2 id 1 2 3", "1 id 1 2", "1 id one 2 3", "1 id 99999999999999999999 2 3", "1 id 1 2 3 4 5", "\x00"} {
 		if got, ok := parseCommitMeta(text); ok || got != (commitMeta{}) {
 			t.Errorf("got %+v from %q, want nothing", got, text)
@@ -51,7 +51,7 @@ func FuzzParseCommitMeta(f *testing.F) {
 	})
 }
 
-func TestChooseStart_ReturnsStartOffset(t *testing.T) {
+func TestStartOffset_HandlesMissingCommitDeletedRecordsAndRecreatedTopic(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_000)
 	noted := commitMeta{id: "a", end: 90, at: at.UnixMilli()}.String()
 	anonymous := commitMeta{end: 90, at: at.UnixMilli()}.String() // by brokers without topic ids
@@ -96,7 +96,7 @@ func TestChooseStart_ReturnsStartOffset(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := chooseStart(tt.partition, tt.pair, false); got != tt.want {
+			if got := chooseStartOffset(tt.partition, tt.pair, false); got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 		})

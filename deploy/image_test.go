@@ -52,7 +52,7 @@ func buildAsImage(t *testing.T, dockerfile string) string {
 }
 
 // Otherwise a removed flag would be noticed only in production.
-func TestCommandLines_AreAcceptedByBinary(t *testing.T) {
+func TestBinary_AcceptsCommandLinesFromDockerfileSystemdAndKubernetes(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	dockerfile := read(t, "Dockerfile")
 	program := buildAsImage(t, dockerfile)

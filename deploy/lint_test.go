@@ -54,16 +54,16 @@ func linters(t *testing.T) map[string]linter {
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentSystemd); err != nil {
 		t.Fatal(err)
 	}
-	python, err := devstack.PythonPackages(t.Context(), t.Output(), "linters", []byte(read(t, "deploy/lint/requirements.txt")))
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "linters", []byte(read(t, "deploy/lint/requirements.txt")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	actionlint, err := devstack.CondaProgram(t.Context(), t.Output(), "actionlint", "1.7.12")
+	actionlint, err := devstack.InstallCondaProgram(t.Context(), t.Output(), "actionlint", "1.7.12")
 	if err != nil {
 		t.Fatal(err)
 	}
 	// for the workflows' scripts
-	shellcheck, err := devstack.CondaProgram(t.Context(), t.Output(), "shellcheck", "0.10.0")
+	shellcheck, err := devstack.InstallCondaProgram(t.Context(), t.Output(), "shellcheck", "0.10.0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -224,7 +224,7 @@ func TestDeployedNodes_MatchConfigFile(t *testing.T) {
 	}
 }
 
-func TestDeployedNodes_MismatchesAreDetected(t *testing.T) {
+func TestManifestCheck_FindsNodesPortsAndSecretsThatDifferFromConfig(t *testing.T) {
 	compose, kubernetes := read(t, "compose.yaml"), read(t, "deploy/kubernetes/kafkasync.yaml")
 	tests := []struct{ name, compose, kubernetes, want string }{
 		{"a node that the file lacks", swap(t, compose, "KAFKASYNC_NODE: c", "KAFKASYNC_NODE: d"), "", `lists only nodes "a", "b" and "c"`},
@@ -254,7 +254,7 @@ func TestDeployedNodes_MismatchesAreDetected(t *testing.T) {
 }
 
 // Otherwise the cluster could not form or recover, and no linter checks this.
-func TestKubernetes_PodsResolveBeforeReady(t *testing.T) {
+func TestKubernetes_PodsHaveDNSRecordsBeforeTheyAreReady(t *testing.T) {
 	objects := manifests(t, read(t, "deploy/kubernetes/kafkasync.yaml"))
 	set, service := objects["StatefulSet"].Spec, objects["Service"]
 	if set.ServiceName != service.Metadata.Name || service.Spec.ClusterIP != "None" || !service.Spec.PublishNotReadyAddresses {

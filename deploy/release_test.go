@@ -14,7 +14,7 @@ func TestRelease_ManifestsUsePushedImage(t *testing.T) {
 	}
 }
 
-func TestRelease_BuildsPackagesInImageBuilder(t *testing.T) {
+func TestReleaseWorkflow_UsesSameImageAsDockerfileBuildStage(t *testing.T) {
 	if got, want := onlyMatch(t, `^    container: (.*)$`, read(t, workflow)), onlyMatch(t, `^FROM (.*) AS build$`, read(t, "Dockerfile")); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -15,7 +15,7 @@ import (
 
 // A failed restore leaves empty tables, and perhaps a server whose WAL or binlog no longer reaches
 // back to the checkpoint.
-func TestBackfill_PostponesDeletingConsumerRowsIfTableWasEmptied(t *testing.T) {
+func TestBackfill_HoldsBackMassDeleteUntilConfirmedOrTableIsRefilled(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range sourceDBs() {

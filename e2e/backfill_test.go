@@ -259,7 +259,7 @@ func insertSQL(table string, first, last int) string {
 	return "INSERT INTO " + table + " VALUES " + strings.Join(values, ", ")
 }
 
-func TestBackfill_LoadsConsumerAndRepairsLostWALOrBinlog(t *testing.T) {
+func TestBackfill_SendsExistingRowsAtStartAndAgainAfterWALOrBinlogLoss(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range sourceDBs() {

@@ -22,7 +22,7 @@ type barrierSource struct {
 	position func() string // returns the end of the WAL or binlog
 }
 
-func TestBarrierAt_WaitsUntilPositionIsConsumed(t *testing.T) {
+func TestBarrierAt_BlocksUntilConsumerHasHandledGivenLSNOrGTID(t *testing.T) {
 	t.Parallel()
 	t.Run("postgres", func(t *testing.T) {
 		url, topic := devtest.Database(t), devtest.Topic(t)

@@ -23,7 +23,7 @@ type postgresDatabase struct {
 func startPostgresDatabase(t testing.TB, rows int) *postgresDatabase {
 	t.Helper()
 	version := devtest.Version()
-	devtest.InstallComponents(t, devstack.ComponentPostgres, devstack.PostgresVersion(version))
+	devtest.InstallComponents(t, devstack.ComponentPostgres, devstack.PostgresComponent(version))
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Version:  version,
 		Settings: map[string]string{"fsync": "off", "wal_sender_timeout": "15s", "max_connections": "100"},

@@ -106,7 +106,7 @@ func TestLedgerChecker_DetectsEveryViolatedDeliveryGuarantee(t *testing.T) {
 	}
 }
 
-func TestLedger_ResolvesUnknownCommitOutcomes(t *testing.T) {
+func TestLossChecker_ResolvesTransactionsWithUnknownCommitOutcome(t *testing.T) {
 	l := newLedger()
 	l.enter(1, changes{}, committed)
 	l.enter(2, changes{}, unknown)
@@ -121,7 +121,7 @@ func TestLedger_ResolvesUnknownCommitOutcomes(t *testing.T) {
 	}
 }
 
-func TestLossChecker_ExcusesMissedChangesOnlyInAlteredTables(t *testing.T) {
+func TestLossChecker_ToleratesReportedLossOnlyInTablesThatTheTestAltered(t *testing.T) {
 	l := newLoad("", "t", 1)
 	l.interrupt("swapped", 0x5)
 	gap := func(table, from, to string) []api.Gap {

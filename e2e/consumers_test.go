@@ -21,7 +21,7 @@ import (
 )
 
 // consumersMinutes is the environment variable that sets the duration of a run of
-// TestConsumers_MatchTableUnderFaults with random faults.
+// TestConsumers_CopiesEqualSourceTableDespiteFaults with random faults.
 const consumersMinutes = "E2E_CONSUMERS_MINUTES"
 
 // consumerChaos is a table under load, a node that publishes its changes, and consumers that are
@@ -52,7 +52,7 @@ const (
 
 // The test injects a fixed set of faults. `make chaos-consumers` runs it longer, with random
 // faults.
-func TestConsumers_MatchTableUnderFaults(t *testing.T) {
+func TestConsumers_CopiesEqualSourceTableDespiteFaults(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	minutes := envInt(t, consumersMinutes, 0)
 	if minutes == 0 {

@@ -63,7 +63,7 @@ func (w *embeddedFixture) writesDuring(do func()) (index, app int) {
 
 // E2E_RESTARTS sets the number of restarts. Neither delay messages nor background passes can hide a
 // lost change.
-func TestEmbeddedBroker_StoresSurviveMixedRestarts(t *testing.T) {
+func TestEmbeddedBroker_StoresLoseNoChangeAcrossCleanStopsAndKills(t *testing.T) {
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.site.write(t, withoutBackgroundPasses(w.site.text(t)))
@@ -140,7 +140,7 @@ func TestEmbeddedBroker_RestartRewritesOnlyChangedDocuments(t *testing.T) {
 	}
 }
 
-func TestEmbeddedBroker_RestartReconcilesIfDelayedMessagesWereUnsent(t *testing.T) {
+func TestEmbeddedBroker_StoresRecheckAllDocumentsIfRestartLostRedeliveries(t *testing.T) {
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.site.write(t, withoutBackgroundPasses(strings.ReplaceAll(w.site.text(t), "delay: 0", "delay: 10m")))

@@ -126,7 +126,7 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 
 // The test prints the times of docs/embedded.md, and asserts none of them. With -run NAME/load it
 // ends after the initial load.
-func TestEmbeddedBroker_RepairsLargeStoreAfterKill(t *testing.T) {
+func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	rows := envInt(t, "E2E_REPAIR_ROWS", 50_000)
 	devtest.InstallComponents(t, devstack.ComponentOpenSearch)

@@ -39,7 +39,7 @@ func newEmbeddedFixture(t *testing.T, f flavour) *embeddedFixture {
 	db, topic := newPostgresDB(t), devtest.Topic(t)
 	w := &embeddedFixture{topic: topic, storeCluster: &storeCluster{
 		t: t, db: db, r: rand.New(rand.NewPCG(testSeed(t), 7)), search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
-		redis: devtest.OwnRedis(t, devstack.RedisConfig{}), app: &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
+		redis: devtest.StartDedicatedRedis(t, devstack.RedisConfig{}), app: &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
 		query: storeQuery,
 	}}
 	w.cache = goredis.NewClient(&goredis.Options{Addr: w.redis.Addr()})
@@ -122,7 +122,7 @@ func (w *embeddedFixture) indexName() string {
 	return searchIndex{w.search.url, "_cat/indices/"}.must(w.t, http.MethodGet, w.search.alias+"?h=index", "")
 }
 
-func TestEmbeddedBroker_StoresSurviveKillsAndMoveToKafka(t *testing.T) {
+func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *testing.T) {
 	t.Parallel()
 	w := newEmbeddedFixture(t, raced)
 	w.load()

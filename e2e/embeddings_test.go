@@ -63,7 +63,7 @@ type embedFixture struct {
 func newEmbedFixture(t *testing.T) *embedFixture {
 	e := &embedFixture{t: t, database: devtest.Database(t)}
 	execute(t, e.database, shopSchema)
-	search, redis := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}, devtest.OwnRedis(t, devstack.RedisConfig{})
+	search, redis := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}, devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	cache := &storeCluster{cache: goredis.NewClient(&goredis.Options{Addr: redis.Addr()})}
 	t.Cleanup(func() { noError(t, cache.cache.Close()) })
 	e.targets = map[string]func(context.Context) (map[string]map[string]any, error){"search": search.all, "cache": cache.cached}
@@ -243,7 +243,7 @@ func (e *embedFixture) checkModelChange() {
 }
 
 // The stores' fault test, with a failure of the provider during each fault.
-func TestEmbeddings_MatchTextsUnderFaults(t *testing.T) {
+func TestEmbeddings_EachVectorMatchesItsDocumentTextDespiteFaults(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	w := newStoreCluster(t, newPostgresDB(t))

@@ -58,7 +58,7 @@ func must(t *testing.T, err error) {
 }
 
 func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
-	devtest.InstallComponents(t, devstack.PostgresVersion(version))
+	devtest.InstallComponents(t, devstack.PostgresComponent(version))
 	first, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: map[string]string{"fsync": "off", "max_connections": "50"}})
 	must(t, err)
 	t.Cleanup(func() { noError(t, first.Close()) })

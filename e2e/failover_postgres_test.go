@@ -20,7 +20,7 @@ type postgresPair struct {
 
 func newPostgresPair(t *testing.T, version string) *postgresPair {
 	t.Helper()
-	devtest.InstallComponents(t, devstack.PostgresVersion(version))
+	devtest.InstallComponents(t, devstack.PostgresComponent(version))
 	var w postgresPair
 	var err error
 	w.primary, err = devstack.StartPostgres(t.Context(), devstack.PostgresConfig{

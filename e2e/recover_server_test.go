@@ -38,7 +38,7 @@ func TestRecover_SuggestedCommandWorksAfterDatabaseServerIncident(t *testing.T) 
 // ownPostgres starts a dedicated server that the test may stop or replace.
 func ownPostgres(t *testing.T, version string) *devstack.Postgres {
 	t.Helper()
-	devtest.InstallComponents(t, devstack.PostgresVersion(version))
+	devtest.InstallComponents(t, devstack.PostgresComponent(version))
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: map[string]string{
 		"fsync": "off", "max_slot_wal_keep_size": "16MB", "min_wal_size": "32MB", "max_wal_size": "64MB",
 	}})

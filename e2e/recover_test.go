@@ -79,7 +79,7 @@ func TestRecover_SuggestedCommandWorksAfterSlotOrPublicationLoss(t *testing.T) {
 	t.Parallel()
 	for _, a := range lossCases() {
 		t.Run(a.name, func(t *testing.T) {
-			a.run(newScenario(t, devtest.PostgresVersion(t, a.on), strings.ReplaceAll(a.name, " ", "_")))
+			a.run(newScenario(t, devtest.SharedPostgresOfVersion(t, a.on), strings.ReplaceAll(a.name, " ", "_")))
 		})
 	}
 }

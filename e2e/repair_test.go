@@ -12,7 +12,7 @@ import (
 )
 
 // Each loss leaves deleted rows in the mirror until the backfill removes them.
-func TestAutoRepair_ResyncsConsumerAfterTablePublicationOrSlotLoss(t *testing.T) {
+func TestAutoRepair_ResyncsConsumerAfterDropOfTableOrPublicationOrSlot(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	p := newPostgresDB(t)
@@ -48,7 +48,7 @@ func TestAutoRepair_ResyncsConsumerAfterTablePublicationOrSlotLoss(t *testing.T)
 }
 
 // In each case rows change or disappear without a message, and no command is given. A purged binlog
-// is tested in TestBackfill_LoadsConsumerAndRepairsLostWALOrBinlog.
+// is tested in TestBackfill_SendsExistingRowsAtStartAndAgainAfterWALOrBinlogLoss.
 func TestAutoRepair_ResyncsConsumerAfterChangesMissingFromBinlog(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()

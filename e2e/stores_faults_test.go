@@ -141,7 +141,7 @@ func newStoreCluster(t *testing.T, db *sourceDB) *storeCluster {
 	w := &storeCluster{
 		t: t, db: db, r: rand.New(rand.NewPCG(testSeed(t), 7)),
 		topic: topic, rules: fmt.Sprintf(storeRules, db.schema, topic), query: storeQuery,
-		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)}, redis: devtest.OwnRedis(t, devstack.RedisConfig{}),
+		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)}, redis: devtest.StartDedicatedRedis(t, devstack.RedisConfig{}),
 		app: &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
 	}
 	w.cache = goredis.NewClient(&goredis.Options{Addr: w.redis.Addr()})

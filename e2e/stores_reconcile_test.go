@@ -58,7 +58,7 @@ func (s *storeSite) run(query string, targets map[string]string) {
 }
 
 func ownCache(t *testing.T) (cache *goredis.Client, target string) {
-	server := devtest.OwnRedis(t, devstack.RedisConfig{})
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	cache = goredis.NewClient(&goredis.Options{Addr: server.Addr()})
 	t.Cleanup(func() { noError(t, cache.Close()) })
 	return cache, fmt.Sprintf("redis: {url: %q, prefix: 'p:'}", server.URL())
@@ -67,7 +67,7 @@ func ownCache(t *testing.T) (cache *goredis.Client, target string) {
 const productsRule = "- {match: %s.products, topic: '%s', delay: 0}"
 
 func TestStore_FollowsMaterializedViewAndBlocksMassDelete(t *testing.T) {
-	// in simulated time: TestReconciliation_FollowsMaterializedViewAndGuardsDeletes
+	// in simulated time: TestStore_PicksUpMaterializedViewRefreshButMassDeleteNeedsApproval
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	db := newPostgresDB(t)
@@ -104,7 +104,7 @@ func TestStore_FollowsMaterializedViewAndBlocksMassDelete(t *testing.T) {
 }
 
 func TestStore_BlocksNewQueryWithFarFewerRowsOnRedisAndHTTPTargets(t *testing.T) {
-	tier.Set(t, tier.Soak) // in simulated time: TestStore_QueryWithFarFewerRowsNeedsConfirmation
+	tier.Set(t, tier.Soak) // in simulated time: TestStore_NewQueryThatDropsMostDocumentsWaitsForOperatorApproval
 	t.Parallel()
 	db := newPostgresDB(t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, active BOOL); INSERT INTO products SELECT n, n > 1 FROM generate_series(1, 100) n")
@@ -144,7 +144,7 @@ func TestStore_BlocksNewQueryWithFarFewerRowsOnRedisAndHTTPTargets(t *testing.T)
 }
 
 // E2E_WAITS=1000 is the thorough run.
-func TestStoreWait_MakesChangesSearchable(t *testing.T) {
+func TestWaitEndpoint_ReturnsOnlyOnceCommittedChangesAreSearchable(t *testing.T) {
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

@@ -25,8 +25,8 @@ type replicaFixture struct {
 }
 
 // For an unrelated server and a load balancer, see
-// TestOnReplica_ReadsOnlyFromCurrentReplicaOfPrimary.
-func TestReadReplica_ServesScansAndCausesNoWrongWrite(t *testing.T) {
+// TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary.
+func TestReadReplica_IsUsedToVerifyCacheButItsStaleRowsAreNeverWritten(t *testing.T) {
 	t.Parallel()
 	onEachDatabase(t, devtest.Version(), func(t *testing.T, flavour string, db *failoverDB) {
 		db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +

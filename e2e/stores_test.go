@@ -97,7 +97,7 @@ func (s *searchFixture) run(query string) {
 func (s *searchFixture) awaitStatusText(parts ...string) {
 	s.t.Helper()
 	s.awaitStores(s.t, fmt.Sprint(parts), func(stores []api.Store) bool {
-		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, health.ProblemsOf(&stores[0]), health.StoreActivities(&stores[0])), parts...) == ""
+		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, health.ProblemsOf(&stores[0]), health.ProgressLinesOfStore(&stores[0])), parts...) == ""
 	})
 }
 
@@ -278,7 +278,7 @@ func (s *searchFixture) isDropped() {
 // At its first start the pipeline sends all rows anyway. A store that requested its own backfill
 // would load each row twice.
 func TestStore_InitialLoadReusesPipelineBackfill(t *testing.T) {
-	tier.Set(t, tier.Soak) // in simulated time: TestStore_InitialLoadReusesInitialSnapshot
+	tier.Set(t, tier.Soak) // in simulated time: TestStore_OfNewPipelineLoadsFromItsSnapshotWithoutRequestingRowsAgain
 	t.Parallel()
 	s := newSearchFixture(t)
 	s.plain = strings.Replace(s.plain, "backfill: all", "backfill: all\n    backfill_rate: 1", 1)

@@ -146,7 +146,7 @@ func (w *waitFixture) waitsAndCompares(name, after string) time.Duration {
 }
 
 // E2E_ROUNDS=1000 is the thorough run.
-func TestStoreWait_TargetMatchesQueryAfterWritesAndMigrations(t *testing.T) {
+func TestWaitCommand_ReturnsOnlyOnceStoreReflectsWritesAndMigrations(t *testing.T) {
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		for mode, flags := range map[string][]string{"normal": nil, "ephemeral": {"--ephemeral"}} {

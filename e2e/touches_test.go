@@ -80,7 +80,7 @@ func changeCatalogue(r *rand.Rand, n int) string {
 	}
 }
 
-func TestRelatedRows_KeepMultiTableDocumentsCurrent(t *testing.T) {
+func TestJoinedTableChange_RepublishesParentRowsSoDocumentsStayCurrent(t *testing.T) {
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {

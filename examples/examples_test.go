@@ -31,7 +31,7 @@ type sqliteExample struct {
 	running     *devstack.Program
 }
 
-func TestExamples_FollowTable(t *testing.T) {
+func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	w := newFixture(t)
 	python, modules := packages(t)
@@ -133,7 +133,7 @@ func packages(t *testing.T) (python, modules string) {
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRuby); err != nil {
 		t.Fatal(err)
 	}
-	python, err := devstack.PythonPackages(t.Context(), t.Output(), "example-python", content(t, "python/requirements.txt"))
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-python", content(t, "python/requirements.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,7 @@ func (r railsReader) Count(ctx context.Context, fill string) (int64, error) {
 	return int64(len(ids)), err
 }
 
-func TestRails_ReceivesStore(t *testing.T) {
+func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	w := &fixture{url: devtest.Database(t)}
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRuby); err != nil {

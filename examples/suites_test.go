@@ -24,7 +24,7 @@ import (
 func TestDjangoShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	requirements := content(t, "django-shop/requirements.txt")
-	python, err := devstack.PythonPackages(t.Context(), t.Output(), "example-django", requirements)
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-django", requirements)
 	if err != nil {
 		t.Fatal(err)
 	}

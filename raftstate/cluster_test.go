@@ -15,14 +15,14 @@ func TestHoldLease_PartitionedLeaderLosesLease(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
 		first := receive(t, granted)
-		ceiling := first.lease.FirstSequence() + time.Hour.Microseconds()
-		p1, p3 := underEpoch(first.lease.Epoch(), 1), underEpoch(first.lease.Epoch()+1, 1)
-		if err := errors.Join(first.lease.Commit(t.Context(), p1), first.lease.RaiseSequenceLimit(t.Context(), ceiling)); err != nil {
+		ceiling := first.lease.FirstMessageSequenceNumber() + time.Hour.Microseconds()
+		p1, p3 := underEpoch(first.lease.LeaseEpoch(), 1), underEpoch(first.lease.LeaseEpoch()+1, 1)
+		if err := errors.Join(first.lease.Commit(t.Context(), p1), first.lease.ReserveSequenceNumbersUpTo(t.Context(), ceiling)); err != nil {
 			t.Fatal(err)
 		}
 
 		c.net.isolate(first.node, true)
-		if err := first.lease.Commit(t.Context(), underEpoch(first.lease.Epoch(), 2)); !errors.Is(err, raftstate.ErrLeadershipLost) {
+		if err := first.lease.Commit(t.Context(), underEpoch(first.lease.LeaseEpoch(), 2)); !errors.Is(err, raftstate.ErrLeadershipLost) {
 			t.Errorf("got %v from a commit without a quorum, want ErrLeadershipLost", err)
 		}
 		if cause := receive(t, first.ended); !errors.Is(cause, raftstate.ErrLeadershipLost) {
@@ -33,9 +33,9 @@ func TestHoldLease_PartitionedLeaderLosesLease(t *testing.T) {
 		if second.node == first.node {
 			t.Fatalf("got the next lease on the node that was cut off")
 		}
-		if second.lease.Position() != p1 || second.lease.Epoch() != first.lease.Epoch()+1 || second.lease.FirstSequence() < ceiling {
+		if second.lease.Position() != p1 || second.lease.LeaseEpoch() != first.lease.LeaseEpoch()+1 || second.lease.FirstMessageSequenceNumber() < ceiling {
 			t.Errorf("got %q, epoch %d, floor %d after p1, epoch %d, ceiling %d",
-				second.lease.Position(), second.lease.Epoch(), second.lease.FirstSequence(), first.lease.Epoch(), ceiling)
+				second.lease.Position(), second.lease.LeaseEpoch(), second.lease.FirstMessageSequenceNumber(), first.lease.LeaseEpoch(), ceiling)
 		}
 		if err := second.lease.Commit(t.Context(), p3); err != nil {
 			t.Fatal(err)
@@ -47,7 +47,7 @@ func TestHoldLease_PartitionedLeaderLosesLease(t *testing.T) {
 			got := c.nodes[first.node].Status()
 			return got.ClusterID == want.ClusterID && reflect.DeepEqual(got.Pipelines, want.Pipelines) && c.nodes[first.node].Ready() == nil
 		})
-		if err := first.lease.Commit(t.Context(), underEpoch(first.lease.Epoch(), 3)); err == nil {
+		if err := first.lease.Commit(t.Context(), underEpoch(first.lease.LeaseEpoch(), 3)); err == nil {
 			t.Error("got no error from a commit under the old lease")
 		}
 		if got := c.nodes[second.node].Status().Pipelines[0].Position; got != p3 {
@@ -80,7 +80,7 @@ func TestStatus_ShowsFollowerLag(t *testing.T) {
 		})
 		c.net.isolate(away, true)
 		for i := range 3 {
-			if err := held.lease.Commit(t.Context(), underEpoch(held.lease.Epoch(), i+1)); err != nil {
+			if err := held.lease.Commit(t.Context(), underEpoch(held.lease.LeaseEpoch(), i+1)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -38,8 +38,10 @@ type Peer struct {
 	Address string
 }
 
-// AddCommand returns the CLI command that adds the node to a cluster.
-func (p Peer) AddCommand() string { return "kafkasync member add " + p.ID + " " + p.Address + " --yes" }
+// MemberAddCommandLine returns the CLI command that adds the node to a cluster.
+func (p Peer) MemberAddCommandLine() string {
+	return "kafkasync member add " + p.ID + " " + p.Address + " --yes"
+}
 
 // Config holds a node's identity, data directory and network settings.
 type Config struct {

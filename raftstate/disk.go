@@ -35,9 +35,9 @@ type disk struct {
 	mu      sync.Mutex
 	err     error // the first write error; set before failed is closed
 	running bool  // Raft is running, and watchDisk is waiting on failed
-	// expendable reports whether the other nodes have a quorum without this one. It is nil until
-	// Raft has started.
-	expendable func() bool
+	// othersHaveQuorum reports whether the other nodes have a quorum without this one. It is nil
+	// until Raft has started.
+	othersHaveQuorum func() bool
 }
 
 func newDisk(file *raftboltdb.BoltStore, c Config) *disk {
@@ -119,7 +119,7 @@ func (d *disk) write(fn func() error) error {
 // succeed, which is equivalent to a crash between a write and its acknowledgment.
 func (d *disk) writeWithTimeout(write func() error) error {
 	d.mu.Lock()
-	expendable := d.expendable
+	expendable := d.othersHaveQuorum
 	d.mu.Unlock()
 	if expendable == nil {
 		return write()
@@ -163,12 +163,12 @@ func (d *disk) markRaftStarted() {
 	d.running = true
 }
 
-// enableTimeout makes writes time out whenever the callback reports that the other nodes have a
-// quorum without this one.
-func (d *disk) enableTimeout(othersHaveQuorum func() bool) {
+// enableWriteTimeoutWhen makes writes time out whenever the callback reports that the other nodes
+// have a quorum without this one.
+func (d *disk) enableWriteTimeoutWhen(othersHaveQuorum func() bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.expendable = othersHaveQuorum
+	d.othersHaveQuorum = othersHaveQuorum
 }
 
 func (d *disk) hasRaftStarted() bool {
@@ -177,7 +177,7 @@ func (d *disk) hasRaftStarted() bool {
 	return d.running
 }
 
-// unblockFailedTermWrite lets a blocked SetUint64 return. SetUint64 blocks after it has failed to
-// store the Raft term, so that the node cannot talk to its peers in a term that is not on disk.
-// This method is called once, when the node has been disconnected or Raft has stopped.
-func (d *disk) unblockFailedTermWrite() { close(d.released) }
+// resumeAfterRaftTermWriteError lets a blocked SetUint64 return. SetUint64 blocks after it has
+// failed to store the Raft term, so that the node cannot talk to its peers in a term that is not on
+// disk. This method is called once, when the node has been disconnected or Raft has stopped.
+func (d *disk) resumeAfterRaftTermWriteError() { close(d.released) }

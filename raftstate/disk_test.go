@@ -84,7 +84,7 @@ func TestDisk_FailureStopsOnlyThatNode(t *testing.T) {
 				commit := func(h heldLease, n int) error {
 					ctx, cancel := context.WithTimeout(t.Context(), patience)
 					defer cancel()
-					return h.lease.Commit(ctx, underEpoch(h.lease.Epoch(), n))
+					return h.lease.Commit(ctx, underEpoch(h.lease.LeaseEpoch(), n))
 				}
 				err := commit(first, 1)
 				if role == "follower" && err != nil {
@@ -142,7 +142,7 @@ func TestDisk_NoWriteTimeoutIfQuorumNeedsThisNode(t *testing.T) {
 		slow.Store(&leading.node)
 		t.Cleanup(repair)
 		committed := make(chan error, 1)
-		go func() { committed <- leading.lease.Commit(t.Context(), underEpoch(leading.lease.Epoch(), 1)) }()
+		go func() { committed <- leading.lease.Commit(t.Context(), underEpoch(leading.lease.LeaseEpoch(), 1)) }()
 		for _, p := range c.peers {
 			// The timeout is rechecked repeatedly.
 			for n := 0; n < 3 && p.ID != gone && p.ID != leading.node; {

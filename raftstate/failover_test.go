@@ -25,7 +25,7 @@ func TestFailover_ResumesAtLastCommit(t *testing.T) {
 				first := receive(t, granted)
 				var last source.Position
 				for i := range 5 {
-					last = underEpoch(first.lease.Epoch(), i+1)
+					last = underEpoch(first.lease.LeaseEpoch(), i+1)
 					if err := first.lease.Commit(t.Context(), last); err != nil {
 						t.Fatal(err)
 					}
@@ -46,7 +46,7 @@ func TestFailover_FormerLeaderCannotCommitUnderOldLease(t *testing.T) {
 		first := receive(t, granted)
 		c.net.isolate(first.node, true)
 		second := receive(t, granted)
-		want := underEpoch(second.lease.Epoch(), 1)
+		want := underEpoch(second.lease.LeaseEpoch(), 1)
 		if err := second.lease.Commit(t.Context(), want); err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +57,7 @@ func TestFailover_FormerLeaderCannotCommitUnderOldLease(t *testing.T) {
 			return s.Leader == second.node && len(s.Pipelines) == 1 && s.Pipelines[0].Position == want
 		})
 		for n := range 3 {
-			err := first.lease.Commit(t.Context(), underEpoch(first.lease.Epoch(), n+1))
+			err := first.lease.Commit(t.Context(), underEpoch(first.lease.LeaseEpoch(), n+1))
 			if !errors.Is(err, raftstate.ErrLeadershipLost) && !errors.Is(err, raftstate.ErrFenced) {
 				t.Errorf("got %v from a commit under the old lease, want it refused", err)
 			}
@@ -70,7 +70,7 @@ func TestFailover_FormerLeaderCannotCommitUnderOldLease(t *testing.T) {
 			t.Fatal(err)
 		}
 		third := receive(t, granted)
-		if err := first.lease.Commit(t.Context(), underEpoch(first.lease.Epoch(), 9)); !errors.Is(err, raftstate.ErrFenced) {
+		if err := first.lease.Commit(t.Context(), underEpoch(first.lease.LeaseEpoch(), 9)); !errors.Is(err, raftstate.ErrFenced) {
 			t.Errorf("got %v from a commit under the old lease, want ErrFenced", err)
 		}
 		if third.node != first.node || third.lease.Position() != want {
@@ -103,7 +103,7 @@ func (l *ledger) run(ctx context.Context, lease *raftstate.Lease) error {
 	if _, err := fmt.Sscanf(string(lease.Position()), "epoch %d, commit %d", &fromEpoch, &fromCommit); err != nil && lease.Position() != "" {
 		return err
 	}
-	if epoch < int(lease.Epoch()) && (fromEpoch < epoch || fromEpoch == epoch && fromCommit < commit) {
+	if epoch < int(lease.LeaseEpoch()) && (fromEpoch < epoch || fromEpoch == epoch && fromCommit < commit) {
 		l.t.Errorf("got a lease at %q after epoch %d, commit %d was acknowledged", lease.Position(), epoch, commit)
 	}
 	l.mu.Lock()
@@ -112,13 +112,13 @@ func (l *ledger) run(ctx context.Context, lease *raftstate.Lease) error {
 	for n := 1; ; n++ {
 		ended := ctx.Err() != nil
 		within, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
-		err := lease.Commit(within, underEpoch(lease.Epoch(), n))
+		err := lease.Commit(within, underEpoch(lease.LeaseEpoch(), n))
 		cancel()
 		if err != nil {
 			return err
 		}
 		l.mu.Lock()
-		if e := int(lease.Epoch()); e > l.epoch || e == l.epoch && n > l.commit {
+		if e := int(lease.LeaseEpoch()); e > l.epoch || e == l.epoch && n > l.commit {
 			l.epoch, l.commit = e, n
 		}
 		l.mu.Unlock()

@@ -27,12 +27,12 @@ const listenTimeouts = 4
 // discovery finds the node's cluster when the data directory is empty, and whenever no leader has
 // been known for a long time.
 type discovery struct {
-	cfg         Config
-	caller      *peerClient
-	storage     *storage
-	relocations *addressOverrides
-	address     string // this node's advertised address
-	process     string // see Node.process
+	cfg              Config
+	caller           *peerClient
+	storage          *storage
+	addressOverrides *addressOverrides
+	address          string // this node's advertised address
+	process          string // see Node.process
 
 	// seen holds each node's latest reply since this node last had a leader. Nodes with an empty
 	// data directory exit as soon as they find that a majority has lost its data, and this node
@@ -48,7 +48,7 @@ type discovery struct {
 // newDiscovery must be called after the node's storage and mux have been opened.
 func newDiscovery(n *Node, s *storage) *discovery {
 	return &discovery{
-		cfg: n.cfg, caller: n.caller, storage: s, relocations: &n.relocations, address: n.address(), process: n.process, seen: map[Peer]nodeInfo{},
+		cfg: n.cfg, caller: n.caller, storage: s, addressOverrides: &n.addressOverrides, address: n.address(), process: n.process, seen: map[Peer]nodeInfo{},
 		admitted: n.admitted, staleCallers: n.staleCallers, fatal: n.fatal, setWaiting: n.setWaitReason,
 	}
 }
@@ -127,7 +127,7 @@ func (s *discovery) detectExistingCluster(ctx context.Context) error {
 	case err := <-s.fatal:
 		return err
 	case member := <-s.staleCallers:
-		return dialedByUnlistedPeerFault(member)
+		return contactedByUnknownClusterError(member)
 	case <-time.After(listenTimeouts * s.cfg.ElectionTimeout):
 		return nil
 	}
@@ -143,7 +143,7 @@ func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 	}
 	r := &codec.Reader{Rest: data}
 	cluster := r.Text()
-	if err := r.End(); err != nil {
+	if err := r.CheckFullyDecoded(); err != nil {
 		return fmt.Errorf("joining the cluster: %w", err)
 	}
 	return s.storage.setClusterID(cluster)
@@ -189,7 +189,7 @@ func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 // only fatal errors.
 func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error {
 	members, found := s.refreshAddresses(ctx, r)
-	if err := s.requireNoClone(ctx, members, found); err != nil {
+	if err := s.checkNoDuplicateOfThisNode(ctx, members, found); err != nil {
 		return err
 	}
 	if leader := leaderAddress(found); leader != "" {
@@ -217,10 +217,11 @@ func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error
 	return nil
 }
 
-// requireNoClone returns a Fault if another process responds as this member at any address known
-// for the member. The leader would otherwise replicate to whichever of the two asked to join last.
-// A clone that runs an earlier release does not support askProcess and goes undetected.
-func (s *discovery) requireNoClone(ctx context.Context, members []raft.Server, found pollResult) error {
+// checkNoDuplicateOfThisNode returns a Fault if another process responds as this member at any
+// address known for the member. The leader would otherwise replicate to whichever of the two asked
+// to join last. A clone that runs an earlier release does not support askProcess and goes
+// undetected.
+func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []raft.Server, found pollResult) error {
 	self, addresses := serverID(s.cfg.ID, s.storage.incarnation), map[string]bool{}
 	for _, r := range found.replies {
 		members = slices.Concat(members, r.members)
@@ -235,7 +236,7 @@ func (s *discovery) requireNoClone(ctx context.Context, members []raft.Server, f
 		data, err := s.caller.call(asking, address, askProcess, nil)
 		cancel()
 		answer := &codec.Reader{Rest: data}
-		if member, process := answer.Text(), answer.Text(); err == nil && answer.End() == nil && member == string(self) && process != s.process {
+		if member, process := answer.Text(), answer.Text(); err == nil && answer.CheckFullyDecoded() == nil && member == string(self) && process != s.process {
 			return clonedDataDirFault(s.cfg.ID, address)
 		}
 	}
@@ -254,7 +255,7 @@ func (s *discovery) refreshAddresses(ctx context.Context, r *raft.Raft) ([]raft.
 		}
 	}
 	found.replies = of
-	s.relocations.updateFromPoll(members, found)
+	s.addressOverrides.updateFromPoll(members, found)
 	return members, found
 }
 

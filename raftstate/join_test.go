@@ -22,12 +22,12 @@ func TestBootstrap_FormsOneClusterInAnyStartOrder(t *testing.T) {
 				}
 				c.awaitVoters("a", "b", "c")
 				first := receive(t, c.compete("shop"))
-				if first.lease.Epoch() != 1 {
-					t.Errorf("got epoch %d, want the first", first.lease.Epoch())
+				if first.lease.LeaseEpoch() != 1 {
+					t.Errorf("got epoch %d, want the first", first.lease.LeaseEpoch())
 				}
 				for id, n := range c.nodes {
 					eventually(t, "node "+id+" to know the cluster's identity", func() bool {
-						return n.Status().ClusterID == first.lease.Cluster()
+						return n.Status().ClusterID == first.lease.ClusterID()
 					})
 					if leader := n.Status().Leader; leader != first.node {
 						t.Errorf("node %s: got leader %q, want %q", id, leader, first.node)

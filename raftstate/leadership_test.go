@@ -17,7 +17,7 @@ func TestTrackLeadership_ReelectionStartsNewTerm(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- n.trackLeadership(ctx, leads) }()
-		next := func(leading bool) *term {
+		next := func(leading bool) *leadershipTerm {
 			leads <- leading
 			synctest.Wait()
 			return n.term
@@ -63,7 +63,7 @@ func TestTrackLeadership_StopsAtUndecodableEntry(t *testing.T) {
 	}
 }
 
-func (t *term) over() bool {
+func (t *leadershipTerm) over() bool {
 	select {
 	case <-t.ended:
 		return true

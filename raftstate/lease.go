@@ -20,38 +20,38 @@ import (
 // every write through it fails with ErrFenced. Its methods may be called concurrently, except that
 // Commit is for one goroutine.
 type Lease struct {
-	node     *Node
-	pipeline string
-	epoch    uint64
-	floor    int64
-	declared bool
-	gaveUp   bool
+	node           *Node
+	pipeline       string
+	epoch          uint64
+	firstSequence  int64
+	setupStarted   bool
+	skippedChanges bool
 
-	mu       sync.Mutex
-	covered  []source.Coverage
-	position source.Position
-	intact   source.Position // stored with the next commit
-	trail    positionHistory
-	n, known uint64 // numbers of the last commit started and the last confirmed
-	ceiling  int64
+	mu             sync.Mutex
+	capturedTables []source.Coverage
+	position       source.Position
+	sourceState    source.Position // stored with the next commit
+	history        positionHistory
+	n, known       uint64 // numbers of the last commit started and the last confirmed
+	sequenceLimit  int64
 }
 
-func newLease(n *Node, pipeline string, r state.Record) *Lease {
+func newLease(n *Node, pipeline string, r state.PipelineState) *Lease {
 	intact, earlier := splitPositionsAtSpace(r.Intact)
 	return &Lease{
-		node:     n,
-		pipeline: pipeline,
-		epoch:    r.Epoch,
-		floor:    r.Ceiling,
-		declared: r.Declared,
-		gaveUp:   r.HasSkippedChanges(),
-		covered:  r.Covered,
-		position: r.Position,
-		intact:   intact,
-		trail:    positionHistory{earlier: cmp.Or(earlier, r.Position), next: r.Position, since: time.Now()},
-		n:        r.N,
-		known:    r.N,
-		ceiling:  r.Ceiling,
+		node:           n,
+		pipeline:       pipeline,
+		epoch:          r.Epoch,
+		firstSequence:  r.Ceiling,
+		setupStarted:   r.Declared,
+		skippedChanges: r.HasSkippedChanges(),
+		capturedTables: r.Covered,
+		position:       r.Position,
+		sourceState:    intact,
+		history:        positionHistory{earlier: cmp.Or(earlier, r.Position), next: r.Position, since: time.Now()},
+		n:              r.N,
+		known:          r.N,
+		sequenceLimit:  r.Ceiling,
 	}
 }
 
@@ -63,36 +63,36 @@ func (l *Lease) Position() source.Position {
 	return l.position
 }
 
-// EarlierPosition returns the pipeline's position from several minutes ago, or Position if none is
-// known.
-func (l *Lease) EarlierPosition() source.Position {
+// PositionMinutesAgo returns the pipeline's position from several minutes ago, or Position if none
+// is known.
+func (l *Lease) PositionMinutesAgo() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return cmp.Or(l.trail.earlier, l.position)
+	return cmp.Or(l.history.earlier, l.position)
 }
 
-// Epoch returns the number of this grant of the pipeline's lease; the first is 1.
-func (l *Lease) Epoch() uint64 { return l.epoch }
+// LeaseEpoch returns the number of this grant of the pipeline's lease; the first is 1.
+func (l *Lease) LeaseEpoch() uint64 { return l.epoch }
 
-// SetupStarted reports whether MarkSetupStarted had succeeded under an earlier lease. Calling
-// MarkSetupStarted does not change it.
-func (l *Lease) SetupStarted() bool { return l.declared }
+// ServerSetupStarted reports whether MarkServerSetupStarted had succeeded under an earlier lease.
+// Calling MarkServerSetupStarted does not change it.
+func (l *Lease) ServerSetupStarted() bool { return l.setupStarted }
 
 // HasSkippedChanges reports whether part of the WAL or binlog was skipped, and the affected tables
 // are not yet marked as having missed changes. The next Commit marks them. The result is fixed when
 // the lease is acquired.
-func (l *Lease) HasSkippedChanges() bool { return l.gaveUp }
+func (l *Lease) HasSkippedChanges() bool { return l.skippedChanges }
 
-// FirstSequence returns the first sequence number of this lease; all numbers that earlier leases
-// used are lower.
-func (l *Lease) FirstSequence() int64 { return l.floor }
+// FirstMessageSequenceNumber returns the first sequence number of this lease; all numbers that
+// earlier leases used are lower.
+func (l *Lease) FirstMessageSequenceNumber() int64 { return l.firstSequence }
 
-// SequenceLimit returns the first sequence number that may not be used yet. It starts at
-// FirstSequence.
-func (l *Lease) SequenceLimit() int64 {
+// ReservedSequenceNumbersEnd returns the first sequence number that may not be used yet. It starts
+// at FirstMessageSequenceNumber.
+func (l *Lease) ReservedSequenceNumbersEnd() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.ceiling
+	return l.sequenceLimit
 }
 
 // Commit returns once a quorum has stored p. Committing the last position again
@@ -107,7 +107,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 		return nil
 	}
 	l.n++
-	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: joinPositionsWithSpace(l.intact, l.trail.advance(p, time.Now()))}
+	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: joinPositionsWithSpace(l.sourceState, l.history.recordPosition(p, time.Now()))}
 	l.mu.Unlock()
 
 	start := time.Now()
@@ -122,88 +122,92 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 	return nil
 }
 
-// MarkSetupStarted returns once a quorum has recorded that the database setup is about to start.
-func (l *Lease) MarkSetupStarted(ctx context.Context) error {
-	if _, err := l.node.propose(ctx, state.Declare{Pipeline: l.pipeline, Epoch: l.epoch}); err != nil {
+// MarkServerSetupStarted returns once a quorum has recorded that the database setup is about to
+// start.
+func (l *Lease) MarkServerSetupStarted(ctx context.Context) error {
+	if _, err := l.node.propose(ctx, state.MarkDatabaseSetupStarted{Pipeline: l.pipeline, Epoch: l.epoch}); err != nil {
 		return fmt.Errorf("recording that the database setup of pipeline %q has started: %w", l.pipeline, err)
 	}
 	return nil
 }
 
-// RaiseSequenceLimit reserves the sequence numbers below limit for this pipeline's messages (their
-// seq header), and returns once a quorum has stored that. The next leader starts at the limit, so
-// it never reuses a number. The call does nothing unless limit is higher than the current one.
-func (l *Lease) RaiseSequenceLimit(ctx context.Context, limit int64) error {
-	if limit <= l.SequenceLimit() {
+// ReserveSequenceNumbersUpTo reserves the sequence numbers below limit for this pipeline's messages
+// (their seq header), and returns once a quorum has stored that. The next leader starts at the
+// limit, so it never reuses a number. The call does nothing unless limit is higher than the current
+// one.
+func (l *Lease) ReserveSequenceNumbersUpTo(ctx context.Context, limit int64) error {
+	if limit <= l.ReservedSequenceNumbersEnd() {
 		return nil
 	}
-	r, err := l.node.propose(ctx, state.Raise{Pipeline: l.pipeline, Epoch: l.epoch, Ceiling: limit})
+	r, err := l.node.propose(ctx, state.ReserveSequenceNumbers{Pipeline: l.pipeline, Epoch: l.epoch, Ceiling: limit})
 	if err != nil {
 		return fmt.Errorf("reserving sequence numbers for pipeline %q up to %d: %w", l.pipeline, limit, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ceiling = max(l.ceiling, r.Ceiling)
+	l.sequenceLimit = max(l.sequenceLimit, r.Ceiling)
 	return nil
 }
 
-// Cluster returns the cluster's ID.
-func (l *Lease) Cluster() string { return l.node.machine.clusterID() }
+// ClusterID returns the cluster's ID.
+func (l *Lease) ClusterID() string { return l.node.machine.clusterID() }
 
 // CapturedTables returns the pipeline's captured tables. The caller may change the list.
 func (l *Lease) CapturedTables() []source.Coverage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.covered)
+	return slices.Clone(l.capturedTables)
 }
 
 // SaveCapturedTables returns once a quorum has atomically stored the new list of captured tables
 // and the additional gaps (ranges of missed changes).
 func (l *Lease) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	covered = slices.Clone(covered) // it becomes part of the state
-	r, err := l.node.propose(ctx, state.Cover{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
+	r, err := l.node.propose(ctx, state.SetCapturedTables{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
 	if err != nil {
 		return fmt.Errorf("storing the captured tables of pipeline %q: %w", l.pipeline, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.covered = r.Covered
+	l.capturedTables = r.Covered
 	return nil
 }
 
-// RegisterDelayedTopic records that messages in p.Topic may ask to be redelivered after p.Delay,
-// and returns once a quorum has stored that. Call it before publishing the first such message.
+// RegisterTopicForRedelivery records that messages in p.Topic may ask to be redelivered after
+// p.Delay, and returns once a quorum has stored that. Call it before publishing the first such
+// message.
 //
 // Redelivery starts reading at the offsets p.Ends. Registering the same topic and delay again does
-// not move that start, unless the topic was recreated. Call Node.RegisterDelayRules first: a topic
-// that no node's rules mention counts as unused, and may be unregistered during this call.
-func (l *Lease) RegisterDelayedTopic(ctx context.Context, p kafkasync.Pair) error {
-	if _, err := l.node.propose(ctx, state.Use{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
+// not move that start, unless the topic was recreated. Call Node.RegisterRedeliveryRules first: a
+// topic that no node's rules mention counts as unused, and may be unregistered during this call.
+func (l *Lease) RegisterTopicForRedelivery(ctx context.Context, p kafkasync.Pair) error {
+	if _, err := l.node.propose(ctx, state.RegisterTopicForRedelivery{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
 		return fmt.Errorf("recording that pipeline %q publishes to topic %q with a delay of %s: %w", l.pipeline, p.Topic, p.Delay, err)
 	}
 	return nil
 }
 
-// SourceState returns a value that the database source keeps with the checkpoint: the last binlog
-// file position on MySQL, and the name of the replication slot on Postgres. It is "" if unknown.
-func (l *Lease) SourceState() source.Position {
+// SourceSpecificState returns a value that the database source keeps with the checkpoint: the last
+// binlog file position on MySQL, and the name of the replication slot on Postgres. It is "" if
+// unknown.
+func (l *Lease) SourceSpecificState() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.intact
+	return l.sourceState
 }
 
-// SetSourceState sets the value that the database source keeps with the checkpoint, such as the
-// name of its replication slot. The value is written to Raft by the next Commit that moves the
+// SetSourceSpecificState sets the value that the database source keeps with the checkpoint, such as
+// the name of its replication slot. The value is written to Raft by the next Commit that moves the
 // position.
-func (l *Lease) SetSourceState(p source.Position) {
+func (l *Lease) SetSourceSpecificState(p source.Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.intact = p
+	l.sourceState = p
 }
 
-// Verify confirms with a quorum that, at the time of the call, this node was the leader and no
+// VerifyLease confirms with a quorum that, at the time of the call, this node was the leader and no
 // newer lease of the pipeline had been granted.
-func (l *Lease) Verify(ctx context.Context) error {
+func (l *Lease) VerifyLease(ctx context.Context) error {
 	// Checking leadership is not enough. This node may have lost it, another leader may have
 	// granted a lease, and this node may have been reelected without having applied that grant yet.
 	// The barrier waits for all earlier entries.
@@ -216,40 +220,40 @@ func (l *Lease) Verify(ctx context.Context) error {
 	return nil
 }
 
-// Skip moves the pipeline's checkpoint to resumeAt without reading the changes in between. Each
-// captured table is marked as having missed those changes, with the given cause. If resumeAt is "",
-// the database is set up again as on a first start, for example with a new replication slot, and
-// the missed range ends wherever reading then begins.
+// SkipChangesUpTo moves the pipeline's checkpoint to resumeAt without reading the changes in
+// between. Each captured table is marked as having missed those changes, with the given cause. If
+// resumeAt is "", the database is set up again as on a first start, for example with a new
+// replication slot, and the missed range ends wherever reading then begins.
 //
 // Afterwards, the lease may only be used to start the pipeline.
-func (l *Lease) Skip(ctx context.Context, resumeAt source.Position, cause string) error {
-	l.SetSourceState("") // the state machine clears it too, and a later commit must not restore it
-	if _, err := l.node.propose(ctx, state.Skip{Pipeline: l.pipeline, Epoch: l.epoch, Position: resumeAt, Cause: cause}); err != nil {
+func (l *Lease) SkipChangesUpTo(ctx context.Context, resumeAt source.Position, cause string) error {
+	l.SetSourceSpecificState("") // the state machine clears it too, and a later commit must not restore it
+	if _, err := l.node.propose(ctx, state.SkipChanges{Pipeline: l.pipeline, Epoch: l.epoch, Position: resumeAt, Cause: cause}); err != nil {
 		return fmt.Errorf("skipping changes of pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
 }
 
-// Pause returns once a quorum has recorded that the pipeline is paused since the given time; the
-// zero time resumes it. The change takes effect with the next lease. A member of an old release
-// (feature Level below PausesSince) would ignore the pause.
-func (l *Lease) Pause(ctx context.Context, since time.Time) error {
-	if _, err := l.node.propose(ctx, state.PauseTimesBucket().Put(l.pipeline, since)); err != nil {
+// SetPipelinePausedSince returns once a quorum has recorded that the pipeline is paused since the
+// given time; the zero time resumes it. The change takes effect with the next lease. A member of an
+// old release (feature Level below PausesSince) would ignore the pause.
+func (l *Lease) SetPipelinePausedSince(ctx context.Context, since time.Time) error {
+	if _, err := l.node.propose(ctx, state.PauseTimesBucket().CommandToPut(l.pipeline, since)); err != nil {
 		return fmt.Errorf("recording whether pipeline %q is paused: %w", l.pipeline, err)
 	}
 	return nil
 }
 
-// SlotOverflowTimes returns the times at which the pipeline resumed, on any node, after its
+// WALLimitExceededTimes returns the times at which the pipeline resumed, on any node, after its
 // replication slot had exceeded the WAL retention limit.
-func (l *Lease) SlotOverflowTimes() []time.Time {
-	return bucketValue(l.node.machine, state.SlotOverflowTimes(), l.pipeline)
+func (l *Lease) WALLimitExceededTimes() []time.Time {
+	return bucketValue(l.node.machine, state.WALLimitExceededTimesBucket(), l.pipeline)
 }
 
-// SaveSlotOverflowTimes returns once a quorum has stored the times at which the pipeline resumed
-// after its slot exceeded the WAL retention limit.
-func (l *Lease) SaveSlotOverflowTimes(ctx context.Context, times []time.Time) error {
-	if _, err := l.node.propose(ctx, state.SlotOverflowTimes().Put(l.pipeline, times)); err != nil {
+// SaveWALLimitExceededTimes returns once a quorum has stored the times at which the pipeline
+// resumed after its slot exceeded the WAL retention limit.
+func (l *Lease) SaveWALLimitExceededTimes(ctx context.Context, times []time.Time) error {
+	if _, err := l.node.propose(ctx, state.WALLimitExceededTimesBucket().CommandToPut(l.pipeline, times)); err != nil {
 		return fmt.Errorf("recording that pipeline %q resumes after its slot exceeded the WAL retention limit: %w", l.pipeline, err)
 	}
 	return nil
@@ -263,20 +267,21 @@ func (l *Lease) Topics() []string {
 // SaveTopicOffsets returns once a quorum has stored the offsets that Kafka has acknowledged for the
 // pipeline's topics. See pipeline.TopicStateStore.
 func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
-	if _, err := l.node.propose(ctx, state.TopicOffsetsBucket().Put(l.pipeline, topics)); err != nil {
+	if _, err := l.node.propose(ctx, state.TopicOffsetsBucket().CommandToPut(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
 }
 
-// Drop deletes the pipeline's state except for its epoch and sequence number limit, so that epochs
-// and sequence numbers keep increasing if it starts again. The lease must not be used afterwards.
-func (l *Lease) Drop(ctx context.Context) error {
-	l.SetSourceState("")
-	commands := []state.Command{state.Drop{Pipeline: l.pipeline, Epoch: l.epoch}}
+// DeletePipelineState deletes the pipeline's state except for its epoch and sequence number limit,
+// so that epochs and sequence numbers keep increasing if it starts again. The lease must not be
+// used afterwards.
+func (l *Lease) DeletePipelineState(ctx context.Context) error {
+	l.SetSourceSpecificState("")
+	commands := []state.Command{state.DropPipeline{Pipeline: l.pipeline, Epoch: l.epoch}}
 	// A later pipeline with the same name must not start paused.
-	for _, note := range state.DeletePipelineCommands(l.pipeline) {
-		if len(l.node.machine.delayRules(note.Member)) > 0 {
+	for _, note := range state.CommandsToDeletePipeline(l.pipeline) {
+		if len(l.node.machine.redeliveryRulesOfMember(note.Member)) > 0 {
 			commands = append(commands, note)
 		}
 	}
@@ -288,12 +293,12 @@ func (l *Lease) Drop(ctx context.Context) error {
 	return nil
 }
 
-// StoreBackfill atomically stores the backfill f and removes the given gaps (missed changes that
+// SaveBackfill atomically stores the backfill f and removes the given gaps (missed changes that
 // are now repaired), and returns the stored backfill once a quorum has it. ID 0 creates a backfill;
 // empty Data deletes one. It fails with ErrBackfillChanged if f.Revision is stale. Only the leader
 // may call it, after checking that every member's Level is at least BackfillsSince.
-func (n *Node) StoreBackfill(ctx context.Context, pipeline string, f Backfill, repaired []source.Gap) (Backfill, error) {
-	r, err := n.propose(ctx, state.StoreBackfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: repaired})
+func (n *Node) SaveBackfill(ctx context.Context, pipeline string, f Backfill, repaired []source.Gap) (Backfill, error) {
+	r, err := n.propose(ctx, state.SaveBackfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: repaired})
 	if err != nil {
 		return Backfill{}, fmt.Errorf("storing a backfill of pipeline %q: %w", pipeline, err)
 	}
@@ -316,9 +321,9 @@ type positionHistory struct {
 	since   time.Time       // when next was the pipeline's position
 }
 
-// advance records the pipeline's new position, and returns its position of 5 to 10 minutes ago, or
-// the oldest one known if the history is shorter.
-func (t *positionHistory) advance(p source.Position, now time.Time) (minutesAgo source.Position) {
+// recordPosition records the pipeline's new position, and returns its position of 5 to 10 minutes
+// ago, or the oldest one known if the history is shorter.
+func (t *positionHistory) recordPosition(p source.Position, now time.Time) (minutesAgo source.Position) {
 	if t.next == "" || now.Sub(t.since) >= historyInterval {
 		t.earlier, t.next, t.since = t.next, p, now
 	}
@@ -328,10 +333,11 @@ func (t *positionHistory) advance(p source.Position, now time.Time) (minutesAgo 
 	return t.earlier
 }
 
-// joinPositionsWithSpace packs the values of Lease.SourceState and Lease.EarlierPosition into one
-// string, separated by a space. They share one field of the commit command (Intact), because older
-// releases could not decode an additional field. Those releases ignore what follows the space
-// (MySQL), or ignore the whole value, which only makes them overestimate missed changes (Postgres).
+// joinPositionsWithSpace packs the values of Lease.SourceSpecificState and Lease.PositionMinutesAgo
+// into one string, separated by a space. They share one field of the commit command (Intact),
+// because older releases could not decode an additional field. Those releases ignore what follows
+// the space (MySQL), or ignore the whole value, which only makes them overestimate missed changes
+// (Postgres).
 
 func joinPositionsWithSpace(sourceState, minutesAgo source.Position) source.Position {
 	return sourceState + " " + minutesAgo

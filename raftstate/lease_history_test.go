@@ -14,7 +14,7 @@ func TestPositionHistory_ReturnsPositionOfSomeMinutesAgo(t *testing.T) {
 	for second := time.Duration(0); second < time.Hour; second += time.Second {
 		p := source.Position(second.String())
 		at[p] = second
-		earlier := tr.advance(p, begin.Add(second))
+		earlier := tr.recordPosition(p, begin.Add(second))
 		if old := second - at[earlier]; second >= historyInterval && (old < historyInterval || old > 2*historyInterval) {
 			t.Fatalf("after %v: got the position of %v before, want %v to twice that", second, old, historyInterval)
 		}

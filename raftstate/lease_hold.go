@@ -34,7 +34,7 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 		}
 		l, err := n.acquireLease(ctx, t, pipeline)
 		switch {
-		case err == nil && n.addLeaseHolder(t):
+		case err == nil && n.tryRegisterLeaseHolder(t):
 			return callWithLease(ctx, t, l, fn)
 		case err != nil && !errors.Is(err, ErrLeadershipLost):
 			return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
@@ -72,7 +72,7 @@ func (n *Node) reservePipelineLease(pipeline string) (leave func(), err error) {
 }
 
 // awaitTerm waits until this node leads, and returns its term.
-func (n *Node) awaitTerm(ctx context.Context) (*term, error) {
+func (n *Node) awaitTerm(ctx context.Context) (*leadershipTerm, error) {
 	for {
 		n.mu.Lock()
 		phase, t, changed := n.phase, n.term, n.changed
@@ -91,9 +91,9 @@ func (n *Node) awaitTerm(ctx context.Context) (*term, error) {
 	}
 }
 
-// addLeaseHolder registers a lease holder with this node's leadership term; it returns false if the
-// term is over.
-func (n *Node) addLeaseHolder(t *term) bool {
+// tryRegisterLeaseHolder registers a lease holder with this node's leadership term; it returns
+// false if the term is over.
+func (n *Node) tryRegisterLeaseHolder(t *leadershipTerm) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.term != t {
@@ -106,7 +106,7 @@ func (n *Node) addLeaseHolder(t *term) bool {
 // acquireLease grants the pipeline's lease to this node. Before the cluster's first lease, it also
 // assigns the cluster ID. It starts with a Raft barrier, because an existing ID may be in an entry
 // that is not applied yet, and the cluster would then be given a second one.
-func (n *Node) acquireLease(ctx context.Context, t *term, pipeline string) (*Lease, error) {
+func (n *Node) acquireLease(ctx context.Context, t *leadershipTerm, pipeline string) (*Lease, error) {
 	if err := n.barrier(ctx); err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (n *Node) acquireLease(ctx context.Context, t *term, pipeline string) (*Lea
 			return nil, err
 		}
 	}
-	r, err := n.propose(ctx, state.Grant{Pipeline: pipeline, Holder: n.cfg.ID, Micros: time.Now().UnixMicro()})
+	r, err := n.propose(ctx, state.GrantLease{Pipeline: pipeline, Holder: n.cfg.ID, Micros: time.Now().UnixMicro()})
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (n *Node) acquireLease(ctx context.Context, t *term, pipeline string) (*Lea
 // assignClusterID stores the cluster ID before the first lease is granted. It waits until a
 // majority of the members are voters: while this node is the only voter, losing its disk would lose
 // the lease.
-func (n *Node) assignClusterID(ctx context.Context, t *term) error {
+func (n *Node) assignClusterID(ctx context.Context, t *leadershipTerm) error {
 	for {
 		r, err := n.leadingRaft()
 		if err != nil {
@@ -151,14 +151,14 @@ func (n *Node) assignClusterID(ctx context.Context, t *term) error {
 	// This entry comes after the promotions to voter in the Raft log, so it commits only once a
 	// quorum of the enlarged set of voters has stored it. It thus survives the loss of this node's
 	// disk.
-	if _, err := n.propose(ctx, state.Identify{ClusterID: n.localClusterID()}); err != nil {
+	if _, err := n.propose(ctx, state.SetClusterID{ClusterID: n.localClusterID()}); err != nil {
 		return fmt.Errorf("storing the cluster id: %w", err)
 	}
 	return nil
 }
 
 // callWithLease calls fn with a context that is canceled when ctx is or when the term ends.
-func callWithLease(ctx context.Context, t *term, l *Lease, fn func(context.Context, *Lease) error) error {
+func callWithLease(ctx context.Context, t *leadershipTerm, l *Lease, fn func(context.Context, *Lease) error) error {
 	held, cancel := context.WithCancelCause(ctx)
 	watched := make(chan struct{})
 	defer func() {

@@ -30,18 +30,18 @@ func TestLease_CapturedTablesAndMissedRangesSurviveRestart(t *testing.T) {
 		if l.CapturedTables()[0].Table != "public.a" {
 			t.Error("a list that was handed out is shared with the lease")
 		}
-		if l.Cluster() != n.Status().ClusterID || l.Cluster() == "" {
-			t.Errorf("got cluster %q, want %q", l.Cluster(), n.Status().ClusterID)
+		if l.ClusterID() != n.Status().ClusterID || l.ClusterID() == "" {
+			t.Errorf("got cluster %q, want %q", l.ClusterID(), n.Status().ClusterID)
 		}
 		return nil
 	})
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.Skip(ctx, "", "a lost slot") })
+	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.SkipChangesUpTo(ctx, "", "a lost slot") })
 	stop()
 
 	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if l.Position() != "" || !l.SetupStarted() || !reflect.DeepEqual(l.CapturedTables(), covered) {
-			t.Errorf("got %q, declared %t, %v, want no position, declared and %v", l.Position(), l.SetupStarted(), l.CapturedTables(), covered)
+		if l.Position() != "" || !l.ServerSetupStarted() || !reflect.DeepEqual(l.CapturedTables(), covered) {
+			t.Errorf("got %q, declared %t, %v, want no position, declared and %v", l.Position(), l.ServerSetupStarted(), l.CapturedTables(), covered)
 		}
 		return l.Commit(ctx, "p9")
 	})
@@ -53,13 +53,13 @@ func TestLease_CapturedTablesAndMissedRangesSurviveRestart(t *testing.T) {
 	}
 }
 
-// SetSourceState adds no entry to the log: the next commit carries the position.
-func TestLease_SourceStateIsStoredWithNextCommit(t *testing.T) {
+// SetSourceSpecificState adds no entry to the log: the next commit carries the position.
+func TestLease_SourceMetadataIsPersistedWithNextCheckpoint(t *testing.T) {
 	dir := t.TempDir()
 	intact := func(t *testing.T, want source.Position) func(context.Context, *raftstate.Lease) error {
 		return func(_ context.Context, l *raftstate.Lease) error {
 			t.Helper()
-			if got := l.SourceState(); got != want {
+			if got := l.SourceSpecificState(); got != want {
 				t.Errorf("got %q, want %q", got, want)
 			}
 			return nil
@@ -67,15 +67,15 @@ func TestLease_SourceStateIsStoredWithNextCommit(t *testing.T) {
 	}
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if got := l.SourceState(); got != "" {
+		if got := l.SourceSpecificState(); got != "" {
 			t.Errorf("got %q of a fresh pipeline, want nothing", got)
 		}
-		l.SetSourceState("i1")
-		if got := l.SourceState(); got != "i1" {
+		l.SetSourceSpecificState("i1")
+		if got := l.SourceSpecificState(); got != "i1" {
 			t.Errorf("got %q, want i1 at once", got)
 		}
 		err := l.Commit(ctx, "p1")
-		l.SetSourceState("i2")
+		l.SetSourceSpecificState("i2")
 		// The position has not changed, so nothing is stored.
 		return errors.Join(err, l.Commit(ctx, "p1"))
 	})
@@ -86,12 +86,12 @@ func TestLease_SourceStateIsStoredWithNextCommit(t *testing.T) {
 	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", intact(t, "i1"))
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		return errors.Join(l.Skip(ctx, "p9", "x"), l.Commit(ctx, "p10"))
+		return errors.Join(l.SkipChangesUpTo(ctx, "p9", "x"), l.Commit(ctx, "p10"))
 	})
 	hold(t, n, "shop", intact(t, ""))
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		l.SetSourceState("i3")
-		return errors.Join(l.Commit(ctx, "p11"), l.Drop(ctx))
+		l.SetSourceSpecificState("i3")
+		return errors.Join(l.Commit(ctx, "p11"), l.DeletePipelineState(ctx))
 	})
 	hold(t, n, "shop", intact(t, ""))
 }
@@ -100,17 +100,17 @@ func TestLease_DroppedPipelineRestartsUnderNextEpoch(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var floor int64
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		floor = l.FirstSequence() + 1_000_000_000
-		return errors.Join(l.MarkSetupStarted(ctx), l.RaiseSequenceLimit(ctx, floor), l.Commit(ctx, "p1"),
-			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t", To: "p1"}}), l.Drop(ctx))
+		floor = l.FirstMessageSequenceNumber() + 1_000_000_000
+		return errors.Join(l.MarkServerSetupStarted(ctx), l.ReserveSequenceNumbersUpTo(ctx, floor), l.Commit(ctx, "p1"),
+			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t", To: "p1"}}), l.DeletePipelineState(ctx))
 	})
 	if got := n.Status().Pipelines[0]; got.Position != "" || got.Declared || len(got.Covered)+len(got.Gaps) != 0 {
 		t.Errorf("got %+v, want nothing known of it", got)
 	}
 	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
-		if l.Epoch() != 2 || l.FirstSequence() < floor || l.Position() != "" || l.SetupStarted() {
+		if l.LeaseEpoch() != 2 || l.FirstMessageSequenceNumber() < floor || l.Position() != "" || l.ServerSetupStarted() {
 			t.Errorf("got epoch %d, floor %d, %q, declared %t, want a fresh pipeline with epoch 2 and a floor of at least %d",
-				l.Epoch(), l.FirstSequence(), l.Position(), l.SetupStarted(), floor)
+				l.LeaseEpoch(), l.FirstMessageSequenceNumber(), l.Position(), l.ServerSetupStarted(), floor)
 		}
 		return nil
 	})
@@ -121,22 +121,22 @@ func TestLease_SupersededLeaseCannotWrite(t *testing.T) {
 	var old *raftstate.Lease
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		old = l
-		return errors.Join(l.Verify(ctx), l.Commit(ctx, "p1"))
+		return errors.Join(l.VerifyLease(ctx), l.Commit(ctx, "p1"))
 	})
 	// A lease of another pipeline does not fence this one.
-	hold(t, n, "web", func(ctx context.Context, _ *raftstate.Lease) error { return old.Verify(ctx) })
+	hold(t, n, "web", func(ctx context.Context, _ *raftstate.Lease) error { return old.VerifyLease(ctx) })
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		for name, err := range map[string]error{
-			"Verify": old.Verify(ctx),
+			"Verify": old.VerifyLease(ctx),
 			"Cover":  old.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, nil),
-			"Skip":   old.Skip(ctx, "", "x"),
-			"Drop":   old.Drop(ctx),
+			"Skip":   old.SkipChangesUpTo(ctx, "", "x"),
+			"Drop":   old.DeletePipelineState(ctx),
 		} {
 			if !errors.Is(err, raftstate.ErrFenced) {
 				t.Errorf("%s: got %v, want ErrFenced", name, err)
 			}
 		}
-		return l.Verify(ctx)
+		return l.VerifyLease(ctx)
 	})
 	if got := n.Status().Pipelines[0]; got.Position != "p1" || len(got.Covered) != 0 {
 		t.Errorf("got %+v, want what the old lease tried to have no effect", got)
@@ -148,19 +148,19 @@ func TestLease_VerifyNeedsQuorum(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("web")
 		first := receive(t, granted)
-		if err := first.lease.Verify(t.Context()); err != nil {
+		if err := first.lease.VerifyLease(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		c.net.isolate(first.node, true)
-		if err := first.lease.Verify(t.Context()); !errors.Is(err, raftstate.ErrLeadershipLost) {
+		if err := first.lease.VerifyLease(t.Context()); !errors.Is(err, raftstate.ErrLeadershipLost) {
 			t.Errorf("got %v without a quorum, want ErrLeadershipLost", err)
 		}
 		second := receive(t, granted)
 		c.net.isolate(first.node, false)
-		if err := second.lease.Verify(t.Context()); err != nil {
+		if err := second.lease.VerifyLease(t.Context()); err != nil {
 			t.Errorf("got %v for the new lease, want nil", err)
 		}
-		if err := first.lease.Verify(t.Context()); err == nil {
+		if err := first.lease.VerifyLease(t.Context()); err == nil {
 			t.Error("got no error for the old lease")
 		}
 	})

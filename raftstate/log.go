@@ -35,7 +35,7 @@ func (b *logAdapter) Log(level hclog.Level, msg string, args ...any) {
 func (b *logAdapter) Trace(string, ...any)          {}
 func (b *logAdapter) Info(msg string, args ...any)  { b.Debug(msg, args...) }
 func (b *logAdapter) Warn(msg string, args ...any)  { b.Debug(msg, args...) }
-func (b *logAdapter) Debug(msg string, args ...any) { b.log.Debug(msg, expandFormats(args)...) } //nolint:sloglint // the message is the library's
+func (b *logAdapter) Debug(msg string, args ...any) { b.log.Debug(msg, formatHclogArgs(args)...) } //nolint:sloglint // the message is the library's
 
 func (b *logAdapter) Error(msg string, args ...any) {
 	if slices.Contains([]string{
@@ -46,18 +46,18 @@ func (b *logAdapter) Error(msg string, args ...any) {
 		b.Debug(msg, args...)
 		return
 	}
-	b.log.Warn(msg, expandFormats(args)...) //nolint:sloglint // the message is the library's
+	b.log.Warn(msg, formatHclogArgs(args)...) //nolint:sloglint // the message is the library's
 }
 
 func (b *logAdapter) With(args ...any) hclog.Logger {
-	return &logAdapter{Logger: b.Logger, log: b.log.With(expandFormats(args)...)}
+	return &logAdapter{Logger: b.Logger, log: b.log.With(formatHclogArgs(args)...)}
 }
 
 func (b *logAdapter) Named(string) hclog.Logger      { return b }
 func (b *logAdapter) ResetNamed(string) hclog.Logger { return b }
 
-// expandFormats evaluates hclog.Format arguments, which slog does not support.
-func expandFormats(args []any) []any {
+// formatHclogArgs evaluates hclog.Format arguments, which slog does not support.
+func formatHclogArgs(args []any) []any {
 	out := make([]any, len(args))
 	for i, a := range args {
 		out[i] = a

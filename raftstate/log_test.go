@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestLogAdapter_WarnsOnlyOfErrors(t *testing.T) {
+func TestLogAdapter_LogsRaftErrorsAsWarningsAndHidesLowerLevels(t *testing.T) {
 	var out bytes.Buffer
 	var b hclog.Logger = newLogAdapter(slog.New(slog.NewTextHandler(&out, nil)))
 	b = b.Named("snapshot").With("id", 7)

@@ -19,11 +19,11 @@ import (
 // stateMachine is the Raft state machine. The library calls Apply, Snapshot and Restore from one
 // goroutine; the other methods may be called from any goroutine.
 type stateMachine struct {
-	mu           sync.RWMutex
-	state        state.State
-	pairsChanged chan struct{} // closed, and replaced, when the state's pairs change
-	err          error         // why the machine has stopped applying entries
-	broken       chan struct{} // closed when err is set
+	mu                      sync.RWMutex
+	state                   state.State
+	redeliveryTopicsChanged chan struct{} // closed, and replaced, when the state's pairs change
+	err                     error         // why the machine has stopped applying entries
+	broken                  chan struct{} // closed when err is set
 
 	// observe is called under mu with the outcome of every entry; nil except in tests.
 	observe func(entry *raft.Log, out outcome)
@@ -31,12 +31,12 @@ type stateMachine struct {
 
 // outcome is the result of Apply, which the proposer gets. Raft returns its own errors separately.
 type outcome struct {
-	record state.Record
+	record state.PipelineState
 	err    error
 }
 
 func newStateMachine() *stateMachine {
-	return &stateMachine{state: state.New(), pairsChanged: make(chan struct{}), broken: make(chan struct{})}
+	return &stateMachine{state: state.New(), redeliveryTopicsChanged: make(chan struct{}), broken: make(chan struct{})}
 }
 
 // Apply applies a committed entry. It stops permanently at an entry that it cannot decode, because
@@ -57,7 +57,7 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 	// Wake the watchers if the list of topics with delayed redelivery has changed. The revision
 	// grows with each change of that list, but also with each change of a member's redelivery
 	// rules, so the command that sets those rules is excluded.
-	if _, registers := c.(state.Name); !registers && m.state.Revision() != revision {
+	if _, registers := c.(state.SetRedeliveryRules); !registers && m.state.Revision() != revision {
 		m.notifyDelaysChanged()
 	}
 	out := outcome{record: r, err: err}
@@ -82,8 +82,8 @@ func (m *stateMachine) haltOnUndecodable(what string, cause error) {
 // notifyDelaysChanged wakes the goroutines that wait for a change of the redelivery topics. m.mu is
 // held, so that no reader gets the list from before a change with the channel from after it.
 func (m *stateMachine) notifyDelaysChanged() {
-	close(m.pairsChanged)
-	m.pairsChanged = make(chan struct{})
+	close(m.redeliveryTopicsChanged)
+	m.redeliveryTopicsChanged = make(chan struct{})
 }
 
 // Snapshot fails once the machine has stopped at an entry that it could not read: the entry must
@@ -141,26 +141,27 @@ func (m *stateMachine) failure() error {
 	return m.err
 }
 
-func (m *stateMachine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
+func (m *stateMachine) topicsWithRedelivery() ([]kafkasync.Pair, <-chan struct{}) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return slices.Clone(m.state.DelayedTopics()), m.pairsChanged
+	return slices.Clone(m.state.TopicsWithRedelivery()), m.redeliveryTopicsChanged
 }
 
-// delayRules returns the redelivery rules (topic glob and delay) that a member has registered. The
-// state never modifies the returned slice.
-func (m *stateMachine) delayRules(member string) []DelayRule {
+// redeliveryRulesOfMember returns the redelivery rules (topic glob and delay) that a member has
+// registered. The state never modifies the returned slice.
+func (m *stateMachine) redeliveryRulesOfMember(member string) []RedeliveryRule {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.state.DelayRules()[member]
+	return m.state.RedeliveryRules()[member]
 }
 
-// delayState returns the topics with delayed redelivery, the redelivery rules of all members, and a
-// revision number that grows whenever either list changes. All three are read under one lock.
-func (m *stateMachine) delayState() (topics []kafkasync.Pair, rules []DelayRule, revision uint64) {
+// redeliveryTopicsAndRules returns the topics with delayed redelivery, the redelivery rules of all
+// members, and a revision number that grows whenever either list changes. All three are read under
+// one lock.
+func (m *stateMachine) redeliveryTopicsAndRules() (topics []kafkasync.Pair, rules []RedeliveryRule, revision uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.state.DelayedTopics(), slices.Concat(slices.Collect(maps.Values(m.state.DelayRules()))...), m.state.Revision()
+	return m.state.TopicsWithRedelivery(), slices.Concat(slices.Collect(maps.Values(m.state.RedeliveryRules()))...), m.state.Revision()
 }
 
 // status returns the part of Status that the replicated state holds.
@@ -168,7 +169,7 @@ func (m *stateMachine) status() Status {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return Status{
-		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasSeenBackfill(), Pairs: slices.Clone(m.state.DelayedTopics()), Pipelines: m.state.Pipelines(),
+		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasAppliedBackfillCommand(), Pairs: slices.Clone(m.state.TopicsWithRedelivery()), Pipelines: m.state.Pipelines(),
 	}
 }
 
@@ -194,19 +195,19 @@ func (s snapshot) Release() {}
 
 // propose stores c in the Raft log. It returns the pipeline's record once a quorum has stored c and
 // this node has applied it. If ctx ends first, or leadership is lost, c may still be stored.
-func (n *Node) propose(ctx context.Context, c state.Command) (state.Record, error) {
+func (n *Node) propose(ctx context.Context, c state.Command) (state.PipelineState, error) {
 	data := state.Encode(c)
 	f, err := n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.Apply(data, 0) })
 	if err != nil {
-		return state.Record{}, err
+		return state.PipelineState{}, err
 	}
 	applied, ok := f.(raft.ApplyFuture)
 	if !ok {
-		return state.Record{}, fmt.Errorf("applying command %d: Raft returned a future of the unexpected type %T", data[0], f)
+		return state.PipelineState{}, fmt.Errorf("applying command %d: Raft returned a future of the unexpected type %T", data[0], f)
 	}
 	out, ok := applied.Response().(outcome)
 	if !ok {
-		return state.Record{}, fmt.Errorf("applying command %d: Raft returned a response of the unexpected type %T", data[0], applied.Response())
+		return state.PipelineState{}, fmt.Errorf("applying command %d: Raft returned a response of the unexpected type %T", data[0], applied.Response())
 	}
 	return out.record, out.err
 }
@@ -229,7 +230,7 @@ func (n *Node) changeConfiguration(ctx context.Context, step func(*raft.Raft) ra
 // operation fails within the leader lease timeout (quorum lost) or Config.DiskTimeout (disk hung).
 // Only if no other node could take over does it wait for as long as the disk hangs.
 func (n *Node) awaitRaftOperation(ctx context.Context, start func(*raft.Raft) raft.Future) (raft.Future, error) {
-	r, err := n.beginOperation()
+	r, err := n.acquireRaftForOperation()
 	if err != nil {
 		return nil, err
 	}
@@ -251,8 +252,9 @@ func (n *Node) awaitRaftOperation(ctx context.Context, start func(*raft.Raft) ra
 	}
 }
 
-// beginOperation counts an operation as in flight; it fails with ErrStopped unless Raft is open.
-func (n *Node) beginOperation() (*raft.Raft, error) {
+// acquireRaftForOperation counts an operation as in flight; it fails with ErrStopped unless Raft is
+// open.
+func (n *Node) acquireRaftForOperation() (*raft.Raft, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.raft == nil || n.phase == closed {

@@ -59,20 +59,20 @@ func TestMachine_LaterCommandsDoNotMutateReturnedTopicList(t *testing.T) {
 	m := newStateMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))
-	got, _ := m.delayedTopics()
+	got, _ := m.topicsWithRedelivery()
 	shared := m.status().Pairs
 	recreated := testPair("t", time.Second)
 	recreated.ID = "2"
 	applyCommand(t, m, using(recreated))
 	applyCommand(t, m, using(testPair("a", time.Second)))
-	applyCommand(t, m, state.Release{Topic: "t", Delay: time.Second, Revision: 3})
+	applyCommand(t, m, state.UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 3})
 	want := []kafkasync.Pair{testPair("t", time.Second)}
 	if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(shared, want) {
 		t.Errorf("got %v and %v, want both to be %v still", got, shared, want)
 	}
-	now, _ := m.delayedTopics()
+	now, _ := m.topicsWithRedelivery()
 	now[0].Topic = "changed" // the caller owns the slice
-	if now, _ = m.delayedTopics(); !reflect.DeepEqual(now, []kafkasync.Pair{testPair("a", time.Second)}) {
+	if now, _ = m.topicsWithRedelivery(); !reflect.DeepEqual(now, []kafkasync.Pair{testPair("a", time.Second)}) {
 		t.Errorf("got %v, want the pair that was added last", now)
 	}
 }
@@ -89,20 +89,20 @@ func TestMachine_NotifiesOnlyWhenDelayedTopicsChange(t *testing.T) {
 		{"the same pair", using(testPair("t", time.Second)), false},
 		{"a pair that is refused", using(testPair("t", 0)), false},
 		{"a pair of a recreated topic", using(kafkasync.Pair{Topic: "t", Delay: time.Second, ID: "2"}), true},
-		{"a naming", state.Name{Member: "a", DelayRules: []DelayRule{{Topics: "t", Delay: time.Second}}}, false},
+		{"a naming", state.SetRedeliveryRules{Member: "a", DelayRules: []RedeliveryRule{{Topics: "t", Delay: time.Second}}}, false},
 		{"a commit", state.Commit{Pipeline: "shop", Epoch: 1, N: 1, Position: "p1"}, false},
-		{"a release that is refused", state.Release{Topic: "t", Delay: time.Second, Revision: 2}, false},
-		{"a release", state.Release{Topic: "t", Delay: time.Second, Revision: 3}, true},
-		{"a release of what is not there", state.Release{Topic: "t", Delay: time.Second, Revision: 4}, false},
+		{"a release that is refused", state.UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 2}, false},
+		{"a release", state.UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 3}, true},
+		{"a release of what is not there", state.UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 4}, false},
 	}
 	for _, step := range steps {
-		_, changed := m.delayedTopics()
+		_, changed := m.topicsWithRedelivery()
 		applyCommand(t, m, step.command)
 		if got := isClosed(changed); got != step.want {
 			t.Errorf("%s: announced %t, want %t", step.what, got, step.want)
 		}
 	}
-	_, changed := m.delayedTopics()
+	_, changed := m.topicsWithRedelivery()
 	if err := m.Restore(io.NopCloser(bytes.NewReader(state.EncodeSnapshot(state.New())))); err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestMachine_NotifiesOnlyWhenDelayedTopicsChange(t *testing.T) {
 
 // A reader that reads the pairs again whenever the channel is closed must end with the current
 // ones.
-func TestMachine_ReadersSeeLatestDelayedTopics(t *testing.T) {
+func TestStateMachine_WatchersSeeEveryTopicRegisteredForRedelivery(t *testing.T) {
 	m := newStateMachine()
 	applyCommand(t, m, granted)
 	const last = 200
@@ -121,7 +121,7 @@ func TestMachine_ReadersSeeLatestDelayedTopics(t *testing.T) {
 	for range 4 {
 		readers.Go(func() {
 			for {
-				pairs, changed := m.delayedTopics()
+				pairs, changed := m.topicsWithRedelivery()
 				if len(pairs) == last {
 					return
 				}
@@ -137,9 +137,9 @@ func TestMachine_ReadersSeeLatestDelayedTopics(t *testing.T) {
 
 func TestMachine_RestoreReplacesWholeState(t *testing.T) {
 	replayed, restored := newStateMachine(), newStateMachine()
-	applyCommand(t, restored, state.Grant{Pipeline: "old", Holder: "z", Micros: 1})
-	applyCommand(t, restored, state.Use{Pipeline: "old", Epoch: 1, Pair: testPair("old", time.Second)})
-	applyCommand(t, restored, state.Name{Member: "z", DelayRules: []DelayRule{{Topics: "old", Delay: time.Second}}})
+	applyCommand(t, restored, state.GrantLease{Pipeline: "old", Holder: "z", Micros: 1})
+	applyCommand(t, restored, state.RegisterTopicForRedelivery{Pipeline: "old", Epoch: 1, Pair: testPair("old", time.Second)})
+	applyCommand(t, restored, state.SetRedeliveryRules{Member: "z", DelayRules: []RedeliveryRule{{Topics: "old", Delay: time.Second}}})
 	applyCommand(t, replayed, granted)
 	applyCommand(t, replayed, using(testPair("t", time.Second)))
 	if err := restored.Restore(persist(t, replayed)); err != nil {
@@ -157,9 +157,9 @@ func TestMachine_DamagedSnapshotKeepsState(t *testing.T) {
 	m := newStateMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))
-	applyCommand(t, m, state.Name{Member: "a", DelayRules: []DelayRule{{Topics: "t", Delay: time.Second}}})
+	applyCommand(t, m, state.SetRedeliveryRules{Member: "a", DelayRules: []RedeliveryRule{{Topics: "t", Delay: time.Second}}})
 	want := state.EncodeSnapshot(m.state)
-	_, changed := m.delayedTopics()
+	_, changed := m.topicsWithRedelivery()
 	for name, data := range map[string][]byte{
 		"empty":     {},
 		"cut short": want[:len(want)-1],
@@ -191,10 +191,12 @@ func FuzzApplyEntry(f *testing.F) {
 }
 
 // granted gives the pipeline shop its next epoch.
-var granted = state.Grant{Pipeline: "shop", Holder: "a", Micros: 1}
+var granted = state.GrantLease{Pipeline: "shop", Holder: "a", Micros: 1}
 
 // using stores a pair under the first epoch of the pipeline shop.
-func using(p kafkasync.Pair) state.Use { return state.Use{Pipeline: "shop", Epoch: 1, Pair: p} }
+func using(p kafkasync.Pair) state.RegisterTopicForRedelivery {
+	return state.RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 1, Pair: p}
+}
 
 func testPair(topic string, delay time.Duration) kafkasync.Pair {
 	return kafkasync.Pair{Topic: topic, Delay: delay, ID: "1", Ends: []int64{3, 5}}

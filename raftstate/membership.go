@@ -24,10 +24,10 @@ const maintainInterval, maintainAloneInterval = 100 * time.Millisecond, 5 * time
 
 // membership changes the cluster's members. It is used on the leader only.
 type membership struct {
-	cfg         Config
-	caller      *peerClient
-	relocations *addressOverrides
-	proposer    proposer
+	cfg              Config
+	caller           *peerClient
+	addressOverrides *addressOverrides
+	proposer         proposer
 
 	mu sync.Mutex // held while the Raft configuration is being changed
 }
@@ -36,7 +36,7 @@ type membership struct {
 // the change. runningRaft returns the Raft instance, or ErrStopped if the node has closed.
 type proposer interface {
 	runningRaft() (*raft.Raft, error)
-	propose(ctx context.Context, c state.Command) (state.Record, error)
+	propose(ctx context.Context, c state.Command) (state.PipelineState, error)
 	changeConfiguration(ctx context.Context, step func(*raft.Raft) raft.Future) error
 }
 
@@ -54,7 +54,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, member := range m.relocations.members(r) {
+	for _, member := range m.addressOverrides.members(r) {
 		address, _ := splitAddress(member.Address)
 		switch {
 		case nodeIDOf(member.ID) == p.ID && address == p.Address:
@@ -83,7 +83,7 @@ func checkPeer(p Peer) error {
 func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	members := m.relocations.members(r)
+	members := m.addressOverrides.members(r)
 	if !isMember(members, id) {
 		return ErrNotMember
 	}
@@ -93,7 +93,7 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 	// Delete the settings that the node has registered in Raft before removing the node itself. In
 	// the opposite order, a retry after an interruption would fail with ErrNotMember, and the
 	// settings would stay forever.
-	if _, err := m.proposer.propose(ctx, state.Name{Member: id}); err != nil {
+	if _, err := m.proposer.propose(ctx, state.SetRedeliveryRules{Member: id}); err != nil {
 		return err
 	}
 	for _, member := range members {
@@ -135,7 +135,7 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	members := m.relocations.members(r)
+	members := m.addressOverrides.members(r)
 	if !isMember(members, id) {
 		return m.nonMemberFault(ctx, id, address)
 	}
@@ -172,7 +172,7 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 		if err != nil {
 			return fmt.Errorf("admitting node %q: %w", id, err)
 		}
-		m.relocations.forget(joining.Address)
+		m.addressOverrides.forget(joining.Address)
 	}
 	return m.removeStaleMembersOfNode(ctx, id, joining.ID)
 }
@@ -239,7 +239,7 @@ func (m *membership) applyPendingChanges(ctx context.Context, r *raft.Raft, self
 	defer m.mu.Unlock()
 	members := r.GetConfiguration().Configuration().Servers
 	for _, member := range members {
-		last, _ := newestMemberOfNode(members, nodeIDOf(member.ID))
+		last, _ := findNewestRaftServerByNodeID(members, nodeIDOf(member.ID))
 		address := member.Address
 		switch {
 		case last.ID != member.ID && !isAwaitingJoin(last):
@@ -262,7 +262,7 @@ func (m *membership) applyPendingChanges(ctx context.Context, r *raft.Raft, self
 func (m *membership) caughtUpNonvoters(ctx context.Context, r *raft.Raft) map[raft.ServerID]bool {
 	committed := r.CommitIndex()
 	var learners []Peer
-	for _, member := range m.relocations.members(r) {
+	for _, member := range m.addressOverrides.members(r) {
 		if member.Suffrage != raft.Voter && !isAwaitingJoin(member) {
 			address, _ := splitAddress(member.Address)
 			learners = append(learners, Peer{ID: nodeIDOf(member.ID), Address: address})

@@ -46,14 +46,14 @@ func TestMembership_NodeCanBeAddedToAndRemovedFromRunningCluster(t *testing.T) {
 		if gone == "d" {
 			gone = first.node
 		}
-		if err := c.nodes[gone].RegisterDelayRules(t.Context(), []raftstate.DelayRule{{Topics: "x", Delay: time.Second}}); err != nil {
+		if err := c.nodes[gone].RegisterRedeliveryRules(t.Context(), []raftstate.RedeliveryRule{{Topics: "x", Delay: time.Second}}); err != nil {
 			t.Fatal(err)
 		}
-		_, revision := c.nodes[first.node].UnmatchedDelayedTopics()
+		_, revision := c.nodes[first.node].RedeliveryTopicsWithoutRule()
 		if err := d.RemoveMember(t.Context(), gone); err != nil {
 			t.Fatal(err)
 		}
-		if _, after := c.nodes[first.node].UnmatchedDelayedTopics(); gone != first.node && after == revision {
+		if _, after := c.nodes[first.node].RedeliveryTopicsWithoutRule(); gone != first.node && after == revision {
 			t.Error("what the removed node named is still there")
 		}
 		if err := d.RemoveMember(t.Context(), gone); !errors.Is(err, raftstate.ErrNotMember) {
@@ -185,7 +185,7 @@ func TestDiscovery_FindsRelocatedNodes(t *testing.T) {
 	}
 }
 
-func TestDiscovery_ReportsThatLeaderCannotConnect(t *testing.T) {
+func TestDiscovery_FollowerReportsThatLeaderCannotReachIt(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		away := c.follower()

@@ -123,7 +123,7 @@ func (h raftHandshake) encode() []byte {
 func decodeRaftHandshake(data []byte) (raftHandshake, error) {
 	r := &codec.Reader{Rest: data}
 	h := raftHandshake{cluster: r.Text(), incarnation: r.Text(), from: r.Text()}
-	return h, r.End()
+	return h, r.CheckFullyDecoded()
 }
 
 // putFrame appends a frame.
@@ -176,7 +176,7 @@ func (n *Node) newTransport(s *storage, w *mux) raft.Transport {
 		return t
 	}
 	from := func() (string, raft.ServerID) { return s.clusterID(), serverID(n.cfg.ID, s.incarnation) }
-	return newNetworkTransport(&stream{mux: w, relocations: &n.relocations, from: from, closed: make(chan struct{})}, newLogAdapter(n.cfg.Logger))
+	return newNetworkTransport(&stream{mux: w, relocations: &n.addressOverrides, from: from, closed: make(chan struct{})}, newLogAdapter(n.cfg.Logger))
 }
 
 // newNetworkTransport returns a transport with pipelining disabled. With the default of two RPCs in

@@ -13,11 +13,11 @@ import (
 // Before Run has opened the node, HoldLease waits, and other methods that need Raft return
 // ErrStopped; after Run has ended, all of them do.
 type Node struct {
-	cfg         Config
-	machine     *stateMachine
-	caller      *peerClient
-	membership  *membership
-	relocations addressOverrides
+	cfg              Config
+	machine          *stateMachine
+	caller           *peerClient
+	membership       *membership
+	addressOverrides addressOverrides
 	// process is a random ID that distinguishes this node from a clone of its data directory.
 	process string
 
@@ -26,7 +26,7 @@ type Node struct {
 	storage *storage            // set while Run has it open
 	mux     *mux                // like storage, but nil for a node without an address
 	raft    *raft.Raft          // set once Raft has started
-	term    *term               // set while this node leads
+	term    *leadershipTerm     // set while this node leads
 	changed chan struct{}       // closed, and replaced, when phase or term changes
 	held    map[string]struct{} // pipelines with a HoldLease call in progress
 	waiting error               // why the node cannot participate yet, or nil
@@ -54,8 +54,8 @@ const (
 	closed               // nothing is accepted
 )
 
-// term is an uninterrupted period in which this node is the leader.
-type term struct {
+// leadershipTerm is an uninterrupted period in which this node is the leader.
+type leadershipTerm struct {
 	ended   chan struct{}
 	cause   error          // set before ended is closed
 	holders sync.WaitGroup // calls under a lease of this term
@@ -80,7 +80,7 @@ func New(cfg Config) (*Node, error) {
 		trackingEnded: make(chan struct{}),
 	}
 	n.caller = &peerClient{cfg: n.cfg, cluster: n.localClusterID}
-	n.membership = &membership{cfg: n.cfg, caller: n.caller, relocations: &n.relocations, proposer: n}
+	n.membership = &membership{cfg: n.cfg, caller: n.caller, addressOverrides: &n.addressOverrides, proposer: n}
 	return n, nil
 }
 
@@ -117,7 +117,7 @@ func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 // beginTerm records that this node has become the leader, so that pipeline leases can be acquired.
 // If the node listens for peers, it also starts maintaining the cluster's membership.
 func (n *Node) beginTerm(ctx context.Context) {
-	t := &term{ended: make(chan struct{})}
+	t := &leadershipTerm{ended: make(chan struct{})}
 	n.setTerm(t, ErrLeadershipLost)
 	n.mu.Lock()
 	r, w := n.raft, n.mux
@@ -131,7 +131,7 @@ func (n *Node) beginTerm(ctx context.Context) {
 
 // setTerm ends the current term, if any, with the given cause and replaces it with t. t is nil if
 // this node is not the leader.
-func (n *Node) setTerm(t *term, cause error) {
+func (n *Node) setTerm(t *leadershipTerm, cause error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.term != nil {

@@ -59,7 +59,7 @@ func decodeNodeInfo(data []byte) (nodeInfo, error) {
 		}
 		info.members = append(info.members, m)
 	}
-	return info, r.End()
+	return info, r.CheckFullyDecoded()
 }
 
 // ownNodeInfo describes this node.

@@ -35,25 +35,25 @@ func TestCommit_SurvivesRestart(t *testing.T) {
 	var clusterID string
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if l.Position() != "" || l.Epoch() != 1 || l.SetupStarted() {
-			t.Errorf("got %q, epoch %d, declared %t, want a fresh pipeline", l.Position(), l.Epoch(), l.SetupStarted())
+		if l.Position() != "" || l.LeaseEpoch() != 1 || l.ServerSetupStarted() {
+			t.Errorf("got %q, epoch %d, declared %t, want a fresh pipeline", l.Position(), l.LeaseEpoch(), l.ServerSetupStarted())
 		}
-		if now := time.Now().UnixMicro(); l.FirstSequence() > now || l.FirstSequence() < now-patience.Microseconds() || l.SequenceLimit() != l.FirstSequence() {
-			t.Errorf("got floor %d, ceiling %d, want both at about %d", l.FirstSequence(), l.SequenceLimit(), now)
+		if now := time.Now().UnixMicro(); l.FirstMessageSequenceNumber() > now || l.FirstMessageSequenceNumber() < now-patience.Microseconds() || l.ReservedSequenceNumbersEnd() != l.FirstMessageSequenceNumber() {
+			t.Errorf("got floor %d, ceiling %d, want both at about %d", l.FirstMessageSequenceNumber(), l.ReservedSequenceNumbersEnd(), now)
 		}
-		ceiling = l.FirstSequence() + time.Hour.Microseconds() // ahead of the clock of the next lease
-		return errors.Join(l.MarkSetupStarted(ctx), l.RaiseSequenceLimit(ctx, ceiling), l.Commit(ctx, "p1"), l.Commit(ctx, "p2"))
+		ceiling = l.FirstMessageSequenceNumber() + time.Hour.Microseconds() // ahead of the clock of the next lease
+		return errors.Join(l.MarkServerSetupStarted(ctx), l.ReserveSequenceNumbersUpTo(ctx, ceiling), l.Commit(ctx, "p1"), l.Commit(ctx, "p2"))
 	})
 	clusterID = n.Status().ClusterID
 	stop()
 
 	n, _ = run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
-		if l.Position() != "p2" || l.Epoch() != 2 || !l.SetupStarted() {
-			t.Errorf("got %q, epoch %d, declared %t, want p2, epoch 2, declared", l.Position(), l.Epoch(), l.SetupStarted())
+		if l.Position() != "p2" || l.LeaseEpoch() != 2 || !l.ServerSetupStarted() {
+			t.Errorf("got %q, epoch %d, declared %t, want p2, epoch 2, declared", l.Position(), l.LeaseEpoch(), l.ServerSetupStarted())
 		}
-		if l.FirstSequence() != ceiling || l.SequenceLimit() != ceiling {
-			t.Errorf("got floor %d, ceiling %d, want both at the old ceiling %d", l.FirstSequence(), l.SequenceLimit(), ceiling)
+		if l.FirstMessageSequenceNumber() != ceiling || l.ReservedSequenceNumbersEnd() != ceiling {
+			t.Errorf("got floor %d, ceiling %d, want both at the old ceiling %d", l.FirstMessageSequenceNumber(), l.ReservedSequenceNumbersEnd(), ceiling)
 		}
 		return nil
 	})
@@ -76,9 +76,9 @@ func TestLease_FencedByNewerGrant(t *testing.T) {
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		for name, err := range map[string]error{
 			"Commit":  old.Commit(ctx, "p3"),
-			"Raise":   old.RaiseSequenceLimit(ctx, old.SequenceLimit()+1),
-			"Declare": old.MarkSetupStarted(ctx),
-			"Use":     old.RegisterDelayedTopic(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
+			"Raise":   old.ReserveSequenceNumbersUpTo(ctx, old.ReservedSequenceNumbersEnd()+1),
+			"Declare": old.MarkServerSetupStarted(ctx),
+			"Use":     old.RegisterTopicForRedelivery(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
 		} {
 			if !errors.Is(err, raftstate.ErrFenced) {
 				t.Errorf("%s: got %v, want ErrFenced", name, err)
@@ -187,7 +187,7 @@ func TestHoldLease_AllowsCommitDuringShutdown(t *testing.T) {
 	}
 }
 
-func TestHoldLease_WaitsUntilContextIsCanceled(t *testing.T) {
+func TestHoldLease_StopsWaitingForLeadershipWhenContextIsCanceled(t *testing.T) {
 	n, err := raftstate.New(raftstate.Config{ID: "a", Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)

@@ -102,14 +102,14 @@ func decodeAnswer(data []byte) ([]byte, error) {
 		if cause := r.Text(); cause != "" {
 			f.Err = errors.New(cause)
 		}
-		return nil, errors.Join(r.End(), f)
+		return nil, errors.Join(r.CheckFullyDecoded(), f)
 	case statusNotLeader:
 		return nil, decodeRemoteError(r, ErrLeadershipLost)
 	case statusNotMember:
 		return nil, decodeRemoteError(r, ErrNotMember)
 	case statusFailed:
 		text := r.Text()
-		return nil, errors.Join(r.End(), errors.New(text))
+		return nil, errors.Join(r.CheckFullyDecoded(), errors.New(text))
 	default:
 		return nil, fmt.Errorf("decoding a response with the unknown status %d: %w", s, codec.ErrMalformed)
 	}
@@ -118,7 +118,7 @@ func decodeAnswer(data []byte) ([]byte, error) {
 // decodeRemoteError decodes another node's error so that it wraps the given sentinel error.
 func decodeRemoteError(r *codec.Reader, of error) error {
 	text := strings.TrimPrefix(r.Text(), of.Error())
-	return errors.Join(r.End(), fmt.Errorf("%w%s", of, text))
+	return errors.Join(r.CheckFullyDecoded(), fmt.Errorf("%w%s", of, text))
 }
 
 // servePeerConn reads and answers the one request of a connection.
@@ -176,27 +176,27 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 		return n.callRequestHandler(ctx, q.body)
 	case askJoin:
 		id, incarnation, address := body.Text(), body.Text(), body.Text()
-		if err := body.End(); err != nil {
+		if err := body.CheckFullyDecoded(); err != nil {
 			return nil, err
 		}
 		return codec.PutString(nil, n.localClusterID()), n.membership.admitNode(ctx, r, id, incarnation, address)
 	case askName:
-		return nil, n.proposeForwardedDelayRules(ctx, q.body)
+		return nil, n.proposeForwardedRedeliveryRules(ctx, q.body)
 	case askAdd:
 		p := Peer{ID: body.Text(), Address: body.Text()}
-		if err := body.End(); err != nil {
+		if err := body.CheckFullyDecoded(); err != nil {
 			return nil, err
 		}
 		return nil, n.membership.add(ctx, r, p)
 	case askRemove:
 		id := body.Text()
-		if err := body.End(); err != nil {
+		if err := body.CheckFullyDecoded(); err != nil {
 			return nil, err
 		}
 		return nil, n.removeMember(ctx, r, id)
 	case askTransfer:
 		to := body.Text()
-		if err := body.End(); err != nil {
+		if err := body.CheckFullyDecoded(); err != nil {
 			return nil, err
 		}
 		return nil, n.requestTransfer(ctx, to)

@@ -8,7 +8,7 @@
 // redelivery.
 //
 // It guarantees:
-//   - A Commit, RaiseSequenceLimit, MarkSetupStarted or RegisterDelayedTopic that returned nil is
+//   - A Commit, ReserveSequenceNumbersUpTo, MarkServerSetupStarted or RegisterTopicForRedelivery that returned nil is
 //     on the disks of a quorum, and survives the crash of any smaller number of nodes.
 //   - Every grant of a pipeline's lease increments the epoch, and nothing is ever stored under an
 //     older epoch. A previous lease holder is fenced even if its successor is on the same node.
@@ -41,9 +41,9 @@ type (
 	Pipeline = state.Pipeline
 	// Backfill is the stored state of a backfill.
 	Backfill = state.Backfill
-	// DelayRule is a topic glob with a delay: messages of the matching topics are redelivered after
-	// that delay.
-	DelayRule = state.DelayRule
+	// RedeliveryRule is a topic glob with a delay: messages of the matching topics are redelivered
+	// after that delay.
+	RedeliveryRule = state.RedeliveryRule
 )
 
 const (

@@ -101,7 +101,7 @@ func (n *Node) startRaft(ctx context.Context, s *storage, w *mux, disc *discover
 		return nil, nil, errors.Join(err, closeTransport(transport))
 	}
 	// Ignore cancellation: writes must also time out while the node is shutting down.
-	s.log.enableTimeout(func() bool { return n.hasQuorumWithoutSelf(context.WithoutCancel(ctx), r) })
+	s.log.enableWriteTimeoutWhen(func() bool { return n.hasQuorumWithoutSelf(context.WithoutCancel(ctx), r) })
 	if members := r.GetConfiguration().Configuration().Servers; w == nil && len(members) > 1 {
 		return nil, nil, errors.Join(&kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -121,7 +121,7 @@ func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, f
 	}
 	s.log.markRaftStarted()
 	var r *raft.Raft
-	err := s.recoverFromDamage(func() (err error) {
+	err := s.convertPanicToCorruptionError(func() (err error) {
 		r, err = raft.NewRaft(rc, n.machine, s.log, s.log, s.snaps, transport)
 		if err != nil {
 			// A snapshot from a newer release does not mean that the directory is damaged.
@@ -156,7 +156,7 @@ func (n *Node) watchDisk(ctx context.Context, d *disk, w *mux) {
 		w.closeRaftConns()
 	case <-ctx.Done(): // Raft has ended
 	}
-	d.unblockFailedTermWrite()
+	d.resumeAfterRaftTermWriteError()
 }
 
 // startLeaderWatch runs discovery.watchForLeaderLoss in the background if the node has a mux, and

@@ -65,7 +65,7 @@ func (n *Node) Status() Status {
 	s.Role = roleName(r.State())
 	s.Applied = r.AppliedIndex() // read first, so that Applied <= Committed
 	s.Committed = r.CommitIndex()
-	s.Nodes = membersOf(n.relocations.members(r), leader)
+	s.Nodes = membersOf(n.addressOverrides.members(r), leader)
 	return s
 }
 
@@ -73,7 +73,7 @@ func (n *Node) Status() Status {
 // from different data directories, the newest counts.
 func membersOf(servers []raft.Server, leader raft.ServerID) (members []Member) {
 	for _, server := range servers {
-		if last, _ := newestMemberOfNode(servers, nodeIDOf(server.ID)); last.ID != server.ID {
+		if last, _ := findNewestRaftServerByNodeID(servers, nodeIDOf(server.ID)); last.ID != server.ID {
 			continue
 		}
 		address, _ := splitAddress(server.Address)
@@ -205,13 +205,13 @@ func notMemberFault(node Peer, of string) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q already belongs to a cluster that does not include node %q", of, node.ID),
 		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster instead, rename the data "+
-			"directory of node %q", node.AddCommand(), of),
+			"directory of node %q", node.MemberAddCommandLine(), of),
 	}
 }
 
-// dialedByUnlistedPeerFault is for an empty node that a cluster member has dialed although the
+// contactedByUnknownClusterError is for an empty node that a cluster member has dialed although the
 // node's config file lists no other node.
-func dialedByUnlistedPeerFault(caller string) error {
+func contactedByUnknownClusterError(caller string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("node %q treats this node as a member of its cluster, but this node's data directory is empty and its config file "+
@@ -227,7 +227,7 @@ func nodeRemovedFault(node Peer) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is no longer a member of the cluster: it was removed", node.ID),
 		Fix: fmt.Sprintf("leave the node stopped and rename its data directory; to add the node again, "+
-			"run %s on the cluster first", node.AddCommand()),
+			"run %s on the cluster first", node.MemberAddCommandLine()),
 	}
 }
 

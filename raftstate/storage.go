@@ -57,14 +57,14 @@ func openStorage(c Config) (_ *storage, err error) {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	err = s.recoverFromDamage(func() error {
+	err = s.convertPanicToCorruptionError(func() error {
 		if err := s.open(c); err != nil {
 			return err
 		}
 		if err := s.claimForNode(c.ID); err != nil {
 			return err
 		}
-		if err := s.checkComplete(); err != nil {
+		if err := s.checkNoRaftLogEntriesLost(); err != nil {
 			return err
 		}
 		return s.loadIdentity()
@@ -103,9 +103,9 @@ func (s *storage) open(c Config) error {
 	return nil
 }
 
-// checkComplete detects a log or snapshots that were lost while the node was down. Raft itself
-// would start with a hole in its log, or vote as if it were new.
-func (s *storage) checkComplete() error {
+// checkNoRaftLogEntriesLost detects a log or snapshots that were lost while the node was down. Raft
+// itself would start with a hole in its log, or vote as if it were new.
+func (s *storage) checkNoRaftLogEntriesLost() error {
 	first, err := s.log.FirstIndex()
 	if err != nil {
 		return fmt.Errorf("reading Raft log: %w", err)
@@ -156,9 +156,10 @@ func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raf
 	return nil
 }
 
-// recoverFromDamage calls readFiles and converts a panic to an error. bbolt and the Raft library
-// panic on a damaged file, and reading a truncated file through its memory map causes a fault.
-func (s *storage) recoverFromDamage(readFiles func() error) (err error) {
+// convertPanicToCorruptionError calls readFiles and converts a panic to an error. bbolt and the
+// Raft library panic on a damaged file, and reading a truncated file through its memory map causes
+// a fault.
+func (s *storage) convertPanicToCorruptionError(readFiles func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {

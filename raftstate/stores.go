@@ -14,9 +14,9 @@ func (n *Node) Stores() map[string]string {
 	return state.StoreRecordsBucket().All(&n.machine.state)
 }
 
-// Store returns the encoded state of the named store (a search index or cache kept equal to a
-// query), as far as this node has applied the log. It returns "" for an unknown store.
-func (n *Node) Store(name string) string {
+// EncodedStoreState returns the encoded state of the named store (a search index or cache kept
+// equal to a query), as far as this node has applied the log. It returns "" for an unknown store.
+func (n *Node) EncodedStoreState(name string) string {
 	return bucketValue(n.machine, state.StoreRecordsBucket(), name)
 }
 
@@ -29,30 +29,30 @@ func (n *Node) ChangeStore(ctx context.Context, name string, change func(record 
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the replicated state of store %s: %w", name, err)
 	}
-	changed, err := change(n.Store(name))
+	changed, err := change(n.EncodedStoreState(name))
 	if err != nil {
 		return err
 	}
-	if _, err := n.propose(ctx, state.StoreRecordsBucket().Put(name, changed)); err != nil {
+	if _, err := n.propose(ctx, state.StoreRecordsBucket().CommandToPut(name, changed)); err != nil {
 		return fmt.Errorf("saving the replicated state of store %s: %w", name, err)
 	}
 	return nil
 }
 
-// Ownership returns the value of a key in state.TargetOwnershipBucket, as far as this node has
-// applied the log. These values keep two kafkasync installations from writing to the same index or
-// cache.
-func (n *Node) Ownership(key string) string {
-	return bucketValue(n.machine, state.TargetOwnershipBucket(), key)
+// IndexOwnershipValue returns the value of a key in state.IndexOwnershipBucket, as far as this node
+// has applied the log. These values keep two kafkasync installations from writing to the same index
+// or cache.
+func (n *Node) IndexOwnershipValue(key string) string {
+	return bucketValue(n.machine, state.IndexOwnershipBucket(), key)
 }
 
-// ChangeOwnership replaces the value that IndexOwnershipValue returns for key with the result of
-// change. The rules of ChangeStore apply.
-func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(value string) string) error {
+// UpdateIndexOwnershipValue replaces the value that IndexOwnershipValue returns for key with the
+// result of change. The rules of ChangeStore apply.
+func (n *Node) UpdateIndexOwnershipValue(ctx context.Context, key string, change func(value string) string) error {
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)
 	}
-	if _, err := n.propose(ctx, state.TargetOwnershipBucket().Put(key, change(n.Ownership(key)))); err != nil {
+	if _, err := n.propose(ctx, state.IndexOwnershipBucket().CommandToPut(key, change(n.IndexOwnershipValue(key)))); err != nil {
 		return fmt.Errorf("saving the ownership of the stores' targets: %w", err)
 	}
 	return nil

@@ -74,7 +74,7 @@ func (n *Node) drainAndTransfer(ctx context.Context, h handover) error {
 	if h.to == n.cfg.ID {
 		return nil
 	}
-	switch m, ok := newestMemberOfNode(r.GetConfiguration().Configuration().Servers, h.to); {
+	switch m, ok := findNewestRaftServerByNodeID(r.GetConfiguration().Configuration().Servers, h.to); {
 	case h.to == "":
 	case !ok:
 		return fmt.Errorf("node %q cannot become the leader: %w", h.to, ErrNotMember)
@@ -103,7 +103,7 @@ func (n *Node) drainAndTransfer(ctx context.Context, h handover) error {
 func (n *Node) transferToBestVoter(ctx context.Context, r *raft.Raft, to string) error {
 	var voters []Peer
 	servers := map[string]raft.Server{}
-	for _, m := range n.relocations.members(r) {
+	for _, m := range n.addressOverrides.members(r) {
 		address, _ := splitAddress(m.Address)
 		if m.Suffrage == raft.Voter && m.ID != n.memberID() && (to == "" || to == nodeIDOf(m.ID)) {
 			voters = append(voters, Peer{ID: nodeIDOf(m.ID), Address: address})

@@ -56,7 +56,7 @@ func TestTransferLeadership_FailureKeepsCurrentLeader(t *testing.T) {
 			t.Error("got no error from handing over to a node that is down")
 		}
 		second := receive(t, granted)
-		if second.node != first.node || second.lease.Commit(t.Context(), underEpoch(second.lease.Epoch(), 1)) != nil {
+		if second.node != first.node || second.lease.Commit(t.Context(), underEpoch(second.lease.LeaseEpoch(), 1)) != nil {
 			t.Errorf("got %s after %s, want it to go on", second.node, first.node)
 		}
 	})

@@ -25,7 +25,7 @@ func TestWipedNode_RejoinsAsNewMember(t *testing.T) {
 				c := startCluster(t)
 				granted := c.compete("shop")
 				first := receive(t, granted)
-				if err := first.lease.Commit(t.Context(), underEpoch(first.lease.Epoch(), 1)); err != nil {
+				if err := first.lease.Commit(t.Context(), underEpoch(first.lease.LeaseEpoch(), 1)); err != nil {
 					t.Fatal(err)
 				}
 				before := slices.Sorted(maps.Keys(c.nodes["c"].Incarnations()))
@@ -43,7 +43,7 @@ func TestWipedNode_RejoinsAsNewMember(t *testing.T) {
 				}
 				eventually(t, "the node to know what was committed", func() bool {
 					s := n.Status()
-					return s.ClusterID == cluster && len(s.Pipelines) == 1 && s.Pipelines[0].Position == underEpoch(first.lease.Epoch(), 1)
+					return s.ClusterID == cluster && len(s.Pipelines) == 1 && s.Pipelines[0].Position == underEpoch(first.lease.LeaseEpoch(), 1)
 				})
 			})
 		})
@@ -95,7 +95,7 @@ func TestWipedNode_RestoresFromSnapshot(t *testing.T) {
 		c.wipe(lost)
 		var last source.Position
 		for n := range 50 {
-			last = underEpoch(first.lease.Epoch(), n+1)
+			last = underEpoch(first.lease.LeaseEpoch(), n+1)
 			if err := first.lease.Commit(t.Context(), last); err != nil {
 				t.Fatal(err)
 			}
@@ -293,8 +293,8 @@ func TestBootstrap_SurvivesCrashAtEveryStep(t *testing.T) {
 				delete(c.nodes, "a")
 				c.start("a")
 				c.awaitVoters("a", "b", "c")
-				if h := receive(t, c.compete("shop")); h.lease.Epoch() != 1 {
-					t.Errorf("got epoch %d, want the first", h.lease.Epoch())
+				if h := receive(t, c.compete("shop")); h.lease.LeaseEpoch() != 1 {
+					t.Errorf("got epoch %d, want the first", h.lease.LeaseEpoch())
 				}
 			})
 		})

@@ -20,16 +20,16 @@ type Sink interface {
 	// Truncated goes to every partition of its topic. Publish must not be called concurrently, and
 	// does not retain msgs.
 	Publish(ctx context.Context, msgs []kafkasync.Message) error
-	// Prepare returns once Kafka responds and the topics exist. It creates missing topics if the
-	// config allows it, and waits while Kafka is unreachable. Publish does the same for topics that
-	// were not prepared.
-	Prepare(ctx context.Context, topics []string) error
-	// PrepareDelayedTopic ensures that the topic exists, as Publish does, and returns the topic's
-	// name and current end offsets together with the redelivery delay. Messages published
-	// afterwards get offsets at or above those end offsets. PrepareDelayedTopic waits while Kafka
-	// is unreachable, and must not run concurrently with Publish. After an error the Sink is
+	// EnsureTopicsExist returns once Kafka responds and the topics exist. It creates missing topics
+	// if the config allows it, and waits while Kafka is unreachable. Publish does the same for
+	// topics that were not prepared.
+	EnsureTopicsExist(ctx context.Context, topics []string) error
+	// PrepareTopicForRedelivery ensures that the topic exists, as Publish does, and returns the
+	// topic's name and current end offsets together with the redelivery delay. Messages published
+	// afterwards get offsets at or above those end offsets. PrepareTopicForRedelivery waits while
+	// Kafka is unreachable, and must not run concurrently with Publish. After an error the Sink is
 	// unusable.
-	PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
+	PrepareTopicForRedelivery(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error)
 	// Partition returns the partition that Publish will choose for a message, or -1 if that is not
 	// known yet. It lets a caller publish to a few partitions at a time, so that other Sinks'
 	// messages do not wait behind a request to every partition. It must not run concurrently with

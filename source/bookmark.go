@@ -7,19 +7,19 @@ import (
 
 // Bookmarker is a Source that can tell when a pipeline has read everything that is committed now.
 type Bookmarker interface {
-	// MarkLogEnd reads the current end of the WAL or binlog on the server that checkpoint was read
-	// from. The returned function reports whether a position is past every transaction that was
-	// committed before this call. MarkLogEnd may be called while a stream is open.
-	MarkLogEnd(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
+	// NewCaughtUpCheck reads the current end of the WAL or binlog on the server that checkpoint was
+	// read from. The returned function reports whether a position is past every transaction that
+	// was committed before this call. NewCaughtUpCheck may be called while a stream is open.
+	NewCaughtUpCheck(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
 }
 
-// CoveragePoller is a Source that learns of a replaced table from the catalog, not from the WAL.
+// CatalogPoller is a Source that learns of a replaced table from the catalog, not from the WAL.
 // Until it does, the stored list of captured tables (coverage) is wrong, and the table's changes
 // are not published.
-type CoveragePoller interface {
-	// CoverageReadAt returns when the stored list of captured tables was last compared with the
-	// database catalog.
-	CoverageReadAt() time.Time
+type CatalogPoller interface {
+	// LastCatalogPollTime returns when the stored list of captured tables was last compared with
+	// the database catalog.
+	LastCatalogPollTime() time.Time
 }
 
 // EarlyLoader is a Source whose Documents.AwaitVisible can return just before a commit is visible.

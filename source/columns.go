@@ -11,16 +11,16 @@ import (
 // Definition holds a table's columns, and its primary key in key order.
 type Definition struct{ Columns, PrimaryKey []string }
 
-// ChooseColumns returns the columns to decode for a table, and the primary key of its rows. logged
-// is the table's definition in the WAL or binlog, which may predate the definition that the rules
-// were written for. If the rules do not fit logged, ChooseColumns calls current, which returns the
-// current definition, or the last one of a dropped table.
+// ChooseColumnsToDecode returns the columns to decode for a table, and the primary key of its rows.
+// logged is the table's definition in the WAL or binlog, which may predate the definition that the
+// rules were written for. If the rules do not fit logged, ChooseColumnsToDecode calls current,
+// which returns the current definition, or the last one of a dropped table.
 //
 // A column that was added or renamed later is included in wanted, and is Absent in all rows. Rows
 // that were written after a migration dropped the old primary key, and before it added the new one,
 // get the new key.
-func ChooseColumns(s Selector, table string, logged Definition, current func() (Definition, error)) (wanted, primaryKey []string, err error) {
-	wanted, err = s.Columns(table, logged.Columns, logged.PrimaryKey)
+func ChooseColumnsToDecode(s Selector, table string, logged Definition, current func() (Definition, error)) (wanted, primaryKey []string, err error) {
+	wanted, err = s.WantedColumns(table, logged.Columns, logged.PrimaryKey)
 	if err == nil {
 		return wanted, logged.PrimaryKey, nil
 	}
@@ -32,11 +32,11 @@ func ChooseColumns(s Selector, table string, logged Definition, current func() (
 		logged.PrimaryKey = now.PrimaryKey
 	}
 	added := withoutNames(now.Columns, logged.Columns)
-	wanted, unfit := s.Columns(table, slices.Concat(logged.Columns, added), logged.PrimaryKey)
+	wanted, unfit := s.WantedColumns(table, slices.Concat(logged.Columns, added), logged.PrimaryKey)
 	if unfit != nil {
 		// If the rule does not fit the current table either, return that error, because the user
 		// has to correct the rule for the current table.
-		if _, unfit = s.Columns(table, now.Columns, now.PrimaryKey); unfit != nil && len(now.Columns) > 0 {
+		if _, unfit = s.WantedColumns(table, now.Columns, now.PrimaryKey); unfit != nil && len(now.Columns) > 0 {
 			err = unfit
 		}
 		return nil, nil, err

@@ -61,7 +61,7 @@ func TestChooseColumns_AppliesCurrentConfigToRowsLoggedBeforeDDL(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			wanted, key, err := source.ChooseColumns(router, "public.posts", c.logged, func() (definition, error) { return c.today, nil })
+			wanted, key, err := source.ChooseColumnsToDecode(router, "public.posts", c.logged, func() (definition, error) { return c.today, nil })
 			if !slices.Equal(wanted, c.wanted) || !slices.Equal(key, c.key) {
 				t.Errorf("got the columns %q and the key %q, want %q and %q", wanted, key, c.wanted, c.key)
 			}
@@ -79,10 +79,10 @@ func TestChooseColumns_QueriesCatalogOnlyIfLoggedTableMismatchesConfig(t *testin
 	}
 	cause := errors.New("the server is away")
 	today := func() (source.Definition, error) { return source.Definition{}, cause }
-	if _, _, err := source.ChooseColumns(router, "public.posts", source.Definition{Columns: []string{"id"}, PrimaryKey: []string{"id"}}, today); err != nil {
+	if _, _, err := source.ChooseColumnsToDecode(router, "public.posts", source.Definition{Columns: []string{"id"}, PrimaryKey: []string{"id"}}, today); err != nil {
 		t.Errorf("got %v where rule and log fit, want no look", err)
 	}
-	if _, _, err := source.ChooseColumns(router, "public.posts", source.Definition{Columns: []string{"id"}}, today); !errors.Is(err, cause) {
+	if _, _, err := source.ChooseColumnsToDecode(router, "public.posts", source.Definition{Columns: []string{"id"}}, today); !errors.Is(err, cause) {
 		t.Errorf("got %v, want that of the look", err)
 	}
 }

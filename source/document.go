@@ -89,14 +89,15 @@ type KeyCodec interface {
 
 // Loader loads documents over two connections, which all of its Documents share.
 type Loader interface {
-	// Documents returns an object that reads the documents of a query. It does not connect.
-	Documents(q Query) Documents
-	// Columns returns the names and types of the columns that a query returns.
-	Columns(ctx context.Context, q Query) ([]ResultColumn, error)
-	// SessionDifferences returns the session settings, such as the time zone, that have another
-	// value on the Loader's connections than in an ordinary client such as psql. It loads the
-	// documents of the given keys to find out whether each difference changes the query's result.
-	SessionDifferences(ctx context.Context, q Query, keys []string) ([]SessionDifference, error)
+	// NewDocumentReader returns an object that reads the documents of a query. It does not connect.
+	NewDocumentReader(q Query) Documents
+	// ResultColumns returns the names and types of the columns that a query returns.
+	ResultColumns(ctx context.Context, q Query) ([]ResultColumn, error)
+	// DiffSessionFromDefaults returns the session settings, such as the time zone, that have
+	// another value on the Loader's connections than in an ordinary client such as psql. It loads
+	// the documents of the given keys to find out whether each difference changes the query's
+	// result.
+	DiffSessionFromDefaults(ctx context.Context, q Query, keys []string) ([]SessionDifference, error)
 	// Close closes the connections.
 	Close(ctx context.Context)
 }

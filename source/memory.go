@@ -13,21 +13,21 @@ import (
 // under which the source runs. A write returns once a quorum has stored it, and fails if the lease
 // has been granted to another run.
 type Memory interface {
-	Intent
+	SetupRecord
 	Register
-	Tenure
+	Lease
 }
 
-// Intent records that the pipeline is about to create its objects, such as a replication slot, on
-// the database server. After a crash, the record shows that an existing slot is the pipeline's own.
-// See Source.PrepareFirstStart.
-type Intent interface {
-	// SetupStarted reports whether an earlier run has called MarkSetupStarted, and so may have
-	// created objects on the database server.
-	SetupStarted() bool
-	// MarkSetupStarted returns once a quorum has recorded that this run is about to set up the
-	// database server.
-	MarkSetupStarted(ctx context.Context) error
+// SetupRecord records that the pipeline is about to create its objects, such as a replication slot,
+// on the database server. After a crash, the record shows that an existing slot is the pipeline's
+// own. See Source.PrepareFirstStart.
+type SetupRecord interface {
+	// ServerSetupStarted reports whether an earlier run has called MarkServerSetupStarted, and so
+	// may have created objects on the database server.
+	ServerSetupStarted() bool
+	// MarkServerSetupStarted returns once a quorum has recorded that this run is about to set up
+	// the database server.
+	MarkServerSetupStarted(ctx context.Context) error
 }
 
 // Register stores which tables are captured, and which of their changes were missed (gaps).
@@ -39,28 +39,28 @@ type Register interface {
 	// SaveCapturedTables replaces the list of captured tables and adds gaps (missed changes), in
 	// one atomic step.
 	SaveCapturedTables(ctx context.Context, covered []Coverage, gaps []Gap) error
-	// SourceState returns the last value passed to SetSourceState, or "". The MySQL source saves
-	// its last binlog file position here, and the Postgres source the name of its slot. A value
-	// that an earlier release saved is a position for either database.
-	SourceState() Position
-	// EarlierPosition returns the pipeline's position of a few minutes ago, or its current position
-	// if no older one is known. A server that has lost only its newest WAL or binlog still has that
-	// position in its history; a stale standby or a restored copy does not.
-	EarlierPosition() Position
-	// SetSourceState sets the value that SourceState returns. This run sees it immediately; it is
-	// persisted with the next checkpoint.
-	SetSourceState(p Position)
+	// SourceSpecificState returns the last value passed to SetSourceSpecificState, or "". The MySQL
+	// source saves its last binlog file position here, and the Postgres source the name of its
+	// slot. A value that an earlier release saved is a position for either database.
+	SourceSpecificState() Position
+	// PositionMinutesAgo returns the pipeline's position of a few minutes ago, or its current
+	// position if no older one is known. A server that has lost only its newest WAL or binlog still
+	// has that position in its history; a stale standby or a restored copy does not.
+	PositionMinutesAgo() Position
+	// SetSourceSpecificState sets the value that SourceSpecificState returns. This run sees it
+	// immediately; it is persisted with the next checkpoint.
+	SetSourceSpecificState(p Position)
 }
 
-// Tenure describes the lease that entitles this node to run the pipeline.
-type Tenure interface {
-	// Cluster returns the cluster's id.
-	Cluster() string
-	// Epoch returns the number of this grant of the pipeline's lease.
-	Epoch() uint64
-	// Verify asks a Raft quorum whether this node may still run the pipeline. A nil result means
-	// that, at the time of the call, the pipeline's lease had not been granted again.
-	Verify(ctx context.Context) error
+// Lease describes the lease that entitles this node to run the pipeline.
+type Lease interface {
+	// ClusterID returns the cluster's id.
+	ClusterID() string
+	// LeaseEpoch returns the number of this grant of the pipeline's lease.
+	LeaseEpoch() uint64
+	// VerifyLease asks a Raft quorum whether this node may still run the pipeline. A nil result
+	// means that, at the time of the call, the pipeline's lease had not been granted again.
+	VerifyLease(ctx context.Context) error
 }
 
 // Coverage states that every change of a table is published, from a position on.
@@ -81,14 +81,14 @@ type Coverage struct {
 // space, and the table's previous ID.
 const droppedID = "dropped@"
 
-// AsDropped marks a table as dropped, for the list of captured tables. until is a position at which
-// the table no longer existed.
+// WithTableDropped marks a table as dropped, for the list of captured tables. until is a position
+// at which the table no longer existed.
 //
 // The table stays in the list because consumers may still hold its rows. If a table with the same
 // name is created later, the entry causes a Gap for it even if it is empty, so that a backfill
 // replaces the old rows. Earlier releases do not know the mark. They take the entry for a table
 // whose capture is interrupted, which also causes that Gap.
-func (c Coverage) AsDropped(droppedAt time.Time, until Position) Coverage {
+func (c Coverage) WithTableDropped(droppedAt time.Time, until Position) Coverage {
 	if _, dropped := c.DroppedAt(); !dropped {
 		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedID, droppedAt.Unix(), c.ID), until
 	}

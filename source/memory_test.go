@@ -9,14 +9,14 @@ import (
 func TestPruneDroppedTables_RemovesEntriesAfterOneDay(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	before := Coverage{Table: "public.items", ID: `t16411.16385@7["id"]`, Since: "5"}
-	gone := before.AsDropped(now, "9")
+	gone := before.WithTableDropped(now, "9")
 	if at, dropped := gone.DroppedAt(); !dropped || !at.Equal(now) || gone.Until != "9" {
 		t.Fatalf("got %+v, dropped at %v (%v), want it left out from 9 on, and dropped at %v", gone, at, dropped, now)
 	}
 	if _, dropped := before.DroppedAt(); dropped {
 		t.Error("a covered table counts as dropped")
 	}
-	if again := gone.AsDropped(now.Add(time.Hour), "12"); again != gone {
+	if again := gone.WithTableDropped(now.Add(time.Hour), "12"); again != gone {
 		t.Errorf("got %+v for a table that was dropped before, want %+v", again, gone)
 	}
 	for after, want := range map[time.Duration]int{time.Hour: 2, 25 * time.Hour: 1} {
@@ -30,7 +30,7 @@ func TestPruneDroppedTables_KeepsNewestThousand(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	covered := []Coverage{{Table: "items", ID: "t1"}}
 	for i := range 1500 {
-		covered = append(covered, Coverage{Table: fmt.Sprint("scratch", i), ID: "t2"}.AsDropped(now.Add(time.Duration(i)*time.Second), "9"))
+		covered = append(covered, Coverage{Table: fmt.Sprint("scratch", i), ID: "t2"}.WithTableDropped(now.Add(time.Duration(i)*time.Second), "9"))
 	}
 	kept := PruneDroppedTables(covered, now.Add(time.Hour))
 	if len(kept) != 1001 || kept[0].Table != "items" || kept[1].Table != "scratch500" {

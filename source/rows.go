@@ -32,21 +32,21 @@ type Reader interface {
 	// the same values that the stream would decode. It returns a Fault if the table cannot be read
 	// in key order. If the read times out, the error's chain contains context.DeadlineExceeded.
 	Next(ctx context.Context, page Page, b *Batch) (Progress, error)
-	// PlaceholderRow resets b and fills it with one placeholder row, for a message about an empty
-	// table. Its key columns have zero values of the right types (0, "", the nil UUID); the others
-	// may be NULL.
-	PlaceholderRow(ctx context.Context, table string, b *Batch) error
+	// BuildRowWithZeroKey resets b and fills it with one placeholder row, for a message about an
+	// empty table. Its key columns have zero values of the right types (0, "", the nil UUID); the
+	// others may be NULL.
+	BuildRowWithZeroKey(ctx context.Context, table string, b *Batch) error
 	// Close closes the connection.
 	Close() error
 }
 
 // EndReader is a Reader that can tell where a table ends now.
 type EndReader interface {
-	// UpToLastRowCondition returns a condition for Page.Where that matches the table's current last
-	// row and every row before it in page order, but no row after it. It is "" if the table is
+	// WhereUpToCurrentLastRow returns a condition for Page.Where that matches the table's current
+	// last row and every row before it in page order, but no row after it. It is "" if the table is
 	// empty. shape identifies the table's current key and columns. The condition is invalid for a
 	// page that reports another value in Progress.Shape, because the table was altered in between.
-	UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error)
+	WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error)
 }
 
 // Page specifies the rows to read.

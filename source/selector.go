@@ -10,10 +10,10 @@ import (
 type Selector interface {
 	// Captures reports whether changes of the table are wanted.
 	Captures(table string) bool
-	// Columns returns the columns of a captured table whose values are wanted, given all its
+	// WantedColumns returns the columns of a captured table whose values are wanted, given all its
 	// columns and its primary key in key order. It fails if a rule names a column that the table
 	// does not have, or if there is no key.
-	Columns(table string, columns, primaryKey []string) ([]string, error)
+	WantedColumns(table string, columns, primaryKey []string) ([]string, error)
 	// Key returns the columns of the message key, given the primary key in key order. A source
 	// rejects a table if the WAL or binlog lacks their old values when a row is deleted or its key
 	// changes.
@@ -29,29 +29,29 @@ func HasConfiguredTableRules(s Selector) bool {
 
 // DelaySelector is implemented by a Selector whose rules can republish messages after a delay.
 type DelaySelector interface {
-	// HasDelayMessages reports whether each message of a captured table is republished after a
+	// HasDelayedRedelivery reports whether each message of a captured table is republished after a
 	// delay. The delay message repairs a stale read by a consumer.
-	HasDelayMessages(table string) bool
+	HasDelayedRedelivery(table string) bool
 }
 
-// HasDelayMessages reports whether each message of a table is republished after a delay.
-func HasDelayMessages(s Selector, table string) bool {
+// HasDelayedRedelivery reports whether each message of a table is republished after a delay.
+func HasDelayedRedelivery(s Selector, table string) bool {
 	r, ok := s.(DelaySelector)
-	return ok && r.HasDelayMessages(table)
+	return ok && r.HasDelayedRedelivery(table)
 }
 
 // ReferenceSelector is implemented by a Selector whose rules fan out changes ("touches"): a change
 // of a row also publishes the rows that it references in other tables.
 type ReferenceSelector interface {
-	// ReferenceColumns returns the columns of a captured table that reference rows of other tables.
-	// If the WAL or binlog may lack their old values, the source sets Table.LacksOld.
-	ReferenceColumns(table string) []string
+	// ColumnsReferencingParents returns the columns of a captured table that reference rows of
+	// other tables. If the WAL or binlog may lack their old values, the source sets Table.LacksOld.
+	ColumnsReferencingParents(table string) []string
 }
 
-// ReferenceColumns returns the columns of a table that reference rows of other tables.
-func ReferenceColumns(s Selector, table string) []string {
+// ColumnsReferencingParents returns the columns of a table that reference rows of other tables.
+func ColumnsReferencingParents(s Selector, table string) []string {
 	if t, ok := s.(ReferenceSelector); ok {
-		return t.ReferenceColumns(table)
+		return t.ColumnsReferencingParents(table)
 	}
 	return nil
 }
@@ -100,32 +100,32 @@ type Describer interface {
 type Description struct {
 	Definition
 
-	Forms map[string]Form // by column
-	Types map[string]Type // by column
+	Forms map[string]TextFormat // by column
+	Types map[string]Type       // by column
 	// Padded lists the columns whose values have insignificant trailing spaces, such as a Postgres
 	// CHAR. An equal value in another column has no such spaces.
 	Padded []string
 }
 
-// Form identifies the text format of a column's values. If it is the same for two columns, equal
-// values have the same text.
-type Form string
+// TextFormat identifies the text format of a column's values. If it is the same for two columns,
+// equal values have the same text.
+type TextFormat string
 
 // The text formats that code outside the database-specific packages relies on. Values of FormInt
 // and FormBigInt differ only in their Kind.
 const (
 	// FormUnknown guarantees nothing: equal values may have different text even within one column,
 	// like the numbers 1.0 and 1.00, or A and a in a case-insensitive collation.
-	FormUnknown Form = ""
-	FormInt     Form = "int"
-	FormBigInt  Form = "bigint"
-	FormUUID    Form = "uuid"
+	FormUnknown TextFormat = ""
+	FormInt     TextFormat = "int"
+	FormBigInt  TextFormat = "bigint"
+	FormUUID    TextFormat = "uuid"
 )
 
-// HasSameTextFormat reports whether equal values have the same text in columns of the forms f and
+// PrintsValuesLike reports whether equal values have the same text in columns of the forms f and
 // other.
-func (f Form) HasSameTextFormat(other Form) bool {
-	integer := func(f Form) bool { return f == FormInt || f == FormBigInt }
+func (f TextFormat) PrintsValuesLike(other TextFormat) bool {
+	integer := func(f TextFormat) bool { return f == FormInt || f == FormBigInt }
 	return f != FormUnknown && f == other || integer(f) && integer(other)
 }
 

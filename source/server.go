@@ -19,10 +19,10 @@ type Server interface {
 	// CaptureProblems returns the tables that the config file selects but whose changes may not all
 	// reach Kafka. The map holds the reason for each table name.
 	CaptureProblems() map[string]error
-	// UnpublishUnwritableTables stops publishing tables for which publishing blocks the
+	// UnpublishTablesWithFailingDML stops publishing tables for which publishing blocks the
 	// application's writes, such as a Postgres table that has lost its primary key. from is the
 	// pipeline's position. While a stream is open, the source does this itself.
-	UnpublishUnwritableTables(ctx context.Context, from Position) error
+	UnpublishTablesWithFailingDML(ctx context.Context, from Position) error
 	slots
 }
 
@@ -43,10 +43,10 @@ type slots interface {
 	// DropOldSlotsSQL returns the statements that drop slots which the pipeline may have used under
 	// an earlier config.
 	DropOldSlotsSQL(ctx context.Context) (statements []string, err error)
-	// UsesSlotOfPipeline reports whether this source reads the slot of another pipeline, which was
-	// removed from the config file. The two positions, of the removed pipeline and of this source's
-	// pipeline, show whether both read the same server.
-	UsesSlotOfPipeline(removedPipeline string, removedPos, ownPos Position) bool
+	// UsesSlotOfRemovedPipeline reports whether this source reads the slot of another pipeline,
+	// which was removed from the config file. The two positions, of the removed pipeline and of
+	// this source's pipeline, show whether both read the same server.
+	UsesSlotOfRemovedPipeline(removedPipeline string, removedPos, ownPos Position) bool
 	// DropObjectsOfPipeline removes the slot and the publication of a removed pipeline, if they are
 	// on this server.
 	DropObjectsOfPipeline(ctx context.Context, pipeline string, at Position, covered []Coverage) (here bool, left []string, err error)

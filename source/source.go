@@ -90,10 +90,10 @@ type Alteration struct {
 // Source is a database whose WAL or binlog can be read.
 type Source interface {
 	// PrepareFirstStart prepares the server for the first start (Postgres: publication, then slot)
-	// and returns the position at which reading starts. It calls MarkSetupStarted before it creates
-	// anything. If an object that PrepareFirstStart would create already exists, SetupStarted
-	// decides who owns it. If true, an interrupted run left the object behind, and
-	// PrepareFirstStart adopts it. If false, the object belongs to another program, and
+	// and returns the position at which reading starts. It calls MarkServerSetupStarted before it
+	// creates anything. If an object that PrepareFirstStart would create already exists,
+	// ServerSetupStarted decides who owns it. If true, an interrupted run left the object behind,
+	// and PrepareFirstStart adopts it. If false, the object belongs to another program, and
 	// PrepareFirstStart returns a Fault of class Stop. PrepareFirstStart also registers the
 	// captured tables (Postgres: between publication and slot).
 	PrepareFirstStart(ctx context.Context, memory Memory) (Position, error)
@@ -125,10 +125,10 @@ type Repairable interface {
 	// ValidateSeek returns nil if the server can be read from `to` on, and reports whether
 	// that skips changes which reading from `from` would have published.
 	ValidateSeek(ctx context.Context, from, to Position) (skips bool, err error)
-	// Release makes the server discard the WAL that it retains for the pipeline (Postgres: drops
+	// DropSlot makes the server discard the WAL that it retains for the pipeline (Postgres: drops
 	// the slot). A missing slot is not an error. Release refuses to drop a slot that another
 	// program has created or is reading.
-	Release(ctx context.Context) error
+	DropSlot(ctx context.Context) error
 	// DropServerObjects removes everything that the pipeline has created on the database server
 	// (Postgres: the slot and the publication). It leaves an object in place if the role may not
 	// drop it or another program may need it, and returns the statements that would drop it. The

@@ -8,17 +8,17 @@ import (
 
 // Tracer is a source that can derive which documents of a query a changed row affects.
 type Tracer interface {
-	// Trace works out which tables and columns a query reads, and how to find the documents that a
-	// changed row affects. It does not run the query. A document's ID is the Kafka message key of
-	// its row in q.Table, as in a Loader. An invalid query fails with the same error as in a
-	// Loader. Valid SQL that the analysis does not understand is no error: its tables are marked
-	// with Dependency.Untraced.
-	Trace(ctx context.Context, q Query) (*Trace, error)
-	// NewFinder returns a Finder, which queries the database for the documents that changed rows
-	// affect. The Finder opens its own connections on first use. It connects to the primary that
-	// the pipeline reads, which it identifies by the committed position that checkpoint returns. If
-	// checkpoint returns "", it accepts any primary.
-	NewFinder(checkpoint func() Position) Finder
+	// AnalyzeDependencies works out which tables and columns a query reads, and how to find the
+	// documents that a changed row affects. It does not run the query. A document's ID is the Kafka
+	// message key of its row in q.Table, as in a Loader. An invalid query fails with the same error
+	// as in a Loader. Valid SQL that the analysis does not understand is no error: its tables are
+	// marked with Dependency.Untraced.
+	AnalyzeDependencies(ctx context.Context, q Query) (*Trace, error)
+	// NewAffectedDocumentFinder returns a Finder, which queries the database for the documents that
+	// changed rows affect. The Finder opens its own connections on first use. It connects to the
+	// primary that the pipeline reads, which it identifies by the committed position that
+	// checkpoint returns. If checkpoint returns "", it accepts any primary.
+	NewAffectedDocumentFinder(checkpoint func() Position) Finder
 }
 
 // SessionTracer is a Tracer that can keep its connection between two analyses.
@@ -30,7 +30,7 @@ type SessionTracer interface {
 // TraceSession analyzes queries like a Tracer, but on one connection, which avoids reconnecting and
 // keeps the server's catalog caches warm. It is not safe for concurrent use.
 type TraceSession interface {
-	Trace(ctx context.Context, q Query) (*Trace, error)
+	AnalyzeDependencies(ctx context.Context, q Query) (*Trace, error)
 	Close(ctx context.Context)
 }
 

@@ -201,7 +201,7 @@ func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
 		if b.For != "" {
 			table += " for " + b.For
 		}
-		rows = append(rows, []string{strconv.FormatUint(b.ID, 10), b.Pipeline, table, b.Reason(), b.Shown(), b.Progress(), note})
+		rows = append(rows, []string{strconv.FormatUint(b.ID, 10), b.Pipeline, table, b.TriggerText(), b.Shown(), b.Progress(), note})
 	}
 	return rows
 }
@@ -273,18 +273,18 @@ type backfillWatcher struct {
 // showStatus shows a status, and reports whether all backfills have ended.
 func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
 	if s.Cluster.Leader == "" { // a node that has just started may not know of them yet
-		return false, f.show(nil, "The cluster has no leader, and only the leader can list backfills.\n")
+		return false, f.printProgress(nil, "The cluster has no leader, and only the leader can list backfills.\n")
 	}
 	all, rest := s.Backfills, unstartedBackfillsLine(s)
 	if f.ids != nil {
 		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
 	}
 	ended = f.seen.recordPoll(all) && rest == ""
-	return ended, f.show(all, rest)
+	return ended, f.printProgress(all, rest)
 }
 
-// show prints the backfills, followed by footer.
-func (f *backfillWatcher) show(all []api.Backfill, footer string) error {
+// printProgress prints the backfills, followed by footer.
+func (f *backfillWatcher) printProgress(all []api.Backfill, footer string) error {
 	const footerKey = 0 // the key of footer in f.printed; no backfill has this id
 	var text strings.Builder
 	redrawn := isTerminal(f.out)

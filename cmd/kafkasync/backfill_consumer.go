@@ -52,7 +52,7 @@ func watchConsumerLag(ctx context.Context, out io.Writer, name string, lag func(
 			p.End = min(p.End, ends[key])
 			left += p.Behind()
 		}
-		now := fmt.Sprintf("All rows are in Kafka; consumer %s has %s left to read.", name, human.Count(int(left), "message"))
+		now := fmt.Sprintf("All rows are in Kafka; consumer %s has %s left to read.", name, human.Pluralize(int(left), "message"))
 		switch {
 		case err != nil || slices.ContainsFunc(all, isLeaderless): // transient, so keep polling
 			now = "The lag of consumer " + name + " could not be read from Kafka; retrying."

@@ -59,7 +59,7 @@ If the config file lists several nodes, --node selects the node for this machine
 			return reportFindings(cmd.OutOrStdout(), findings, asJSON)
 		},
 	}
-	addConfigFlagWithFallback(cmd, &file)
+	addConfigFlagWithDefaultPaths(cmd, &file)
 	addNodeFlag(cmd, &nodeID)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
 	cmd.Flags().BoolVar(&all, "all", false, "list the passed checks in a terminal too")
@@ -125,8 +125,8 @@ func errorForFindings(findings []setup.Finding, err error) error {
 }
 
 func formatFindingTotals(findings []setup.Finding) string {
-	return fmt.Sprintf("%s, %s, %d ok", human.PlainCount(countFindings(findings, kafkasync.SeverityError), "error"),
-		human.PlainCount(countFindings(findings, kafkasync.SeverityWarning), "warning"), countFindings(findings, kafkasync.SeverityOK))
+	return fmt.Sprintf("%s, %s, %d ok", human.PluralizeWithoutCommas(countFindings(findings, kafkasync.SeverityError), "error"),
+		human.PluralizeWithoutCommas(countFindings(findings, kafkasync.SeverityWarning), "warning"), countFindings(findings, kafkasync.SeverityOK))
 }
 
 func appendFindings(text *strings.Builder, findings []setup.Finding) {

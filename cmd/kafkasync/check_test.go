@@ -51,7 +51,7 @@ func TestCheck_WarningsDoNotFail(t *testing.T) {
 	}
 }
 
-func TestCheck_PrintsPassedCheckWithSuggestionAsHint(t *testing.T) {
+func TestCheck_LabelsResultAsHintIfItPassesButSuggestsAChange(t *testing.T) {
 	for want, asJSON := range map[string]bool{"T04  hint  looked up\n": false, `"severity": "ok"`: true} {
 		var out bytes.Buffer
 		all := []main.Finding{{Finding: kafkasync.Finding{ID: "T04", Severity: kafkasync.SeverityOK, What: "looked up", Fix: "name the column"}}}
@@ -94,7 +94,7 @@ func TestCheck_NoFindingsIsEmptyJSONArray(t *testing.T) {
 	}
 }
 
-func TestCheck_FailsOnWriteError(t *testing.T) {
+func TestCheck_FailsIfOutputCannotBeWritten(t *testing.T) {
 	reader, writer := io.Pipe()
 	reader.CloseWithError(io.ErrClosedPipe)
 	for _, asJSON := range []bool{false, true} {

@@ -30,9 +30,9 @@ func addConfigFlag(cmd *cobra.Command, file *string) {
 	cmd.Flags().Lookup(name).Annotations = map[string][]string{cobra.BashCompFilenameExt: {"yaml", "yml"}}
 }
 
-// addConfigFlagWithFallback is addConfigFlag for a command that finds the config file with
+// addConfigFlagWithDefaultPaths is addConfigFlag for a command that finds the config file with
 // findConfigFile.
-func addConfigFlagWithFallback(cmd *cobra.Command, file *string) {
+func addConfigFlagWithDefaultPaths(cmd *cobra.Command, file *string) {
 	addConfigFlag(cmd, file)
 	flag := cmd.Flags().Lookup("config")
 	flag.Usage += " (default " + localFile + " if it exists, otherwise " + installedFile + ")"

@@ -42,7 +42,7 @@ of a tombstone is null.`,
   kafkasync consume products --brokers 127.0.0.1:9092`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usageErrorf("consume needs exactly one TOPIC, but was given %s", human.PlainCount(len(args), "argument"))
+				return usageErrorf("consume needs exactly one TOPIC, but was given %s", human.PluralizeWithoutCommas(len(args), "argument"))
 			}
 			return nil
 		},
@@ -70,7 +70,7 @@ of a tombstone is null.`,
 			return explainReadError(cmd.Context(), options, err)
 		},
 	}
-	addConfigFlagWithFallback(cmd, &file)
+	addConfigFlagWithDefaultPaths(cmd, &file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")

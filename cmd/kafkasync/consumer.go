@@ -38,7 +38,7 @@ type consumerGroupFlags struct {
 }
 
 func (g *consumerGroupFlags) addFlags(cmd *cobra.Command) {
-	addConfigFlagWithFallback(cmd, &g.file)
+	addConfigFlagWithDefaultPaths(cmd, &g.file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&g.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")
@@ -252,10 +252,10 @@ func (g *consumerGroupFlags) printLag(cmd *cobra.Command, all []consumer.Partiti
 	if err := writeTable(cmd.OutOrStdout(), rows); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("Total lag: %s in %s", human.PlainCount(int(sum), "message"), human.PlainCount(len(all), "partition"))
+	text := fmt.Sprintf("Total lag: %s in %s", human.PluralizeWithoutCommas(int(sum), "message"), human.PluralizeWithoutCommas(len(all), "partition"))
 	if leaderless > 0 {
 		text = fmt.Sprintf("Total lag: at least %s; the lag is unknown in %s without a leader",
-			human.PlainCount(int(sum), "message"), human.PlainCount(leaderless, "partition"))
+			human.PluralizeWithoutCommas(int(sum), "message"), human.PluralizeWithoutCommas(leaderless, "partition"))
 	}
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), "\n%s.\n", text)
 	return err

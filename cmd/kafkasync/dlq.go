@@ -28,7 +28,7 @@ type dlqFlags struct {
 }
 
 func (l *dlqFlags) addFlags(cmd *cobra.Command) {
-	addConfigFlagWithFallback(cmd, &l.file)
+	addConfigFlagWithDefaultPaths(cmd, &l.file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&l.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")
@@ -81,7 +81,7 @@ standard error.`,
 			}
 			others, err := l.forEachDeadLetter(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error { return l.writeDeadLetter(cmd.OutOrStdout(), d) })
 			if err == nil && others > 0 {
-				cmd.PrintErrf("Skipped %s without dead-letter headers.\n", human.PlainCount(others, "record"))
+				cmd.PrintErrf("Skipped %s without dead-letter headers.\n", human.PluralizeWithoutCommas(others, "record"))
 			}
 			return err
 		},
@@ -135,10 +135,10 @@ added since the last redrive. Without --yes, the command only lists the messages
 				return err
 			}
 			if !yes {
-				cmd.PrintErrf("Nothing was sent. Repeat the command with --yes to resend %s.\n", human.PlainCount(sent, "message"))
+				cmd.PrintErrf("Nothing was sent. Repeat the command with --yes to resend %s.\n", human.PluralizeWithoutCommas(sent, "message"))
 				return errReported
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Resent %s.\n", human.PlainCount(sent, "message"))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Resent %s.\n", human.PluralizeWithoutCommas(sent, "message"))
 			return err
 		},
 	}
@@ -168,7 +168,7 @@ func formatAttempts(n int) string {
 	if n == 0 {
 		return "unreadable"
 	}
-	return human.PlainCount(n, "attempt")
+	return human.PluralizeWithoutCommas(n, "attempt")
 }
 
 // deadLetterJSON is a dead letter as --json shows it.

@@ -88,7 +88,7 @@ func TestDLQ_ListsDeadLettersAndResendsThem(t *testing.T) {
 		t.Errorf("without --yes: got %+v, want the list and exit status 1", got)
 	}
 	got = command(t.Context(), "dlq", "redrive", "products-dead", "--brokers", broker, "--yes")
-	if want := "Resent " + human.Count(len(lines), "message") + ".\n"; got.exit != 0 || !strings.HasSuffix(got.stdout, want) {
+	if want := "Resent " + human.Pluralize(len(lines), "message") + ".\n"; got.exit != 0 || !strings.HasSuffix(got.stdout, want) {
 		t.Errorf("got %+v, want %s", got, want)
 	}
 	var records []*kgo.Record

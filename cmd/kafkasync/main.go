@@ -93,8 +93,8 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	}
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.AddCommand(newRunCmd(), newRunStoresCmd(), newStoreCmd(), newCheckCmd(), newStatusCmd(), newConsumeCmd(), newRecoverCmd(), newPositionCmd(), newBackfillCmd(), newGapCmd(), newTableCmd(), newPipelineCmd(), newConsumerCmd(), newDLQCmd(), newMemberCmd(),
-		newAcknowledgeCmd(), newReloadCmd(), newDemoCmd(), newVersionCmd(), newInitCmd(), newManPagesCmd())
+	root.AddCommand(newRunCmd(), newRunStoresCmd(), newStoreCmd(), newCheckCmd(), newStatusCmd(), newConsumeCmd(), newRecoverCmd(), newPositionCmd(), newBackfillCmd(), newMissedChangesCmd(), newTableCmd(), newPipelineCmd(), newConsumerCmd(), newDLQCmd(), newMemberCmd(),
+		newAcknowledgeLostMessagesCmd(), newReloadCmd(), newDemoCmd(), newVersionCmd(), newInitCmd(), newManPagesCmd())
 	addVersionFlag(root)
 	root.SetHelpCommand(newHelpCmd())
 	root.InitDefaultCompletionCmd()

@@ -83,15 +83,15 @@ the SQL that removes the table from the publication.`,
   kafkasync table forget shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
 	}, (*nodeClientFlags).completePipelineNames, func(args []string, dry bool) (path string, request any) {
-		return "/api/tables/forget", api.Forget{Pipeline: args[0], Table: args[1], DryRun: dry}
+		return "/api/tables/forget", api.ForgetTable{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
 
-func newGapCmd() *cobra.Command {
-	return parentCommand("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newCloseGapCmd())
+func newMissedChangesCmd() *cobra.Command {
+	return parentCommand("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newDismissMissedChangesCmd())
 }
 
-func newCloseGapCmd() *cobra.Command {
+func newDismissMissedChangesCmd() *cobra.Command {
 	return destructiveCommand(&cobra.Command{
 		Use:   "close PIPELINE TABLE",
 		Short: "Mark a table's gaps (missed changes) as closed",

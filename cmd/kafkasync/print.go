@@ -172,7 +172,7 @@ func truncateToScreen(text string, columns, rows int) string {
 	for shown < len(lines) && taken[shown] < rows {
 		shown++
 	}
-	more := fmt.Sprintf("... %s more: enlarge the window, or run without --watch", human.PlainCount(len(lines)-shown, "line"))
+	more := fmt.Sprintf("... %s more: enlarge the window, or run without --watch", human.PluralizeWithoutCommas(len(lines)-shown, "line"))
 	return strings.Join(append(lines[:shown:shown], more[:min(len(more), columns)]), "\n")
 }
 

@@ -20,7 +20,7 @@ type nodeClientFlags struct {
 }
 
 func (r *nodeClientFlags) addFlags(cmd *cobra.Command) {
-	addConfigFlagWithFallback(cmd, &r.file)
+	addConfigFlagWithDefaultPaths(cmd, &r.file)
 	cmd.Flags().StringVar(&r.address, "address", "", "connect to the node at `HOST:PORT`; API tokens are still read from the config file")
 	cmd.Flags().BoolVar(&r.asJSON, "json", false, "print JSON")
 }

@@ -116,7 +116,7 @@ type nodeProcess struct {
 
 // run runs the node. broker is the embedded broker, or nil with an external Kafka.
 func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
-	parts := node.ProductionParts(p.cfg)
+	parts := node.ProductionDependencies(p.cfg)
 	var child sync.WaitGroup
 	childCtx, stopChild := context.WithCancel(context.WithoutCancel(ctx))
 	endChild := func() { stopChild(); child.Wait() }

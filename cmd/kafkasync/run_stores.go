@@ -64,7 +64,7 @@ func (c *storesSupervisor) run(ctx context.Context, hasStores bool) {
 // before the child has installed its signal handler. The new child reads the new config file.
 func (c *storesSupervisor) runProcessUntilExit(ctx context.Context, program string) error {
 	for {
-		err := c.forwardReloads(ctx, program)
+		err := c.runChildForwardingReloads(ctx, program)
 		exit, ok := errors.AsType[*exec.ExitError](err)
 		if !ok || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGHUP {
 			return err
@@ -72,9 +72,9 @@ func (c *storesSupervisor) runProcessUntilExit(ctx context.Context, program stri
 	}
 }
 
-// forwardReloads starts the child process 'kafkasync stores' and waits for it to exit. Meanwhile it
-// sends the child a SIGHUP for each config reload.
-func (c *storesSupervisor) forwardReloads(ctx context.Context, program string) error {
+// runChildForwardingReloads starts the child process 'kafkasync stores' and waits for it to exit.
+// Meanwhile it sends the child a SIGHUP for each config reload.
+func (c *storesSupervisor) runChildForwardingReloads(ctx context.Context, program string) error {
 	cmd := exec.CommandContext(ctx, program, append([]string{"stores", "--supervised"}, c.args...)...)
 	cmd.Stdout, cmd.Stderr = c.stderr, c.stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

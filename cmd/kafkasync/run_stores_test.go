@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestStoresChild_SurvivesAReloadDuringStartup(t *testing.T) {
+func TestSupervisor_RestartsChildProcessKilledBySIGHUPDuringStartup(t *testing.T) {
 	// Like the real process before signal.Notify, the script does not handle SIGHUP. The reload
 	// that is queued while it starts kills it.
 	program := filepath.Join(t.TempDir(), "stores")

@@ -66,7 +66,7 @@ func TestConfigFile_FallsBackToInstalledFile(t *testing.T) {
 }
 
 // Its token and certificate must not be used for a node of another cluster.
-func TestInstalledConfig_CredentialsGoOnlyToNodesItLists(t *testing.T) {
+func TestSystemWideConfig_TokenIsSentOnlyToNodesListedInThatFile(t *testing.T) {
 	const rest = `
 kafka: {brokers: ["k:9092"]}
 pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{match: public.products}]}]

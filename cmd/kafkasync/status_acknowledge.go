@@ -6,7 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-func newAcknowledgeCmd() *cobra.Command {
+func newAcknowledgeLostMessagesCmd() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:   "acknowledge",
 		Short: "Acknowledge lost delay messages",

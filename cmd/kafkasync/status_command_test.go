@@ -16,13 +16,13 @@ import (
 // echo is an operator that rejects each command, with its logged command line as the reason.
 type echo struct{}
 
-func (echo) Operate(_ context.Context, o api.Command) (api.Result, error) {
+func (echo) ExecuteCommand(_ context.Context, o api.Command) (api.Result, error) {
 	refusal := &api.Refusal{Code: 409}
 	refusal.Fault.What = o.CommandLine()
 	return api.Result{}, refusal
 }
 
-func TestAdminCommand_IsLoggedAsTyped(t *testing.T) {
+func TestAdminCommand_ServerReconstructsTheCommandLineTheUserEntered(t *testing.T) {
 	server, err := web.New(web.Config{Listen: "127.0.0.1:0", Token: "s3cret"}, nil, echo{}, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

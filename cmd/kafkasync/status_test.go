@@ -38,7 +38,7 @@ func unhealthy() api.Status {
 			{
 				Name: "shop", State: "streaming", Holder: "a", Epoch: 7, Position: "7301/1/0/16B3748",
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
-				Uncovered: []api.Uncovered{api.NewUncoveredTable("public.notes", &kafkasync.Fault{What: "public.notes cannot be published: it has no primary key", Fix: "ALTER TABLE public.notes ADD PRIMARY KEY (id);"})},
+				Uncovered: []api.UncapturedTable{api.NewUncapturedTable("public.notes", &kafkasync.Fault{What: "public.notes cannot be published: it has no primary key", Fix: "ALTER TABLE public.notes ADD PRIMARY KEY (id);"})},
 			},
 			{Name: "billing", State: "stopped", Epoch: 2, LagBytes: 3 << 30, LagSeconds: 5400, LastError: lastError("the slot is gone: ERROR 42704", "changes since 0/16B3748", "kafkasync recover billing")},
 			{Name: "audit", State: "waiting", LagBytes: -1, LagSeconds: -1, LastError: lastError("dial tcp: refused", "", "")},
@@ -182,7 +182,7 @@ func TestStatus_HeadlineSaysWhetherClusterHasQuorum(t *testing.T) {
 }
 
 // Every table has a topic and the default delay, unless its rule says otherwise.
-func TestStatus_ShowsWorstOfManyTopicsWithDelayMessages(t *testing.T) {
+func TestStatus_ListsOnly20TopicsWithMostLostLateOrPendingRedeliveries(t *testing.T) {
 	next := fixedNow().Add(time.Minute)
 	var s api.Status
 	for i := range 2000 {
@@ -260,7 +260,7 @@ func TestStatus_QueriesNode(t *testing.T) {
 	golden(t, "status.txt", got.stdout)
 }
 
-func TestStatus_JSONIsPassedThrough(t *testing.T) {
+func TestStatus_JSONFlagPrintsServerResponseUnchanged(t *testing.T) {
 	const newer = `{"cluster": {"id": "x"}, "pipelines": [], "delays": [], "gaps": [], "later": 1}`
 	address := node(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(newer)) })
 	got := command(t.Context(), "status", "--json", "--address", address)

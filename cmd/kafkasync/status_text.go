@@ -30,7 +30,7 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
 		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}
-	appendDelayMessageStatus(&text, s.Delays, now)
+	appendRedeliveryStatusTable(&text, s.Delays, now)
 	appendSection(&text, backfillTableRows(activeBackfills(s.Backfills), now))
 	appendSection(&text, missedChangesTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.IsProblem() })))
 	appendSection(&text, recentRepairTableRows(s.Repairs))
@@ -92,7 +92,7 @@ func appendCluster(text *strings.Builder, c api.Cluster) {
 	}
 	name := "cluster " + cmp.Or(c.ID, "(no id assigned yet)")
 	if !c.Troubled() {
-		name, rows = human.PlainCount(len(c.Nodes), "node"), withoutColumns(rows, "BEHIND")
+		name, rows = human.PluralizeWithoutCommas(len(c.Nodes), "node"), withoutColumns(rows, "BEHIND")
 	}
 	fmt.Fprintf(text, "\n%s, %s\n", name, clusterSummary(c))
 	appendSection(text, rows)
@@ -132,7 +132,7 @@ func clusterSummary(c api.Cluster) string {
 		}
 	}
 	if len(silent) > 0 {
-		text += fmt.Sprintf(", %d of %s unreachable: %s", len(silent), human.PlainCount(len(c.Nodes), "node"), strings.Join(silent, ", "))
+		text += fmt.Sprintf(", %d of %s unreachable: %s", len(silent), human.PluralizeWithoutCommas(len(c.Nodes), "node"), strings.Join(silent, ", "))
 	}
 	return text
 }
@@ -159,7 +159,7 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 	if p.MessagesPerSecond != nil {
 		fmt.Fprintf(text, "  published: %s\n", human.PerSecond(*p.MessagesPerSecond))
 	}
-	for _, a := range health.Activities(s, p, now) {
+	for _, a := range health.PipelineProgressLines(s, p, now) {
 		line := a.Text
 		if a.Left != "" {
 			line += ", " + a.Left + " left"
@@ -188,11 +188,11 @@ func appendError(text *strings.Builder, t api.LastError) {
 // maxTables is the maximum number of table names in each list of a pipeline's status.
 const maxTables = 100
 
-// appendDelayMessageStatus appends the status table of delayed redeliveries. It has a row for each
-// topic and delay, with the shortest delay first.
-func appendDelayMessageStatus(text *strings.Builder, all []api.Delay, now time.Time) {
+// appendRedeliveryStatusTable appends the status table of delayed redeliveries. It has a row for
+// each topic and delay, with the shortest delay first.
+func appendRedeliveryStatusTable(text *strings.Builder, all []api.Delay, now time.Time) {
 	var shown []api.Delay
-	for _, sum := range health.SumDelays(all) {
+	for _, sum := range health.SummarizeRedeliveriesByDelay(all) {
 		shown = append(shown, sum.Worst()...)
 	}
 	appendSection(text, delayStatusTableRows(shown, now))
@@ -242,11 +242,11 @@ func missedChangesTableRows(gaps []api.Gap) [][]string {
 	rows := [][]string{{"GAP IN", "TABLE", "FROM", "TO", "CAUSE"}}
 	similar := map[[4]string]int{}
 	for _, g := range gaps {
-		similar[gapGroupKey(g)]++
+		similar[missedChangesGroupingKey(g)]++
 	}
 	listed := map[[4]string]int{}
 	for _, g := range gaps {
-		kind := gapGroupKey(g)
+		kind := missedChangesGroupingKey(g)
 		listed[kind]++
 		if rest := similar[kind] - maxSimilarGaps; rest > 0 && listed[kind] > maxSimilarGaps {
 			if listed[kind] == maxSimilarGaps+1 {
@@ -258,7 +258,7 @@ func missedChangesTableRows(gaps []api.Gap) [][]string {
 			continue
 		}
 		cause := wrapText(g.Cause, 72)
-		if fix := g.FixText(); fix != "" {
+		if fix := g.SuggestedRemedy(); fix != "" {
 			cause += "\n" + withLabel("to fix", fix)
 		}
 		rows = append(rows, []string{g.Pipeline, g.Table, cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"), cause})
@@ -270,12 +270,14 @@ func missedChangesTableRows(gaps []api.Gap) [][]string {
 // day.
 func recentRepairTableRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
-	for _, s := range health.SumRepairs(repairs) {
+	for _, s := range health.SummarizeResentTablesByCause(repairs) {
 		rows = append(rows, []string{s.Pipeline, human.ListUpTo(s.Tables, 3), human.WithCommas(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72)})
 	}
 	return rows
 }
 
-// gapGroupKey returns the fields that gaps (ranges of missed changes) share if they were recorded
-// together.
-func gapGroupKey(g api.Gap) [4]string { return [4]string{g.Pipeline, g.From, g.To, g.Cause} }
+// missedChangesGroupingKey returns the fields that gaps (ranges of missed changes) share if they
+// were recorded together.
+func missedChangesGroupingKey(g api.Gap) [4]string {
+	return [4]string{g.Pipeline, g.From, g.To, g.Cause}
+}

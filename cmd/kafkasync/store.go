@@ -25,11 +25,11 @@ func newStoreCmd() *cobra.Command {
 	}
 	plain := func(cmd *cobra.Command) *cobra.Command {
 		cmd.PostRun = warnOfUnappliedConfigEdits
-		return adminCommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string) (string, any) { return storeAPIPath(args[0], cmd.Name()), api.SteerStore{} })
+		return adminCommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string) (string, any) { return storeAPIPath(args[0], cmd.Name()), api.ManageStore{} })
 	}
 	destructive := func(cmd *cobra.Command) *cobra.Command {
 		return destructiveCommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string, dry bool) (string, any) {
-			return storeAPIPath(args[0], cmd.Name()), api.SteerStore{DryRun: dry}
+			return storeAPIPath(args[0], cmd.Name()), api.ManageStore{DryRun: dry}
 		})
 	}
 	return parentCommand("store", "Manage stores: list, wait, verify, rebuild, retry, adopt, drop", "",
@@ -95,7 +95,7 @@ func newStoreListCmd() *cobra.Command {
 				return err
 			}
 			if r.asJSON {
-				return writeJSON(cmd.OutOrStdout(), api.StoresWithEmptyLists(status.Stores))
+				return writeJSON(cmd.OutOrStdout(), api.ReplaceNilListsInStores(status.Stores))
 			}
 			escapeNewlines(&status)
 			var text strings.Builder
@@ -128,7 +128,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 	for i := range stores {
 		s := &stores[i]
 		var lines []string
-		for _, a := range health.StoreActivities(s) {
+		for _, a := range health.ProgressLinesOfStore(s) {
 			lines = append(lines, "Store "+s.Name+" "+a.Text)
 		}
 		// Skip the first rejected document, which the list of problems already shows.
@@ -143,7 +143,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 
 func newStoreVerifyCmd() *cobra.Command {
 	var r nodeClientFlags
-	var request api.SteerStore
+	var request api.ManageStore
 	cmd := &cobra.Command{
 		Use:   "verify STORE",
 		Short: "Compare a store with its query",
@@ -196,7 +196,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 			appendProblem(&text, new(health.StoreErrorProblem(&status.Stores[at])))
 			now = strings.TrimSuffix(text.String(), "\n")
 		case isTerminal(progress):
-			now = human.Count(int(status.Stores[at].Verification.Checked), "document") + " compared"
+			now = human.Pluralize(int(status.Stores[at].Verification.Checked), "document") + " compared"
 		}
 		if now != printed && now != "" {
 			_, _ = fmt.Fprintln(progress, now) // progress output is best effort

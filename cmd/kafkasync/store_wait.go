@@ -34,7 +34,7 @@ included.`,
 			if err != nil {
 				return err
 			}
-			result, err := node.WaitForStore(cmd.Context(), api.WaitStore{Store: args[0], Strict: strict}, timeout)
+			result, err := node.WaitForStore(cmd.Context(), api.WaitForStore{Store: args[0], Strict: strict}, timeout)
 			switch {
 			case err != nil:
 				return err

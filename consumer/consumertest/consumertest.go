@@ -63,37 +63,39 @@ func (k *Kafka) startOn(b broker.Broker, h consumer.Handler) {
 	k.handler, k.consumer, k.cancel, k.done = h, c, cancel, make(chan struct{})
 	go func() {
 		defer close(k.done)
-		k.err = c.Run(ctx, &orderedHandler{h, &k.order})
+		k.err = c.Run(ctx, &raceSafeHandler{h, &k.order})
 	}()
 	synctest.Wait()
 }
 
-// orderedHandler wraps a handler so that a test can access the handler's data between calls without
-// tripping the race detector. It briefly locks a mutex before and after each call. Kafka.Pass and
-// Kafka.Stop lock the same mutex in the test's goroutine, which creates the happens-before edges.
-type orderedHandler struct {
+// raceSafeHandler wraps a handler so that a test can access the handler's data between calls
+// without tripping the race detector. It briefly locks a mutex before and after each call.
+// Kafka.Pass and Kafka.Stop lock the same mutex in the test's goroutine, which creates the
+// happens-before edges.
+type raceSafeHandler struct {
 	consumer.Handler
 
 	order *sync.Mutex
 }
 
 // Handle implements consumer.Handler.
-func (f *orderedHandler) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	synchronize(f.order)
-	defer synchronize(f.order)
+func (f *raceSafeHandler) Handle(ctx context.Context, batch []kafkasync.Message) error {
+	establishHappensBefore(f.order)
+	defer establishHappensBefore(f.order)
 	return f.Handler.Handle(ctx, batch)
 }
 
 // Validate calls Validate of the handler, if it has one.
-func (f *orderedHandler) Validate() error {
+func (f *raceSafeHandler) Validate() error {
 	if v, ok := f.Handler.(interface{ Validate() error }); ok {
 		return v.Validate()
 	}
 	return nil
 }
 
-// synchronize establishes a happens-before edge from the last unlock of the mutex to the caller.
-func synchronize(mu *sync.Mutex) {
+// establishHappensBefore establishes a happens-before edge from the last unlock of the mutex to the
+// caller.
+func establishHappensBefore(mu *sync.Mutex) {
 	mu.Lock()
 	defer mu.Unlock()
 }
@@ -122,8 +124,8 @@ func (k *Kafka) WantError() error {
 }
 
 func (k *Kafka) cancelAndWait() error {
-	synchronize(&k.order)
-	defer synchronize(&k.order)
+	establishHappensBefore(&k.order)
+	defer establishHappensBefore(&k.order)
 	k.cancel()
 	<-k.done
 	k.stopped = true
@@ -145,8 +147,8 @@ func (k *Kafka) Status() consumer.Status { return k.consumer.Status() }
 // Pass advances virtual time, and returns when the consumer has done everything that is due by
 // then.
 func (k *Kafka) Pass(d time.Duration) {
-	synchronize(&k.order)
-	defer synchronize(&k.order)
+	establishHappensBefore(&k.order)
+	defer establishHappensBefore(&k.order)
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	<-timer.C

@@ -296,7 +296,7 @@ func TestLostMessages_CallbackBlocksOnlyItsPartition(t *testing.T) {
 	}
 }
 
-func TestSync_DelayedRedeliveryRepairsStaleRow(t *testing.T) {
+func TestSyncHandler_MessageResentAfterDelayRepairsOutdatedRow(t *testing.T) {
 	var mu sync.Mutex // partitions are handled at the same time
 	primary, store := map[int64]string{1: "old"}, map[int64]string{}
 	h := consumer.Sync[int64, string]{

@@ -20,10 +20,10 @@ import (
 type Kafka struct {
 	t   *testing.T
 	cfg consumer.Config
-	log *memory
+	log *inMemoryBroker
 	seq int64
 
-	order    sync.Mutex // see orderedHandler
+	order    sync.Mutex // see raceSafeHandler
 	handler  consumer.Handler
 	consumer *consumer.Consumer
 	cancel   context.CancelFunc
@@ -42,7 +42,7 @@ func newKafka(t *testing.T, cfg consumer.Config) *Kafka {
 		// instant, and their log lines would flood its output.
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Kafka{t: t, cfg: cfg, log: newMemory(cfg.Topics, cfg.Name)}
+	return &Kafka{t: t, cfg: cfg, log: newInMemoryBroker(cfg.Topics, cfg.Name)}
 }
 
 // Publish writes messages and returns them as written, after giving the consumer time to handle
@@ -99,20 +99,20 @@ func (k *Kafka) PublishRecord(topic string, partition int32, key, value []byte, 
 // Revoke revokes a partition gracefully: the consumer waits for the partition's handler and commits
 // its offsets. Revoke returns before that; call Pass to let it happen.
 func (k *Kafka) Revoke(topic string, partition int32) {
-	k.log.group().AssignToExternalMember(rdkafka.KeyOf(topic, partition), false)
+	k.log.group().AssignToOtherProcess(rdkafka.KeyOf(topic, partition), false)
 	synctest.Wait()
 }
 
 // Lose takes a partition away as a session timeout does: another member already owns the partition,
 // and the consumer cannot commit.
 func (k *Kafka) Lose(topic string, partition int32) {
-	k.log.group().AssignToExternalMember(rdkafka.KeyOf(topic, partition), true)
+	k.log.group().AssignToOtherProcess(rdkafka.KeyOf(topic, partition), true)
 	synctest.Wait()
 }
 
 // Assign gives a partition back to the consumer, which resumes at the committed offset.
 func (k *Kafka) Assign(topic string, partition int32) {
-	k.log.group().ReturnFromExternalMember(rdkafka.KeyOf(topic, partition))
+	k.log.group().ReclaimFromOtherProcess(rdkafka.KeyOf(topic, partition))
 	synctest.Wait()
 }
 

@@ -91,7 +91,7 @@ func (l *ledger) want(t *testing.T, from, to int64) {
 	})
 }
 
-func TestLoadOffset_AppliesEachMessageOnceDespiteFailures(t *testing.T) {
+func TestOffsetsInAppDatabase_EachMessageTakesEffectOnceDespiteFailures(t *testing.T) {
 	for seed := range uint64(5) {
 		faults, random := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))
 		l := &ledger{fault: func() (stall time.Duration, before, after error) {

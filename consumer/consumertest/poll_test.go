@@ -104,16 +104,16 @@ func TestDataLoss_ResumesAtOldestMessage(t *testing.T) {
 }
 
 // shared is a broker whose group has given partition 1 to another process.
-type shared struct{ *memory }
+type shared struct{ *inMemoryBroker }
 
 func (s *shared) Join(ctx context.Context) (group.Client, []string, error) {
-	joined, missing, err := s.memory.Join(ctx)
-	s.group().AssignToExternalMember(rdkafka.KeyOf("products", 1), false)
+	joined, missing, err := s.inMemoryBroker.Join(ctx)
+	s.group().AssignToOtherProcess(rdkafka.KeyOf("products", 1), false)
 	return joined, missing, err
 }
 
 // The group assigns the new topic's partitions differently from the old topic's.
-func TestRecreatedTopic_DetectedByOwnerOfOtherPartition(t *testing.T) {
+func TestRecreatedTopic_IsDetectedOnPartitionThatMemberDidNotOwnBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gaps, handled := 0, 0
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test", Start: consumer.Latest(), OnGap: func(context.Context, consumer.Gap) error {
@@ -159,13 +159,13 @@ func TestStatus_KeepsErrorUntilKafkaRecovers(t *testing.T) {
 
 // stuck is a broker whose first member gets no records of partition 1, and no error either.
 type stuck struct {
-	*memory
+	*inMemoryBroker
 
 	members int
 }
 
 func (s *stuck) Join(ctx context.Context) (group.Client, []string, error) {
-	joined, missing, err := s.memory.Join(ctx)
+	joined, missing, err := s.inMemoryBroker.Join(ctx)
 	if s.members++; s.members == 1 {
 		joined = &stuckMember{joined.(*grouptest.Member)}
 	}
@@ -174,7 +174,7 @@ func (s *stuck) Join(ctx context.Context) (group.Client, []string, error) {
 
 type stuckMember struct{ *grouptest.Member }
 
-func (m *stuckMember) Assign(places []rdkafka.Position) ([]group.Feed, error) {
+func (m *stuckMember) Assign(places []rdkafka.Position) ([]group.PartitionReader, error) {
 	feeds, err := m.Member.Assign(places)
 	m.WithLock(func() {
 		if f := m.Feeds[rdkafka.KeyOf("products", 1)]; f != nil {
@@ -189,7 +189,7 @@ func (m *stuckMember) Assign(places []rdkafka.Position) ([]group.Feed, error) {
 func TestStalledPartition_MakesConsumerRejoinGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		b := &stuck{memory: k.log}
+		b := &stuck{inMemoryBroker: k.log}
 		k.startOn(b, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
 		k.Pass(2 * time.Minute)
 		if b.members != 1 {
@@ -210,7 +210,7 @@ func TestRejoin_WaitsForPreviousHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls, running := 0, 0
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		k.startOn(&stuck{memory: k.log}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+		k.startOn(&stuck{inMemoryBroker: k.log}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 			if batch[0].Partition == 1 {
 				return nil
 			}
@@ -300,13 +300,13 @@ func TestStaticMember_OnlyDuplicateInstanceEndsRun(t *testing.T) {
 
 // moved is a broker whose first member keeps using the coordinator's old address.
 type moved struct {
-	*memory
+	*inMemoryBroker
 
 	members int
 }
 
 func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
-	joined, missing, err := m.memory.Join(ctx)
+	joined, missing, err := m.inMemoryBroker.Join(ctx)
 	m.members++
 	joined.(*grouptest.Member).Deaf = m.members == 1
 	return joined, missing, err
@@ -315,7 +315,7 @@ func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
 func TestRejoin_AfterClientLosesBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		k.startOn(&moved{memory: k.log}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
+		k.startOn(&moved{inMemoryBroker: k.log}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
 		k.Publish(changes(3)...)
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 3)
@@ -347,7 +347,7 @@ func TestStatus_ReportsStuckHandler(t *testing.T) {
 }
 
 // After an authentication failure, librdkafka reports that all brokers are down.
-func TestStatus_KeepsAuthenticationError(t *testing.T) {
+func TestStatus_BrokersDownErrorDoesNotReplaceAuthenticationError(t *testing.T) {
 	Run(t, consumer.Config{Topics: []string{"products"}}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }), func(k *Kafka) {
 		k.say(ck.NewError(ck.ErrAuthentication, "", false))
 		k.say(ck.NewError(ck.ErrAllBrokersDown, "", false))

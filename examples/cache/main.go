@@ -52,12 +52,12 @@ func run(ctx context.Context) (err error) {
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return c.Run(ctx, consumer.HandlerFunc(products.invalidate)) })
-	group.Go(func() error { return serve(ctx, os.Getenv("LISTEN"), products) })
+	group.Go(func() error { return serveProducts(ctx, os.Getenv("LISTEN"), products) })
 	return group.Wait()
 }
 
-// serve serves products over HTTP until ctx ends.
-func serve(ctx context.Context, address string, products *cache) error {
+// serveProducts serves products over HTTP until ctx ends.
+func serveProducts(ctx context.Context, address string, products *cache) error {
 	server := &http.Server{Addr: address, ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		text, _ := strings.CutPrefix(r.URL.Path, "/products/")
 		id, err := strconv.ParseInt(text, 10, 64)

@@ -79,7 +79,7 @@ func TestConfluentDeserializers_ReadEveryFormat(t *testing.T) {
 	startNode(t, brokers, registry, topic, slices.Collect(maps.Keys(wants)))
 	requirements, err := os.ReadFile("requirements.txt")
 	must(t, err)
-	python, err := devstack.PythonPackages(t.Context(), t.Output(), "deserializers", requirements)
+	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "deserializers", requirements)
 	must(t, err)
 	for format, want := range wants {
 		t.Run(format, func(t *testing.T) {

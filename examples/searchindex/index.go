@@ -73,7 +73,7 @@ func (x *index) remove(ctx context.Context, missing []consumer.Ref[int64]) error
 // truncate deletes the rows that are stored with a lower version.
 func (x *index) truncate(ctx context.Context, version int64) error {
 	for {
-		older, err := x.stale(ctx, version)
+		older, err := x.idsWithVersionBelow(ctx, version)
 		if err != nil || len(older) == 0 {
 			return err
 		}
@@ -87,8 +87,8 @@ func (x *index) truncate(ctx context.Context, version int64) error {
 	}
 }
 
-// stale returns the ids of at most 1000 rows that are stored with a lower version.
-func (x *index) stale(ctx context.Context, version int64) ([]int64, error) {
+// idsWithVersionBelow returns the ids of at most 1000 rows that are stored with a lower version.
+func (x *index) idsWithVersionBelow(ctx context.Context, version int64) ([]int64, error) {
 	below := float64(version)
 	query := bleve.NewNumericRangeQuery(nil, &below)
 	query.SetField("version")

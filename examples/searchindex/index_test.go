@@ -47,7 +47,7 @@ func TestIndex_RejectsOlderVersions(t *testing.T) {
 	want("an older row came after the delete", "teapot")
 	put(2, 40, "old kettle")
 	put(3, 60, "new kettle")
-	if older, err := x.stale(t.Context(), 50); err != nil || !slices.Equal(slices.Sorted(slices.Values(older)), []int64{1, 2}) {
+	if older, err := x.idsWithVersionBelow(t.Context(), 50); err != nil || !slices.Equal(slices.Sorted(slices.Values(older)), []int64{1, 2}) {
 		t.Errorf("got %d (%v) as older than 50, want 1 and 2", older, err)
 	}
 	if err := x.truncate(t.Context(), 50); err != nil {

@@ -64,7 +64,7 @@ func run(ctx context.Context) (err error) {
 			Upsert:   products.upsert,
 			Delete:   products.remove,
 			Truncate: products.truncate,
-			Stale:    products.stale,
+			Stale:    products.idsWithVersionBelow,
 		})
 	})
 	group.Go(func() error { return serve(ctx, os.Getenv("LISTEN"), products) })

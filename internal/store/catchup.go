@@ -10,66 +10,66 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// catchUpForStoreWait does this process's part of the command 'store wait'. It waits until the
+// catchUpForWaitCommand does this process's part of the command 'store wait'. It waits until the
 // messages that are now in the topic have been applied to the live index, and makes the documents
 // searchable. It then reports the command's request ID (record.Answer.CatchUp) to the leader as
 // completed.
-func (f *generation) catchUpForStoreWait(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == f.store.caughtUp.Load() {
+func (gen *generation) catchUpForWaitCommand(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known != answer.Record.Served || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
 		return nil
 	}
-	if err := f.awaitMessagesHandled(ctx); err != nil {
+	if err := gen.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
-	if err := f.refreshTarget(ctx); err != nil {
+	if err := gen.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
 	// While the embedding provider is unavailable, the command 'store wait' does not wait for the
 	// vectors that are not computed yet, and mentions them in its result.
-	waiting, err := f.hasPendingVectors(ctx)
-	if err != nil || waiting && f.canEmbed() {
+	waiting, err := gen.hasDocsAwaitingEmbedding(ctx)
+	if err != nil || waiting && gen.isEmbeddingAPIAvailable() {
 		return err
 	}
 	if waiting { // the last count may have run between two batches
-		if _, err := f.listPendingVectors(ctx, 0); err != nil {
+		if _, err := gen.listPendingVectors(ctx, 0); err != nil {
 			return err
 		}
 	}
-	f.store.caughtUp.Store(answer.CatchUp)
+	gen.store.caughtUp.Store(answer.CatchUp)
 	// The error can be ignored, because every later status report also includes the completed ID.
-	_, _ = f.store.report(ctx, record.Report{})
+	_, _ = gen.store.sendStatusToLeader(ctx, record.Report{})
 	return nil
 }
 
-// drainForShutdown lets a node that runs its own in-process Kafka broker stop without losing
+// drainTopicForShutdown lets a node that runs its own in-process Kafka broker stop without losing
 // messages. It waits until all messages in the topic have been applied to the live index, and then
 // reports the node's request ID (record.Answer.Drain) to the leader as completed.
 //
 // It does not refresh the index: acknowledged writes are durable, and a busy search engine may
 // queue a refresh for longer than the node waits.
-func (f *generation) drainForShutdown(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Served || answer.Drain == 0 || answer.Drain == f.store.drained.Load() {
+func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known != answer.Record.Served || answer.Drain == 0 || answer.Drain == gen.store.drained.Load() {
 		return nil
 	}
-	if err := f.awaitMessagesHandled(ctx); err != nil {
+	if err := gen.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
-	f.store.drained.Store(answer.Drain)
-	_, err := f.store.report(ctx, record.Report{})
+	gen.store.drained.Store(answer.Drain)
+	_, err := gen.store.sendStatusToLeader(ctx, record.Report{})
 	return err
 }
 
 // awaitMessagesHandled waits until the messages now in the topic are handled. Unlike
 // consumer.Barrier, it does not wait for the next offset commit of this process's own partitions.
-func (f *generation) awaitMessagesHandled(ctx context.Context) error {
-	endOffsets, err := f.store.cfg.Client.Ends(ctx, f.group)
+func (gen *generation) awaitMessagesHandled(ctx context.Context) error {
+	endOffsets, err := gen.store.cfg.Client.Ends(ctx, gen.group)
 	if err != nil || len(endOffsets) == 0 {
-		return f.awaitConsumerBarrier(ctx) // the barrier retries, or returns a better error
+		return gen.awaitConsumerGroupCaughtUp(ctx) // the barrier retries, or returns a better error
 	}
 	foreign := false
 	err = wait.Until(ctx, func() (bool, error) {
 		var own []consumer.PartitionStatus
-		if c := f.consumer.Load(); c != nil {
+		if c := gen.consumer.Load(); c != nil {
 			own = c.Status().Partitions
 		}
 		var behind bool
@@ -77,7 +77,7 @@ func (f *generation) awaitMessagesHandled(ctx context.Context) error {
 		return !behind || foreign, nil
 	})
 	if err == nil && foreign {
-		return f.awaitConsumerBarrier(ctx)
+		return gen.awaitConsumerGroupCaughtUp(ctx)
 	}
 	return err
 }

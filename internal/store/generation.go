@@ -47,31 +47,31 @@ type generation struct {
 	// truncating serializes truncates. Every partition delivers the same truncate, and only the
 	// first has much to delete.
 	truncating sync.Mutex
-	edits      priorityChanges
+	smallTxns  smallTxnQueues
 	// verifier holds the state of the latest 'store verify' run. Only verifyTargetAgainstQuery uses
 	// it.
 	verifier   *verifier
 	analyzedAt time.Time // only refreshDependencies uses it
 	// pass is the running comparison of the target with the query, or nil. It has no lock, because
 	// only the goroutine that calls reconcileTargetWithQuery uses it.
-	pass *reconcilePass
+	pass *reconciliation
 
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
 
 	ownerConflict error // the ownership conflict that blocks createIndexIfTargetIsOurs; only that step uses it
-	monitored     bool  // only the step delayChecksIfIdle uses it
-	claimed       bool  // only the step setMissingOwner uses it
+	monitored     bool  // only the step delayHealthChecksIfStoreIdle uses it
+	claimed       bool  // only the step labelIndexAsOursIfUnlabeled uses it
 }
 
 func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *generation {
 	d := known.Definition
-	f := &generation{
+	gen := &generation{
 		store: s, name: known.Name, def: d, target: s.cfg.Target, group: s.consumerConfig(known), cancel: end,
 		documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}),
 	}
-	f.documentCount.Store(-1)
-	f.docsPerLoad.Store(maxKeys)
-	return f
+	gen.documentCount.Store(-1)
+	gen.docsPerLoad.Store(maxKeys)
+	return gen
 }
 
 // step is one piece of background work on an index, which a goroutine calls repeatedly. answer is
@@ -87,35 +87,35 @@ type task struct {
 	steps        []step
 }
 
-// tasks lists the background goroutines that maintain the index. The functions (steps) of one
-// goroutine run in sequence, so a function that can block for long gets a goroutine of its own.
-func (f *generation) tasks() []task {
+// backgroundTasks lists the background goroutines that maintain the index. The functions (steps) of
+// one goroutine run in sequence, so a function that can block for long gets a goroutine of its own.
+func (gen *generation) backgroundTasks() []task {
 	tasks := []task{
-		{"load", afterReport, false, []step{f.createInTarget, f.retryRejected, f.purgeAndSwitchAfterLoad}},
-		{"consume", afterReport, true, []step{f.consume}},
-		{"read ahead", afterReport, true, []step{f.tailTopicDuringBacklog}},
-		{"monitor", checkInterval, true, []step{f.delayChecksIfIdle, f.checkForDataLoss, f.reconcileIfTargetChanged, f.setMissingOwner, f.checkAlias, f.checkMapping}},
-		{"analyze", afterReport, false, []step{f.refreshDependencies, f.replaceBrokenQuery}},
-		{"reconcile", afterReport, false, []step{f.reconcile}},
-		{"verify", afterReport, false, []step{f.verify}},
-		{"catch up", afterReport, false, []step{f.drainForShutdown, f.catchUpForStoreWait}},
+		{"load", afterReport, false, []step{gen.createPlannedIndex, gen.retryRejectedDocuments, gen.purgeStaleDocsAndSwitchIndex}},
+		{"consume", afterReport, true, []step{gen.consume}},
+		{"read ahead", afterReport, true, []step{gen.readNewestChangesWhileLagging}},
+		{"monitor", checkInterval, true, []step{gen.delayHealthChecksIfStoreIdle, gen.checkForDataLoss, gen.reconcileAfterExternalChange, gen.labelIndexAsOursIfUnlabeled, gen.checkAliasPointsToLiveIndex, gen.checkIndexMappingFitsQuery}},
+		{"analyze", afterReport, false, []step{gen.refreshDependencies, gen.replaceBrokenQuery}},
+		{"reconcile", afterReport, false, []step{gen.reconcileTargetWithQuery}},
+		{"verify", afterReport, false, []step{gen.verifyTargetAgainstQuery}},
+		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.catchUpForWaitCommand}},
 	}
-	if f.target.Queue != nil {
-		tasks = append(tasks, task{"trim", time.Second, true, []step{f.trimQueue}})
+	if gen.target.Queue != nil {
+		tasks = append(tasks, task{"trim", time.Second, true, []step{gen.trimConsumedQueueEntries}})
 	}
-	return append(tasks, f.vectorTasks()...)
+	return append(tasks, gen.vectorTasks()...)
 }
 
-func (f *generation) run(ctx context.Context) {
+func (gen *generation) runBackgroundTasks(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	for _, t := range f.tasks() {
+	for _, t := range gen.backgroundTasks() {
 		running.Go(func() {
-			f.store.repeatTask(ctx, t.name+" "+f.name, t.every, func(ctx context.Context) (err error) {
+			gen.store.repeatTask(ctx, t.name+" "+gen.name, t.every, func(ctx context.Context) (err error) {
 				for _, do := range t.steps { // a failing step does not block the next step
-					answer := f.store.answer.Load()
-					if known := answer.Record.Generation(f.name); known != nil && (t.allProcesses || answer.InCharge) {
-						err = cmp.Or(err, f.reindexIfLost(ctx, do(ctx, answer, known)))
+					answer := gen.store.answer.Load()
+					if known := answer.Record.Generation(gen.name); known != nil && (t.allProcesses || answer.InCharge) {
+						err = cmp.Or(err, gen.reindexOnDataLoss(ctx, do(ctx, answer, known)))
 					}
 				}
 				return err
@@ -124,70 +124,70 @@ func (f *generation) run(ctx context.Context) {
 	}
 }
 
-// stateFromLeader returns the Raft state of this index, as last received from the leader. It
+// cachedRaftState returns the Raft state of this index, as last received from the leader. It
 // returns a zero value if a reindex has replaced the index.
-func (f *generation) stateFromLeader() *record.Generation {
-	return cmp.Or(f.store.answer.Load().Record.Generation(f.name), &record.Generation{})
+func (gen *generation) cachedRaftState() *record.Generation {
+	return cmp.Or(gen.store.answer.Load().Record.Generation(gen.name), &record.Generation{})
 }
 
-// reindexIfLost requests a reindex if err says that the target has lost data (ErrLost). Any other
-// error is returned unchanged.
-func (f *generation) reindexIfLost(ctx context.Context, err error) error {
+// reindexOnDataLoss requests a reindex if err says that the target has lost data (ErrLost). Any
+// other error is returned unchanged.
+func (gen *generation) reindexOnDataLoss(ctx context.Context, err error) error {
 	if !errors.Is(err, ErrLost) {
 		return err
 	}
-	return f.requestReindex(ctx, ErrLost.Error())
+	return gen.requestReindex(ctx, ErrLost.Error())
 }
 
 // requestReindex asks the leader to replace this index generation with a new one.
-func (f *generation) requestReindex(ctx context.Context, why string) error {
-	if known := f.stateFromLeader(); known.Name == "" || known.Outdated != "" {
+func (gen *generation) requestReindex(ctx context.Context, why string) error {
+	if known := gen.cachedRaftState(); known.Name == "" || known.Outdated != "" {
 		return nil
 	}
-	f.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", f.name, "why", why)
-	return f.store.sendEvent(ctx, record.Event{Generation: f.name, Outdated: why})
+	gen.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", gen.name, "why", why)
+	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Outdated: why})
 }
 
 // consume reads the table's topic until ctx ends.
-func (f *generation) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	// In these stages, the group's initial offsets are not set yet. And a process that cannot run
 	// the query must not take partitions from the other processes.
-	if known.Stage == record.Planned || known.Stage == record.Created || f.store.whyQueryBlocked(f.def.Query) != nil {
+	if known.Stage == record.Planned || known.Stage == record.Created || gen.store.whyQueryMustNotRun(gen.def.Query) != nil {
 		return nil
 	}
-	lags, err := f.store.cfg.Client.Lag(ctx, f.group)
+	lags, err := gen.store.cfg.Client.Lag(ctx, gen.group)
 	if lags == nil && err != nil {
 		return err
 	}
 	if len(lags) > 0 && !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Done >= 0 }) {
-		if err := f.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
+		if err := gen.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
 			return err
 		}
 	}
-	cfg := f.group
+	cfg := gen.group
 	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
 		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
 			return nil
 		}
-		return f.requestReindex(ctx, "Kafka deleted messages before the store had read them")
+		return gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
 	}
-	c, err := f.store.cfg.Client.NewConsumer(cfg)
+	c, err := gen.store.cfg.Client.NewConsumer(cfg)
 	if err != nil {
 		return err
 	}
 	// From now on, errors come from the consumer's status.
-	f.store.setLastError("consume "+f.name, nil)
-	f.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", f.def.Table, "fill", f.name)
-	f.consumer.Store(c)
-	defer f.consumer.Store(nil)
-	return c.Run(ctx, f)
+	gen.store.setLastError("consume "+gen.name, nil)
+	gen.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", gen.def.Table, "fill", gen.name)
+	gen.consumer.Store(c)
+	defer gen.consumer.Store(nil)
+	return c.Run(ctx, gen)
 }
 
-// progress returns the lag and the document counts of this index for the status report, and the
-// error that blocks its Kafka consumer, if any.
-func (f *generation) progress() (record.Progress, error) {
-	p := record.Progress{Documents: f.documentCount.Load(), Checked: f.checked.Load(), PendingVectors: f.pendingVectors.Load()}
-	c := f.consumer.Load()
+// indexingProgress returns the lag and the document counts of this index for the status report, and
+// the error that blocks its Kafka consumer, if any.
+func (gen *generation) indexingProgress() (record.Progress, error) {
+	p := record.Progress{Documents: gen.documentCount.Load(), Checked: gen.checked.Load(), PendingVectors: gen.pendingVectors.Load()}
+	c := gen.consumer.Load()
 	if c == nil {
 		return p, nil
 	}
@@ -196,11 +196,11 @@ func (f *generation) progress() (record.Progress, error) {
 	for _, one := range status.Partitions {
 		err = cmp.Or(err, one.Failing)
 	}
-	f.inFlight.Range(func(partition, since any) bool {
+	gen.inFlight.Range(func(partition, since any) bool {
 		if slices.ContainsFunc(status.Partitions, func(one consumer.PartitionStatus) bool { return one.Partition == partition }) {
 			p.Behind = max(p.Behind, time.Since(since.(time.Time)))
 		} else {
-			f.inFlight.Delete(partition) // reassigned to another process
+			gen.inFlight.Delete(partition) // reassigned to another process
 		}
 		return true
 	})
@@ -209,19 +209,19 @@ func (f *generation) progress() (record.Progress, error) {
 
 // reloadAndWrite loads documents from the database and writes them to the target, for a retry or a
 // repair. No Kafka message supplies a version in these cases, so it reserves one.
-func (f *generation) reloadAndWrite(ctx context.Context, ids []string) error {
-	version, err := f.reserveVersion(ctx)
+func (gen *generation) reloadAndWrite(ctx context.Context, ids []string) error {
+	version, err := gen.reserveDocumentVersion(ctx)
 	if err != nil {
 		return err
 	}
-	return f.write(ctx, documentsAtVersion(ids, version))
+	return gen.write(ctx, newDocumentsWithVersion(ids, version))
 }
 
-// reserveVersion returns a version for documents that are loaded after the call. It is higher than
-// every version in the target, and lower than that of every later change.
-func (f *generation) reserveVersion(ctx context.Context) (int64, error) {
+// reserveDocumentVersion returns a version for documents that are loaded after the call. It is
+// higher than every version in the target, and lower than that of every later change.
+func (gen *generation) reserveDocumentVersion(ctx context.Context) (int64, error) {
 	for {
-		answer, err := f.store.report(ctx, record.Report{Number: true})
+		answer, err := gen.store.sendStatusToLeader(ctx, record.Report{Number: true})
 		switch {
 		case err != nil:
 			return 0, err

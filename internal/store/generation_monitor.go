@@ -27,13 +27,14 @@ const (
 	countPause = 50
 )
 
-// delayChecksIfIdle sleeps before an idle store checks its target for data loss, so that a process
-// with many stores sends fewer requests. The sleep ends early once the store has work or an error.
-func (f *generation) delayChecksIfIdle(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
-	s := f.store
+// delayHealthChecksIfStoreIdle sleeps before an idle store checks its target for data loss, so that
+// a process with many stores sends fewer requests. The sleep ends early once the store has work or
+// an error.
+func (gen *generation) delayHealthChecksIfStoreIdle(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
+	s := gen.store
 	rest := min(time.Duration(len(s.loaded.Load().siblings))*checkCost, maxCheckInterval) - checkInterval
-	if !f.monitored || rest <= 0 {
-		f.monitored = true
+	if !gen.monitored || rest <= 0 {
+		gen.monitored = true
 		return nil
 	}
 	timer := time.NewTimer(wait.ClockAlignedPause(rest))
@@ -54,80 +55,81 @@ func (f *generation) delayChecksIfIdle(ctx context.Context, _ *record.Answer, _ 
 // checkForDataLoss returns ErrLost if the target was emptied or restored from a backup, which shows
 // as a counter (see Marker) that is missing or lower than the one in Raft. The one process that
 // runs the store's singleton tasks also increments that counter, and counts the documents.
-func (f *generation) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
-	if f.target.Marker != nil && known.Outdated == "" {
+	if gen.target.Marker != nil && known.Outdated == "" {
 		next := known.Mark
 		if answer.InCharge && answer.Now.Sub(known.Marked) >= markInterval {
 			next++
 		}
-		if err := f.target.Marker.CheckAndRaiseMark(ctx, f.name, known.Mark, next); err != nil {
+		if err := gen.target.Marker.CheckAndRaiseMark(ctx, gen.name, known.Mark, next); err != nil {
 			return err
 		}
 		if next > known.Mark {
-			if err := f.store.sendEvent(ctx, record.Event{Generation: f.name, Mark: next}); err != nil {
+			if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Mark: next}); err != nil {
 				return err
 			}
 		}
 	}
-	if f.target.Reader == nil || !answer.InCharge {
+	if gen.target.Reader == nil || !answer.InCharge {
 		return nil
 	}
 	// Count less often if the target is a SQL table (only those have a Watcher). Counting its rows
 	// takes a full scan, which must not keep the target's database busy.
 	began := time.Now()
-	if next := f.nextCount.Load(); f.target.Watcher != nil && next != nil && began.Before(*next) {
+	if next := gen.nextCount.Load(); gen.target.Watcher != nil && next != nil && began.Before(*next) {
 		return nil
 	}
-	n, err := f.target.Reader.Count(ctx, f.name)
+	n, err := gen.target.Reader.Count(ctx, gen.name)
 	if err == nil || errors.Is(err, ErrLost) {
-		f.documentCount.Store(n)
-		f.nextCount.Store(new(began.Add(countPause * time.Since(began))))
+		gen.documentCount.Store(n)
+		gen.nextCount.Store(new(began.Add(countPause * time.Since(began))))
 	}
 	return err
 }
 
-// reconcileIfTargetChanged requests a full comparison of the target with the query after a bulk
+// reconcileAfterExternalChange requests a full comparison of the target with the query after a bulk
 // change that checkForDataLoss cannot detect, such as a TRUNCATE of the target table.
-func (f *generation) reconcileIfTargetChanged(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if f.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
+func (gen *generation) reconcileAfterExternalChange(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if gen.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
 		return nil
 	}
-	return f.target.Watcher.Watch(ctx, f.name, func(why string) error {
-		return f.store.sendEvent(ctx, record.Event{Generation: f.name, RequestPass: why})
+	return gen.target.Watcher.Watch(ctx, gen.name, func(why string) error {
+		return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, RequestPass: why})
 	})
 }
 
-// checkAlias detects that applications no longer see the live index, such as after its alias was
-// deleted or moved.
-func (f *generation) checkAlias(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if f.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
+// checkAliasPointsToLiveIndex detects that applications no longer see the live index, such as after
+// its alias was deleted or moved.
+func (gen *generation) checkAliasPointsToLiveIndex(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if gen.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
 		return nil
 	}
 	next := ""
 	if answer.Record.Next != nil {
 		next = answer.Record.Next.Name
 	}
-	return f.target.Switch.Watch(ctx, f.name, next)
+	return gen.target.Switch.Watch(ctx, gen.name, next)
 }
 
-// mappingCheck is the result of checkMapping. It is kept per index generation, so its warnings
-// disappear after the reindex that they recommend.
+// mappingCheck is the result of checkIndexMappingFitsQuery. It is kept per index generation, so its
+// warnings disappear after the reindex that they recommend.
 type mappingCheck struct {
 	at       time.Time
 	warnings []kafkasync.Fault
 }
 
-// checkMapping compares the field types of the live index with the columns of its query.
-func (f *generation) checkMapping(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	last := f.mapping.Load()
-	if f.target.Mapper == nil || known != answer.Record.Served || f.def.Hash != f.store.cfg.Definition.Hash ||
-		f.store.whyQueryBlocked(f.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {
+// checkIndexMappingFitsQuery compares the field types of the live index with the columns of its
+// query.
+func (gen *generation) checkIndexMappingFitsQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	last := gen.mapping.Load()
+	if gen.target.Mapper == nil || known != answer.Record.Served || gen.def.Hash != gen.store.cfg.Definition.Hash ||
+		gen.store.whyQueryMustNotRun(gen.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {
 		return nil //nolint:nilerr // checkQuery reports why the query is blocked
 	}
-	found, err := f.target.Mapper.CheckMapping(ctx)
+	found, err := gen.target.Mapper.CheckMapping(ctx)
 	if err != nil {
 		return err
 	}
@@ -135,6 +137,6 @@ func (f *generation) checkMapping(ctx context.Context, answer *record.Answer, kn
 	for _, one := range found {
 		check.warnings = append(check.warnings, kafkasync.Fault{Class: kafkasync.Wait, What: one.What, Risk: one.Why, Fix: one.Fix})
 	}
-	f.mapping.Store(check)
+	gen.mapping.Store(check)
 	return nil
 }

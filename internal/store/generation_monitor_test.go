@@ -47,10 +47,10 @@ func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, e
 func TestCheckAlias_SkipsIndexThatIsStillLoading(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
 	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Generation{Name: "next"}}}
-	if err := e.generation.checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
+	if err := e.generation.checkAliasPointsToLiveIndex(t.Context(), answer, answer.Record.Next); err != nil {
 		t.Errorf("got %v for a fill that is not served, want no error", err)
 	}
-	if err := e.generation.checkAlias(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
+	if err := e.generation.checkAliasPointsToLiveIndex(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.generation.name, "next"}) {
 		t.Errorf("got %v after watching %q, want the error for the served fill", err, e.watched)
 	}
 }
@@ -60,7 +60,7 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 		e := newFakeSearchEngine(t, 0)
 		for _, found := range [][]kafkasync.Finding{{{What: "price is a long"}}, nil} {
 			e.found = found
-			err := e.run(t.Context(), e.generation.checkMapping)
+			err := e.run(t.Context(), e.generation.checkIndexMappingFitsQuery)
 			var r record.Report
 			if e.generation.store.addStatus(&r); err != nil || len(r.Warnings) != len(found) {
 				t.Errorf("got the warnings %v and %v, want %v", r.Warnings, err, found)
@@ -78,7 +78,7 @@ func TestListDocumentIDs_ReleasesCursorOfUnfinishedListing(t *testing.T) {
 	}
 }
 
-func TestIdleCheckDelay_GrowsWithStoreCountAndEndsOnWork(t *testing.T) {
+func TestHealthCheck_IdleStoreChecksLessOftenAmongManyStoresUntilItWrites(t *testing.T) {
 	for name, test := range map[string]struct {
 		stores       int
 		writes, want time.Duration
@@ -100,9 +100,9 @@ func TestIdleCheckDelay_GrowsWithStoreCountAndEndsOnWork(t *testing.T) {
 				if test.writes > 0 {
 					time.AfterFunc(test.writes, func() { s.written.Add(1); s.wakeTasks.Broadcast() })
 				}
-				f, began := &generation{store: s}, time.Now()
+				gen, began := &generation{store: s}, time.Now()
 				for _, want := range []time.Duration{0, test.want} { // the first check is never postponed
-					if err := f.delayChecksIfIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
+					if err := gen.delayHealthChecksIfStoreIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
 						t.Errorf("got %v after %s, want a rest of %s", err, time.Since(began), want)
 					}
 				}

@@ -33,10 +33,10 @@ func (s *Store) NoteConfigReload(storeNames []string) {
 	s.loaded.Store(&loadedConfig{time.Now(), storeNames})
 }
 
-// awaitNextReport blocks until the store must send its status to the leader again: when the
-// interval has passed, or the store's state on the leader has changed. It returns the time at which
-// the leader last counted this process as alive.
-func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (lastHeartbeat time.Time) {
+// awaitNextStatusReportDue blocks until the store must send its status to the leader again: when
+// the interval has passed, or the store's state on the leader has changed. It returns the time at
+// which the leader last counted this process as alive.
+func (s *Store) awaitNextStatusReportDue(ctx context.Context, last *record.Answer) (lastHeartbeat time.Time) {
 	pause, lastHeartbeat := record.ReportEvery, time.Now()
 	if r := &last.Record; r.Served == nil || r.Next != nil || r.Served.Stage == record.Created {
 		perStore := time.Duration(len(s.loaded.Load().siblings)) * loadReportCost
@@ -46,7 +46,7 @@ func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (lastH
 	if analysis := time.Unix(0, s.analysisDue.Load()); analysis.After(lastHeartbeat) && analysis.Before(due.Add(pause)) {
 		due = analysis
 	}
-	for s.pollLeader(ctx, last.News, pause) {
+	for s.awaitLeaderStateChange(ctx, last.News, pause) {
 		if lastHeartbeat = time.Now(); !lastHeartbeat.Before(due) || !s.isIdle(last) {
 			break
 		}
@@ -54,10 +54,10 @@ func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (lastH
 	return lastHeartbeat
 }
 
-// pollLeader waits until the store's state on the leader differs from the given revision, or the
-// pause ends. It returns true if nothing has changed and the leader has counted the long poll as a
-// heartbeat, so that the store need not send its status to stay alive.
-func (s *Store) pollLeader(ctx context.Context, revision int64, pause time.Duration) bool {
+// awaitLeaderStateChange waits until the store's state on the leader differs from the given
+// revision, or the pause ends. It returns true if nothing has changed and the leader has counted
+// the long poll as a heartbeat, so that the store need not send its status to stay alive.
+func (s *Store) awaitLeaderStateChange(ctx context.Context, revision int64, pause time.Duration) bool {
 	began := time.Now()
 	if revision != 0 {
 		// A failed poll falls back to sleeping. If the cause persists, sending the store's status
@@ -74,7 +74,7 @@ func (s *Store) pollLeader(ctx context.Context, revision int64, pause time.Durat
 // and unchanged, and no load, reconciliation or other work is waiting for the leader's next
 // response.
 func (s *Store) isIdle(last *record.Answer) bool {
-	if !last.Idle() || last.Record.Served.Definition.Hash != s.cfg.Definition.Hash {
+	if !last.IsStoreIdle() || last.Record.Served.Definition.Hash != s.cfg.Definition.Hash {
 		return false
 	}
 	var now record.Report

@@ -40,17 +40,17 @@ func KafkaClient(onlyProcess bool) Client {
 	}
 }
 
-// awaitConsumerBarrier waits until the consumer group of this index, across all processes, has
-// handled every message that is now in the topic.
-func (f *generation) awaitConsumerBarrier(ctx context.Context) error {
-	return f.store.cfg.Client.Barrier(ctx, f.group)
+// awaitConsumerGroupCaughtUp waits until the consumer group of this index, across all processes,
+// has handled every message that is now in the topic.
+func (gen *generation) awaitConsumerGroupCaughtUp(ctx context.Context) error {
+	return gen.store.cfg.Client.Barrier(ctx, gen.group)
 }
 
 // tailTopic calls each for the newest messages of a topic, outside the consumer group. It starts
-// maxEdits messages before the end of each partition: tailing begins only once the store has
-// noticed that it lags, and a small transaction that deserves priority may have arrived just before
-// that.
+// maxQueuedSmallTxnMessages messages before the end of each partition: tailing begins only once the
+// store has noticed that it lags, and a small transaction that deserves priority may have arrived
+// just before that.
 func (s *Store) tailTopic(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
-	options := tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic, Rewind: maxEdits}
+	options := tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic, Rewind: maxQueuedSmallTxnMessages}
 	return s.cfg.Client.Tail(ctx, options, each)
 }

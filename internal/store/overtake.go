@@ -16,33 +16,33 @@ const (
 	// consumer delivers such large batches only when it lags.
 	backlogBatch = 500
 	// While a partition has a backlog, new small transactions are written first, so that a user's
-	// edit does not wait behind a bulk update. Only the first editMessages messages of each
-	// transaction in a partition get this priority. Each partition queues at most maxEdits such
-	// messages.
-	editMessages, maxEdits = 10, 100
+	// edit does not wait behind a bulk update. Only the first smallTxnMessages messages of each
+	// transaction in a partition get this priority. Each partition queues at most
+	// maxQueuedSmallTxnMessages such messages.
+	smallTxnMessages, maxQueuedSmallTxnMessages = 10, 100
 	// readAheadFor is how long the store keeps tailing the topic for small transactions after the
 	// last large batch, which is the last sign that the consumer lags.
 	readAheadFor = 10 * time.Second
-	// editVisibleTimeout is how long a prioritized change waits for its transaction to become
+	// smallTxnVisibleTimeout is how long a prioritized change waits for its transaction to become
 	// visible to queries in the source database. After that, the change loses its priority, and the
 	// consumer group applies it in offset order.
-	editVisibleTimeout = time.Second
+	smallTxnVisibleTimeout = time.Second
 )
 
-// priorityChanges holds the newest small transactions (edits) of each partition while the consumer
+// smallTxnQueues holds the newest small transactions (edits) of each partition while the consumer
 // lags, so that they can be written ahead of the backlog. They may be dropped at any time, because
 // the consumer group handles every message again in order.
-type priorityChanges struct {
+type smallTxnQueues struct {
 	mu       sync.Mutex
 	behindAt time.Time // when a partition last had a large batch
-	queues   map[int32]*priorityChangeQueue
+	queues   map[int32]*smallTxnQueue
 }
 
-// priorityChangeQueue holds one partition's changes that are to be written ahead of its backlog.
-type priorityChangeQueue struct {
+// smallTxnQueue holds one partition's changes that are to be written ahead of its backlog.
+type smallTxnQueue struct {
 	arrived chan struct{} // signaled when an edit is added to waiting
 
-	// The fields below are guarded by priorityChanges.mu. pos and committed together identify the
+	// The fields below are guarded by smallTxnQueues.mu. pos and committed together identify the
 	// transaction of the last message.
 	waiting   []kafkasync.Message
 	pos       string // the log position; "" for a row republished because another row changed
@@ -51,29 +51,29 @@ type priorityChangeQueue struct {
 }
 
 // queueFor returns the queue of a partition. The caller holds e.mu.
-func (e *priorityChanges) queueFor(partition int32) *priorityChangeQueue {
+func (e *smallTxnQueues) queueFor(partition int32) *smallTxnQueue {
 	if e.queues == nil {
-		e.queues = map[int32]*priorityChangeQueue{}
+		e.queues = map[int32]*smallTxnQueue{}
 	}
 	if e.queues[partition] == nil {
-		e.queues[partition] = &priorityChangeQueue{arrived: make(chan struct{}, 1)}
+		e.queues[partition] = &smallTxnQueue{arrived: make(chan struct{}, 1)}
 	}
 	return e.queues[partition]
 }
 
-func (e *priorityChanges) add(m *kafkasync.Message) {
+func (e *smallTxnQueues) add(m *kafkasync.Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.queueFor(m.Partition)
 	if m.Pos != l.pos || !m.Committed.Equal(l.committed) {
 		l.pos, l.committed, l.seen = m.Pos, m.Committed, 0
 	}
-	if l.seen++; l.seen > editMessages {
+	if l.seen++; l.seen > smallTxnMessages {
 		return
 	}
 	edit := *m
 	edit.Value, edit.Sweep = nil, 0 // a sweep must not be applied out of order
-	l.waiting = append(l.waiting[max(0, len(l.waiting)+1-maxEdits):], edit)
+	l.waiting = append(l.waiting[max(0, len(l.waiting)+1-maxQueuedSmallTxnMessages):], edit)
 	select {
 	case l.arrived <- struct{}{}:
 	default:
@@ -83,7 +83,7 @@ func (e *priorityChanges) add(m *kafkasync.Message) {
 // takeQueuedMessages empties a partition's queue, and returns the changes at or after minOffset.
 // Changes to the documents in beingWritten stay queued for a later call. arrived is signaled when
 // another change is queued.
-func (e *priorityChanges) takeQueuedMessages(partition int32, minOffset int64, beingWritten []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
+func (e *smallTxnQueues) takeQueuedMessages(partition int32, minOffset int64, beingWritten []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.queueFor(partition)
@@ -101,25 +101,25 @@ func (e *priorityChanges) takeQueuedMessages(partition int32, minOffset int64, b
 	return taken, l.arrived
 }
 
-// recordPartitionBacklog notes that a partition is lagging now. It returns true if no partition has
-// lagged recently, in which case the caller must start tailTopicDuringBacklog.
-func (e *priorityChanges) recordPartitionBacklog() (isNewBacklog bool) {
+// noteConsumerLag notes that a partition is lagging now. It returns true if no partition has
+// lagged recently, in which case the caller must start readNewestChangesWhileLagging.
+func (e *smallTxnQueues) noteConsumerLag() (isNewBacklog bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	isNewBacklog, e.behindAt = time.Since(e.behindAt) >= readAheadFor, time.Now()
 	return isNewBacklog
 }
 
-func (e *priorityChanges) hasRecentBacklog() bool {
+func (e *smallTxnQueues) consumerLaggedRecently() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return time.Since(e.behindAt) < readAheadFor
 }
 
-// tailTopicDuringBacklog reads the newest messages while the consumer lags, so that small
+// readNewestChangesWhileLagging reads the newest messages while the consumer lags, so that small
 // transactions can be written ahead of the backlog.
-func (f *generation) tailTopicDuringBacklog(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
-	if !f.edits.hasRecentBacklog() {
+func (gen *generation) readNewestChangesWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {
+	if !gen.smallTxns.consumerLaggedRecently() {
 		return nil
 	}
 	var watcher sync.WaitGroup
@@ -127,19 +127,19 @@ func (f *generation) tailTopicDuringBacklog(ctx context.Context, _ *record.Answe
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watcher.Go(func() {
-		for wait.For(ctx, time.Second) && f.edits.hasRecentBacklog() {
+		for wait.For(ctx, time.Second) && gen.smallTxns.consumerLaggedRecently() {
 		}
 		cancel()
 	})
-	err := f.store.tailTopic(ctx, f.def.Topic, func(m kafkasync.Message) error {
+	err := gen.store.tailTopic(ctx, gen.def.Topic, func(m kafkasync.Message) error {
 		isChange := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
-		if isChange && m.Delayed == 0 && m.Table == f.def.Table && (m.For == "" || m.For == f.group.Name) {
-			f.edits.add(&m)
+		if isChange && m.Delayed == 0 && m.Table == gen.def.Table && (m.For == "" || m.For == gen.group.Name) {
+			gen.smallTxns.add(&m)
 		}
 		return nil
 	})
 	if ctx.Err() == nil { // not fatal: the consumer reports Kafka errors
-		f.store.cfg.Logger.WarnContext(ctx, "the store temporarily cannot prioritize small transactions over its backlog; "+
+		gen.store.cfg.Logger.WarnContext(ctx, "the store temporarily cannot prioritize small transactions over its backlog; "+
 			"those transactions will wait behind the backlog",
 			"err", err)
 		wait.For(ctx, readAheadFor)
@@ -149,24 +149,24 @@ func (f *generation) tailTopicDuringBacklog(ctx context.Context, _ *record.Answe
 
 // isReadByApplications reports whether applications read the documents of this index: it is the
 // live index, or it overwrites the live documents in place.
-func (f *generation) isReadByApplications() bool {
-	served := f.store.answer.Load().Record.Served
-	return f.def.InPlace || served != nil && served.Name == f.name
+func (gen *generation) isReadByApplications() bool {
+	served := gen.store.answer.Load().Record.Served
+	return gen.def.InPlace || served != nil && served.Name == gen.name
 }
 
-// writeSmallChangesFirst lets new small transactions overtake a large batch. If the batch shows
+// startPrioritizingSmallTxns lets new small transactions overtake a large batch. If the batch shows
 // that its partition lags, a goroutine writes the small transactions from the end of that partition
 // until stop is called. It skips the documents in beingWritten.
 //
 // Only the goroutine that handles the partition calls this function, and stop waits for the last
 // write, so a document never has two writers at once. An independent writer could load a row, stall
 // while the partition's handler applies a truncate, and then write the deleted row back.
-func (f *generation) writeSmallChangesFirst(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
+func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []kafkasync.Message, beingWritten []Document) (stop func()) {
 	// A medium-sized batch also counts as lagging if there was a large batch recently. It may be
 	// the remainder of a bulk change, and must wait for a writer slot behind the large batches of
 	// all other partitions.
-	behind := isBacklog(batch) || len(batch) > editMessages && f.edits.hasRecentBacklog()
-	if !behind || !f.isReadByApplications() {
+	behind := isBacklog(batch) || len(batch) > smallTxnMessages && gen.smallTxns.consumerLaggedRecently()
+	if !behind || !gen.isReadByApplications() {
 		return func() {}
 	}
 	var writer sync.WaitGroup
@@ -174,16 +174,16 @@ func (f *generation) writeSmallChangesFirst(ctx context.Context, batch []kafkasy
 	running, cancel := context.WithCancel(ctx)
 	writer.Go(func() {
 		for running.Err() == nil {
-			if isBacklog(batch) && f.edits.recordPartitionBacklog() {
-				f.store.wakeTasks.Broadcast() // starts tailTopicDuringBacklog
+			if isBacklog(batch) && gen.smallTxns.noteConsumerLag() {
+				gen.store.wakeTasks.Broadcast() // starts readNewestChangesWhileLagging
 			}
-			release, err := acquireEitherSemaphore(running, f.store.editWriter, nil)
+			release, err := acquireEitherSemaphore(running, gen.store.smallTxnWriter, nil)
 			if err != nil {
 				return
 			}
-			taken, arrived := f.edits.takeQueuedMessages(batch[0].Partition, batch[0].Offset, beingWritten)
-			if err := f.writePriorityChanges(ctx, taken); err != nil {
-				f.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
+			taken, arrived := gen.smallTxns.takeQueuedMessages(batch[0].Partition, batch[0].Offset, beingWritten)
+			if err := gen.writeAheadOfConsumerLag(ctx, taken); err != nil {
+				gen.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
 					"they are applied in order instead", "err", err)
 			}
 			release()
@@ -201,18 +201,18 @@ func (f *generation) writeSmallChangesFirst(ctx context.Context, batch []kafkasy
 
 func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatch }
 
-// writePriorityChanges loads and writes the documents of small transactions from the end of the
+// writeAheadOfConsumerLag loads and writes the documents of small transactions from the end of the
 // topic, before the lagging consumer reaches their messages. The caller holds a slot of the writer
 // semaphore.
-func (f *generation) writePriorityChanges(ctx context.Context, messages []kafkasync.Message) error {
-	w := f.planBatch(messages)
+func (gen *generation) writeAheadOfConsumerLag(ctx context.Context, messages []kafkasync.Message) error {
+	w := gen.documentWorkForMessages(messages)
 	if len(w.docs) == 0 {
 		return nil
 	}
-	visible, cancel := context.WithTimeout(ctx, editVisibleTimeout)
+	visible, cancel := context.WithTimeout(ctx, smallTxnVisibleTimeout)
 	defer cancel()
-	if err := f.documents.AwaitVisible(visible, w.commits); err != nil {
+	if err := gen.documents.AwaitVisible(visible, w.commits); err != nil {
 		return err
 	}
-	return f.writeHoldingSemaphore(ctx, w.docs)
+	return gen.writeDocumentsWithSlotHeld(ctx, w.docs)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-func TestBacklog_SmallTransactionIsWrittenFirst(t *testing.T) {
+func TestConsumerLag_SmallTransactionIsWrittenBeforeEarlierBulkUpdate(t *testing.T) {
 	withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
 		s, topicEnd, reading := r.generation.store, make(chan kafkasync.Message), true
 		s.cfg.Client.Tail = func(ctx context.Context, _ tail.Options, each func(kafkasync.Message) error) error {
@@ -44,7 +44,7 @@ func TestBacklog_SmallTransactionIsWrittenFirst(t *testing.T) {
 		var tasks sync.WaitGroup
 		tasks.Go(func() { r.handle(backlog...) })
 		synctest.Wait()
-		tasks.Go(func() { _ = r.run(t.Context(), r.generation.tailTopicDuringBacklog) }) // never fails
+		tasks.Go(func() { _ = r.run(t.Context(), r.generation.readNewestChangesWhileLagging) }) // never fails
 
 		foreign := at(903, 'u', "d")
 		foreign.For = "another group"
@@ -55,12 +55,12 @@ func TestBacklog_SmallTransactionIsWrittenFirst(t *testing.T) {
 			topicEnd <- m
 		}
 		synctest.Wait()
-		if edit := r.docs[key(904)]; string(edit.Body) != string(body("new")) || edit.Version != 2*914 || r.writes != editMessages+1 {
+		if edit := r.docs[key(904)]; string(edit.Body) != string(body("new")) || edit.Version != 2*914 || r.writes != smallTxnMessages+1 {
 			t.Errorf("got %+v and %d writes, want the edit and the first messages of the bulk while the backlog waits", edit, r.writes)
 		}
 		<-s.writers
 		wait.For(t.Context(), readAheadFor+2*time.Second)
-		if tasks.Wait(); reading || r.writes != editMessages+1+backlogBatch {
+		if tasks.Wait(); reading || r.writes != smallTxnMessages+1+backlogBatch {
 			t.Errorf("got %d writes, want the backlog written, and the reader ended", r.writes)
 		}
 	})
@@ -83,14 +83,14 @@ func bulkMessages(n int) (batch []kafkasync.Message) {
 	return batch
 }
 
-func TestBacklog_SmallTransactionsAreWrittenWhileBatchIsQueued(t *testing.T) {
+func TestConsumerLag_SmallTransactionIsIndexedWhileBulkBatchWaitsForWriter(t *testing.T) {
 	for name, tt := range map[string]struct {
 		batch []kafkasync.Message
 		edit  kafkasync.Message
 	}{
 		"the batch has the same document": {bulkMessages(backlogBatch), singleRowMessage(7, 5000)},
 		"the edit is part of the batch":   {append(bulkMessages(backlogBatch), singleRowMessage(900, backlogBatch)), singleRowMessage(900, backlogBatch)},
-		"the batch is the backlog's last": {bulkMessages(editMessages + 1), singleRowMessage(900, 5000)},
+		"the batch is the backlog's last": {bulkMessages(smallTxnMessages + 1), singleRowMessage(900, 5000)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
@@ -99,11 +99,11 @@ func TestBacklog_SmallTransactionsAreWrittenWhileBatchIsQueued(t *testing.T) {
 				for range maxWriters { // other partitions are writing their backlogs
 					writers <- struct{}{}
 				}
-				r.generation.edits.recordPartitionBacklog()
+				r.generation.smallTxns.noteConsumerLag()
 				r.setRows(0, 1000, "new")
 				var worker sync.WaitGroup
 				worker.Go(func() { r.handle(tt.batch...) })
-				r.generation.edits.add(&tt.edit)
+				r.generation.smallTxns.add(&tt.edit)
 				synctest.Wait()
 				if got := r.docs[string(tt.edit.Key)]; string(got.Body) != string(body("new")) || r.writes != 1 {
 					t.Errorf("got %+v and %d writes, want only the edit while the batch queues", got, r.writes)
@@ -117,7 +117,7 @@ func TestBacklog_SmallTransactionsAreWrittenWhileBatchIsQueued(t *testing.T) {
 
 // A target without versions keeps the write that arrives last, so two loads of one document must
 // not overlap.
-func TestBacklog_PriorityWritesNeverLoadOneDocumentConcurrently(t *testing.T) {
+func TestConsumerLag_SmallTransactionAndBulkBatchNeverLoadSameRowAtOnce(t *testing.T) {
 	for name, editAfter := range map[string]time.Duration{"the edit is first": 0, "the batch is first": 2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
@@ -129,7 +129,7 @@ func TestBacklog_PriorityWritesNeverLoadOneDocumentConcurrently(t *testing.T) {
 				var loaded []time.Time
 				r.loading, r.afterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
 				time.AfterFunc(time.Second, func() { <-writers })
-				time.AfterFunc(editAfter, func() { r.generation.edits.add(new(singleRowMessage(7, 5000))) })
+				time.AfterFunc(editAfter, func() { r.generation.smallTxns.add(new(singleRowMessage(7, 5000))) })
 				r.handle(bulkMessages(backlogBatch)...)
 				r.handle(singleRowMessage(7, 5000))
 				for i := range len(loaded) - 1 {
@@ -143,7 +143,7 @@ func TestBacklog_PriorityWritesNeverLoadOneDocumentConcurrently(t *testing.T) {
 }
 
 func TestPriorityQueue_DefersChangeWhileItsDocumentIsBeingWritten(t *testing.T) {
-	var e priorityChanges
+	var e smallTxnQueues
 	e.add(&kafkasync.Message{Offset: 10, Key: []byte("busy")})
 	e.add(&kafkasync.Message{Offset: 11, Key: []byte("other")})
 	first, _ := e.takeQueuedMessages(0, 5, []Document{{ID: "busy"}})
@@ -167,11 +167,11 @@ func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
 }
 
 func TestPriorityQueue_HoldsLimitedNumberOfChanges(t *testing.T) {
-	var e priorityChanges
-	for i := range 10 * maxEdits {
+	var e smallTxnQueues
+	for i := range 10 * maxQueuedSmallTxnMessages {
 		e.add(&kafkasync.Message{Offset: int64(i), Committed: time.Unix(int64(i), 0)})
 	}
-	if got, _ := e.takeQueuedMessages(0, 0, nil); len(got) != maxEdits || got[maxEdits-1].Offset != 10*maxEdits-1 {
-		t.Errorf("got %d edits, want the newest %d", len(got), maxEdits)
+	if got, _ := e.takeQueuedMessages(0, 0, nil); len(got) != maxQueuedSmallTxnMessages || got[maxQueuedSmallTxnMessages-1].Offset != 10*maxQueuedSmallTxnMessages-1 {
+		t.Errorf("got %d edits, want the newest %d", len(got), maxQueuedSmallTxnMessages)
 	}
 }

@@ -18,9 +18,9 @@ type foreignError struct{ *kafkasync.Fault }
 
 func (e foreignError) Unwrap() error { return e.Fault }
 
-// isEphemeral reports whether the store runs under 'run --ephemeral', which keeps no state between
-// runs. The safety limit on mass deletes does not apply to such a run.
-func (s *Store) isEphemeral() bool { return s.answer.Load().Ephemeral }
+// runsWithEphemeralFlag reports whether the store runs under 'run --ephemeral', which keeps no
+// state between runs. The safety limit on mass deletes does not apply to such a run.
+func (s *Store) runsWithEphemeralFlag() bool { return s.answer.Load().Ephemeral }
 
 // ownerIdentity returns the label with which this store marks its indexes as its own. The label is
 // zero if the leader runs an earlier release, which sends no installation ID.
@@ -31,10 +31,10 @@ func (s *Store) ownerIdentity(answer *record.Answer) Owner {
 	return Owner{Installation: answer.Installation, Store: s.cfg.Name, Ephemeral: answer.Ephemeral}
 }
 
-// indexesOfOtherOwners returns the generations (indexes or key spaces) in the target that are not
+// indexesOfOtherStores returns the generations (indexes or key spaces) in the target that are not
 // this store's. A generation without an owner counts as this store's if the store's Raft state
 // lists it.
-func (s *Store) indexesOfOtherOwners(ctx context.Context, answer *record.Answer) ([]Claim, error) {
+func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer) ([]Claim, error) {
 	own, known := s.ownerIdentity(answer), &answer.Record
 	if s.cfg.Target.Owners == nil || own == (Owner{}) {
 		return nil, nil
@@ -56,9 +56,9 @@ func (s *Store) indexesOfOtherOwners(ctx context.Context, answer *record.Answer)
 	}), err
 }
 
-// checkMayReplaceOtherOwner returns an error unless the store may replace all these indexes of
+// checkMayReplaceOthersIndexes returns an error unless the store may replace all these indexes of
 // other owners.
-func (s *Store) checkMayReplaceOtherOwner(answer *record.Answer, foreign []Claim) error {
+func (s *Store) checkMayReplaceOthersIndexes(answer *record.Answer, foreign []Claim) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
@@ -101,75 +101,75 @@ func (c Claim) OwnershipConflictFault(place string, to Owner) *kafkasync.Fault {
 
 // createIndexIfTargetIsOurs creates the new index or key space, unless the target belongs to
 // another store or kafkasync installation.
-func (f *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
+func (gen *generation) createIndexIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
 	// Once a conflict was found, keep returning it, even if the other store's data has disappeared.
 	// Otherwise, after a Redis FLUSHALL for example, this store would claim the empty target, and
 	// keep the rightful owner from reloading its documents.
-	if f.ownerConflict != nil && !answer.TakeOver {
-		return f.ownerConflict
+	if gen.ownerConflict != nil && !answer.TakeOver {
+		return gen.ownerConflict
 	}
-	foreign, err := f.store.indexesOfOtherOwners(ctx, answer)
+	foreign, err := gen.store.indexesOfOtherStores(ctx, answer)
 	if err != nil {
 		return err
 	}
-	if f.ownerConflict = f.store.checkMayReplaceOtherOwner(answer, foreign); f.ownerConflict != nil {
-		return f.ownerConflict
+	if gen.ownerConflict = gen.store.checkMayReplaceOthersIndexes(answer, foreign); gen.ownerConflict != nil {
+		return gen.ownerConflict
 	}
-	if f.def.InPlace && len(foreign) > 0 && foreign[0].Generation > f.name {
+	if gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > gen.name {
 		// Indexes are named after their start time, and a target that is overwritten in place
 		// accepts only a name that sorts after its current one. The previous owner's name is later
 		// than ours, so return ErrLost, which makes the leader start over with a new name.
 		return ErrLost
 	}
-	f.removeEphemeralIndexes(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
-	return f.target.Marker.Create(ctx, f.name, f.store.ownerIdentity(answer))
+	gen.removeIndexesOfEphemeralRuns(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
+	return gen.target.Marker.Create(ctx, gen.name, gen.store.ownerIdentity(answer))
 }
 
 // moveAliasIfTargetIsOurs points the alias at this index, unless another store or kafkasync
 // installation has taken the alias while this index was loading.
-func (f *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
-	foreign, err := f.store.indexesOfOtherOwners(ctx, answer)
+func (gen *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
+	foreign, err := gen.store.indexesOfOtherStores(ctx, answer)
 	if err != nil {
 		return err
 	}
 	foreign = slices.DeleteFunc(foreign, func(c Claim) bool { return !c.Served })
-	if err := f.store.checkMayReplaceOtherOwner(answer, foreign); err != nil {
+	if err := gen.store.checkMayReplaceOthersIndexes(answer, foreign); err != nil {
 		return err
 	}
-	if err := f.target.Switch.Serve(ctx, f.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
+	if err := gen.target.Switch.Serve(ctx, gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
 		return err
 	}
-	f.removeEphemeralIndexes(ctx, foreign)
+	gen.removeIndexesOfEphemeralRuns(ctx, foreign)
 	return nil
 }
 
-// removeEphemeralIndexes deletes those of the given indexes that a 'run --ephemeral' has left
+// removeIndexesOfEphemeralRuns deletes those of the given indexes that a 'run --ephemeral' has left
 // behind. Such a run keeps no Raft state, so nothing else would ever delete them.
-func (f *generation) removeEphemeralIndexes(ctx context.Context, indexes []Claim) {
+func (gen *generation) removeIndexesOfEphemeralRuns(ctx context.Context, indexes []Claim) {
 	for _, c := range indexes {
-		if !c.Owner.Ephemeral || f.target.Switch == nil {
+		if !c.Owner.Ephemeral || gen.target.Switch == nil {
 			continue
 		}
-		if err := f.target.Switch.Remove(ctx, c.Generation); err != nil { // the next generation tries again
-			f.store.cfg.Logger.WarnContext(ctx, "the index of an ephemeral run could not be deleted", "fill", c.Generation, "err", err)
+		if err := gen.target.Switch.Remove(ctx, c.Generation); err != nil { // the next generation tries again
+			gen.store.cfg.Logger.WarnContext(ctx, "the index of an ephemeral run could not be deleted", "fill", c.Generation, "err", err)
 		}
 	}
 }
 
-// setMissingOwner labels the index as this store's if it has no owner label, which earlier releases
-// did not write. It does so again whenever this process takes over the store's singleton tasks,
-// because a process of an earlier release may have erased the label meanwhile.
-func (f *generation) setMissingOwner(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	owner := f.store.ownerIdentity(answer)
-	if !answer.InCharge || f.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
-		f.claimed = false
+// labelIndexAsOursIfUnlabeled labels the index as this store's if it has no owner label, which
+// earlier releases did not write. It does so again whenever this process takes over the store's
+// singleton tasks, because a process of an earlier release may have erased the label meanwhile.
+func (gen *generation) labelIndexAsOursIfUnlabeled(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	owner := gen.store.ownerIdentity(answer)
+	if !answer.InCharge || gen.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
+		gen.claimed = false
 		return nil
 	}
-	if f.claimed {
+	if gen.claimed {
 		return nil
 	}
-	err := f.target.Owners.Claim(ctx, f.name, owner)
-	f.claimed = err == nil
+	err := gen.target.Owners.Claim(ctx, gen.name, owner)
+	gen.claimed = err == nil
 	return err
 }
 
@@ -178,7 +178,9 @@ func (f *generation) setMissingOwner(ctx context.Context, answer *record.Answer,
 func (s *Store) removeOwnIndex(ctx context.Context, answer *record.Answer, generation string) error {
 	if owners := s.cfg.Target.Owners; owners != nil {
 		claims, err := owners.Claims(ctx)
-		if err != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Generation == generation && c.Owner.Conflicts(s.ownerIdentity(answer)) }) {
+		if err != nil || slices.ContainsFunc(claims, func(c Claim) bool {
+			return c.Generation == generation && c.Owner.IsKnownToDifferFrom(s.ownerIdentity(answer))
+		}) {
 			return err
 		}
 	}

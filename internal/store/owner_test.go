@@ -62,40 +62,40 @@ func TestCreateIndex_IsBlockedOnlyIfTargetHasAnotherOwner(t *testing.T) {
 		"an ephemeral run":          {claim: Claim{"1", ephemeral, true}, want: created},
 		"a killed ephemeral run":    {claim: Claim{"1", ephemeral, false}, want: []string{"remove 1", "create 5"}},
 	} {
-		f, target, answer := plannedGeneration(c.claim)
+		gen, target, answer := plannedGeneration(c.claim)
 		if c.answer != nil {
 			c.answer(answer)
 		}
-		err := f.createIndexIfTargetIsOurs(t.Context(), answer)
+		err := gen.createIndexIfTargetIsOurs(t.Context(), answer)
 		if _, waits := errors.AsType[foreignError](err); waits != (c.want == nil) || !slices.Equal(target.did, c.want) {
 			t.Errorf("%s: got %v and %q, want %q", name, err, target.did, c.want)
 		}
 	}
 }
 
-func TestCreateIndex_StaysBlockedAfterOtherOwnersDataIsFlushed(t *testing.T) {
-	f, target, answer := plannedGeneration(Claim{"1", Owner{Installation: "theirs"}, true})
-	first := f.createIndexIfTargetIsOurs(t.Context(), answer)
+func TestCreateIndex_StillRefusesAnotherClustersTargetAfterItIsEmptied(t *testing.T) {
+	gen, target, answer := plannedGeneration(Claim{"1", Owner{Installation: "theirs"}, true})
+	first := gen.createIndexIfTargetIsOurs(t.Context(), answer)
 	target.claims = nil
-	if err := f.createIndexIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
+	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); first == nil || err == nil {
 		t.Errorf("got %v and %v, want the store to wait both times", first, err)
 	}
 }
 
-func TestTakeover_NewIndexNameMustSortAfterPreviousOwnersIndex(t *testing.T) {
-	f, _, answer := plannedGeneration(Claim{"6", Owner{Installation: "theirs"}, true})
-	f.def.InPlace, answer.TakeOver = true, true
-	if err := f.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrLost) {
+func TestCreateIndex_FailsIfAdoptedTargetHasAnIndexWithALaterName(t *testing.T) {
+	gen, _, answer := plannedGeneration(Claim{"6", Owner{Installation: "theirs"}, true})
+	gen.def.InPlace, answer.TakeOver = true, true
+	if err := gen.createIndexIfTargetIsOurs(t.Context(), answer); !errors.Is(err, ErrLost) {
 		t.Errorf("got %v, want ErrLost", err)
 	}
 }
 
 func TestReindex_KeepsIndexThatAnotherOwnerCreatedMeanwhile(t *testing.T) {
-	f, target, answer := plannedGeneration(Claim{"4", Owner{Installation: "theirs"}, true})
-	if _, waits := errors.AsType[foreignError](f.moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
+	gen, target, answer := plannedGeneration(Claim{"4", Owner{Installation: "theirs"}, true})
+	if _, waits := errors.AsType[foreignError](gen.moveAliasIfTargetIsOurs(t.Context(), answer)); !waits {
 		t.Error("got the alias moved, want the store to wait")
 	}
-	err := errors.Join(f.store.removeOwnIndex(t.Context(), answer, "4"), f.store.removeOwnIndex(t.Context(), answer, "3"))
+	err := errors.Join(gen.store.removeOwnIndex(t.Context(), answer, "4"), gen.store.removeOwnIndex(t.Context(), answer, "3"))
 	if err != nil || !slices.Equal(target.did, []string{"remove 3"}) {
 		t.Errorf("got %v and %q, want only the store's own index removed", err, target.did)
 	}

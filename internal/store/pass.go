@@ -20,7 +20,7 @@ const (
 	saveInterval = time.Minute
 )
 
-// reconcilePass is one reconciliation run, or pass: it compares all documents in the target with
+// reconciliation is one reconciliation run, or pass: it compares all documents in the target with
 // the query, and writes every document that differs. Unlike 'store verify', it does not assume that
 // a Kafka message follows when a row changes.
 //
@@ -36,7 +36,7 @@ const (
 //   - A repair pass follows an unclean restart, and runs at the pipeline's backfill_rate.
 //   - A pass that 'store wait' is waiting for runs at full speed, up to a limit for the whole
 //     pipeline (waitBurst and waitShare).
-type reconcilePass struct {
+type reconciliation struct {
 	scan
 
 	stored      record.Pass // the record when this process started or resumed the pass
@@ -54,77 +54,77 @@ type reconcilePass struct {
 	unthrottled    *pacer
 }
 
-// reconcile starts the reconciliation pass that is due, or resumes the current one. For a target
-// that cannot be read back, the leader runs the passes instead.
-func (f *generation) reconcile(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	mayRun := f.store.whyQueryBlocked(f.def.Query) == nil // checkQuery reports why not
-	if known != answer.Record.Served || f.target.Reader == nil || known.Lost() || known.Resending || !mayRun {
+// reconcileTargetWithQuery starts the reconciliation pass that is due, or resumes the current one.
+// For a target that cannot be read back, the leader runs the passes instead.
+func (gen *generation) reconcileTargetWithQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	mayRun := gen.store.whyQueryMustNotRun(gen.def.Query) == nil // checkQuery reports why not
+	if known != answer.Record.Served || gen.target.Reader == nil || known.HasLostData() || known.Resending || !mayRun {
 		return nil
 	}
 	passes := &known.Passes
-	hurried := passes.Requested != nil && answer.Hurry >= passes.NextID()
+	hurried := passes.Requested != nil && answer.Hurry >= passes.NextRunID()
 	// Start no reconciliation right after the embedded broker has started, so that the changes made
 	// during the downtime are applied at full speed.
-	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.PassGap && !passes.Repair && answer.Hurry < passes.NextID() {
+	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.PassGap && !passes.Repair && answer.Hurry < passes.NextRunID() {
 		return nil
 	}
-	if passes.Current == nil && !hurried && !passes.Due(answer.Now) && !f.awaitBackgroundPassTurn(ctx, answer) {
+	if passes.Current == nil && !hurried && !passes.IsRunDue(answer.Now) && !gen.mayStartBackgroundReconcile(ctx, answer) {
 		return nil
 	}
-	err := f.runPass(ctx, passes)
+	err := gen.startOrResumeReconciliation(ctx, passes)
 	if errors.Is(err, errReplaced) {
-		f.pass = nil
+		gen.pass = nil
 	} else if err != nil {
 		return fmt.Errorf("reconciling: %w", err)
 	}
 	return nil
 }
 
-// awaitBackgroundPassTurn reports whether a routine background reconciliation may start now: one
-// must be due, and the previous one must not have used up the store's share of database time. It
-// may sleep briefly, so that the stores of a pipeline do not all start at once. A store that has
+// mayStartBackgroundReconcile reports whether a routine background reconciliation may start now:
+// one must be due, and the previous one must not have used up the store's share of database time.
+// It may sleep briefly, so that the stores of a pipeline do not all start at once. A store that has
 // recently repaired stale documents skips both the time limit and the sleep.
-func (f *generation) awaitBackgroundPassTurn(ctx context.Context, answer *record.Answer) bool {
-	pace := f.store.backgroundPacer
-	if pace == nil || !answer.Background || !answer.Record.BackgroundPassDue(answer.Now) {
+func (gen *generation) mayStartBackgroundReconcile(ctx context.Context, answer *record.Answer) bool {
+	pace := gen.store.backgroundPacer
+	if pace == nil || !answer.Background || !answer.Record.IsBackgroundReconciliationDue(answer.Now) {
 		return false
 	}
-	return answer.Record.Served.RepairedDriftRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.awaitTurnToStartScan(ctx)
+	return answer.Record.Served.RepairedStaleDocsRecently(answer.Now) || pace.budget.requiredPause(pace, 0) == 0 && pace.budget.awaitTurnToStartScan(ctx)
 }
 
-func (f *generation) runPass(ctx context.Context, passes *record.Passes) error {
+func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *record.ReconciliationState) error {
 	began := time.Now()
-	count, err := f.target.Reader.Count(ctx, f.name)
+	count, err := gen.target.Reader.Count(ctx, gen.name)
 	if err != nil {
 		return err
 	}
 	counting := time.Since(began)
 	if passes.Current == nil {
-		if err := f.store.sendEvent(ctx, record.Event{Generation: f.name, Pass: &record.PassEvent{ID: passes.NextID(), Documents: count}}); err != nil {
+		if err := gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: &record.ReconciliationEvent{ID: passes.NextRunID(), Documents: count}}); err != nil {
 			return err
 		}
-		if passes = &f.stateFromLeader().Passes; passes.Current == nil { // the leader runs an earlier release
+		if passes = &gen.cachedRaftState().Passes; passes.Current == nil { // the leader runs an earlier release
 			return errReplaced
 		}
-		f.pass = nil
+		gen.pass = nil
 	}
 	current := passes.Current
-	if f.pass == nil || f.pass.isSuperseded() {
+	if gen.pass == nil || gen.pass.isAbortedOrReassigned() {
 		// Abort an interrupted pass if it has finished the table scan, or is a background pass and
 		// those are now disabled. After the table scan, a pass lists all IDs in the target, and
 		// that phase saves no position. Resuming would restart the listing after each deployment,
 		// and a large store might never get to another table scan.
-		if current.Walked || current.IsBackground() && f.store.backgroundPacer == nil {
-			end := &record.PassEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
-			return f.store.sendEvent(ctx, record.Event{Generation: f.name, Pass: end, RequestPass: current.Why})
+		if current.Walked || current.IsBackgroundCheck() && gen.store.backgroundPacer == nil {
+			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
+			return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: end, RequestPass: current.Why})
 		}
-		f.pass = newPass(f, passes, count)
+		gen.pass = newReconciliation(gen, passes, count)
 	}
-	f.pass.addTargetRequestTime(time.Now().Add(-counting))
-	if err := f.pass.runUntilReplaced(ctx); err != nil {
+	gen.pass.countTargetRequestAsWork(time.Now().Add(-counting))
+	if err := gen.pass.runUnlessAbortedByLeader(ctx); err != nil {
 		return err
 	}
-	f.pass = nil
+	gen.pass = nil
 	return nil
 }
 
@@ -137,48 +137,48 @@ func (b *Budgets) SetRepairRowsPerSecond(rows int) {
 	}
 }
 
-func newPass(f *generation, passes *record.Passes, count int64) *reconcilePass {
+func newReconciliation(gen *generation, passes *record.ReconciliationState, count int64) *reconciliation {
 	current, now := passes.Current, time.Now()
-	p := &reconcilePass{
-		scan: scan{generation: f, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
-		suspects: map[string]comparison{}, held: map[string]bool{}, flushed: now, saved: now, unthrottled: newPacer(1),
+	p := &reconciliation{
+		scan: scan{generation: gen, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
+		suspects: map[string]comparison{}, held: map[string]bool{}, flushed: now, saved: now, unthrottled: newScanPacer(1),
 	}
-	p.pacer, p.guard.Peak = p.currentThrottle, max(p.guard.Peak, count)
+	p.pacer, p.guard.Peak = p.currentPacer, max(p.guard.Peak, count)
 	p.work.Store(int64(current.Work))
-	p.replica.mayWait = p.mayWaitForReplica
+	p.replica.mayWait = p.shouldWaitForReplica
 	return p
 }
 
-func (p *reconcilePass) currentThrottle() *pacer {
+func (p *reconciliation) currentPacer() *pacer {
 	s := p.generation.store
-	switch answer, known := s.answer.Load(), p.generation.stateFromLeader(); {
+	switch answer, known := s.answer.Load(), p.generation.cachedRaftState(); {
 	case known.Passes.Repair:
 		return cmp.Or(s.cfg.Budgets.repairs, p.unthrottled)
 	case answer.Hurry >= p.stored.ID:
 		return s.cfg.Budgets.waits
-	case p.stored.IsBackground() && known.Passes.Regular == "" && !known.RepairedDriftRecently(answer.Now):
+	case p.stored.IsBackgroundCheck() && known.Passes.Regular == "" && !known.RepairedStaleDocsRecently(answer.Now):
 		return s.backgroundPacer
 	}
 	return s.pacer
 }
 
-// isSuperseded reports whether this process must stop the reconciliation, because the leader has
-// aborted it or has assigned the store's singleton tasks to another process.
-func (p *reconcilePass) isSuperseded() bool {
-	current := p.generation.stateFromLeader().Passes.Current
+// isAbortedOrReassigned reports whether this process must stop the reconciliation, because the
+// leader has aborted it or has assigned the store's singleton tasks to another process.
+func (p *reconciliation) isAbortedOrReassigned() bool {
+	current := p.generation.cachedRaftState().Passes.Current
 	return !p.generation.store.answer.Load().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
 }
 
-// runUntilReplaced runs the reconciliation, and returns errReplaced as soon as the leader aborts it
-// or assigns it to another process. That also interrupts a throttling pause, which can last
-// minutes.
-func (p *reconcilePass) runUntilReplaced(ctx context.Context) error {
+// runUnlessAbortedByLeader runs the reconciliation, and returns errReplaced as soon as the leader
+// aborts it or assigns it to another process. That also interrupts a throttling pause, which can
+// last minutes.
+func (p *reconciliation) runUnlessAbortedByLeader(ctx context.Context) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watcher.Go(func() {
-		for next := p.generation.store.wakeTasks.Next(); !p.isSuperseded(); next = p.generation.store.wakeTasks.Next() {
+		for next := p.generation.store.wakeTasks.Next(); !p.isAbortedOrReassigned(); next = p.generation.store.wakeTasks.Next() {
 			select {
 			case <-next:
 			case <-running.Done():
@@ -187,18 +187,18 @@ func (p *reconcilePass) runUntilReplaced(ctx context.Context) error {
 		}
 		cancel(errReplaced)
 	})
-	err := p.run(running)
+	err := p.compareAndRepairAllDocuments(running)
 	if err != nil && errors.Is(context.Cause(running), errReplaced) {
 		return errReplaced
 	}
 	return err
 }
 
-func (p *reconcilePass) run(ctx context.Context) error {
+func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error {
 	// Clear the error of the previous attempt now, and not when this attempt ends. A background
 	// reconciliation is throttled so much that it can take hours, and the status would show the old
 	// error all that time.
-	if p.stored.IsBackground() {
+	if p.stored.IsBackgroundCheck() {
 		p.generation.store.setLastError("reconcile "+p.generation.name, nil)
 	}
 	if err := p.generation.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
@@ -208,7 +208,7 @@ func (p *reconcilePass) run(ctx context.Context) error {
 	// have loaded a document before that change, and not written it yet. The table scan would find
 	// the document correct, and the stale write would land afterwards. Periodic reconciliations
 	// need not wait, because the next one repairs such a document.
-	if !p.stored.IsBackground() && p.stored.Why != p.generation.stateFromLeader().Passes.Regular {
+	if !p.stored.IsBackgroundCheck() && p.stored.Why != p.generation.cachedRaftState().Passes.Regular {
 		if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 			return err
 		}
@@ -227,7 +227,7 @@ func (p *reconcilePass) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := p.listUnseenDocuments(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
+	if err := p.listDocsMissedByTableScan(ctx, func(pairs map[string]comparison) error { return p.collectMismatches(ctx, pairs) }); err != nil {
 		return err
 	}
 	if err := p.recheckAndRepairMismatches(ctx); err != nil {
@@ -241,8 +241,8 @@ func (p *reconcilePass) run(ctx context.Context) error {
 
 // collectMismatches collects the documents of a page that seem to differ from the query. The steps
 // that can fail come first, so that a retried page is not counted twice.
-func (p *reconcilePass) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
-	if p.isSuperseded() {
+func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string]comparison) error {
+	if p.isAbortedOrReassigned() {
 		return errReplaced
 	}
 	if len(p.suspects) >= maxSuspects || time.Since(p.flushed) >= flushInterval {
@@ -255,14 +255,14 @@ func (p *reconcilePass) collectMismatches(ctx context.Context, pairs map[string]
 			}
 		}
 	}
-	listed := rejectionReasons(p.generation.stateFromLeader()) // retryRejected handles these
+	listed := rejectionReasons(p.generation.cachedRaftState()) // retryRejectedDocuments handles these
 	for id, one := range pairs {
 		if one.want.exists && !p.walked {
 			p.progress.Checked++
 		}
 		// If other programs may write to the target, a background reconciliation does not touch the
 		// documents that they wrote. The weekly automatic run of 'store verify' deals with those.
-		leave := one.changedByOtherProgram() && p.stored.IsBackground() && p.generation.target.Watcher == nil
+		leave := one.changedByOtherProgram() && p.stored.IsBackgroundCheck() && p.generation.target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && !leave {
 			p.suspects[id] = one
 		}
@@ -270,11 +270,11 @@ func (p *reconcilePass) collectMismatches(ctx context.Context, pairs map[string]
 	return nil
 }
 
-func (p *reconcilePass) saveProgress(ctx context.Context, ended bool) error {
+func (p *reconciliation) saveProgress(ctx context.Context, ended bool) error {
 	progress := p.progress
 	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.walked, time.Duration(p.work.Load())
-	event := &record.PassEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
-	err := p.generation.store.sendEvent(ctx, record.Event{Generation: p.generation.name, Pass: event, Drift: p.drift})
+	event := &record.ReconciliationEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
+	err := p.generation.store.commitEventViaLeader(ctx, record.Event{Generation: p.generation.name, Pass: event, Drift: p.drift})
 	if err == nil {
 		p.saved = time.Now()
 	}

@@ -23,16 +23,16 @@ type drift struct {
 	fields    []string
 }
 
-// findUnexplainedMismatches rechecks the documents that seemed to differ from the query
+// findStaleDocsWithNoMessage rechecks the documents that seemed to differ from the query
 // (p.suspects), and returns those that no pending Kafka message will update. It also removes the
 // documents that need no repair from p.suspects.
 //
 // The result raises an alarm, so a doubtful document is left out: it is repaired either way, and a
 // false alarm costs more than a missed one.
-func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found drift, err error) {
+func (p *reconciliation) findStaleDocsWithNoMessage(ctx context.Context) (found drift, err error) {
 	// Most documents that seemed to differ only had a change in flight, which has been applied by
 	// now.
-	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
+	if found.documents, err = p.recompareQueryWithTarget(ctx, p.suspects); err != nil {
 		return found, err
 	}
 	for id, one := range found.documents {
@@ -48,7 +48,7 @@ func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found dr
 		if versions != nil { // gives every process time to detect data loss in the target
 			wait.For(ctx, checkInterval+time.Second)
 		}
-		if p.differencesExpected() || p.generation.store.cfg.CatchUp(ctx) != nil || p.differencesExpected() {
+		if p.staleDocumentsAreExpected() || p.generation.store.cfg.CatchUp(ctx) != nil || p.staleDocumentsAreExpected() {
 			// Messages may still explain the differences, so raise no alarm, and leave the deletes
 			// to a later reconciliation. If the pipeline lags, deleting now could trip the safety
 			// limit on mass deletes needlessly. If the pipeline has missed changes, deleting now
@@ -75,20 +75,20 @@ func (p *reconcilePass) findUnexplainedMismatches(ctx context.Context) (found dr
 	return found, err
 }
 
-// differencesExpected reports whether the store is in a state in which documents are known to
+// staleDocumentsAreExpected reports whether the store is in a state in which documents are known to
 // differ from the query, such as during a reindex or after a schema change. Such differences must
 // not raise an alarm.
-func (p *reconcilePass) differencesExpected() bool {
-	known := p.generation.stateFromLeader()
+func (p *reconciliation) staleDocumentsAreExpected() bool {
+	known := p.generation.cachedRaftState()
 	passes := &known.Passes
-	return p.generation.store.answer.Load().Record.Next != nil || known.Lost() || known.Resending || known.MoreRefused ||
-		known.HasUntrackedSchemaChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
+	return p.generation.store.answer.Load().Record.Next != nil || known.HasLostData() || known.Resending || known.MoreRefused ||
+		known.HasUnhandledSchemaChange() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
 }
 
 // readVersions returns the versions that the given documents have in the target. If the target
 // shows that another program has deleted a document, readVersions removes that ID from the
 // documents map, so that it raises no alarm.
-func (p *reconcilePass) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
+func (p *reconciliation) readVersions(ctx context.Context, documents map[string]comparison) (map[string]int64, error) {
 	versions := map[string]int64{}
 	return versions, p.readDocuments(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
 		if versions[d.ID] = d.Version; d.Body == nil {
@@ -99,12 +99,12 @@ func (p *reconcilePass) readVersions(ctx context.Context, documents map[string]c
 	})
 }
 
-func (p *reconcilePass) readDocuments(ctx context.Context, ids []string, each func(Document)) error {
+func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each func(Document)) error {
 	getter, ok := p.generation.target.Reader.(Getter)
 	if !ok {
 		return nil
 	}
-	defer p.addTargetRequestTime(time.Now())
+	defer p.countTargetRequestAsWork(time.Now())
 	for some := range slices.Chunk(ids, getBatchSize) {
 		docs, err := getter.Get(ctx, p.generation.name, some)
 		if err != nil {
@@ -118,12 +118,12 @@ func (p *reconcilePass) readDocuments(ctx context.Context, ids []string, each fu
 }
 
 // differingFields returns the fields in which some documents differ from the query.
-func (p *reconcilePass) differingFields(ctx context.Context, ids []string) (fields []string, err error) {
+func (p *reconciliation) differingFields(ctx context.Context, ids []string) (fields []string, err error) {
 	stored := map[string][]byte{}
 	if err := p.readDocuments(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
 		return nil, err
 	}
-	err = p.generation.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
+	err = p.generation.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
 		for _, d := range loaded {
 			fields = append(fields, differingFields(stored[d.ID], d.Body)...)
 		}
@@ -153,14 +153,14 @@ func exampleIDs(documents map[string]comparison) []string {
 // recordDrift runs after a repair. It logs the documents that were stale although no message was
 // pending for them, counts those that the repair has not fixed, and adds both numbers to p.drift,
 // which the next saveProgress sends to the leader.
-func (p *reconcilePass) recordDrift(ctx context.Context, found drift) error {
-	known := p.generation.stateFromLeader()
+func (p *reconciliation) recordDrift(ctx context.Context, found drift) error {
+	known := p.generation.cachedRaftState()
 	rejected := rejectionReasons(known)
 	maps.DeleteFunc(found.documents, func(id string, _ comparison) bool { return rejected[id] != "" })
-	if len(found.documents) == 0 || p.differencesExpected() {
+	if len(found.documents) == 0 || p.staleDocumentsAreExpected() {
 		return nil
 	}
-	now, err := p.compareAgain(ctx, found.documents)
+	now, err := p.recompareQueryWithTarget(ctx, found.documents)
 	if err != nil {
 		return err
 	}

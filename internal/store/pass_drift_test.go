@@ -27,8 +27,8 @@ func withBackgroundPasses(t *testing.T, rows int, test func(*testing.T, *passFix
 func (r *passFixture) awaitNextPass() record.Pass {
 	r.t.Helper()
 	passes := &r.record.Served.Passes
-	for id, began := passes.NextID(), time.Now(); passes.NextID() == id; wait.For(r.t.Context(), time.Second) {
-		if err := r.run(r.t.Context(), r.generation.reconcile); err != nil || time.Since(began) > 24*time.Hour {
+	for id, began := passes.NextRunID(), time.Now(); passes.NextRunID() == id; wait.For(r.t.Context(), time.Second) {
+		if err := r.run(r.t.Context(), r.generation.reconcileTargetWithQuery); err != nil || time.Since(began) > 24*time.Hour {
 			r.t.Fatalf("got %v and %+v, want a pass", err, passes)
 		}
 	}
@@ -98,12 +98,12 @@ func TestBackgroundReconcile_StaysWithinItsTimeBudget(t *testing.T) {
 	})
 }
 
-func TestBackgroundPass_DoesNotCountExpectedDifferencesAsDrift(t *testing.T) {
+func TestBackgroundReconcile_RaisesNoAlarmForStaleDocumentsWithKnownCause(t *testing.T) {
 	for name, prepare := range map[string]func(*passFixture){
 		"a change in flight":   func(r *passFixture) { r.catchUp = func() error { r.deliverMessage(0); return nil } },
 		"a pipeline that lags": func(r *passFixture) { r.catchUp = func() error { return errors.New("timeout") } },
 		"DDL that the wait notices": func(r *passFixture) {
-			r.catchUp = func() error { r.record.Served.RequestPass("DDL", source.Commit{}); return nil }
+			r.catchUp = func() error { r.record.Served.RequestReconciliation("DDL", source.Commit{}); return nil }
 		},
 		"a reconciled table": func(r *passFixture) { r.record.Served.Passes.Regular = "now()" },
 		"a row that flips back and forth": func(r *passFixture) {
@@ -128,7 +128,7 @@ func TestBackgroundPass_DoesNotCountExpectedDifferencesAsDrift(t *testing.T) {
 	}
 }
 
-func TestBackgroundReconcile_SkipsExternalAndNondeterministicDocuments(t *testing.T) {
+func TestBackgroundReconcile_IgnoresOtherProgramsWritesAndNondeterministicRows(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.setRows(5, 6, "random")
 		for _, id := range []string{key(0), "added"} {
@@ -141,7 +141,7 @@ func TestBackgroundReconcile_SkipsExternalAndNondeterministicDocuments(t *testin
 	})
 }
 
-func TestBackgroundPass_RepairsManualTableEditsWithoutReportingDrift(t *testing.T) {
+func TestBackgroundReconcile_RevertsManualEditsOfTargetTableWithoutAlarm(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.generation.target.Watcher = struct{ Watcher }{} // a pass does not call it
 		for _, id := range []string{key(0), "added"} {
@@ -154,17 +154,17 @@ func TestBackgroundPass_RepairsManualTableEditsWithoutReportingDrift(t *testing.
 	})
 }
 
-func TestBackgroundReconcile_ReportsUnrepairableDriftWithoutSpeedingUp(t *testing.T) {
+func TestBackgroundReconcile_ReportsUnfixableDocumentButDoesNotRunMoreOften(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		r.docs[key(0)] = Document{ID: key(0), Version: 1 << 50, Body: body("from the future")}
 		r.awaitNextPass()
-		if f := r.record.Served; f.Drift.Unrepaired != 1 || !f.DriftedRecently(time.Now()) || f.RepairedDriftRecently(time.Now()) {
-			t.Errorf("got %+v, want an alarm, and no extra passes", f.Drift)
+		if gen := r.record.Served; gen.Drift.Unrepaired != 1 || !gen.DriftedRecently(time.Now()) || gen.RepairedStaleDocsRecently(time.Now()) {
+			t.Errorf("got %+v, want an alarm, and no extra passes", gen.Drift)
 		}
 	})
 }
 
-func TestBackgroundReconcile_IsAbortedWhenReconciliationIsRequested(t *testing.T) {
+func TestBackgroundReconcile_IsAbortedWhenSchemaChangeNeedsAFasterRun(t *testing.T) {
 	withBackgroundPasses(t, 10*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = 2 * time.Second // a pause of minutes follows each page
 		wait.For(t.Context(), 2*time.Minute)
@@ -172,10 +172,10 @@ func TestBackgroundReconcile_IsAbortedWhenReconciliationIsRequested(t *testing.T
 		defer cancel()
 		time.AfterFunc(30*time.Second, func() {
 			// Never fails.
-			_ = r.generation.store.sendEvent(ctx, record.Event{Generation: r.generation.name, RequestPass: "DDL"})
+			_ = r.generation.store.commitEventViaLeader(ctx, record.Event{Generation: r.generation.name, RequestPass: "DDL"})
 			r.generation.store.wakeTasks.Broadcast()
 		})
-		if err := r.run(ctx, r.generation.reconcile); err != nil || r.loads != maxKeys {
+		if err := r.run(ctx, r.generation.reconcileTargetWithQuery); err != nil || r.loads != maxKeys {
 			t.Fatalf("got %v after %d loads, want the pass ended in its first pause", err, r.loads)
 		}
 		if got := r.awaitNextPass(); got.Why != "DDL" || got.Checked != 10*maxKeys || got.Ended.Sub(got.Began) > 7*time.Minute {
@@ -184,7 +184,7 @@ func TestBackgroundReconcile_IsAbortedWhenReconciliationIsRequested(t *testing.T
 	})
 }
 
-func TestBackgroundPass_DeletesNothingWhilePipelineLags(t *testing.T) {
+func TestBackgroundReconcile_DeletesNothingWhilePipelineLags(t *testing.T) {
 	withBackgroundPasses(t, 1000, func(t *testing.T, r *passFixture) {
 		r.catchUp = func() error { return errors.New("timeout") }
 		r.setRows(0, 900, "")
@@ -198,11 +198,11 @@ func TestBackgroundPass_DeletesNothingWhilePipelineLags(t *testing.T) {
 	})
 }
 
-func TestBackgroundPass_ShowsNoErrorOfAnEarlierAttempt(t *testing.T) {
+func TestBackgroundReconcile_RetryClearsErrorOfEarlierAttempt(t *testing.T) {
 	withBackgroundPasses(t, 10, func(t *testing.T, r *passFixture) {
 		s := r.generation.store
 		r.record.Served.Passes.Current, s.queryErr = &record.Pass{ID: 1}, errNotAnalyzed
-		if err := r.run(t.Context(), r.generation.reconcile); err != nil {
+		if err := r.run(t.Context(), r.generation.reconcileTargetWithQuery); err != nil {
 			t.Errorf("got %v right after a restart, want that the pass waits for the analysis", err)
 		}
 		s.queryErr = nil

@@ -49,7 +49,7 @@ func newPassFixture(t *testing.T, n int) *passFixture {
 		r.rows[key(i)], r.docs[key(i)] = "old", Document{ID: key(i), Version: 2, Body: body("old")}
 	}
 	r.record.StartReindexIfNeeded(record.Definition{Pipeline: "shop", Table: "public.t"}, time.Now())
-	r.record.Apply(&record.Event{Generation: r.record.Next.Name, Served: true}, time.Now())
+	r.record.ApplyStoreEvent(&record.Event{Generation: r.record.Next.Name, Served: true}, time.Now())
 	r.restart()
 	return r
 }
@@ -77,7 +77,7 @@ func (r *passFixture) report(_ context.Context, report *record.Report) (answer r
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if report.Event != nil {
-		r.record.Apply(report.Event, time.Now())
+		r.record.ApplyStoreEvent(report.Event, time.Now())
 	}
 	r.seq++
 	data, err := json.Marshal(record.Answer{Record: r.record, Now: time.Now(), InCharge: true, Background: true, Seq: r.seq})
@@ -89,7 +89,7 @@ func (r *passFixture) report(_ context.Context, report *record.Report) (answer r
 
 // run calls a task of the generation once, with the leader's response to a new report.
 func (r *passFixture) run(ctx context.Context, do step) error {
-	answer, err := r.generation.store.report(ctx, record.Report{})
+	answer, err := r.generation.store.sendStatusToLeader(ctx, record.Report{})
 	if err != nil {
 		return err
 	}

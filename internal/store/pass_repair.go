@@ -10,10 +10,10 @@ import (
 
 // recheckAndRepairMismatches reloads the documents that seemed to differ, and writes those that
 // still differ.
-func (p *reconcilePass) recheckAndRepairMismatches(ctx context.Context) (err error) {
+func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err error) {
 	var found drift
-	if p.stored.IsBackground() && len(p.suspects) > 0 {
-		if found, err = p.findUnexplainedMismatches(ctx); err != nil {
+	if p.stored.IsBackgroundCheck() && len(p.suspects) > 0 {
+		if found, err = p.findStaleDocsWithNoMessage(ctx); err != nil {
 			return err
 		}
 	}
@@ -33,8 +33,8 @@ func (p *reconcilePass) recheckAndRepairMismatches(ctx context.Context) (err err
 	return nil
 }
 
-func (p *reconcilePass) repairMismatches(ctx context.Context) error {
-	version, err := p.generation.reserveVersion(ctx)
+func (p *reconciliation) repairMismatches(ctx context.Context) error {
+	version, err := p.generation.reserveDocumentVersion(ctx)
 	if err != nil {
 		return err
 	}
@@ -49,11 +49,11 @@ func (p *reconcilePass) repairMismatches(ctx context.Context) error {
 	if err := p.recountTarget(ctx); err != nil {
 		return err
 	}
-	if err := p.recountOnPrimary(ctx); err != nil {
+	if err := p.recountDocumentsOnPrimary(ctx); err != nil {
 		return err
 	}
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), maxKeys) {
-		if err := p.queryMismatchedRows(ctx, func() (int, error) { return len(ids), p.repair(ctx, documentsAtVersion(ids, version)) }); err != nil {
+		if err := p.runRecheckQuery(ctx, func() (int, error) { return len(ids), p.repair(ctx, newDocumentsWithVersion(ids, version)) }); err != nil {
 			return err
 		}
 		for _, id := range ids {
@@ -67,9 +67,9 @@ func (p *reconcilePass) repairMismatches(ctx context.Context) error {
 // that the reconciliation will delete every counted document that has no row. An old count would
 // include documents that Kafka messages have deleted since, as after a truncate, and could trip the
 // limit needlessly.
-func (p *reconcilePass) recountTarget(ctx context.Context) error {
-	defer p.addTargetRequestTime(time.Now())
-	if err := p.generation.refreshTarget(ctx); err != nil {
+func (p *reconciliation) recountTarget(ctx context.Context) error {
+	defer p.countTargetRequestAsWork(time.Now())
+	if err := p.generation.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
 	count, err := p.generation.target.Reader.Count(ctx, p.generation.name)
@@ -81,11 +81,11 @@ func (p *reconcilePass) recountTarget(ctx context.Context) error {
 
 // repair loads the documents again, and writes those that still differ from the target. If this
 // load also differs from the table scan's load, then either the row has changed or the query is
-// nondeterministic. repairChanged tells the two cases apart with a third load.
-func (p *reconcilePass) repair(ctx context.Context, docs []Document) error {
+// nondeterministic. repairDocsChangedSinceScan tells the two cases apart with a third load.
+func (p *reconciliation) repair(ctx context.Context, docs []Document) error {
 	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
-	err := p.generation.load(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+	err := p.generation.loadDocumentsFromDB(ctx, docs, func(loaded []Document, rejected map[string]error) error {
 		stored, err := p.generation.readTargetStates(ctx, idsOf(loaded))
 		if err != nil {
 			return err
@@ -104,23 +104,23 @@ func (p *reconcilePass) repair(ctx context.Context, docs []Document) error {
 				changed = append(changed, d)
 			}
 		}
-		return p.writeWithDeleteGuard(ctx, differing, rejected, stored)
+		return p.writeWithholdingMassDeletes(ctx, differing, rejected, stored)
 	})
 	if err != nil {
 		return err
 	}
-	return p.repairChanged(ctx, changed)
+	return p.repairDocsChangedSinceScan(ctx, changed)
 }
 
-// repairChanged rewrites existing documents. It skips unstable documents, which differ on every
-// load, unless Pass.Rewrite is set.
-func (p *reconcilePass) repairChanged(ctx context.Context, changed []Document) error {
+// repairDocsChangedSinceScan rewrites existing documents. It skips unstable documents, which differ
+// on every load, unless Pass.Rewrite is set.
+func (p *reconciliation) repairDocsChangedSinceScan(ctx context.Context, changed []Document) error {
 	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]documentState, len(changed))
 	for i := range changed {
 		d := &changed[i]
 		bodies[d.ID], stored[d.ID], d.Body = d.Body, documentState{exists: true}, nil
 	}
-	return p.generation.load(ctx, changed, func(loaded []Document, rejected map[string]error) error {
+	return p.generation.loadDocumentsFromDB(ctx, changed, func(loaded []Document, rejected map[string]error) error {
 		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool {
 			if want := stateOfLoadedDocument(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
 				return false
@@ -130,13 +130,14 @@ func (p *reconcilePass) repairChanged(ctx context.Context, changed []Document) e
 			}
 			return !p.stored.Rewrite
 		})
-		return p.writeWithDeleteGuard(ctx, loaded, rejected, stored)
+		return p.writeWithholdingMassDeletes(ctx, loaded, rejected, stored)
 	})
 }
 
-// writeWithDeleteGuard writes the repaired documents to the target. If the deletes among them would
-// exceed the safety limit on mass deletes, it skips the deletes and counts them as withheld.
-func (p *reconcilePass) writeWithDeleteGuard(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
+// writeWithholdingMassDeletes writes the repaired documents to the target. If the deletes among
+// them would exceed the safety limit on mass deletes, it skips the deletes and counts them as
+// withheld.
+func (p *reconciliation) writeWithholdingMassDeletes(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]documentState) error {
 	isDelete := func(d Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 	var deletes, inserts int64
 	for _, d := range docs {
@@ -170,8 +171,8 @@ func (p *reconcilePass) writeWithDeleteGuard(ctx context.Context, docs []Documen
 // table scan is complete, the number of documents without a row is known, and the limit is checked
 // against that total instead of this batch. If the table was emptied by mistake, even the first
 // batch is therefore refused.
-func (p *reconcilePass) mayDelete(deletes, inserts int64) bool {
-	if p.generation.store.isEphemeral() {
+func (p *reconciliation) mayDelete(deletes, inserts int64) bool {
+	if p.generation.store.runsWithEphemeralFlag() {
 		return true
 	}
 	if p.walked {

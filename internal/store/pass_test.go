@@ -25,7 +25,7 @@ func withPassFixture(t *testing.T, rows int, test func(*testing.T, *passFixture)
 func (r *passFixture) reconcile() record.Pass {
 	r.t.Helper()
 	wait.For(r.t.Context(), record.PassGap)
-	if err := r.run(r.t.Context(), r.generation.reconcile); err != nil {
+	if err := r.run(r.t.Context(), r.generation.reconcileTargetWithQuery); err != nil {
 		r.t.Fatal(err)
 	}
 	if last := r.record.Served.Passes.Last; last != nil {
@@ -37,7 +37,7 @@ func (r *passFixture) reconcile() record.Pass {
 func (r *passFixture) verify(repair bool) record.Counts {
 	r.t.Helper()
 	r.record.StartVerification(repair, time.Now())
-	if err := r.run(r.t.Context(), r.generation.verify); err != nil {
+	if err := r.run(r.t.Context(), r.generation.verifyTargetAgainstQuery); err != nil {
 		r.t.Fatal(err)
 	}
 	return r.record.Verification.Counts
@@ -86,7 +86,7 @@ func TestReconcile_ReadsOnlyDifferingDocumentsByID(t *testing.T) {
 		r.setRows(10, 11, "changed")
 		r.setRows(2*maxKeys, 2*maxKeys+1, "hidden")
 		delete(r.docs, key(4*maxKeys))
-		r.record.Served.RequestPass("a test", source.Commit{})
+		r.record.Served.RequestReconciliation("a test", source.Commit{})
 		want := record.PassProgress{Walked: true, Checked: 5*maxKeys - 1, Written: 2, Deleted: 1}
 		if got := r.reconcile(); got.PassProgress != want || r.countDifferences() != 0 || target.detailed > 10 {
 			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few", got, r.countDifferences(), target.detailed, want)
@@ -94,14 +94,14 @@ func TestReconcile_ReadsOnlyDifferingDocumentsByID(t *testing.T) {
 	})
 }
 
-func TestReconcile_FindsMissingDocumentWithDuplicateBody(t *testing.T) {
+func TestReconcile_FindsMissingDocumentEvenIfAnotherHasTheSameContent(t *testing.T) {
 	withPassFixture(t, 0, func(t *testing.T, r *passFixture) {
 		newLister(r, 2*maxKeys)
 		for i := 0; i < 2*maxKeys; i += 100 {
 			r.setRows(i+1, i+2, key(i))
 			delete(r.docs, key(i+1))
 		}
-		r.record.Served.RequestPass("a test", source.Commit{})
+		r.record.Served.RequestReconciliation("a test", source.Commit{})
 		if got := r.reconcile(); got.Written != 20 || r.countDifferences() != 0 {
 			t.Errorf("got %d writes and %d differences, want 20 and none", got.Written, r.countDifferences())
 		}
@@ -118,7 +118,7 @@ func TestReconcile_WritesOnlyDifferences(t *testing.T) {
 			t.Fatalf("got %+v, want no pass without a request", got)
 		}
 		commit := source.Commit{Pos: "0/1", Xid: 7}
-		r.record.Served.RequestPass("public.tags has changed", commit)
+		r.record.Served.RequestReconciliation("public.tags has changed", commit)
 		want := record.PassProgress{Walked: true, Checked: 2499, Written: 8, Deleted: 6}
 		if got := r.reconcile(); got.PassProgress != want || r.countDifferences() != 0 || r.writes != 14 {
 			t.Errorf("got %+v, %d differences and %d writes, want %+v, none and 14", got, r.countDifferences(), r.writes, want)
@@ -132,13 +132,13 @@ func TestReconcile_WritesOnlyDifferences(t *testing.T) {
 	})
 }
 
-func TestReconcile_RequestDuringPassStartsAnotherPass(t *testing.T) {
+func TestReconcile_RunsAgainIfRequestedWhileAlreadyRunning(t *testing.T) {
 	withPassFixture(t, 10, func(t *testing.T, r *passFixture) {
-		r.record.Served.RequestPass("first", source.Commit{})
+		r.record.Served.RequestReconciliation("first", source.Commit{})
 		r.afterLoad = func() {
 			r.afterLoad = func() {}
 			r.setRows(0, 1, "new")
-			r.record.Served.RequestPass("second", source.Commit{})
+			r.record.Served.RequestReconciliation("second", source.Commit{})
 		}
 		r.reconcile()
 		if got := r.reconcile(); got.Why != "second" || r.countDifferences() != 0 {
@@ -147,7 +147,7 @@ func TestReconcile_RequestDuringPassStartsAnotherPass(t *testing.T) {
 	})
 }
 
-func TestReconcile_DoesNotOverwriteNewerOrNotYetVisibleCommit(t *testing.T) {
+func TestReconcile_DoesNotWriteStaleDocumentsOverConcurrentRowChanges(t *testing.T) {
 	withPassFixture(t, 2, func(t *testing.T, r *passFixture) {
 		r.setRows(0, 2, "untraced")
 		r.record.Served.Passes.Regular = "now()"
@@ -176,7 +176,7 @@ func TestReconcile_IsThrottledAndResumesAfterRestart(t *testing.T) {
 		r.record.Served.Passes.Regular = "now()"
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()
-		if err := r.run(ctx, r.generation.reconcile); err == nil || r.loads > 8*maxKeys+1 || r.loads < 6*maxKeys {
+		if err := r.run(ctx, r.generation.reconcileTargetWithQuery); err == nil || r.loads > 8*maxKeys+1 || r.loads < 6*maxKeys {
 			t.Fatalf("got %v and %d loads in 150 s, want 5%% of that time spent on them", err, r.loads)
 		}
 		r.restart()
@@ -220,7 +220,7 @@ func TestDeleteGuard_StopsReconciliationFromEmptyingTarget(t *testing.T) {
 					}
 					wait.For(t.Context(), 25*time.Hour)
 				}
-				if r.verify(true); r.countDifferences() != 0 || r.record.Served.Passes.WithheldDeletes() != 0 {
+				if r.verify(true); r.countDifferences() != 0 || r.record.Served.Passes.DeletesAwaitingApproval() != 0 {
 					t.Fatalf("got %d differences after an operator's repair, want none", r.countDifferences())
 				}
 				r.setRows(2600, 2610, row)
@@ -232,9 +232,9 @@ func TestDeleteGuard_StopsReconciliationFromEmptyingTarget(t *testing.T) {
 	}
 }
 
-func TestDeleteGuard_DoesNotCountDeletesFromKafkaMessages(t *testing.T) {
+func TestMassDeleteLimit_DoesNotCountDeletesFromKafkaMessages(t *testing.T) {
 	withPassFixture(t, 400, func(t *testing.T, r *passFixture) {
-		r.record.Served.RequestPass("a joined table was truncated", source.Commit{})
+		r.record.Served.RequestReconciliation("a joined table was truncated", source.Commit{})
 		r.setRows(10, 400, "")
 		r.barrier = sync.OnceFunc(func() { // after the pass has counted the documents
 			var deletes []kafkasync.Message
@@ -265,7 +265,7 @@ func TestDeleteGuard_AllowsManyDeletesIfInsertsReplaceThem(t *testing.T) {
 	})
 }
 
-func TestReconcile_ReportsNondeterministicFieldAndRarelyRewritesIt(t *testing.T) {
+func TestReconcile_ReportsNondeterministicFieldAndRewritesItOnlyHourly(t *testing.T) {
 	withPassFixture(t, 20, func(t *testing.T, r *passFixture) {
 		r.record.Served.Passes.Regular = "random()"
 		r.setRows(0, 10, "random")
@@ -296,9 +296,9 @@ func TestVerify_LoadsEachRowOnce(t *testing.T) {
 	})
 }
 
-func TestReconcile_RequestedPassWaitsForWritesInFlight(t *testing.T) {
+func TestReconcile_WaitsForConsumersWritesInFlightBeforeComparing(t *testing.T) {
 	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
-		r.record.Served.RequestPass("an untraced table has changed back", source.Commit{})
+		r.record.Served.RequestReconciliation("an untraced table has changed back", source.Commit{})
 		land := sync.OnceFunc(func() { r.docs[key(0)] = Document{ID: key(0), Version: 4, Body: body("loaded in between")} })
 		r.barrier = land
 		r.reconcile()

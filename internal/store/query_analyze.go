@@ -54,10 +54,10 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	return s.queryErr
 }
 
-// whyQueryBlocked returns why a query must not run, such as a full table scan for each document, or
-// nil if it may run. Only the query in this process's config file can be forbidden. Any other query
-// belongs to an older index, and was checked when that index was created.
-func (s *Store) whyQueryBlocked(query string) error {
+// whyQueryMustNotRun returns why a query must not run, such as a full table scan for each document,
+// or nil if it may run. Only the query in this process's config file can be forbidden. Any other
+// query belongs to an older index, and was checked when that index was created.
+func (s *Store) whyQueryMustNotRun(query string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if query != s.cfg.Definition.Query {
@@ -86,17 +86,17 @@ const (
 // refreshDependencies determines which tables the query reads and reports them to the leader,
 // periodically and for each 'store wait' command. The leader makes the pipeline track them: see
 // leader/dependencies.go.
-func (f *generation) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	s, age := f.store, time.Since(f.analyzedAt)
+func (gen *generation) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	s, age := gen.store, time.Since(gen.analyzedAt)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
 	if s.cfg.Trace == nil || !awaited && (age < deriveRetryInterval || age < deriveInterval && known.Trace != nil) {
 		return nil
 	}
-	f.analyzedAt = time.Now()
-	s.analysisDue.Store(f.analyzedAt.Add(deriveInterval).UnixNano())
+	gen.analyzedAt = time.Now()
+	s.analysisDue.Store(gen.analyzedAt.Add(deriveInterval).UnixNano())
 	trace, err := &source.Trace{}, error(nil)
-	if !f.def.Queue { // its consumers load the rows
-		trace, err = s.cfg.Trace(ctx, source.Query{Table: f.def.Table, SQL: f.def.Query})
+	if !gen.def.Queue { // its consumers load the rows
+		trace, err = s.cfg.Trace(ctx, source.Query{Table: gen.def.Table, SQL: gen.def.Query})
 	}
 	switch {
 	case err == nil:
@@ -105,12 +105,12 @@ func (f *generation) refreshDependencies(ctx context.Context, answer *record.Ans
 	case awaited:
 		return fmt.Errorf("analyzing the store's query: %w", err)
 	default:
-		s.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", f.name, "err", err)
+		s.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", gen.name, "err", err)
 		return nil // the stored dependencies stay; checkQuery warns about the error
 	}
 	if !record.SameQueryDependencies(known.Trace, trace) {
-		if err := s.sendEvent(ctx, record.Event{Generation: f.name, Trace: trace}); err != nil {
-			f.analyzedAt = time.Time{}
+		if err := s.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Trace: trace}); err != nil {
+			gen.analyzedAt = time.Time{}
 			return err
 		}
 	}
@@ -118,7 +118,7 @@ func (f *generation) refreshDependencies(ctx context.Context, answer *record.Ans
 		s.analyzed.Store(answer.Analyze)
 		// The error can be ignored, because every later status report also tells the leader that
 		// this analysis is done.
-		_, _ = s.report(ctx, record.Report{})
+		_, _ = s.sendStatusToLeader(ctx, record.Report{})
 	}
 	return nil
 }

@@ -19,13 +19,13 @@ type queryTrial struct {
 	hold    error // nil if the new query has passed
 }
 
-// generationToOverwrite returns the state of the existing documents if the config file has a
+// indexOverwrittenByNewQuery returns the state of the existing documents if the config file has a
 // changed query or table that would overwrite them in place, as in a target without aliases. It
 // returns nil if nothing would be overwritten, or an operator has approved the change with 'store
 // adopt'.
-func (s *Store) generationToOverwrite(known *record.Record) *record.Generation {
-	own, newest := &s.cfg.Definition, known.NewestGeneration()
-	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.isEphemeral() {
+func (s *Store) indexOverwrittenByNewQuery(known *record.Record) *record.Generation {
+	own, newest := &s.cfg.Definition, known.NewestIndex()
+	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.runsWithEphemeralFlag() {
 		return nil
 	}
 	if d := &newest.Definition; d.Place != own.Place || d.Query == own.Query && d.Table == own.Table {
@@ -34,18 +34,18 @@ func (s *Store) generationToOverwrite(known *record.Record) *record.Generation {
 	return newest
 }
 
-// mayStartNewQuery reports whether the leader may start a reindex with the query in the config
-// file. wouldDeleteMost is set if it may not because that query would delete more than half of the
-// documents. The caller holds s.mu.
-func (s *Store) mayStartNewQuery() (allowed, wouldDeleteMost bool) {
+// mayReindexWithChangedQuery reports whether the leader may start a reindex with the query in the
+// config file. wouldDeleteMost is set if it may not because that query would delete more than half
+// of the documents. The caller holds s.mu.
+func (s *Store) mayReindexWithChangedQuery() (allowed, wouldDeleteMost bool) {
 	answer := s.answer.Load()
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
 		return false, false
 	}
-	if s.checkModelChange(&answer.Record) != nil {
+	if s.refuseUnsafeEmbeddingModelChange(&answer.Record) != nil {
 		return false, false
 	}
-	former := s.generationToOverwrite(&answer.Record)
+	former := s.indexOverwrittenByNewQuery(&answer.Record)
 	if former == nil {
 		return true, false
 	}
@@ -53,25 +53,26 @@ func (s *Store) mayStartNewQuery() (allowed, wouldDeleteMost bool) {
 	return compared && s.queryTrial.hold == nil, compared && s.queryTrial.hold != nil
 }
 
-// guardQueryChange prevents a wrong WHERE clause from emptying a target that is reindexed in place.
-// There, a reindex deletes documents from its first page on, so the new query's documents are
-// counted before the reindex starts. Meanwhile the previous query keeps the target up to date.
-func (s *Store) guardQueryChange(ctx context.Context) error {
+// blockDestructiveQueryChange prevents a wrong WHERE clause from emptying a target that is
+// reindexed in place. There, a reindex deletes documents from its first page on, so the new query's
+// documents are counted before the reindex starts. Meanwhile the previous query keeps the target up
+// to date.
+func (s *Store) blockDestructiveQueryChange(ctx context.Context) error {
 	known := &s.answer.Load().Record
-	if err := s.checkModelChange(known); err != nil {
+	if err := s.refuseUnsafeEmbeddingModelChange(known); err != nil {
 		return err
 	}
-	former := s.generationToOverwrite(known)
+	former := s.indexOverwrittenByNewQuery(known)
 	// There is nothing to count if no documents would be overwritten, or if checkQuery has
 	// forbidden the query to run. checkQuery reports that error itself.
-	if mayRun := s.whyQueryBlocked(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
+	if mayRun := s.whyQueryMustNotRun(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
 		return nil
 	}
 	s.mu.Lock()
 	last := s.queryTrial
 	s.mu.Unlock()
 	if last.against != former.Definition.Hash || last.hold != nil && time.Since(last.at) >= checkQueryInterval {
-		hold, err := s.checkNewQueryCount(ctx, former, known.Rows)
+		hold, err := s.checkNewQueryKeepsMostDocs(ctx, former, known.Rows)
 		if err != nil {
 			return fmt.Errorf("counting the documents of the new query: %w", err)
 		}
@@ -83,9 +84,9 @@ func (s *Store) guardQueryChange(ctx context.Context) error {
 	return last.hold
 }
 
-// checkNewQueryCount sets tooFew if the new query would delete most of the documents. tableRows is
-// the table's last known size.
-func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Generation, tableRows int64) (tooFew, err error) {
+// checkNewQueryKeepsMostDocs sets tooFew if the new query would delete most of the documents.
+// tableRows is the table's last known size.
+func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.Generation, tableRows int64) (tooFew, err error) {
 	had, reader := tableRows, s.cfg.Target.Reader
 	if reader != nil {
 		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, ErrLost) {
@@ -104,7 +105,7 @@ func (s *Store) checkNewQueryCount(ctx context.Context, former *record.Generatio
 	if err != nil || !record.WouldDeleteMost(had, has, 0) {
 		return nil, err
 	}
-	return record.NewDeleteGuardError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
+	return record.NewMassDeleteBlockedError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
 }
 
 // countDocuments counts the documents that d's query returns. It reads page by page, and stops
@@ -114,7 +115,7 @@ func (s *Store) countDocuments(ctx context.Context, d record.Definition, stopAt 
 	counter := scan{generation: newGeneration(s, &record.Generation{Definition: d}, nil), pacer: func() *pacer { return pace }}
 	for cursor := ""; ; {
 		page := counter.loadPage(ctx, cursor)
-		for _, p := range page.pairs {
+		for _, p := range page.comparisons {
 			if p.want.exists && p.want.hash != rejectedHash {
 				n++
 			}
@@ -140,27 +141,27 @@ func (s *Store) fieldNames(ctx context.Context, d *record.Definition) ([]string,
 // as by renaming a column. If the running reindex has a new query with the same fields, the live
 // index switches to that query. A broken query no longer reveals its fields, so this function also
 // records them in Raft while the query still works.
-func (f *generation) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	s, next := f.store, answer.Record.Next
+func (gen *generation) replaceBrokenQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	s, next := gen.store, answer.Record.Next
 	own := &s.cfg.Definition
-	replaced := next != nil && next != known && next.Definition.Hash == own.Hash && f.def.Query != own.Query && f.def.Table == own.Table
-	if f.def.InPlace || s.cfg.Columns == nil || known.Fields != nil && !replaced {
+	replaced := next != nil && next != known && next.Definition.Hash == own.Hash && gen.def.Query != own.Query && gen.def.Table == own.Table
+	if gen.def.InPlace || s.cfg.Columns == nil || known.Fields != nil && !replaced {
 		return nil
 	}
-	fields, err := s.fieldNames(ctx, &f.def)
+	fields, err := s.fieldNames(ctx, &gen.def)
 	var queryError *source.QueryError
 	switch {
 	case err == nil && known.Fields == nil:
-		return s.sendEvent(ctx, record.Event{Generation: f.name, Fields: fields})
+		return s.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Fields: fields})
 	case !errors.As(err, &queryError):
 		return err
-	case !replaced || s.whyQueryBlocked(own.Query) != nil:
+	case !replaced || s.whyQueryMustNotRun(own.Query) != nil:
 		return nil //nolint:nilerr // the consumer reports the query's error
 	}
 	if fields, err = s.fieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {
 		return err
 	}
 	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",
-		"fill", f.name)
-	return s.sendEvent(ctx, record.Event{Generation: f.name, TakeOver: own.Hash})
+		"fill", gen.name)
+	return s.commitEventViaLeader(ctx, record.Event{Generation: gen.name, TakeOver: own.Hash})
 }

@@ -15,7 +15,7 @@ import (
 // nextReport sends a report, and returns the report that would follow.
 func (r *passFixture) nextReport() (report record.Report) {
 	r.t.Helper()
-	if _, err := r.generation.store.report(r.t.Context(), record.Report{}); err != nil {
+	if _, err := r.generation.store.sendStatusToLeader(r.t.Context(), record.Report{}); err != nil {
 		r.t.Fatal(err)
 	}
 	r.generation.store.addStatus(&report)
@@ -52,12 +52,12 @@ func TestGuardQueryChange_BlocksQueryThatWouldEmptyTarget(t *testing.T) {
 				if s.addStatus(&first); first.Ready || r.nextReport().Ready {
 					t.Fatal("got a process that is ready before the trial")
 				}
-				err := s.guardQueryChange(t.Context())
+				err := s.blockDestructiveQueryChange(t.Context())
 				if got := r.nextReport(); got.Ready == test.held || got.Shrinks != test.held || strings.Contains(fmt.Sprint(err), "store adopt") != test.held {
 					t.Fatalf("got %v and %+v, want held: %t", err, got, test.held)
 				}
 				r.record.Adopted = "new"
-				if got := r.nextReport(); !got.Ready || s.guardQueryChange(t.Context()) != nil {
+				if got := r.nextReport(); !got.Ready || s.blockDestructiveQueryChange(t.Context()) != nil {
 					t.Errorf("got %+v after the order, want a process that is ready", got)
 				}
 				if r.record.StartReindexIfNeeded(s.cfg.Definition, time.Now()); r.record.Adopted != "" || !r.record.Next.Adopt {

@@ -35,24 +35,24 @@ func (s *scan) runThrottledQuery(ctx context.Context, step func() (rows int, err
 	return err
 }
 
-// queryMismatchedRows runs a database query that reloads the few documents that seem to differ from
+// runRecheckQuery runs a database query that reloads the few documents that seem to differ from
 // the target. The query is throttled like the rest of the scan, except in a background
 // reconciliation, whose pauses would delay the repair by minutes. There the query runs at once, and
 // its duration lengthens the scan's next pause.
-func (s *scan) queryMismatchedRows(ctx context.Context, query func() (rows int, err error)) error {
+func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err error)) error {
 	if !s.pacer().background {
 		return s.runThrottledQuery(ctx, query)
 	}
-	took, err := s.pacer().runWithoutPause(query)
+	took, err := s.pacer().runAndTimeQueryNow(query)
 	s.work.Add(int64(took))
 	return err
 }
 
-// addTargetRequestTime accounts for the duration of a request to the target.
-func (s *scan) addTargetRequestTime(began time.Time) {
+// countTargetRequestAsWork accounts for the duration of a request to the target.
+func (s *scan) countTargetRequestAsWork(began time.Time) {
 	took := min(time.Since(began), maxFailedStep)
 	if s.work.Add(int64(took)); s.pacer().background {
-		s.pacer().budget.charge(s.pacer(), took)
+		s.pacer().budget.recordQueryTime(s.pacer(), took)
 	}
 }
 
@@ -78,9 +78,9 @@ func (s *idChecksums) add(id string) {
 // tablePage holds the hashes of the documents that the query returns for one page of the table's
 // keys. Only the want side of each comparison is set; readTargetHashes sets the got side later.
 type tablePage struct {
-	pairs map[string]comparison
-	next  string
-	err   error
+	comparisons map[string]comparison
+	next        string
+	err         error
 }
 
 // pagesAhead is how many pages walkTable prefetches from the database, so that a slow response of
@@ -94,8 +94,8 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 		return nil
 	}
 	began := time.Now()
-	err := s.generation.refreshTarget(ctx) // Reader.Hashes may see only refreshed writes
-	if s.addTargetRequestTime(began); err != nil {
+	err := s.generation.makeWritesSearchable(ctx) // Reader.Hashes may see only refreshed writes
+	if s.countTargetRequestAsWork(began); err != nil {
 		return err
 	}
 	var helpers sync.WaitGroup
@@ -106,10 +106,10 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
 	// If the scan is not throttled, collect the target's IDs while the table is being read. A
 	// throttled scan collects them at its end instead. It takes so long that many rows would be
-	// inserted after an early listing, and each such row makes listUnseenDocuments query a whole
-	// bucket of IDs again (see idChecksums).
+	// inserted after an early listing, and each such row makes listDocsMissedByTableScan query a
+	// whole bucket of IDs again (see idChecksums).
 	if s.pacer().atFullSpeed() && s.listed == nil {
-		// After an error, listUnseenDocuments lists again.
+		// After an error, listDocsMissedByTableScan lists again.
 		helpers.Go(func() { s.listed, _ = s.checksumTargetIDs(ctx) })
 	}
 	for !s.walked {
@@ -123,14 +123,14 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 			return page.err
 		}
 		began := time.Now()
-		err := s.generation.readTargetHashes(ctx, page.pairs)
-		if s.addTargetRequestTime(began); err != nil {
+		err := s.generation.readTargetHashes(ctx, page.comparisons)
+		if s.countTargetRequestAsWork(began); err != nil {
 			return err
 		}
-		if err := each(page.pairs); err != nil {
+		if err := each(page.comparisons); err != nil {
 			return err
 		}
-		for id, p := range page.pairs {
+		for id, p := range page.comparisons {
 			if p.want.exists && p.got.exists {
 				s.seen.add(id)
 			}
@@ -164,7 +164,7 @@ func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
 func (page *tablePage) load(ctx context.Context, from *generation, cursor string) (rows int, err error) {
 	var keys []string
 	if keys, page.next, err = from.documents.Keys(ctx, cursor, maxKeys); err == nil {
-		page.pairs, err = from.loadQueryHashes(ctx, keys)
+		page.comparisons, err = from.hashDocumentsFromQuery(ctx, keys)
 	}
 	return len(keys), err
 }
@@ -173,7 +173,7 @@ func (page *tablePage) load(ctx context.Context, from *generation, cursor string
 func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
 	return s.generation.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
-		s.addTargetRequestTime(began)
+		s.countTargetRequestAsWork(began)
 		err := each(ids)
 		if err == nil && s.pacer().background {
 			err = s.pacer().awaitTurn(ctx)
@@ -198,9 +198,9 @@ func (s *scan) checksumTargetIDs(ctx context.Context) (*idChecksums, error) {
 	return &sums, nil
 }
 
-// listUnseenDocuments calls each for the documents of the target that the table scan may not have
-// seen.
-func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]comparison) error) (err error) {
+// listDocsMissedByTableScan calls each for the documents of the target that the table scan may not
+// have seen.
+func (s *scan) listDocsMissedByTableScan(ctx context.Context, each func(map[string]comparison) error) (err error) {
 	if s.listed == nil {
 		s.listed, err = s.checksumTargetIDs(ctx)
 	}
@@ -217,7 +217,7 @@ func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]com
 		}
 		var pairs map[string]comparison
 		err := s.queryPreferringReplica(ctx, func(from *generation) (_ int, err error) {
-			pairs, err = from.loadQueryHashes(ctx, ids)
+			pairs, err = from.hashDocumentsFromQuery(ctx, ids)
 			return len(ids), err
 		})
 		if err != nil {
@@ -225,7 +225,7 @@ func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]com
 		}
 		began := time.Now()
 		stored, err := s.generation.readTargetStates(ctx, ids)
-		if s.addTargetRequestTime(began); err != nil {
+		if s.countTargetRequestAsWork(began); err != nil {
 			return err
 		}
 		for id, got := range stored {
@@ -237,14 +237,14 @@ func (s *scan) listUnseenDocuments(ctx context.Context, each func(map[string]com
 
 // listIDsBelowVersion calls each with pages of the IDs of all documents whose version is lower than
 // below.
-func (f *generation) listIDsBelowVersion(ctx context.Context, below int64, each func(ids []string) error) error {
+func (gen *generation) listIDsBelowVersion(ctx context.Context, below int64, each func(ids []string) error) error {
 	for after := ""; ; {
-		ids, next, err := f.target.Reader.List(ctx, f.name, below, after)
+		ids, next, err := gen.target.Reader.List(ctx, gen.name, below, after)
 		if err != nil {
 			return err
 		}
 		if err := each(ids); err != nil || next == "" {
-			if reader, ok := f.target.Reader.(ListEnder); ok && next != "" {
+			if reader, ok := gen.target.Reader.(ListEnder); ok && next != "" {
 				reader.EndList(ctx, next)
 			}
 			return err
@@ -266,7 +266,7 @@ func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]compar
 		if err := catchUp(ctx); err != nil {
 			return err
 		}
-		now, err := s.compareAgain(ctx, suspects)
+		now, err := s.recompareQueryWithTarget(ctx, suspects)
 		if err != nil {
 			return err
 		}
@@ -275,11 +275,12 @@ func (s *scan) recheckMismatches(ctx context.Context, suspects map[string]compar
 	return nil
 }
 
-// compareAgain reloads documents that seemed to differ, from both the query and the target.
-func (s *scan) compareAgain(ctx context.Context, suspects map[string]comparison) (map[string]comparison, error) {
+// recompareQueryWithTarget reloads documents that seemed to differ, from both the query and the
+// target.
+func (s *scan) recompareQueryWithTarget(ctx context.Context, suspects map[string]comparison) (map[string]comparison, error) {
 	now := make(map[string]comparison, len(suspects))
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(suspects)), maxKeys) {
-		err := s.queryMismatchedRows(ctx, func() (int, error) {
+		err := s.runRecheckQuery(ctx, func() (int, error) {
 			pairs, err := s.generation.loadQueryAndTargetHashes(ctx, ids)
 			maps.Copy(now, pairs)
 			return len(ids), err

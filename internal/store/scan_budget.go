@@ -22,9 +22,9 @@ type Budgets struct {
 // backgroundShare is the fraction of time that routine background reconciliation may spend working,
 // such as 0.01 for 1%. 0 disables background reconciliation.
 func NewBudgets(backgroundShare float64) *Budgets {
-	b := &Budgets{waits: newPacer(waitShare)}
+	b := &Budgets{waits: newScanPacer(waitShare)}
 	if b.waits.burst = waitBurst; backgroundShare > 0 {
-		b.background = newBudget(backgroundShare)
+		b.background = newScanTimeBudget(backgroundShare)
 	}
 	return b
 }
@@ -63,14 +63,14 @@ type timeBudget struct {
 	nextStart time.Time
 }
 
-func newBudget(timeFraction float64) *timeBudget {
+func newScanTimeBudget(timeFraction float64) *timeBudget {
 	return &timeBudget{share: timeFraction, debts: map[*pacer]time.Duration{}}
 }
 
-// charge adds a query's duration to the work time that p must still make up for by pausing (its
-// debt). It then reduces the debts of all pacers by the work time that has been earned since the
-// last call: the elapsed time multiplied by b.share.
-func (b *timeBudget) charge(p *pacer, cost time.Duration) {
+// recordQueryTime adds a query's duration to the work time that p must still make up for by pausing
+// (its debt). It then reduces the debts of all pacers by the work time that has been earned since
+// the last call: the elapsed time multiplied by b.share.
+func (b *timeBudget) recordQueryTime(p *pacer, cost time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.debts[p] += cost
@@ -98,7 +98,7 @@ func (b *timeBudget) charge(p *pacer, cost time.Duration) {
 // requiredPause returns how long p must pause before its next query. That is the time until the
 // work that p has not yet made up for by pausing has fallen to allowed.
 func (b *timeBudget) requiredPause(p *pacer, allowed time.Duration) time.Duration {
-	b.charge(p, 0)
+	b.recordQueryTime(p, 0)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	due, total := max(0, b.debts[p]-allowed), time.Duration(0)
@@ -128,12 +128,14 @@ type pacer struct {
 	background bool
 }
 
-// newPacer returns a throttle that lets one scan spend the given fraction of the time in queries,
-// regardless of other scans.
-func newPacer(timeFraction float64) *pacer { return &pacer{budget: newBudget(timeFraction)} }
+// newScanPacer returns a throttle that lets one scan spend the given fraction of the time in
+// queries, regardless of other scans.
+func newScanPacer(timeFraction float64) *pacer {
+	return &pacer{budget: newScanTimeBudget(timeFraction)}
+}
 
 // newRatePacer returns a pacer that limits only the rows per second.
-func newRatePacer(rows int) *pacer { return &pacer{budget: newBudget(1), rate: rows} }
+func newRatePacer(rows int) *pacer { return &pacer{budget: newScanTimeBudget(1), rate: rows} }
 
 // atFullSpeed reports whether the scan's queries follow each other without a noticeable pause.
 func (p *pacer) atFullSpeed() bool {
@@ -156,12 +158,12 @@ func (p *pacer) runPaced(ctx context.Context, step func() (rows int, err error))
 	if err := p.awaitTurn(ctx); err != nil {
 		return 0, err
 	}
-	return p.runWithoutPause(step)
+	return p.runAndTimeQueryNow(step)
 }
 
-// runWithoutPause runs a step at once, charges its cost, and returns its duration.
-func (p *pacer) runWithoutPause(step func() (rows int, err error)) (time.Duration, error) {
-	p.budget.charge(p, 0) // drops the credit for idle time, which must not offset the step
+// runAndTimeQueryNow runs a step at once, charges its cost, and returns its duration.
+func (p *pacer) runAndTimeQueryNow(step func() (rows int, err error)) (time.Duration, error) {
+	p.budget.recordQueryTime(p, 0) // drops the credit for idle time, which must not offset the step
 	began := time.Now()
 	rows, err := step()
 	took := min(time.Since(began), maxStep)
@@ -172,6 +174,6 @@ func (p *pacer) runWithoutPause(step func() (rows int, err error)) (time.Duratio
 	if p.rate > 0 {
 		cost = time.Duration(rows) * time.Second / time.Duration(p.rate)
 	}
-	p.budget.charge(p, cost)
+	p.budget.recordQueryTime(p, cost)
 	return took, err
 }

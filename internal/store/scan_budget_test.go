@@ -36,7 +36,7 @@ func TestTimeBudget_IsSharedEquallyByScansWithLongAndShortQueries(t *testing.T) 
 		for range 4 {
 			steps = append(steps, 20*time.Millisecond)
 		}
-		for i, got := range keepBusy(t, newBudget(0.01), total, steps...) {
+		for i, got := range keepBusy(t, newScanTimeBudget(0.01), total, steps...) {
 			if want := total / 100 / 5; got < want*95/100 || got > want*101/100 {
 				t.Errorf("store %d: got %s of work, want about %s", i, got, want)
 			}
@@ -46,7 +46,7 @@ func TestTimeBudget_IsSharedEquallyByScansWithLongAndShortQueries(t *testing.T) 
 
 func TestTimeBudget_ScanNeverPausesAtShareOf100Percent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if got := keepBusy(t, newBudget(1), time.Minute, time.Second)[0]; got != time.Minute {
+		if got := keepBusy(t, newScanTimeBudget(1), time.Minute, time.Second)[0]; got != time.Minute {
 			t.Errorf("got %s of work in a minute, want no pause", got)
 		}
 	})
@@ -54,7 +54,7 @@ func TestTimeBudget_ScanNeverPausesAtShareOf100Percent(t *testing.T) {
 
 func TestTimeBudget_DoesNotCountOutageAsScanTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPacer(0.01)
+		p := newScanPacer(0.01)
 		_, err := p.runPaced(t.Context(), func() (int, error) { wait.For(t.Context(), time.Hour); return 0, context.DeadlineExceeded })
 		if got := p.budget.requiredPause(p, 0); err == nil || got > 2*time.Minute {
 			t.Errorf("got %v and a pause of %s after a request that hung, want at most two minutes", err, got)
@@ -62,7 +62,7 @@ func TestTimeBudget_DoesNotCountOutageAsScanTime(t *testing.T) {
 	})
 }
 
-func TestTimeBudget_ThrottlesUrgentReconciliationAfterInitialBurst(t *testing.T) {
+func TestTimeBudget_ScanForWaitCommandRunsAtFullSpeedThenAtHalfSpeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := NewBudgets(0).waits, time.Now()
 		for n := 1; n <= 600; n++ {

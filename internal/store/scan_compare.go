@@ -31,11 +31,11 @@ func stateOfLoadedDocument(d *Document, rejected map[string]error) documentState
 	return documentState{}
 }
 
-// loadQueryHashes runs the store's query for the given IDs. The want side of each returned
+// hashDocumentsFromQuery runs the store's query for the given IDs. The want side of each returned
 // comparison says whether the query returns the document, and with which hash.
-func (f *generation) loadQueryHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
+func (gen *generation) hashDocumentsFromQuery(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
-	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
+	return pairs, gen.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		for i := range loaded {
 			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected)}
 		}
@@ -45,14 +45,14 @@ func (f *generation) loadQueryHashes(ctx context.Context, ids []string) (map[str
 
 // readTargetHashes reads the hashes that the documents have in the target, and sets the got side of
 // each comparison.
-func (f *generation) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
+func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]comparison) error {
 	want := make(map[string]uint64, len(pairs))
 	for id, p := range pairs {
 		if p.want.exists {
 			want[id] = p.want.hash
 		}
 	}
-	equal, err := f.findByHash(ctx, want)
+	equal, err := gen.findTargetDocsWithEqualHash(ctx, want)
 	if err != nil {
 		return err
 	}
@@ -67,22 +67,22 @@ func (f *generation) readTargetHashes(ctx context.Context, pairs map[string]comp
 	if len(others) == 0 {
 		return nil
 	}
-	hashes, err := f.target.Reader.Hashes(ctx, f.name, others)
+	hashes, err := gen.target.Reader.Hashes(ctx, gen.name, others)
 	for id, hash := range hashes {
 		pairs[id] = comparison{want: pairs[id].want, got: documentState{exists: true, hash: hash}}
 	}
 	return err
 }
 
-// findByHash is a cheap way to confirm that documents are unchanged. want maps IDs to expected
-// hashes, and the result holds documents that had that hash at the target's last index refresh. The
-// result may be incomplete, so the caller must check the other documents individually.
+// findTargetDocsWithEqualHash is a cheap way to confirm that documents are unchanged. want maps IDs
+// to expected hashes, and the result holds documents that had that hash at the target's last index
+// refresh. The result may be incomplete, so the caller must check the other documents individually.
 //
 // The target returns hashes without IDs. They can be mapped back because a document's body contains
 // its key. Documents with equal hashes, as when two keys have the same JSON, are left out.
-func (f *generation) findByHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
+func (gen *generation) findTargetDocsWithEqualHash(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
 	equal := make(map[string]Stored, len(want))
-	lister, ok := f.target.Reader.(HashLister)
+	lister, ok := gen.target.Reader.(HashLister)
 	if !ok {
 		return equal, nil
 	}
@@ -93,7 +93,7 @@ func (f *generation) findByHash(ctx context.Context, want map[string]uint64) (ma
 		}
 		ids[hash] = id
 	}
-	listed, err := lister.ListHashes(ctx, f.name, slices.Collect(maps.Keys(want)))
+	listed, err := lister.ListHashes(ctx, gen.name, slices.Collect(maps.Keys(want)))
 	for _, one := range listed {
 		if id := ids[one.Hash]; id != "" {
 			equal[id] = one
@@ -105,10 +105,10 @@ func (f *generation) findByHash(ctx context.Context, want map[string]uint64) (ma
 // loadQueryAndTargetHashes returns two hashes for each document: that of the query's result, and
 // that of the copy in the target. The target's hashes reflect every write that the target has
 // acknowledged, even before an index refresh.
-func (f *generation) loadQueryAndTargetHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
+func (gen *generation) loadQueryAndTargetHashes(ctx context.Context, ids []string) (map[string]comparison, error) {
 	pairs := make(map[string]comparison, len(ids))
-	return pairs, f.load(ctx, documentsAtVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
-		stored, err := f.readTargetStates(ctx, idsOf(loaded))
+	return pairs, gen.loadDocumentsFromDB(ctx, newDocumentsWithVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
+		stored, err := gen.readTargetStates(ctx, idsOf(loaded))
 		for i := range loaded {
 			pairs[loaded[i].ID] = comparison{want: stateOfLoadedDocument(&loaded[i], rejected), got: stored[loaded[i].ID]}
 		}
@@ -117,26 +117,26 @@ func (f *generation) loadQueryAndTargetHashes(ctx context.Context, ids []string)
 }
 
 // readTargetStates returns the state of documents in the target, and sees every acknowledged write.
-func (f *generation) readTargetStates(ctx context.Context, ids []string) (map[string]documentState, error) {
+func (gen *generation) readTargetStates(ctx context.Context, ids []string) (map[string]documentState, error) {
 	states := make(map[string]documentState, len(ids))
-	if reader, ok := f.target.Reader.(VersionReader); ok {
-		versions, err := reader.Versions(ctx, f.name, ids)
+	if reader, ok := gen.target.Reader.(VersionReader); ok {
+		versions, err := reader.Versions(ctx, gen.name, ids)
 		for id, one := range versions {
 			states[id] = documentState{exists: true, hash: one.Hash}
 		}
 		return states, err
 	}
-	hashes, err := f.target.Reader.Hashes(ctx, f.name, ids)
+	hashes, err := gen.target.Reader.Hashes(ctx, gen.name, ids)
 	for id, hash := range hashes {
 		states[id] = documentState{exists: true, hash: hash}
 	}
 	return states, err
 }
 
-// refreshTarget makes all acknowledged writes searchable.
-func (f *generation) refreshTarget(ctx context.Context) error {
-	if target, ok := f.target.Reader.(Refresher); ok {
-		return target.Refresh(ctx, f.name)
+// makeWritesSearchable makes all acknowledged writes searchable.
+func (gen *generation) makeWritesSearchable(ctx context.Context) error {
+	if target, ok := gen.target.Reader.(Refresher); ok {
+		return target.FetchCommittedOffsets(ctx, gen.name)
 	}
 	return nil
 }

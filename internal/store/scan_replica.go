@@ -82,7 +82,7 @@ func (s *scan) queryPreferringReplica(ctx context.Context, step func(from *gener
 // replayed it. It does so at a scan's first query, and then every replicaRenewal. The replica
 // therefore has every change that was committed before the scan began.
 func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replicated, waits bool) error {
-	r, f := &s.replica, s.generation
+	r, gen := &s.replica, s.generation
 	if r.reader != nil && time.Now().Before(r.renewAt) {
 		return nil
 	}
@@ -94,15 +94,15 @@ func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replic
 	if err != nil {
 		return err
 	}
-	r.reader, r.renewAt = newGeneration(f.store, &record.Generation{Name: f.name, Definition: f.def}, f.cancel), time.Now().Add(replicaRenewal)
+	r.reader, r.renewAt = newGeneration(gen.store, &record.Generation{Name: gen.name, Definition: gen.def}, gen.cancel), time.Now().Add(replicaRenewal)
 	r.reader.documents = documents
-	r.reader.docsPerLoad.Store(f.docsPerLoad.Load())
+	r.reader.docsPerLoad.Store(gen.docsPerLoad.Load())
 	return nil
 }
 
 // replicaWarnings returns the warning for status while the read replica cannot be used.
-func (f *generation) replicaWarnings() []kafkasync.Fault {
-	failure := f.replicaFailure.Load()
+func (gen *generation) replicaWarnings() []kafkasync.Fault {
+	failure := gen.replicaFailure.Load()
 	if failure == nil || time.Since(failure.at) > replicaWarningTTL {
 		return nil
 	}
@@ -111,17 +111,18 @@ func (f *generation) replicaWarnings() []kafkasync.Fault {
 	return []kafkasync.Fault{{What: truncateText(what, maxErrorBytes), Fix: fault.Fix}}
 }
 
-// mayWaitForReplica reports whether this reconciliation should wait while the read replica is down
-// or lags, instead of reading the primary. Only a routine background reconciliation waits, and only
-// if neither the store's freshness nor a 'store wait' command depends on it.
-func (p *reconcilePass) mayWaitForReplica() bool {
-	return p.stored.IsBackground() && p.generation.stateFromLeader().Passes.Regular == "" && p.generation.store.answer.Load().Hurry < p.stored.ID
+// shouldWaitForReplica reports whether this reconciliation should wait while the read replica is
+// down or lags, instead of reading the primary. Only a routine background reconciliation waits, and
+// only if neither the store's freshness nor a 'store wait' command depends on it.
+func (p *reconciliation) shouldWaitForReplica() bool {
+	return p.stored.IsBackgroundCheck() && p.generation.cachedRaftState().Passes.Regular == "" && p.generation.store.answer.Load().Hurry < p.stored.ID
 }
 
-// recountOnPrimary counts the query's documents again on the primary if the count from the replica
-// would trip the safety limit on mass deletes. The limit assumes that every document that the table
-// scan has not seen will be deleted, but the replica may merely have lacked the latest inserts.
-func (p *reconcilePass) recountOnPrimary(ctx context.Context) error {
+// recountDocumentsOnPrimary counts the query's documents again on the primary if the count from the
+// replica would trip the safety limit on mass deletes. The limit assumes that every document that
+// the table scan has not seen will be deleted, but the replica may merely have lacked the latest
+// inserts.
+func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
 	if !p.walked || !p.replica.used {
 		return nil
 	}
@@ -139,7 +140,7 @@ func (p *reconcilePass) recountOnPrimary(ctx context.Context) error {
 		if err := p.runThrottledQuery(ctx, func() (int, error) { return page.load(ctx, p.generation, cursor) }); err != nil {
 			return err
 		}
-		for _, one := range page.pairs {
+		for _, one := range page.comparisons {
 			if one.want.exists {
 				count++
 			}

@@ -58,7 +58,7 @@ func (f flakyReplica) Load(ctx context.Context, keys []string, each func(int, []
 }
 
 func (r *replicaFixture) runRequestedPass() record.Pass {
-	r.record.Served.RequestPass("a test", source.Commit{})
+	r.record.Served.RequestReconciliation("a test", source.Commit{})
 	return r.reconcile()
 }
 
@@ -92,7 +92,7 @@ func forEachScan(t *testing.T, test func(t *testing.T, r *replicaFixture, waits 
 	}
 }
 
-func TestReplica_ServesComparisonsAndPrimaryServesRepairs(t *testing.T) {
+func TestReplica_FullScanReadsReplicaAndOnlyMismatchesAreReadFromPrimary(t *testing.T) {
 	forEachScan(t, func(t *testing.T, r *replicaFixture, _ bool, scan func()) {
 		r.setRows(0, 1, "new")
 		r.setRows(1, 2, "")
@@ -103,7 +103,7 @@ func TestReplica_ServesComparisonsAndPrimaryServesRepairs(t *testing.T) {
 	})
 }
 
-func TestReplica_LagCausesNoWriteAndNoDrift(t *testing.T) {
+func TestReplica_LagCausesNoWriteAndNoStaleDocumentAlarm(t *testing.T) {
 	forEachScan(t, func(t *testing.T, r *replicaFixture, _ bool, scan func()) {
 		r.afterReplay = func() {
 			r.setRows(0, 10, "new")
@@ -152,7 +152,7 @@ func TestReplica_LongScanRepeatedlyWaitsForReplicaToCatchUp(t *testing.T) {
 	})
 }
 
-func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
+func TestReplica_LagDoesNotTripMassDeleteLimit(t *testing.T) {
 	withReplica(t, 200, func(t *testing.T, r *replicaFixture) {
 		r.record.Served.Passes.Guard = record.DeleteGuard{Since: time.Now(), Peak: 1000}
 		r.setRows(0, 1, "")
@@ -174,7 +174,7 @@ func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
 }
 
 // The count decides whether a new query may delete documents.
-func TestReplica_RowsOfChangedQueryAreCountedOnPrimary(t *testing.T) {
+func TestCountDocuments_ReadsPrimaryEvenIfReplicaIsConfigured(t *testing.T) {
 	withReplica(t, 30, func(t *testing.T, r *replicaFixture) {
 		r.generation.store.cfg.Documents = func(source.Query) source.Documents { return r }
 		n, err := r.generation.store.countDocuments(t.Context(), r.generation.def, 100)

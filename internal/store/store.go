@@ -51,12 +51,13 @@ type Config struct {
 	// Listen long-polls the leader until the store's state there has another revision
 	// (record.Answer.News) than the given one, or until the timeout. renewed is set if nothing has
 	// changed and the leader has counted the poll as a heartbeat, so that the store need not send a
-	// status report to stay alive: see api.ListenStores.
+	// status report to stay alive: see api.AllStoresLongPoll.
 	Listen func(ctx context.Context, news int64, timeout time.Duration) (renewed bool, err error)
 	// Warnings returns the warnings about the whole process. It may be nil.
 	Warnings func() []kafkasync.Fault
 	// CatchUp returns nil once the store reflects every transaction that was committed before the
-	// call, and the query has been checked for schema changes up to that point: see api.WaitStore.
+	// call, and the query has been checked for schema changes up to that point: see
+	// api.WaitForStore.
 	CatchUp func(ctx context.Context) error
 	Logger  *slog.Logger
 }
@@ -67,7 +68,7 @@ type Store struct {
 	loaded atomic.Pointer[loadedConfig]
 	// writers is a semaphore with one token for each batch that is being loaded or written.
 	writers         chan struct{}
-	editWriter      chan struct{} // one more token, reserved for small transactions
+	smallTxnWriter  chan struct{} // one more token, reserved for small transactions
 	pacer           *pacer        // throttles reconciliation to Config.PassShare
 	backgroundPacer *pacer        // throttles background reconciliation; nil if that is off
 
@@ -109,11 +110,11 @@ const (
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, writers: make(chan struct{}, maxWriters), generations: map[string]*generation{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
-	s.pacer = newPacer(cmp.Or(cfg.PassShare, record.DefaultShare))
+	s.pacer = newScanPacer(cmp.Or(cfg.PassShare, record.DefaultShare))
 	if cfg.Budgets != nil && cfg.Budgets.background != nil {
 		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
 	}
-	s.editWriter = make(chan struct{}, 1)
+	s.smallTxnWriter = make(chan struct{}, 1)
 	s.NoteConfigReload(cfg.Siblings)
 	s.answer.Store(&record.Answer{})
 	return s
@@ -126,20 +127,20 @@ func (s *Store) Run(ctx context.Context) error {
 	defer tasks.Wait()
 	tasks.Go(func() { s.repeatTask(ctx, "test target", checkQueryInterval, s.probeTarget) })
 	tasks.Go(func() { s.repeatTask(ctx, "examine query", checkQueryInterval, s.checkQuery) })
-	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeRetiredGenerations) })
-	tasks.Go(func() { s.repeatTask(ctx, "count new query", afterReport, s.guardQueryChange) })
+	tasks.Go(func() { s.repeatTask(ctx, "delete old fills", afterReport, s.removeReplacedIndexes) })
+	tasks.Go(func() { s.repeatTask(ctx, "count new query", afterReport, s.blockDestructiveQueryChange) })
 	var reported time.Time // when the leader last counted this process as alive
 	s.repeatTask(ctx, "report", time.Millisecond, func(ctx context.Context) error {
-		answer, err := s.report(ctx, record.Report{})
+		answer, err := s.sendStatusToLeader(ctx, record.Report{})
 		if err != nil && s.cfg.Target.Marker == nil && time.Since(reported) > record.ProcessTimeout {
 			// The leader considers this process dead, and may start a reindex with another query. A
 			// target that cannot fence old writers (it has no Marker) would accept the documents of
 			// both queries, so stop writing.
 			s.answer.Store(&record.Answer{})
 		}
-		s.startAndStopGenerations(ctx, &tasks) // also after an error: sendEvent may have updated the answer
+		s.startAndStopIndexWorkers(ctx, &tasks) // also after an error: commitEventViaLeader may have updated the answer
 		if s.wakeTasks.Broadcast(); err == nil {
-			reported = s.awaitNextReport(ctx, answer)
+			reported = s.awaitNextStatusReportDue(ctx, answer)
 		}
 		return err
 	})
@@ -196,15 +197,15 @@ func (s *Store) setLastError(task string, err error) {
 	s.lastErrors[task] = err
 }
 
-// sendEvent asks the leader to change the store's replicated state, such as to note that an index
-// was created. It returns once the change is committed in Raft.
-func (s *Store) sendEvent(ctx context.Context, e record.Event) error {
-	_, err := s.report(ctx, record.Report{Event: &e})
+// commitEventViaLeader asks the leader to change the store's replicated state, such as to note that
+// an index was created. It returns once the change is committed in Raft.
+func (s *Store) commitEventViaLeader(ctx context.Context, e record.Event) error {
+	_, err := s.sendStatusToLeader(ctx, record.Report{Event: &e})
 	return err
 }
 
-// report adds this process's status to r, sends r to the leader, and keeps the answer.
-func (s *Store) report(ctx context.Context, r record.Report) (*record.Answer, error) {
+// sendStatusToLeader adds this process's status to r, sends r to the leader, and keeps the answer.
+func (s *Store) sendStatusToLeader(ctx context.Context, r record.Report) (*record.Answer, error) {
 	s.reporting.Lock()
 	defer s.reporting.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
@@ -225,7 +226,7 @@ func (s *Store) addStatus(r *record.Report) {
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
 	r.Ready, r.Warnings, r.Generations = s.targetOK && s.queryErr == nil, slices.Concat(s.warnings, s.queueWarnings), map[string]record.Progress{}
-	may, held := s.mayStartNewQuery()
+	may, held := s.mayReindexWithChangedQuery()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
 	r.Written, r.CaughtUp, r.Drained, r.Derives = s.written.Load(), s.caughtUp.Load(), s.drained.Load(), s.cfg.Trace != nil
@@ -234,7 +235,7 @@ func (s *Store) addStatus(r *record.Report) {
 	}
 	var lastError error
 	for _, name := range slices.Sorted(maps.Keys(s.generations)) {
-		progress, err := s.generations[name].progress()
+		progress, err := s.generations[name].indexingProgress()
 		r.Generations[name] = progress
 		r.Warnings = append(r.Warnings, s.generations[name].replicaWarnings()...)
 		if check := s.generations[name].mapping.Load(); check != nil {
@@ -262,7 +263,7 @@ func (s *Store) addStatus(r *record.Report) {
 		}
 	}
 	if lastError != nil {
-		_, r.Held = errors.AsType[record.HoldError](lastError)
+		_, r.Held = errors.AsType[record.NeedsApprovalError](lastError)
 		_, r.Foreign = errors.AsType[foreignError](lastError)
 		doing, fault := kafkasync.FaultOf(lastError)
 		r.LastError = &kafkasync.Fault{What: truncateText(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
@@ -272,44 +273,44 @@ func (s *Store) addStatus(r *record.Report) {
 // maxErrorBytes limits the length of a reported error.
 const maxErrorBytes = 2000
 
-// startAndStopGenerations makes this process maintain the indexes that the store's Raft state
+// startAndStopIndexWorkers makes this process maintain the indexes that the store's Raft state
 // lists: the live index, and the one being built. It starts the goroutines for each new index that
 // has this process's target and pipeline, and stops those of an index that was replaced or whose
 // query has changed.
-func (s *Store) startAndStopGenerations(ctx context.Context, tasks *sync.WaitGroup) {
+func (s *Store) startAndStopIndexWorkers(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := &s.answer.Load().Record
-	for name, f := range s.generations {
+	for name, gen := range s.generations {
 		// The query of a running index changes if replaceBrokenQuery has replaced it. The loop
 		// below then starts the index again with the new query.
-		if one := known.Generation(name); one == nil || one.Definition.Query != f.def.Query {
-			f.cancel()
+		if one := known.Generation(name); one == nil || one.Definition.Query != gen.def.Query {
+			gen.cancel()
 			delete(s.generations, name)
 		}
 	}
-	for _, one := range known.Generations() {
+	for _, one := range known.ActiveIndexes() {
 		d, own := &one.Definition, &s.cfg.Definition
 		if s.generations[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline {
 			continue
 		}
 		running, end := context.WithCancel(ctx)
-		f := newGeneration(s, one, end)
-		s.generations[one.Name] = f
-		tasks.Go(func() { f.run(running) })
+		gen := newGeneration(s, one, end)
+		s.generations[one.Name] = gen
+		tasks.Go(func() { gen.runBackgroundTasks(running) })
 	}
 }
 
 // consumerConfig returns the settings of the Kafka consumer for one index. Each index has its own
 // consumer group.
-func (s *Store) consumerConfig(f *record.Generation) consumer.Config {
+func (s *Store) consumerConfig(gen *record.Generation) consumer.Config {
 	// The partitions of a killed process are reassigned only after its session times out, which
 	// takes 45 s by default.
 	properties := map[string]string{"session.timeout.ms": "10000"}
 	maps.Copy(properties, s.cfg.Kafka)
 	return consumer.Config{
 		Brokers: s.cfg.Brokers, Kafka: properties, Token: s.cfg.Token,
-		Topics: []string{f.Definition.Topic}, Name: record.GroupName(s.cfg.Cluster, s.cfg.Name, f.Name),
+		Topics: []string{gen.Definition.Topic}, Name: record.GroupName(s.cfg.Cluster, s.cfg.Name, gen.Name),
 		Memory: 16 << 20, RetryMax: 5 * time.Second, Drain: 5 * time.Second, SkipForeign: true, Logger: s.cfg.Logger,
 	}
 }
@@ -323,12 +324,12 @@ func (s *Store) probeTarget(ctx context.Context) error {
 	return err
 }
 
-// removeRetiredGenerations deletes the index generations that a reindex has replaced.
-func (s *Store) removeRetiredGenerations(ctx context.Context) error {
+// removeReplacedIndexes deletes the index generations that a reindex has replaced.
+func (s *Store) removeReplacedIndexes(ctx context.Context) error {
 	answer := s.answer.Load()
 	// A target that is reindexed in place carries the name of the previous load until the new load
 	// has been created in it. Keep the old name in the Raft state until then. If the target has no
-	// owner label, only that name tells indexesOfOtherOwners that the data is this store's.
+	// owner label, only that name tells indexesOfOtherStores that the data is this store's.
 	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}
@@ -338,7 +339,7 @@ func (s *Store) removeRetiredGenerations(ctx context.Context) error {
 				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
 			}
 		}
-		if err := s.sendEvent(ctx, record.Event{Generation: name, Removed: true}); err != nil {
+		if err := s.commitEventViaLeader(ctx, record.Event{Generation: name, Removed: true}); err != nil {
 			return err
 		}
 	}

@@ -75,8 +75,10 @@ type Owner struct {
 	Ephemeral    bool   `json:"ephemeral,omitempty"` // the installation is a 'run --ephemeral'
 }
 
-// Conflicts reports whether both owners are known, and differ.
-func (o Owner) Conflicts(other Owner) bool { return o != other && o != Owner{} && other != Owner{} }
+// IsKnownToDifferFrom reports whether both owners are known, and differ.
+func (o Owner) IsKnownToDifferFrom(other Owner) bool {
+	return o != other && o != Owner{} && other != Owner{}
+}
 
 // Claim describes an existing index or key space on the destination server, and which store of
 // which kafkasync installation it belongs to.
@@ -143,8 +145,8 @@ type Getter interface {
 
 // Refresher is a Reader whose writes become searchable only after a while.
 type Refresher interface {
-	// Refresh makes all acknowledged writes searchable.
-	Refresh(ctx context.Context, generation string) error
+	// FetchCommittedOffsets makes all acknowledged writes searchable.
+	FetchCommittedOffsets(ctx context.Context, generation string) error
 }
 
 // ListEnder is a Reader whose List method keeps a cursor open on the server, such as an OpenSearch

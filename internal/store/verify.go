@@ -41,24 +41,24 @@ type verifier struct {
 // requested, or the leader has assigned the work to another process.
 var errReplaced = errors.New("a newer verification or reconciliation pass has replaced this scan")
 
-// verify compares the live index with the query and reports the result to the leader, if 'store
-// verify' or the weekly schedule has requested that.
-func (f *generation) verify(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Served || f.target.Reader == nil || !answer.Record.Verification.IsRunning() {
+// verifyTargetAgainstQuery compares the live index with the query and reports the result to the
+// leader, if 'store verify' or the weekly schedule has requested that.
+func (gen *generation) verifyTargetAgainstQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known != answer.Record.Served || gen.target.Reader == nil || !answer.Record.Verification.IsRunning() {
 		return nil
 	}
 	// Resume after an error; otherwise a large table might never finish.
-	if wanted := answer.Record.Verification; f.verifier == nil || f.verifier.result.ID != wanted.ID {
-		f.verifier = &verifier{generation: f, result: *wanted, suspects: map[string]comparison{}, wrong: map[string]bool{}}
+	if wanted := answer.Record.Verification; gen.verifier == nil || gen.verifier.result.ID != wanted.ID {
+		gen.verifier = &verifier{generation: gen, result: *wanted, suspects: map[string]comparison{}, wrong: map[string]bool{}}
 		pace := newRatePacer(requestedRate)
 		if wanted.Automatic {
 			pace.rate = automaticRate
 		}
-		f.verifier.scan.generation, f.verifier.scan.pacer = f, func() *pacer { return pace }
-		f.verifier.scan.replica.mayWait = f.verifier.mayWaitForReplica
-		f.checked.Store(0)
+		gen.verifier.scan.generation, gen.verifier.scan.pacer = gen, func() *pacer { return pace }
+		gen.verifier.scan.replica.mayWait = gen.verifier.shouldWaitForReplica
+		gen.checked.Store(0)
 	}
-	v := f.verifier
+	v := gen.verifier
 	switch err := v.run(ctx); {
 	case errors.Is(err, errReplaced):
 		return nil
@@ -66,12 +66,12 @@ func (f *generation) verify(ctx context.Context, answer *record.Answer, known *r
 		return fmt.Errorf("verifying the store's documents: %w", err)
 	}
 	r := &v.result
-	f.store.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
-	event := record.Event{Generation: f.name, Verified: r}
+	gen.store.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
+	event := record.Event{Generation: gen.name, Verified: r}
 	if v.withheld { // a pass reports the withheld deletes, and clears them if the rows return
 		event.RequestPass = "the weekly verification has found documents that the query does not return"
 	}
-	return f.store.sendEvent(ctx, event)
+	return gen.store.commitEventViaLeader(ctx, event)
 }
 
 // run finds the missing and different documents by scanning the table, and the extra documents by
@@ -86,27 +86,30 @@ func (v *verifier) run(ctx context.Context) (err error) {
 	if v.had, err = v.target.Reader.Count(ctx, v.name); err != nil {
 		return err
 	}
-	if err := v.scan.listUnseenDocuments(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, false) }); err != nil {
+	if err := v.scan.listDocsMissedByTableScan(ctx, func(pairs map[string]comparison) error { return v.collectMismatches(ctx, pairs, false) }); err != nil {
 		return err
 	}
 	return v.confirmMismatches(ctx)
 }
 
-// isSuperseded reports whether a newer verification is requested, or another process is in charge.
-func (v *verifier) isSuperseded() bool {
+// isAbortedOrReassigned reports whether a newer verification is requested, or another process is in
+// charge.
+func (v *verifier) isAbortedOrReassigned() bool {
 	a := v.store.answer.Load()
 	return !a.InCharge || !a.Record.Verification.IsRunning() || a.Record.Verification.ID != v.result.ID
 }
 
-// mayWaitForReplica reports whether to wait while the read replica is down or lags, instead of
+// shouldWaitForReplica reports whether to wait while the read replica is down or lags, instead of
 // reading the primary. Only the weekly automatic run waits, because no user is waiting for its
 // result.
-func (v *verifier) mayWaitForReplica() bool { return v.result.Automatic && !v.isSuperseded() }
+func (v *verifier) shouldWaitForReplica() bool {
+	return v.result.Automatic && !v.isAbortedOrReassigned()
+}
 
 // collectMismatches collects the documents of a page that seem to differ. The page's IDs come from
 // the table or the target.
 func (v *verifier) collectMismatches(ctx context.Context, pairs map[string]comparison, fromTable bool) error {
-	if v.isSuperseded() {
+	if v.isAbortedOrReassigned() {
 		return errReplaced
 	}
 	if len(v.suspects) >= maxSuspects {
@@ -152,7 +155,7 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 	// Estimate how many documents have no row, for the safety limit on mass deletes: the target's
 	// count minus the table scan's count. If rows were deleted after the table scan, the number
 	// found so far can be higher, so take the larger of the two.
-	extra, guard := max(r.Extra, v.had-r.Checked), v.stateFromLeader().Passes.DeleteGuardBaselineAt(time.Now(), v.had)
+	extra, guard := max(r.Extra, v.had-r.Checked), v.cachedRaftState().Passes.MassDeleteCountersAt(time.Now(), v.had)
 	if v.withheld = r.Automatic && r.Extra > 0 && !guard.Allows(extra, v.had-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
 	}
@@ -198,14 +201,14 @@ func (v *verifier) awaitAllChangesApplied(ctx context.Context) error {
 			return err
 		}
 	}
-	return v.awaitConsumerBarrier(ctx)
+	return v.awaitConsumerGroupCaughtUp(ctx)
 }
 
 // pollLeaderUntil polls the leader until its answer satisfies wanted.
 func (v *verifier) pollLeaderUntil(ctx context.Context, wanted func(*record.Answer) bool) (*record.Answer, error) {
 	for wait.For(ctx, record.ReportEvery/4) {
 		// The report task logs any error.
-		if answer, err := v.store.report(ctx, record.Report{}); err == nil && wanted(answer) {
+		if answer, err := v.store.sendStatusToLeader(ctx, record.Report{}); err == nil && wanted(answer) {
 			return answer, nil
 		}
 	}

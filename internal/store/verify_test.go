@@ -11,14 +11,14 @@ import (
 func (r *passFixture) verifyWeekly() record.Counts {
 	r.t.Helper()
 	wait.For(r.t.Context(), 8*24*time.Hour)
-	r.record.VerifyIfDue(time.Now())
-	if err := r.run(r.t.Context(), r.generation.verify); err != nil {
+	r.record.StartIndexVerificationIfDue(time.Now())
+	if err := r.run(r.t.Context(), r.generation.verifyTargetAgainstQuery); err != nil {
 		r.t.Fatal(err)
 	}
 	return r.record.Verification.Counts
 }
 
-func TestWeeklyRepair_KeepsDocumentsProtectedByDeleteGuard(t *testing.T) {
+func TestWeeklyVerification_KeepsExtraDocumentsOnceMassDeleteLimitIsReached(t *testing.T) {
 	withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
 		r.loading, r.record.Served.Passes.Regular = time.Second, "a materialized view"
 		r.setRows(0, 2800, "hidden")

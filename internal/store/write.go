@@ -32,13 +32,13 @@ const (
 
 // Handle implements consumer.Handler. The row's current state, not the message's operation, decides
 // whether a document is written or deleted.
-func (f *generation) Handle(ctx context.Context, batch []kafkasync.Message) error {
+func (gen *generation) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	partition := batch[0].Partition
-	f.inFlight.Store(partition, batch[0].Committed.Add(batch[0].Delayed))
-	if err := f.applyBatch(ctx, batch); err != nil {
-		return cmp.Or(f.reindexIfLost(ctx, err), err) // the batch is retried either way
+	gen.inFlight.Store(partition, batch[0].Committed.Add(batch[0].Delayed))
+	if err := gen.applyBatch(ctx, batch); err != nil {
+		return cmp.Or(gen.reindexOnDataLoss(ctx, err), err) // the batch is retried either way
 	}
-	f.inFlight.Delete(partition)
+	gen.inFlight.Delete(partition)
 	return nil
 }
 
@@ -51,17 +51,17 @@ type batchWork struct {
 	pass     string          // why the generation needs a pass; "" if it needs none
 }
 
-func (f *generation) planBatch(batch []kafkasync.Message) batchWork {
+func (gen *generation) documentWorkForMessages(batch []kafkasync.Message) batchWork {
 	w, at := batchWork{docs: make([]Document, 0, len(batch))}, make(map[string]int, len(batch))
 	for i := range batch {
 		m := &batch[i]
 		// Several tables may share the topic.
-		if m.Table != f.def.Table || m.Pipeline != f.def.Pipeline {
+		if m.Table != gen.def.Table || m.Pipeline != gen.def.Pipeline {
 			continue
 		}
 		version := consumer.Version(m)
 		if m.Op == kafkasync.Truncated {
-			if w.truncate = max(w.truncate, version); f.stateFromLeader().ReadsInheritingTables() {
+			if w.truncate = max(w.truncate, version); gen.cachedRaftState().ReadsInheritingTables() {
 				w.pass = m.Table + " was truncated, and its inheriting tables may still have rows"
 			}
 			continue
@@ -71,7 +71,7 @@ func (f *generation) planBatch(batch []kafkasync.Message) batchWork {
 		// inherit from the store's table. In a target that cannot be read back, the purge deletes
 		// without a recheck, and would remove those tables' documents. Request a reconciliation
 		// instead.
-		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.stateFromLeader().ReadsInheritingTables() {
+		if m.Sweep > 0 && m.For == "" && gen.target.Reader == nil && gen.cachedRaftState().ReadsInheritingTables() {
 			w.pass = m.Table + " was backfilled without its inheriting tables"
 		} else {
 			w.sweep = max(w.sweep, m.Sweep)
@@ -92,61 +92,61 @@ func (f *generation) planBatch(batch []kafkasync.Message) batchWork {
 	return w
 }
 
-func (f *generation) applyBatch(ctx context.Context, batch []kafkasync.Message) error {
-	if f.target.Queue != nil {
-		return f.forwardToQueue(ctx, batch)
+func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message) error {
+	if gen.target.Queue != nil {
+		return gen.forwardToQueue(ctx, batch)
 	}
-	w := f.planBatch(batch)
+	w := gen.documentWorkForMessages(batch)
 	// A target that cannot be read back cannot be compared with the query, so it is reconciled by a
 	// backfill that rewrites every row. Backfill messages name no transaction to wait for. So also
 	// wait until the transaction that made the reconciliation necessary is visible to queries.
-	if pass := f.stateFromLeader().Passes.Current; pass != nil && f.target.Reader == nil {
+	if pass := gen.cachedRaftState().Passes.Current; pass != nil && gen.target.Reader == nil {
 		w.commits = append(w.commits, pass.CommitsToAwait()...)
 	}
-	if err := f.documents.AwaitVisible(ctx, w.commits); err != nil {
+	if err := gen.documents.AwaitVisible(ctx, w.commits); err != nil {
 		return err
 	}
-	if err := f.writeBatch(ctx, batch, w.docs); err != nil {
+	if err := gen.loadAndWriteBatchDocuments(ctx, batch, w.docs); err != nil {
 		return err
 	}
 	if w.truncate > 0 { // the documents of later messages have higher versions, and survive
-		f.truncating.Lock()
-		err := f.target.Writer.DeleteOlder(ctx, f.name, w.truncate)
-		f.truncating.Unlock()
+		gen.truncating.Lock()
+		err := gen.target.Writer.DeleteOlder(ctx, gen.name, w.truncate)
+		gen.truncating.Unlock()
 		if err != nil {
-			return fmt.Errorf("deleting the documents of the truncated table %s: %w", f.def.Table, err)
+			return fmt.Errorf("deleting the documents of the truncated table %s: %w", gen.def.Table, err)
 		}
 	}
-	if w.sweep > f.stateFromLeader().Sweep || w.pass != "" {
-		return f.store.sendEvent(ctx, record.Event{Generation: f.name, Sweep: w.sweep, RequestPass: w.pass})
+	if w.sweep > gen.cachedRaftState().Sweep || w.pass != "" {
+		return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Sweep: w.sweep, RequestPass: w.pass})
 	}
 	return nil
 }
 
-// writeBatch loads docs, the documents that the batch's messages refer to, and writes them to the
-// target.
+// loadAndWriteBatchDocuments loads docs, the documents that the batch's messages refer to, and
+// writes them to the target.
 //
 // A large batch spends most of its time waiting for a slot of the writer semaphore. During that
 // wait, any newer small transaction may be written ahead of the batch. While the batch itself is
 // being written, that is allowed only for documents that are not in the batch.
-func (f *generation) writeBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
+func (gen *generation) loadAndWriteBatchDocuments(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
 	}
 	var express chan struct{}
 	// Let a small batch use the extra writer slot, because the regular slots may all be taken by a
 	// reindex or by the backlog of other partitions.
-	if len(docs) <= editMessages && f.isReadByApplications() {
-		express = f.store.editWriter
+	if len(docs) <= smallTxnMessages && gen.isReadByApplications() {
+		express = gen.store.smallTxnWriter
 	}
-	stop := f.writeSmallChangesFirst(ctx, batch, nil)
-	release, err := acquireEitherSemaphore(ctx, f.store.writers, express)
+	stop := gen.startPrioritizingSmallTxns(ctx, batch, nil)
+	release, err := acquireEitherSemaphore(ctx, gen.store.writers, express)
 	if stop(); err != nil {
 		return err
 	}
-	defer f.writeSmallChangesFirst(ctx, batch, docs)()
+	defer gen.startPrioritizingSmallTxns(ctx, batch, docs)()
 	defer release()
-	return f.writeHoldingSemaphore(ctx, docs)
+	return gen.writeDocumentsWithSlotHeld(ctx, docs)
 }
 
 // acquireEitherSemaphore takes a token from whichever semaphore has one first. others may be nil.
@@ -161,7 +161,7 @@ func acquireEitherSemaphore(ctx context.Context, tokens, others chan struct{}) (
 	}
 }
 
-func documentsAtVersion(ids []string, version int64) []Document {
+func newDocumentsWithVersion(ids []string, version int64) []Document {
 	docs := make([]Document, len(ids))
 	for i, id := range ids {
 		docs[i] = Document{ID: id, Version: version}
@@ -171,72 +171,76 @@ func documentsAtVersion(ids []string, version int64) []Document {
 
 // write loads and writes documents, and deletes those that the query does not return. A rejected
 // document is recorded in Raft, and does not block the others.
-func (f *generation) write(ctx context.Context, docs []Document) error {
-	return f.load(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
+func (gen *generation) write(ctx context.Context, docs []Document) error {
+	return gen.loadDocumentsFromDB(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+		return gen.writeLoaded(ctx, loaded, rejected)
+	})
 }
 
-// writeHoldingSemaphore is like write, for a caller that already holds a slot of the writer
+// writeDocumentsWithSlotHeld is like write, for a caller that already holds a slot of the writer
 // semaphore.
-func (f *generation) writeHoldingSemaphore(ctx context.Context, docs []Document) error {
-	return f.loadHoldingSemaphore(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
+func (gen *generation) writeDocumentsWithSlotHeld(ctx context.Context, docs []Document) error {
+	return gen.loadDocumentsWithSlotHeld(ctx, docs, func(loaded []Document, rejected map[string]error) error {
+		return gen.writeLoaded(ctx, loaded, rejected)
+	})
 }
 
 // writeLoaded writes the documents that loaded successfully, and adds those that the target rejects
 // to rejected.
-func (f *generation) writeLoaded(ctx context.Context, loaded []Document, rejected map[string]error) error {
+func (gen *generation) writeLoaded(ctx context.Context, loaded []Document, rejected map[string]error) error {
 	toWrite := loaded
 	if len(rejected) > 0 {
 		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return rejected[d.ID] != nil })
 	}
-	toWrite, err := f.dropRedundantWrites(ctx, toWrite)
+	toWrite, err := gen.dropRedundantWrites(ctx, toWrite)
 	if err != nil {
 		return err
 	}
 	if len(toWrite) > 0 {
-		rejectedByTarget, err := f.writeToTarget(ctx, toWrite)
+		rejectedByTarget, err := gen.writeToTarget(ctx, toWrite)
 		if err != nil {
 			return err
 		}
 		maps.Copy(rejected, rejectedByTarget)
-		f.store.written.Add(uint64(len(toWrite) - len(rejectedByTarget)))
+		gen.store.written.Add(uint64(len(toWrite) - len(rejectedByTarget)))
 	}
-	return f.reportRejections(ctx, loaded, rejected)
+	return gen.reportRejections(ctx, loaded, rejected)
 }
 
-// load loads docs in parts, and calls use for each part. A body is nil if the query does not return
-// the document. rejected holds the errors of documents that could not be built. The bodies are
-// valid only during the call.
-func (f *generation) load(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+// loadDocumentsFromDB loads docs in parts, and calls use for each part. A body is nil if the query
+// does not return the document. rejected holds the errors of documents that could not be built. The
+// bodies are valid only during the call.
+func (gen *generation) loadDocumentsFromDB(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
 	if len(docs) == 0 {
 		return nil
 	}
-	release, err := acquireEitherSemaphore(ctx, f.store.writers, nil)
+	release, err := acquireEitherSemaphore(ctx, gen.store.writers, nil)
 	if err != nil {
 		return err
 	}
 	defer release()
-	return f.loadHoldingSemaphore(ctx, docs, use)
+	return gen.loadDocumentsWithSlotHeld(ctx, docs, use)
 }
 
-// loadHoldingSemaphore loads docs from the database in chunks, and calls use for each chunk, as
-// loadDocumentsFromDB does. The caller must already hold a slot of the writer semaphore.
-func (f *generation) loadHoldingSemaphore(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
-	if err := f.store.whyQueryBlocked(f.def.Query); err != nil {
+// loadDocumentsWithSlotHeld loads docs from the database in chunks, and calls use for each chunk,
+// as loadDocumentsFromDB does. The caller must already hold a slot of the writer semaphore.
+func (gen *generation) loadDocumentsWithSlotHeld(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+	if err := gen.store.whyQueryMustNotRun(gen.def.Query); err != nil {
 		return err
 	}
-	listed := rejectionReasons(f.stateFromLeader())
-	for maxDocs := f.docsPerLoad.Load(); len(docs) > 0; {
+	listed := rejectionReasons(gen.cachedRaftState())
+	for maxDocs := gen.docsPerLoad.Load(); len(docs) > 0; {
 		part, began := nextLoadChunk(docs, int(maxDocs), listed), time.Now()
-		rejected, size, err := f.loadDocumentBodies(ctx, part)
+		rejected, size, err := gen.loadDocumentBodies(ctx, part)
 		// Use the wall clock: the monotonic clock stops while the machine is suspended.
 		age := time.Now().Round(0).Sub(began)
-		f.loadWork.Add(int64(min(age, maxStep)))
+		gen.loadWork.Add(int64(min(age, maxStep)))
 		switch {
 		case errors.Is(err, errBatchTooLarge), err == nil && age > maxAge && len(part) > 1:
 			// The chunk was too large for memory, or took so long to load that its documents may be
 			// stale. Retry with half as many documents.
 			maxDocs = int64(len(part) / 2)
-			f.docsPerLoad.Store(maxDocs)
+			gen.docsPerLoad.Store(maxDocs)
 			continue
 		case err != nil:
 			return err
@@ -245,7 +249,7 @@ func (f *generation) loadHoldingSemaphore(ctx context.Context, docs []Document, 
 				age.Round(time.Second))
 		case len(part) == int(maxDocs) && size < maxBytes/4:
 			maxDocs = min(maxKeys, 2*maxDocs)
-			f.docsPerLoad.Store(maxDocs)
+			gen.docsPerLoad.Store(maxDocs)
 		}
 		if err := use(part, rejected); err != nil {
 			return err
@@ -283,7 +287,7 @@ func rejectionReasons(known *record.Generation) map[string]string {
 var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
 
 // loadDocumentBodies sets the bodies of docs, and returns their size.
-func (f *generation) loadDocumentBodies(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
+func (gen *generation) loadDocumentBodies(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
 	rejected = map[string]error{}
 	// Recover from a panic, which would crash this process, and then every process that receives
 	// the same messages. errBatchTooLarge makes the caller retry with half of the documents, until
@@ -299,9 +303,9 @@ func (f *generation) loadDocumentBodies(ctx context.Context, docs []Document) (r
 	}()
 	keys := idsOf(docs)
 	var scratch []byte
-	err = f.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
+	err = gen.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
 		if why == nil {
-			scratch, why = route.AppendDocument(scratch[:0], fields, f.store.cfg.Encoding, f.def.Booleans)
+			scratch, why = route.AppendDocument(scratch[:0], fields, gen.store.cfg.Encoding, gen.def.Booleans)
 		}
 		if why != nil {
 			rejected[keys[i]] = why
@@ -319,13 +323,13 @@ func (f *generation) loadDocumentBodies(ctx context.Context, docs []Document) (r
 
 // reportRejections tells the leader which documents are newly rejected, and which are no longer
 // rejected.
-func (f *generation) reportRejections(ctx context.Context, docs []Document, rejected map[string]error) error {
-	known := f.stateFromLeader()
+func (gen *generation) reportRejections(ctx context.Context, docs []Document, rejected map[string]error) error {
+	known := gen.cachedRaftState()
 	if len(rejected) == 0 && len(known.Refused) == 0 {
 		return nil
 	}
 	before := rejectionReasons(known)
-	e, room := record.Event{Generation: f.name}, record.MaxRefused-len(known.Refused)
+	e, room := record.Event{Generation: gen.name}, record.MaxRefused-len(known.Refused)
 	for i := range docs {
 		id := docs[i].ID
 		was, listed := before[id]
@@ -347,10 +351,10 @@ func (f *generation) reportRejections(ctx context.Context, docs []Document, reje
 		return nil
 	}
 	if len(e.Refused) > 0 {
-		f.store.cfg.Logger.WarnContext(ctx, "documents "+
-			"were rejected", "fill", f.name, "count", len(rejected), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
+		gen.store.cfg.Logger.WarnContext(ctx, "documents "+
+			"were rejected", "fill", gen.name, "count", len(rejected), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
 	}
-	return f.store.sendEvent(ctx, e)
+	return gen.store.commitEventViaLeader(ctx, e)
 }
 
 // truncateText cuts text to at most maxLength bytes of valid UTF-8.

@@ -25,8 +25,8 @@ func TestHandleMessages_ReconcilesIfBackfillOmitsInheritingTables(t *testing.T) 
 		if err := s.generation.Handle(t.Context(), []kafkasync.Message{m}); err != nil {
 			t.Fatal(err)
 		}
-		if f := s.record.Next; (f.Passes.Requested != nil) != c.pass || f.Sweep != c.sweep {
-			t.Errorf("%s: got the request %v and the sweep %d, want a request: %t, and %d", name, f.Passes.Requested, f.Sweep, c.pass, c.sweep)
+		if gen := s.record.Next; (gen.Passes.Requested != nil) != c.pass || gen.Sweep != c.sweep {
+			t.Errorf("%s: got the request %v and the sweep %d, want a request: %t, and %d", name, gen.Passes.Requested, gen.Sweep, c.pass, c.sweep)
 		}
 	}
 }

@@ -24,8 +24,8 @@ func redundant(d *Document, stored Stored) bool {
 //
 // The first check reads the target as of its last index refresh, so it can miss a newer write. That
 // adds no risk: even with an up-to-date read, the same write could arrive just after the check.
-func (f *generation) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
-	reader, ok := f.target.Reader.(VersionReader)
+func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document) ([]Document, error) {
+	reader, ok := gen.target.Reader.(VersionReader)
 	if !ok {
 		return docs, nil
 	}
@@ -38,7 +38,7 @@ func (f *generation) dropRedundantWrites(ctx context.Context, docs []Document) (
 	if len(candidates) == 0 {
 		return docs, nil
 	}
-	stored, err := f.findByHash(ctx, candidates)
+	stored, err := gen.findTargetDocsWithEqualHash(ctx, candidates)
 	if err != nil {
 		return nil, err
 	}
@@ -49,6 +49,6 @@ func (f *generation) dropRedundantWrites(ctx context.Context, docs []Document) (
 			unrefreshed = append(unrefreshed, docs[i].ID)
 		}
 	}
-	stored, err = reader.Versions(ctx, f.name, unrefreshed)
+	stored, err = reader.Versions(ctx, gen.name, unrefreshed)
 	return slices.DeleteFunc(docs, func(d Document) bool { return redundant(&d, stored[d.ID]) }), err
 }

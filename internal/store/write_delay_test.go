@@ -67,6 +67,6 @@ func TestDelayMessage_WinsOverSlowWriter(t *testing.T) {
 	}
 }
 
-func TestMutation_SkippingWriteByHashAloneFailsSlowWriterTest(t *testing.T) {
+func TestMutation_SkippingWritesWithoutVersionCheckIsCaughtByTests(t *testing.T) {
 	patch.AssertTestsFail(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestDelayMessage_WinsOverSlowWriter")
 }

@@ -24,11 +24,11 @@ type Queue interface {
 
 // forwardToQueue appends the table's messages to a target that is a message queue, such as a Redis
 // stream, without loading their rows.
-func (f *generation) forwardToQueue(ctx context.Context, batch []kafkasync.Message) error {
+func (gen *generation) forwardToQueue(ctx context.Context, batch []kafkasync.Message) error {
 	docs, truncate := make([]Document, 0, len(batch)), int64(0)
 	for i := range batch {
 		switch m := &batch[i]; {
-		case m.Table != f.def.Table || m.Pipeline != f.def.Pipeline:
+		case m.Table != gen.def.Table || m.Pipeline != gen.def.Pipeline:
 			// Several tables may share the topic.
 		case m.Op == kafkasync.Truncated:
 			truncate = max(truncate, consumer.Version(m))
@@ -40,35 +40,35 @@ func (f *generation) forwardToQueue(ctx context.Context, batch []kafkasync.Messa
 	// the whole batch, so a truncate that failed after the messages were appended would append them
 	// again with each retry.
 	if truncate > 0 {
-		if err := f.target.Writer.DeleteOlder(ctx, f.name, truncate); err != nil {
+		if err := gen.target.Writer.DeleteOlder(ctx, gen.name, truncate); err != nil {
 			return err
 		}
 	}
 	for part := range slices.Chunk(docs, maxKeys) {
-		if _, err := f.target.Writer.Write(ctx, f.name, part); err != nil {
+		if _, err := gen.target.Writer.Write(ctx, gen.name, part); err != nil {
 			return err
 		}
-		f.store.written.Add(uint64(len(part)))
+		gen.store.written.Add(uint64(len(part)))
 	}
 	return nil
 }
 
-// trimQueue deletes the consumed entries of a Queue, and logs new warnings.
-func (f *generation) trimQueue(ctx context.Context, _ *record.Answer, known *record.Generation) error {
-	if f.target.Queue == nil || known.Stage == record.Planned {
+// trimConsumedQueueEntries deletes the consumed entries of a Queue, and logs new warnings.
+func (gen *generation) trimConsumedQueueEntries(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+	if gen.target.Queue == nil || known.Stage == record.Planned {
 		return nil
 	}
-	warnings, err := f.target.Queue.Trim(ctx, f.name)
+	warnings, err := gen.target.Queue.Trim(ctx, gen.name)
 	if err != nil {
 		return err
 	}
-	f.store.mu.Lock()
-	defer f.store.mu.Unlock()
+	gen.store.mu.Lock()
+	defer gen.store.mu.Unlock()
 	for _, w := range warnings {
-		if !slices.Contains(f.store.queueWarnings, w) {
-			f.store.cfg.Logger.WarnContext(ctx, "the store's consumers may have stale data", "err", &w)
+		if !slices.Contains(gen.store.queueWarnings, w) {
+			gen.store.cfg.Logger.WarnContext(ctx, "the store's consumers may have stale data", "err", &w)
 		}
 	}
-	f.store.queueWarnings = warnings
+	gen.store.queueWarnings = warnings
 	return nil
 }

@@ -30,7 +30,7 @@ func (q *recordingQueue) DeleteOlder(_ context.Context, _ string, version int64)
 	return nil
 }
 
-func TestEnqueue_ForwardsMessagesWithoutLoadingRows(t *testing.T) {
+func TestHandleMessages_ForwardsToQueueTargetWithoutQueryingDatabase(t *testing.T) {
 	s, q := newWriteFixture(nil), &recordingQueue{}
 	s.generation.target, s.generation.documents = Target{Writer: q, Queue: q}, nil
 	with := func(key string, op kafkasync.Op, value string) kafkasync.Message {

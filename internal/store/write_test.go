@@ -45,7 +45,7 @@ func newWriteFixture(rows map[string]string) *writeFixture {
 		Client: KafkaClient(false),
 		Report: func(_ context.Context, r *record.Report) (record.Answer, error) {
 			if r.Event != nil && s.leaderErr == nil {
-				s.record.Apply(r.Event, time.Now())
+				s.record.ApplyStoreEvent(r.Event, time.Now())
 			}
 			return record.Answer{Record: s.record, Seq: 100}, s.leaderErr
 		},
@@ -196,7 +196,7 @@ func TestHandleMessages_RecordsRejectedDocumentAndContinues(t *testing.T) {
 }
 
 // The offset of a message is committed once Handle has returned nil.
-func TestHandleMessages_FailsUntilRejectionOrPurgeRequestIsStoredInRaft(t *testing.T) {
+func TestHandleMessages_FailsUntilRaftHasRecordedBadDocumentOrBackfillEnd(t *testing.T) {
 	sweep := message("1", 'r', 30)
 	sweep.Sweep = 20
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
@@ -207,8 +207,8 @@ func TestHandleMessages_FailsUntilRejectionOrPurgeRequestIsStoredInRaft(t *testi
 		}
 		s.leaderErr = nil
 		s.handle(t, m)
-		if f := s.record.Next; f.Sweep != m.Sweep || len(f.Refused) == 0 == (m.Sweep == 0) {
-			t.Errorf("%s: got %+v, want it noted", name, f)
+		if gen := s.record.Next; gen.Sweep != m.Sweep || len(gen.Refused) == 0 == (m.Sweep == 0) {
+			t.Errorf("%s: got %+v, want it noted", name, gen)
 		}
 	}
 }
@@ -257,7 +257,7 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 		}
 		s.rows["999"] = "row"
 		s.generation.docsPerLoad.Store(maxKeys)
-		if err := s.generation.retryRejected(t.Context(), &record.Answer{Now: time.Now().Add(retryInterval)}, s.record.Next); err != nil || len(s.docs) != 993 {
+		if err := s.generation.retryRejectedDocuments(t.Context(), &record.Answer{Now: time.Now().Add(retryInterval)}, s.record.Next); err != nil || len(s.docs) != 993 {
 			t.Errorf("got %v and %d documents, want the one that is ugly no more", err, len(s.docs))
 		}
 	})
@@ -287,7 +287,7 @@ func TestPurgeStale_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
 	}
 }
 
-func TestRun_StopsWritingToUnfencedTargetWhenLeaderIsUnreachable(t *testing.T) {
+func TestRun_StopsWritingWithoutLeaderIfTargetCannotRejectStaleWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cut := newWriteFixture(nil), atomic.Bool{}
 		store := s.generation.store
@@ -356,15 +356,15 @@ func TestReconcileByBackfill_LoadsRowsOnlyAfterCommitIsVisible(t *testing.T) {
 	}
 }
 
-func TestPurgeOfStaleDocuments_IsNotBlockedByInterruptedReconciliation(t *testing.T) {
+func TestStaleDocumentPurge_WaitsForReconciliationExceptAfterBrokerRestart(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newWriteFixture(nil)
 		s.generation.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
-		s.record.Apply(&record.Event{Generation: s.record.Next.Name, Served: true}, time.Now())
-		f := s.record.Served
-		f.Stage, f.Sweep, f.Resending, f.Passes.Current = record.Sent, 5, resending, &record.Pass{ID: 1}
-		if err := s.generation.purgeAndSwitchAfterLoad(t.Context(), &record.Answer{Record: s.record}, f); err != nil || f.Swept != want {
-			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, f.Swept, want)
+		s.record.ApplyStoreEvent(&record.Event{Generation: s.record.Next.Name, Served: true}, time.Now())
+		gen := s.record.Served
+		gen.Stage, gen.Sweep, gen.Resending, gen.Passes.Current = record.Sent, 5, resending, &record.Pass{ID: 1}
+		if err := s.generation.purgeStaleDocsAndSwitchIndex(t.Context(), &record.Answer{Record: s.record}, gen); err != nil || gen.Swept != want {
+			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, gen.Swept, want)
 		}
 	}
 }

@@ -31,10 +31,10 @@ const (
 	VectorsRefused             // the provider has refused a text, so its vector is missing
 )
 
-// StoredHash returns the hash that a target keeps for the document. It excludes the vectors, so
-// that comparisons need no embedding provider. A document whose text the provider has rejected
-// always differs from its row, like any other rejected document.
-func (d *Document) StoredHash() uint64 {
+// ContentHashForTarget returns the hash that a target keeps for the document. It excludes the
+// vectors, so that comparisons need no embedding provider. A document whose text the provider has
+// rejected always differs from its row, like any other rejected document.
+func (d *Document) ContentHashForTarget() uint64 {
 	if d.VectorState == VectorsRefused {
 		return Hash(d.Body) ^ 2
 	}
@@ -51,9 +51,9 @@ func (d *Document) AppendVectors(dst []byte) []byte {
 	return dst
 }
 
-// AppendVectorSources appends a JSON object that maps each vector field of the document to the hash
-// of the model and text that the vector was computed from (Vector.Source).
-func (d *Document) AppendVectorSources(dst []byte) []byte {
+// AppendEmbeddedTextHashes appends a JSON object that maps each vector field of the document to the
+// hash of the model and text that the vector was computed from (Vector.Source).
+func (d *Document) AppendEmbeddedTextHashes(dst []byte) []byte {
 	dst = append(dst, '{')
 	separator := ""
 	for _, v := range d.Vectors {
@@ -77,9 +77,9 @@ type VectorReader interface {
 
 // Leader lets an Embedder read and change the store's Raft state, through the cluster's leader.
 type Leader interface {
-	// Answer returns the store's state as last received from the leader. The caller must not modify
-	// it.
-	Answer() *record.Answer
+	// CachedState returns the store's state as last received from the leader. The caller must not
+	// modify it.
+	CachedState() *record.Answer
 	// Send applies a change to the store's Raft state. When it returns, the change is committed,
 	// and the locally cached state includes the change.
 	Send(ctx context.Context, e record.Event) error
@@ -87,15 +87,15 @@ type Leader interface {
 
 // Embedder is the step between loading and writing that adds vectors to documents.
 type Embedder interface {
-	// Write adds vectors to documents, and passes them to the target's Writer. A failure of the
-	// provider is no error: the documents are written with VectorsPending.
-	Write(ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document) (refused map[string]error, err error)
-	// Maintain is called every few seconds. It records in Raft how many model tokens were used, and
-	// tests whether an embedding API that has failed works again. It returns why an API is
-	// unavailable, or nil.
-	Maintain(ctx context.Context, leader Leader) error
-	// Available reports whether Write can compute all of these vectors now.
-	Available(leader Leader, embeds []record.Embed) bool
+	// EmbedAndWrite adds vectors to documents, and passes them to the target's Writer. A failure of
+	// the provider is no error: the documents are written with VectorsPending.
+	EmbedAndWrite(ctx context.Context, leader Leader, generation string, embeds []record.Embed, docs []Document) (refused map[string]error, err error)
+	// CheckProvidersAndSaveUsage is called every few seconds. It records in Raft how many model
+	// tokens were used, and tests whether an embedding API that has failed works again. It returns
+	// why an API is unavailable, or nil.
+	CheckProvidersAndSaveUsage(ctx context.Context, leader Leader) error
+	// CanEmbedNow reports whether Write can compute all of these vectors now.
+	CanEmbedNow(leader Leader, embeds []record.Embed) bool
 	// Counts returns the counters since the Embedder was built.
 	Counts() record.EmbedCounts
 }
@@ -104,147 +104,149 @@ type Embedder interface {
 // the cluster's leader.
 type storeLeader struct{ *Store }
 
-func (s storeLeader) Answer() *record.Answer { return s.answer.Load() }
+func (s storeLeader) CachedState() *record.Answer { return s.answer.Load() }
 
-func (s storeLeader) Send(ctx context.Context, e record.Event) error { return s.sendEvent(ctx, e) }
+func (s storeLeader) Send(ctx context.Context, e record.Event) error {
+	return s.commitEventViaLeader(ctx, e)
+}
 
 // embedSettings returns the settings of each vector field that this process computes for the index,
 // or nil if there are none.
-func (f *generation) embedSettings() []record.Embed {
-	switch own := &f.store.cfg.Definition; {
-	case f.target.Embedder == nil:
+func (gen *generation) embedSettings() []record.Embed {
+	switch own := &gen.store.cfg.Definition; {
+	case gen.target.Embedder == nil:
 		return nil
-	case f.def.Hash == own.Hash: // a leader of an earlier release drops Embeds from the record
+	case gen.def.Hash == own.Hash: // a leader of an earlier release drops Embeds from the record
 		return own.Embeds
 	}
-	return f.def.Embeds
+	return gen.def.Embeds
 }
 
 // writeToTarget writes loaded documents to the target. If the index has vector fields, it computes
 // the embeddings first.
-func (f *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
-	if embeds := f.embedSettings(); len(embeds) > 0 {
-		return f.target.Embedder.Write(ctx, storeLeader{f.store}, f.name, embeds, docs)
+func (gen *generation) writeToTarget(ctx context.Context, docs []Document) (refused map[string]error, err error) {
+	if embeds := gen.embedSettings(); len(embeds) > 0 {
+		return gen.target.Embedder.EmbedAndWrite(ctx, storeLeader{gen.store}, gen.name, embeds, docs)
 	}
-	return f.target.Writer.Write(ctx, f.name, docs)
+	return gen.target.Writer.Write(ctx, gen.name, docs)
 }
 
 // vectorTasks returns the background tasks for vector embeddings, or nil if the store has none.
-func (f *generation) vectorTasks() []task {
-	if f.target.Embedder == nil {
+func (gen *generation) vectorTasks() []task {
+	if gen.target.Embedder == nil {
 		return nil
 	}
 	return []task{
-		{"embed", checkInterval, true, []step{f.maintainEmbedder}},
-		{"count vectors", checkInterval, false, []step{f.countPendingVectors}},
-		{"finish vectors", afterReport, false, []step{f.embedPendingDocuments}},
+		{"embed", checkInterval, true, []step{gen.checkEmbeddingProviders}},
+		{"count vectors", checkInterval, false, []step{gen.updateUnembeddedDocCount}},
+		{"finish vectors", afterReport, false, []step{gen.embedPendingDocuments}},
 	}
 }
 
-func (f *generation) maintainEmbedder(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.NewestGeneration() {
+func (gen *generation) checkEmbeddingProviders(ctx context.Context, answer *record.Answer, known *record.Generation) error {
+	if known != answer.Record.NewestIndex() {
 		return nil
 	}
-	return f.target.Embedder.Maintain(ctx, storeLeader{f.store})
+	return gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, storeLeader{gen.store})
 }
 
 // listPendingVectors returns up to limit documents whose embeddings are not computed yet, and
 // counts them all.
-func (f *generation) listPendingVectors(ctx context.Context, limit int) ([]string, error) {
-	reader, ok := f.target.Reader.(VectorReader)
-	if !ok || len(f.embedSettings()) == 0 {
+func (gen *generation) listPendingVectors(ctx context.Context, limit int) ([]string, error) {
+	reader, ok := gen.target.Reader.(VectorReader)
+	if !ok || len(gen.embedSettings()) == 0 {
 		return nil, nil
 	}
-	f.countingVectors.Lock()
-	defer f.countingVectors.Unlock()
-	ids, total, err := reader.ListPending(ctx, f.name, limit)
+	gen.countingVectors.Lock()
+	defer gen.countingVectors.Unlock()
+	ids, total, err := reader.ListPending(ctx, gen.name, limit)
 	if err != nil {
 		return nil, fmt.Errorf("listing the documents that wait for a vector: %w", err)
 	}
-	f.pendingVectors.Store(total)
+	gen.pendingVectors.Store(total)
 	return ids, nil
 }
 
-func (f *generation) countPendingVectors(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+func (gen *generation) updateUnembeddedDocCount(ctx context.Context, _ *record.Answer, known *record.Generation) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
-	_, err := f.listPendingVectors(ctx, 0)
+	_, err := gen.listPendingVectors(ctx, 0)
 	return err
 }
 
 // recountPendingVectors counts the documents whose embeddings are not computed yet. It refreshes
 // the index first, so that the count includes every acknowledged write.
-func (f *generation) recountPendingVectors(ctx context.Context) error {
-	if err := f.refreshTarget(ctx); err != nil {
+func (gen *generation) recountPendingVectors(ctx context.Context) error {
+	if err := gen.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
-	_, err := f.listPendingVectors(ctx, 0)
+	_, err := gen.listPendingVectors(ctx, 0)
 	return err
 }
 
-// hasPendingVectors reports whether a document that is not rejected still lacks an up-to-date
-// embedding. Its callers run several times a second, so it does not recount while the last count,
-// which may be too high, says yes.
-func (f *generation) hasPendingVectors(ctx context.Context) (bool, error) {
-	known := f.stateFromLeader()
-	if len(f.embedSettings()) == 0 {
+// hasDocsAwaitingEmbedding reports whether a document that is not rejected still lacks an
+// up-to-date embedding. Its callers run several times a second, so it does not recount while the
+// last count, which may be too high, says yes.
+func (gen *generation) hasDocsAwaitingEmbedding(ctx context.Context) (bool, error) {
+	known := gen.cachedRaftState()
+	if len(gen.embedSettings()) == 0 {
 		return false, nil
 	}
-	if f.pendingVectors.Load() > int64(len(known.Refused)) {
+	if gen.pendingVectors.Load() > int64(len(known.Refused)) {
 		return true, nil
 	}
-	if err := f.refreshTarget(ctx); err != nil {
+	if err := gen.makeWritesSearchable(ctx); err != nil {
 		return false, err
 	}
-	ids, err := f.listPendingVectors(ctx, record.MaxRefused+1)
+	ids, err := gen.listPendingVectors(ctx, record.MaxRefused+1)
 	rejected := rejectionReasons(known)
 	return slices.ContainsFunc(ids, func(id string) bool { return rejected[id] == "" }), err
 }
 
-func (f *generation) canEmbed() bool {
-	embeds := f.embedSettings()
-	return len(embeds) > 0 && f.target.Embedder.Available(storeLeader{f.store}, embeds)
+func (gen *generation) isEmbeddingAPIAvailable() bool {
+	embeds := gen.embedSettings()
+	return len(embeds) > 0 && gen.target.Embedder.CanEmbedNow(storeLeader{gen.store}, embeds)
 }
 
 // embedPendingDocuments rewrites the documents whose embeddings are not computed yet. The target is
 // the only record of them, so the backlog has no size limit and survives any crash.
-func (f *generation) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Generation) error {
-	for known.Stage == record.Sent && f.pendingVectors.Load() > 0 && f.canEmbed() && f.store.answer.Load().InCharge {
-		version, err := f.reserveVersion(ctx)
+func (gen *generation) embedPendingDocuments(ctx context.Context, _ *record.Answer, known *record.Generation) error {
+	for known.Stage == record.Sent && gen.pendingVectors.Load() > 0 && gen.isEmbeddingAPIAvailable() && gen.store.answer.Load().InCharge {
+		version, err := gen.reserveDocumentVersion(ctx)
 		if err != nil {
 			return err
 		}
-		if err := f.awaitMessagesHandled(ctx); err != nil { // see repairMismatches
+		if err := gen.awaitMessagesHandled(ctx); err != nil { // see repairMismatches
 			return err
 		}
-		ids, err := f.listPendingVectors(ctx, maxKeys)
+		ids, err := gen.listPendingVectors(ctx, maxKeys)
 		if err != nil {
 			return err
 		}
-		before := f.pendingVectors.Load()
+		before := gen.pendingVectors.Load()
 		// A document that the target has rejected keeps its outdated vectors, and is left to
-		// retryRejected.
-		rejected := rejectionReasons(f.stateFromLeader())
+		// retryRejectedDocuments.
+		rejected := rejectionReasons(gen.cachedRaftState())
 		ids = slices.DeleteFunc(ids, func(id string) bool { return rejected[id] != "" })
-		if err := f.write(ctx, documentsAtVersion(ids, version)); err != nil {
+		if err := gen.write(ctx, newDocumentsWithVersion(ids, version)); err != nil {
 			return err
 		}
-		if err := f.recountPendingVectors(ctx); err != nil {
+		if err := gen.recountPendingVectors(ctx); err != nil {
 			return err
 		}
-		if f.pendingVectors.Load() >= before && !wait.For(ctx, checkInterval) {
+		if gen.pendingVectors.Load() >= before && !wait.For(ctx, checkInterval) {
 			return context.Cause(ctx)
 		}
 	}
 	return nil
 }
 
-// checkModelChange returns an error if the configured embedding model would overwrite another
-// model's vectors while applications search them.
-func (s *Store) checkModelChange(known *record.Record) error {
+// refuseUnsafeEmbeddingModelChange returns an error if the configured embedding model would
+// overwrite another model's vectors while applications search them.
+func (s *Store) refuseUnsafeEmbeddingModelChange(known *record.Record) error {
 	field := known.FieldWithChangedModel(&s.cfg.Definition)
-	if field == "" || s.isEphemeral() {
+	if field == "" || s.runsWithEphemeralFlag() {
 		return nil
 	}
 	return &kafkasync.Fault{

@@ -33,9 +33,9 @@ const (
 	Level = DependenciesSince
 )
 
-// StoreBackfill is the Raft command that creates, updates or deletes one backfill, and atomically
+// SaveBackfill is the Raft command that creates, updates or deletes one backfill, and atomically
 // removes the gaps (missed changes) that are now repaired.
-type StoreBackfill struct {
+type SaveBackfill struct {
 	Pipeline string
 	ID       uint64 // 0 creates a backfill with the next ID
 	Revision uint64 // the revision that the proposer read
@@ -43,14 +43,14 @@ type StoreBackfill struct {
 	Closed   []source.Gap
 }
 
-func (StoreBackfill) commandKind() kind { return kindBackfill }
+func (SaveBackfill) commandKind() kind { return kindBackfill }
 
-func (c StoreBackfill) appendFields(b []byte) []byte {
+func (c SaveBackfill) appendEncodedFields(b []byte) []byte {
 	b = codec.PutUint(codec.PutUint(codec.PutString(b, c.Pipeline), c.ID), c.Revision)
-	return putGaps(codec.PutString(b, c.Data), c.Closed)
+	return encodeMissedChangeRanges(codec.PutString(b, c.Data), c.Closed)
 }
 
-func (s *State) applyStoreBackfill(c StoreBackfill) (Record, error) {
+func (s *State) applySaveBackfill(c SaveBackfill) (PipelineState, error) {
 	r, known := s.pipelines[c.Pipeline]
 	at := slices.IndexFunc(r.Backfills, func(f Backfill) bool { return f.ID == c.ID })
 	switch {
@@ -85,7 +85,7 @@ func (s *State) applyStoreBackfill(c StoreBackfill) (Record, error) {
 	return r, nil
 }
 
-func (r *Record) removeRepairedGaps(closed []source.Gap) {
+func (r *PipelineState) removeRepairedGaps(closed []source.Gap) {
 	var open []source.Gap
 	for _, g := range r.gaps {
 		if !slices.Contains(closed, g) {

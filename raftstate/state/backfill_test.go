@@ -15,11 +15,11 @@ import (
 func (m *model) backfills(pipeline string) (backfills []Backfill, last uint64) {
 	for _, c := range m.accepted {
 		switch c := c.(type) {
-		case Drop:
+		case DropPipeline:
 			if c.Pipeline == pipeline {
 				backfills = nil
 			}
-		case StoreBackfill:
+		case SaveBackfill:
 			made := c.ID == 0 && c.Data != ""
 			if c.ID == 0 {
 				last++
@@ -46,7 +46,7 @@ func (m *model) backfills(pipeline string) (backfills []Backfill, last uint64) {
 	return backfills, last
 }
 
-func (m *model) acceptsBackfill(c StoreBackfill) bool {
+func (m *model) acceptsBackfill(c SaveBackfill) bool {
 	if m.epoch(c.Pipeline) == 0 {
 		return false
 	}
@@ -67,8 +67,8 @@ func without(all map[string][]source.Gap, closed []source.Gap) map[string][]sour
 	return left
 }
 
-func randomBackfill(rng *rand.Rand, s *State, pipeline string) StoreBackfill {
-	c := StoreBackfill{Pipeline: pipeline, Data: []string{"x", "y", ""}[rng.IntN(3)]}
+func randomBackfill(rng *rand.Rand, s *State, pipeline string) SaveBackfill {
+	c := SaveBackfill{Pipeline: pipeline, Data: []string{"x", "y", ""}[rng.IntN(3)]}
 	r := s.pipelines[pipeline]
 	if len(r.Backfills) > 0 && rng.IntN(3) > 0 {
 		f := r.Backfills[rng.IntN(len(r.Backfills))]
@@ -80,32 +80,32 @@ func randomBackfill(rng *rand.Rand, s *State, pipeline string) StoreBackfill {
 	return c
 }
 
-func TestStoreBackfill_RequiresLatestRevision(t *testing.T) {
+func TestSaveBackfill_RejectsUpdateBasedOnStaleRevision(t *testing.T) {
 	s := New()
-	mustApply(t, &s, Grant{"shop", "a", 100})
-	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Data: "one"})
-	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Data: "two"})
-	mustApply(t, &s, StoreBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, paused"})
-	if _, err := s.Apply(StoreBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, further"}); !errors.Is(err, ErrBackfillChanged) {
+	mustApply(t, &s, GrantLease{"shop", "a", 100})
+	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "one"})
+	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "two"})
+	mustApply(t, &s, SaveBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, paused"})
+	if _, err := s.Apply(SaveBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, further"}); !errors.Is(err, ErrBackfillChanged) {
 		t.Errorf("got %v for a change of revision 1, want ErrBackfillChanged", err)
 	}
 	want := []Backfill{{1, 2, "one, paused"}, {2, 1, "two"}}
 	if got := s.pipelines["shop"].Backfills; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	mustApply(t, &s, StoreBackfill{Pipeline: "shop", ID: 2, Revision: 1})
-	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Data: "three"})
+	mustApply(t, &s, SaveBackfill{Pipeline: "shop", ID: 2, Revision: 1})
+	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "three"})
 	if got := s.pipelines["shop"].Backfills[1].ID; got != 3 {
 		t.Errorf("got the ID %d after the second was forgotten, want 3", got)
 	}
 }
 
-func TestStoreBackfill_RemovesRepairedRangesOfMissedChanges(t *testing.T) {
+func TestSaveBackfill_ClearsOnlyTheMissedChangesThatItRepaired(t *testing.T) {
 	s := New()
 	first, second := source.Gap{Table: "t", To: "0/3", Cause: "late"}, source.Gap{Table: "t", From: "0/4", To: "0/5", Cause: "lost"}
-	mustApply(t, &s, Grant{"shop", "a", 100})
-	mustApply(t, &s, Cover{Pipeline: "shop", Epoch: 1, Covered: []source.Coverage{{Table: "t"}}, Gaps: []source.Gap{first, second}})
-	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Closed: []source.Gap{first}})
+	mustApply(t, &s, GrantLease{"shop", "a", 100})
+	mustApply(t, &s, SetCapturedTables{Pipeline: "shop", Epoch: 1, Covered: []source.Coverage{{Table: "t"}}, Gaps: []source.Gap{first, second}})
+	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Closed: []source.Gap{first}})
 	if got := s.pipelines["shop"].gaps; !slices.Equal(got, []source.Gap{second}) {
 		t.Errorf("got %v, want only the gap that nobody has backfilled: %v", got, second)
 	}
@@ -114,12 +114,12 @@ func TestStoreBackfill_RemovesRepairedRangesOfMissedChanges(t *testing.T) {
 // A cluster that has never had a backfill may still have members on the previous release.
 func TestEncodeSnapshot_WritesVersion3UntilFirstBackfill(t *testing.T) {
 	s := New()
-	mustApply(t, &s, Grant{"shop", "a", 100})
+	mustApply(t, &s, GrantLease{"shop", "a", 100})
 	if got := EncodeSnapshot(s)[0]; got != 3 {
 		t.Errorf("got version %d without a backfill, want 3", got)
 	}
-	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Data: "x"})
-	mustApply(t, &s, StoreBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "xy"})
+	mustApply(t, &s, SaveBackfill{Pipeline: "shop", Data: "x"})
+	mustApply(t, &s, SaveBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "xy"})
 	want := "04" + "00000000" + "0000000000000001" +
 		"0000000473686f70" + "0000000000000001" + "0000000161" + "0000000000000000" + "00000000" + "0000000000000064" + "00" +
 		"0000000000000000" + "0000000000000000" + "00" + "00000000" +

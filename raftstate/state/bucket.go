@@ -22,14 +22,14 @@ const PausesSince = 2
 // encoding.
 type Bucket[T any] struct {
 	prefix string
-	encode func(T) []DelayRule // returns nil for the zero value
-	decode func([]DelayRule) T // never called with an empty slice
+	encode func(T) []RedeliveryRule // returns nil for the zero value
+	decode func([]RedeliveryRule) T // never called with an empty slice
 }
 
-// Put returns the Raft command that stores value under key; the zero value deletes the key. See
-// Bucket for why the command has this unrelated type.
-func (b Bucket[T]) Put(key string, value T) Name {
-	return Name{Member: b.prefix + key, DelayRules: b.encode(value)}
+// CommandToPut returns the Raft command that stores value under key; the zero value deletes the
+// key. See Bucket for why the command has this unrelated type.
+func (b Bucket[T]) CommandToPut(key string, value T) SetRedeliveryRules {
+	return SetRedeliveryRules{Member: b.prefix + key, DelayRules: b.encode(value)}
 }
 
 // Get returns the value of a key, or the zero value.
@@ -55,65 +55,65 @@ func (b Bucket[T]) All(s *State) map[string]T {
 func PauseTimesBucket() Bucket[time.Time] {
 	return Bucket[time.Time]{
 		prefix: "paused/",
-		encode: func(since time.Time) []DelayRule {
+		encode: func(since time.Time) []RedeliveryRule {
 			if since.IsZero() {
 				return nil
 			}
-			return []DelayRule{timeToDelayRule(since)}
+			return []RedeliveryRule{packTimeIntoRule(since)}
 		},
-		decode: func(delayRules []DelayRule) time.Time { return delayRuleToTime(delayRules[0]) },
+		decode: func(delayRules []RedeliveryRule) time.Time { return unpackTimeFromRule(delayRules[0]) },
 	}
 }
 
-// SlotOverflowTimes holds, for each pipeline, the times at which it resumed after its slot exceeded
-// the WAL retention limit.
-func SlotOverflowTimes() Bucket[[]time.Time] {
-	return newSliceBucket("overflows/", timeToDelayRule, delayRuleToTime)
+// WALLimitExceededTimesBucket holds, for each pipeline, the times at which it resumed after its
+// slot exceeded the WAL retention limit.
+func WALLimitExceededTimesBucket() Bucket[[]time.Time] {
+	return newSliceBucket("overflows/", packTimeIntoRule, unpackTimeFromRule)
 }
 
 // TopicOffsetsBucket holds, for each pipeline, the offsets that Kafka has acknowledged, as strings
 // such as "products TOPIC_ID 120,98". Package pipeline defines the format. Every string must
 // contain a space, so that it cannot be mistaken for a topic name (see Bucket).
 func TopicOffsetsBucket() Bucket[[]string] {
-	return newSliceBucket("topics/", func(text string) DelayRule { return DelayRule{Topics: text} }, func(n DelayRule) string { return n.Topics })
+	return newSliceBucket("topics/", func(text string) RedeliveryRule { return RedeliveryRule{Topics: text} }, func(n RedeliveryRule) string { return n.Topics })
 }
 
 // StoreRecordsBucket holds the encoded state of each store (a query and the index or cache kept
 // equal to it), by store name.
 func StoreRecordsBucket() Bucket[string] { return newStringBucket("stores/") }
 
-// TargetOwnershipBucket holds the data that keeps two kafkasync installations, such as staging and
+// IndexOwnershipBucket holds the data that keeps two kafkasync installations, such as staging and
 // production, from writing to the same index or cache. That is this installation's random ID, and
 // the permissions that `kafkasync store adopt` has given to take over another installation's index.
-func TargetOwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
+func IndexOwnershipBucket() Bucket[string] { return newStringBucket("ownership/") }
 
 func newStringBucket(prefix string) Bucket[string] {
 	return Bucket[string]{
 		prefix: prefix,
-		encode: func(record string) []DelayRule {
+		encode: func(record string) []RedeliveryRule {
 			if record == "" {
 				return nil
 			}
-			return []DelayRule{{Topics: " " + record}}
+			return []RedeliveryRule{{Topics: " " + record}}
 		},
-		decode: func(delayRules []DelayRule) string { return strings.TrimPrefix(delayRules[0].Topics, " ") },
+		decode: func(delayRules []RedeliveryRule) string { return strings.TrimPrefix(delayRules[0].Topics, " ") },
 	}
 }
 
-// DeletePipelineCommands returns the Raft commands that delete a pipeline's pause time, its
+// CommandsToDeletePipeline returns the Raft commands that delete a pipeline's pause time, its
 // acknowledged Kafka offsets, and the times at which its slot exceeded the WAL retention limit.
-func DeletePipelineCommands(pipeline string) []Name {
-	return []Name{PauseTimesBucket().Put(pipeline, time.Time{}), TopicOffsetsBucket().Put(pipeline, nil), SlotOverflowTimes().Put(pipeline, nil)}
+func CommandsToDeletePipeline(pipeline string) []SetRedeliveryRules {
+	return []SetRedeliveryRules{PauseTimesBucket().CommandToPut(pipeline, time.Time{}), TopicOffsetsBucket().CommandToPut(pipeline, nil), WALLimitExceededTimesBucket().CommandToPut(pipeline, nil)}
 }
 
 // newSliceBucket returns a Bucket whose values are slices. To stay readable by older releases, a
-// Bucket must disguise each value as a list of DelayRule (see Bucket), so encode and decode convert
-// one element to and from that type.
-func newSliceBucket[E any](prefix string, encode func(E) DelayRule, decode func(DelayRule) E) Bucket[[]E] {
+// Bucket must disguise each value as a list of RedeliveryRule (see Bucket), so encode and decode
+// convert one element to and from that type.
+func newSliceBucket[E any](prefix string, encode func(E) RedeliveryRule, decode func(RedeliveryRule) E) Bucket[[]E] {
 	return Bucket[[]E]{
 		prefix: prefix,
-		encode: func(list []E) []DelayRule { return mapSlice(list, encode) },
-		decode: func(delayRules []DelayRule) []E { return mapSlice(delayRules, decode) },
+		encode: func(list []E) []RedeliveryRule { return mapSlice(list, encode) },
+		decode: func(delayRules []RedeliveryRule) []E { return mapSlice(delayRules, decode) },
 	}
 }
 
@@ -124,8 +124,10 @@ func mapSlice[From, To any](list []From, convert func(From) To) (converted []To)
 	return converted
 }
 
-// timeToDelayRule packs a time into a DelayRule, the only type that a Bucket can store. The Delay
-// is the nanoseconds since 1970.
-func timeToDelayRule(at time.Time) DelayRule { return DelayRule{Delay: time.Duration(at.UnixNano())} }
+// packTimeIntoRule packs a time into a RedeliveryRule, the only type that a Bucket can store. The
+// Delay is the nanoseconds since 1970.
+func packTimeIntoRule(at time.Time) RedeliveryRule {
+	return RedeliveryRule{Delay: time.Duration(at.UnixNano())}
+}
 
-func delayRuleToTime(n DelayRule) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }
+func unpackTimeFromRule(n RedeliveryRule) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }

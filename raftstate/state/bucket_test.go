@@ -11,14 +11,14 @@ import (
 
 // The first release decodes a pause as a member's redelivery rules. It must neither stop at the
 // pause nor keep a pair in use because of it.
-func TestPauses_EncodingIsBackwardCompatible(t *testing.T) {
+func TestPausedPipeline_EncodingIsReadableByFirstRelease(t *testing.T) {
 	since := time.Date(2026, 12, 1, 8, 30, 0, 123000, time.UTC)
-	data := Encode(PauseTimesBucket().Put("shop", since))
+	data := Encode(PauseTimesBucket().CommandToPut("shop", since))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "paused/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
 	s := New()
-	for _, c := range []Command{Grant{Pipeline: "shop", Holder: "a"}, Grant{Pipeline: "other", Holder: "a"}, PauseTimesBucket().Put("shop", since)} {
+	for _, c := range []Command{GrantLease{Pipeline: "shop", Holder: "a"}, GrantLease{Pipeline: "other", Holder: "a"}, PauseTimesBucket().CommandToPut("shop", since)} {
 		decoded, err := Decode(Encode(c))
 		if err != nil {
 			t.Fatal(err)
@@ -37,24 +37,24 @@ func TestPauses_EncodingIsBackwardCompatible(t *testing.T) {
 			t.Errorf("pipeline %s: got paused since %v, want only shop, since %v", p.Name, p.Paused, since)
 		}
 	}
-	for _, n := range restored.DelayRules()["paused/shop"] {
+	for _, n := range restored.RedeliveryRules()["paused/shop"] {
 		if glob.Match(n.Topics, "products") {
 			t.Errorf("%+v names a topic", n)
 		}
 	}
-	if _, err := restored.Apply(PauseTimesBucket().Put("shop", time.Time{})); err != nil || len(restored.DelayRules()) != 0 {
-		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.DelayRules())
+	if _, err := restored.Apply(PauseTimesBucket().CommandToPut("shop", time.Time{})); err != nil || len(restored.RedeliveryRules()) != 0 {
+		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.RedeliveryRules())
 	}
 }
 
 func TestTopicOffsets_EncodingIsBackwardCompatible(t *testing.T) {
 	texts := []string{"products 5f2XQw 12,0", "variants  7"}
-	data := Encode(TopicOffsetsBucket().Put("shop", texts))
+	data := Encode(TopicOffsetsBucket().CommandToPut("shop", texts))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "topics/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
 	s := New()
-	for _, c := range []Command{TopicOffsetsBucket().Put("shop", []string{"products 5f2XQw 11,0"}), TopicOffsetsBucket().Put("shop", texts)} {
+	for _, c := range []Command{TopicOffsetsBucket().CommandToPut("shop", []string{"products 5f2XQw 11,0"}), TopicOffsetsBucket().CommandToPut("shop", texts)} {
 		if _, err := s.Apply(c); err != nil {
 			t.Fatal(err)
 		}
@@ -66,48 +66,48 @@ func TestTopicOffsets_EncodingIsBackwardCompatible(t *testing.T) {
 	if got := TopicOffsetsBucket().Get(&restored, "shop"); !slices.Equal(got, texts) || TopicOffsetsBucket().Get(&restored, "other") != nil {
 		t.Errorf("got %q, want %q, and nothing of another pipeline", got, texts)
 	}
-	for _, n := range restored.DelayRules()["topics/shop"] {
+	for _, n := range restored.RedeliveryRules()["topics/shop"] {
 		if glob.Match(n.Topics, "products") || glob.Match(n.Topics, "variants") {
 			t.Errorf("%+v names a topic", n)
 		}
 	}
-	for _, c := range DeletePipelineCommands("shop") {
+	for _, c := range CommandsToDeletePipeline("shop") {
 		if _, err := restored.Apply(c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(restored.DelayRules()) != 0 {
-		t.Errorf("got %v, want nothing left of a pipeline that is forgotten", restored.DelayRules())
+	if len(restored.RedeliveryRules()) != 0 {
+		t.Errorf("got %v, want nothing left of a pipeline that is forgotten", restored.RedeliveryRules())
 	}
 }
 
-func TestSlotOverflowTimes_SurviveSnapshot(t *testing.T) {
+func TestWALLimitExceededTimes_SurviveRaftSnapshot(t *testing.T) {
 	times := []time.Time{time.Date(2026, 12, 1, 8, 0, 0, 0, time.UTC), time.Date(2026, 12, 1, 9, 0, 0, 5, time.UTC)}
 	s := New()
-	if _, err := s.Apply(SlotOverflowTimes().Put("shop", times)); err != nil {
+	if _, err := s.Apply(WALLimitExceededTimesBucket().CommandToPut("shop", times)); err != nil {
 		t.Fatal(err)
 	}
 	restored, err := DecodeSnapshot(EncodeSnapshot(s))
-	if err != nil || !slices.Equal(SlotOverflowTimes().Get(&restored, "shop"), times) {
-		t.Errorf("got %v, %v, want %v", SlotOverflowTimes().Get(&restored, "shop"), err, times)
+	if err != nil || !slices.Equal(WALLimitExceededTimesBucket().Get(&restored, "shop"), times) {
+		t.Errorf("got %v, %v, want %v", WALLimitExceededTimesBucket().Get(&restored, "shop"), err, times)
 	}
-	for _, forget := range DeletePipelineCommands("shop") {
+	for _, forget := range CommandsToDeletePipeline("shop") {
 		if _, err := restored.Apply(forget); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if left := restored.DelayRules(); len(left) != 0 {
+	if left := restored.RedeliveryRules(); len(left) != 0 {
 		t.Errorf("got %v after the pipeline was dropped, want nothing", left)
 	}
 }
 
 func TestStores_EncodingIsBackwardCompatible(t *testing.T) {
-	put := StoreRecordsBucket().Put("search", `{"rows":3}`)
-	if want := []DelayRule{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.DelayRules, want) {
+	put := StoreRecordsBucket().CommandToPut("search", `{"rows":3}`)
+	if want := []RedeliveryRule{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.DelayRules, want) {
 		t.Errorf("got %+v, want the namings %+v of stores/search", put, want)
 	}
 	s := New()
-	for _, c := range []Command{put, StoreRecordsBucket().Put("cache", "{}"), TopicOffsetsBucket().Put("search", []string{"t 1"}), StoreRecordsBucket().Put("cache", "")} {
+	for _, c := range []Command{put, StoreRecordsBucket().CommandToPut("cache", "{}"), TopicOffsetsBucket().CommandToPut("search", []string{"t 1"}), StoreRecordsBucket().CommandToPut("cache", "")} {
 		if _, err := s.Apply(c); err != nil {
 			t.Fatal(err)
 		}

@@ -18,42 +18,42 @@ func TestEncode_BytesAreStable(t *testing.T) {
 		command Command
 		want    string
 	}{
-		{Identify{ClusterID: "c1"}, "0101" + "000000026331"},
-		{Grant{Pipeline: "shop", Holder: "a", Micros: 1_700_000_000_000_000}, "0201" + "0000000473686f70" + "0000000161" + "00060a24181e4000"},
+		{SetClusterID{ClusterID: "c1"}, "0101" + "000000026331"},
+		{GrantLease{Pipeline: "shop", Holder: "a", Micros: 1_700_000_000_000_000}, "0201" + "0000000473686f70" + "0000000161" + "00060a24181e4000"},
 		{
 			Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15"},
 			"0302" + "0000000473686f70" + "0000000000000003" + "0000000000000007" + "00000004302f3136" + "00000004302f3135",
 		},
-		{Raise{Pipeline: "shop", Epoch: 3, Ceiling: -1}, "0401" + "0000000473686f70" + "0000000000000003" + "ffffffffffffffff"},
-		{Declare{Pipeline: "", Epoch: 1}, "0501" + "00000000" + "0000000000000001"},
+		{ReserveSequenceNumbers{Pipeline: "shop", Epoch: 3, Ceiling: -1}, "0401" + "0000000473686f70" + "0000000000000003" + "ffffffffffffffff"},
+		{MarkDatabaseSetupStarted{Pipeline: "", Epoch: 1}, "0501" + "00000000" + "0000000000000001"},
 		{
-			Cover{
+			SetCapturedTables{
 				Pipeline: "shop", Epoch: 3, Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}, {Table: "u"}},
 				Gaps: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}},
 			}, "0601" + "0000000473686f70" + "0000000000000003" +
 				"0000000000000002" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" + "0000000175" + "000000000000000000000000" +
 				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178",
 		},
-		{Cover{Pipeline: "shop", Epoch: 3}, "0601" + "0000000473686f70" + "0000000000000003" + "0000000000000000" + "0000000000000000"},
-		{Skip{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"}, "0701" + "0000000473686f70" + "0000000000000003" + "00000004302f3136" + "0000000178"},
-		{Drop{Pipeline: "shop", Epoch: 3}, "0801" + "0000000473686f70" + "0000000000000003"},
+		{SetCapturedTables{Pipeline: "shop", Epoch: 3}, "0601" + "0000000473686f70" + "0000000000000003" + "0000000000000000" + "0000000000000000"},
+		{SkipChanges{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"}, "0701" + "0000000473686f70" + "0000000000000003" + "00000004302f3136" + "0000000178"},
+		{DropPipeline{Pipeline: "shop", Epoch: 3}, "0801" + "0000000473686f70" + "0000000000000003"},
 		{
-			Use{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: 5 * time.Minute, ID: "x", Ends: []int64{7, 0}}},
+			RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: 5 * time.Minute, ID: "x", Ends: []int64{7, 0}}},
 			"0901" + "0000000473686f70" + "0000000000000003" + "0000000174" + "00000045d964b800" + "0000000178" +
 				"0000000000000002" + "0000000000000007" + "0000000000000000",
 		},
 		{
-			Use{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: time.Millisecond}},
+			RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 3, Pair: kafkasync.Pair{Topic: "t", Delay: time.Millisecond}},
 			"0901" + "0000000473686f70" + "0000000000000003" + "0000000174" + "00000000000f4240" + "00000000" + "0000000000000000",
 		},
 		{
-			Name{Member: "a", DelayRules: []DelayRule{{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}}},
+			SetRedeliveryRules{Member: "a", DelayRules: []RedeliveryRule{{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}}},
 			"0a01" + "0000000161" + "0000000000000002" + "0000000673686f702e2a" + "000000003b9aca00" + "0000000174" + "00000045d964b800",
 		},
-		{Name{Member: "a"}, "0a01" + "0000000161" + "0000000000000000"},
-		{Release{Topic: "t", Delay: 5 * time.Minute, Revision: 4}, "0b01" + "0000000174" + "00000045d964b800" + "0000000000000004"},
+		{SetRedeliveryRules{Member: "a"}, "0a01" + "0000000161" + "0000000000000000"},
+		{UnregisterTopicForRedelivery{Topic: "t", Delay: 5 * time.Minute, Revision: 4}, "0b01" + "0000000174" + "00000045d964b800" + "0000000000000004"},
 		{
-			StoreBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "{}", Closed: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}}},
+			SaveBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "{}", Closed: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}}},
 			"0c01" + "0000000473686f70" + "0000000000000002" + "0000000000000003" + "000000027b7d" +
 				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178",
 		},
@@ -96,21 +96,21 @@ func TestDecode_RejectsMalformedCommands(t *testing.T) {
 		"no version":           {1},
 		"an unknown kind":      {99, 1},
 		"kind zero":            {0, 1},
-		"a newer version":      {byte(kindDeclare), 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1},
-		"version zero":         {byte(kindDeclare), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1},
+		"a newer version":      {byte(kindMarkSetupStarted), 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1},
+		"version zero":         {byte(kindMarkSetupStarted), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1},
 		"a newer commit":       append([]byte{byte(kindCommit), 3}, whole[2:]...),
 		"more than version 1":  append([]byte{byte(kindCommit), 1}, whole[2:]...),
 		"something left over":  append(bytes.Clone(whole), 0),
-		"a length beyond it":   {byte(kindIdentify), 1, 0, 0, 0, 9, 'x'},
-		"a length beyond 2 GB": {byte(kindIdentify), 1, 0xff, 0xff, 0xff, 0xff, 'x'},
-		"a count beyond it":    append(Encode(Declare{Pipeline: "shop"}), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff),
+		"a length beyond it":   {byte(kindSetClusterID), 1, 0, 0, 0, 9, 'x'},
+		"a length beyond 2 GB": {byte(kindSetClusterID), 1, 0xff, 0xff, 0xff, 0xff, 'x'},
+		"a count beyond it":    append(Encode(MarkDatabaseSetupStarted{Pipeline: "shop"}), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff),
 	}
-	tests["a count beyond it"][0] = byte(kindCover)
-	ends, delayRules := Encode(Use{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)}), Encode(Name{Member: "a"})
+	tests["a count beyond it"][0] = byte(kindSetCapturedTables)
+	ends, delayRules := Encode(RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)}), Encode(SetRedeliveryRules{Member: "a"})
 	tests["one end too few"] = ends[:len(ends)-8]
-	tests["a newer use"] = append([]byte{byte(kindUse), 2}, ends[2:]...)
+	tests["a newer use"] = append([]byte{byte(kindRegisterTopic), 2}, ends[2:]...)
 	tests["namings beyond it"] = append(delayRules[:len(delayRules)-1], 1)
-	tests["a newer release"] = append([]byte{byte(kindRelease), 2}, Encode(Release{Topic: "t"})[2:]...)
+	tests["a newer release"] = append([]byte{byte(kindUnregisterTopic), 2}, Encode(UnregisterTopicForRedelivery{Topic: "t"})[2:]...)
 	for i := range whole {
 		tests["the first bytes of one, "+hex.EncodeToString(whole[:i])] = whole[:i]
 	}
@@ -123,22 +123,22 @@ func TestDecode_RejectsMalformedCommands(t *testing.T) {
 
 func FuzzDecodeCommand(f *testing.F) {
 	for _, c := range []Command{
-		Identify{ClusterID: "c1"},
-		Grant{Pipeline: "shop", Holder: "a", Micros: 1},
+		SetClusterID{ClusterID: "c1"},
+		GrantLease{Pipeline: "shop", Holder: "a", Micros: 1},
 		Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15"},
-		Raise{Pipeline: "shop", Epoch: 3, Ceiling: 9},
-		Declare{Pipeline: "shop", Epoch: 3},
-		Cover{
+		ReserveSequenceNumbers{Pipeline: "shop", Epoch: 3, Ceiling: 9},
+		MarkDatabaseSetupStarted{Pipeline: "shop", Epoch: 3},
+		SetCapturedTables{
 			Pipeline: "shop", Epoch: 3, Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
 			Gaps: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}},
 		},
-		Skip{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"},
-		Drop{Pipeline: "shop", Epoch: 3},
-		Use{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)},
-		Name{Member: "a", DelayRules: []DelayRule{{Topics: "t*", Delay: time.Second}}},
-		Name{Member: "a"},
-		Release{Topic: "t", Delay: time.Second, Revision: 4},
-		StoreBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "x", Closed: []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}},
+		SkipChanges{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"},
+		DropPipeline{Pipeline: "shop", Epoch: 3},
+		RegisterTopicForRedelivery{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)},
+		SetRedeliveryRules{Member: "a", DelayRules: []RedeliveryRule{{Topics: "t*", Delay: time.Second}}},
+		SetRedeliveryRules{Member: "a"},
+		UnregisterTopicForRedelivery{Topic: "t", Delay: time.Second, Revision: 4},
+		SaveBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "x", Closed: []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}},
 	} {
 		f.Add(Encode(c))
 	}
@@ -166,23 +166,23 @@ func FuzzEncodeCommand(f *testing.F) {
 	f.Add("", "\x00\xff", ^uint64(0), uint64(0), int64(1<<62))
 	f.Fuzz(func(t *testing.T, pipeline, text string, epoch, n uint64, number int64) {
 		for _, c := range []Command{
-			Identify{ClusterID: text},
-			Grant{Pipeline: pipeline, Holder: text, Micros: number},
+			SetClusterID{ClusterID: text},
+			GrantLease{Pipeline: pipeline, Holder: text, Micros: number},
 			Commit{Pipeline: pipeline, Epoch: epoch, N: n, Position: source.Position(text), Intact: source.Position(pipeline)},
-			Raise{Pipeline: pipeline, Epoch: epoch, Ceiling: number},
-			Declare{Pipeline: pipeline, Epoch: epoch},
-			Cover{
+			ReserveSequenceNumbers{Pipeline: pipeline, Epoch: epoch, Ceiling: number},
+			MarkDatabaseSetupStarted{Pipeline: pipeline, Epoch: epoch},
+			SetCapturedTables{
 				Pipeline: pipeline, Epoch: epoch, Covered: []source.Coverage{{Table: text, Since: source.Position(pipeline)}, {ID: text}},
 				Gaps: []source.Gap{{Table: pipeline, To: source.Position(text)}, {Cause: text}},
 			},
-			Skip{Pipeline: pipeline, Epoch: epoch, Position: source.Position(text), Cause: pipeline},
-			Drop{Pipeline: pipeline, Epoch: epoch},
-			Use{Pipeline: pipeline, Epoch: epoch, Pair: kafkasync.Pair{
+			SkipChanges{Pipeline: pipeline, Epoch: epoch, Position: source.Position(text), Cause: pipeline},
+			DropPipeline{Pipeline: pipeline, Epoch: epoch},
+			RegisterTopicForRedelivery{Pipeline: pipeline, Epoch: epoch, Pair: kafkasync.Pair{
 				Topic: text, Delay: time.Duration(number), ID: pipeline, Ends: []int64{number, -number},
 			}},
-			Name{Member: text, DelayRules: []DelayRule{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}}},
-			Release{Topic: text, Delay: time.Duration(number), Revision: n},
-			StoreBackfill{Pipeline: pipeline, ID: epoch, Revision: n, Data: text, Closed: []source.Gap{{Table: pipeline, To: source.Position(text)}}},
+			SetRedeliveryRules{Member: text, DelayRules: []RedeliveryRule{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}}},
+			UnregisterTopicForRedelivery{Topic: text, Delay: time.Duration(number), Revision: n},
+			SaveBackfill{Pipeline: pipeline, ID: epoch, Revision: n, Data: text, Closed: []source.Gap{{Table: pipeline, To: source.Position(text)}}},
 		} {
 			got, err := Decode(Encode(c))
 			if err != nil || !reflect.DeepEqual(got, c) {

@@ -12,11 +12,11 @@ import (
 // state must stay small meanwhile.
 const maxGaps = 16
 
-// addGap returns the list gaps, which holds ranges of missed changes, with the added ranges.
-// Duplicates are ignored, because a run that stopped before learning that its gap was stored
-// proposes the gap again. A gap with an empty From replaces all earlier gaps of its table, because
-// it spans them.
-func addGap(gaps []source.Gap, added ...source.Gap) []source.Gap {
+// addMissedChangeRanges returns the list gaps, which holds ranges of missed changes, with the added
+// ranges. Duplicates are ignored, because a run that stopped before learning that its gap was
+// stored proposes the gap again. A gap with an empty From replaces all earlier gaps of its table,
+// because it spans them.
+func addMissedChangeRanges(gaps []source.Gap, added ...source.Gap) []source.Gap {
 	all := slices.Clone(gaps) // readers share the slice, so copy it
 	// Index the gaps by table: one loss of WAL or binlog can add gaps (missed changes) for 10,000
 	// tables at once.
@@ -58,7 +58,7 @@ func addGap(gaps []source.Gap, added ...source.Gap) []source.Gap {
 // is no longer captured are dropped: if the table is captured again later, it gets one gap for
 // everything before that. If the ID of a table is now captured under a new name, the table was
 // renamed, and its gaps move to that name.
-func (r *Record) replaceCapturedTables(covered []source.Coverage) {
+func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	before := make(map[string]bool, len(r.Covered))
 	for _, was := range r.Covered {
 		before[was.Table] = true
@@ -94,38 +94,38 @@ func (r *Record) replaceCapturedTables(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// recordSkippedAsGaps marks each captured table as having missed the changes that an earlier
-// command skipped: those from r.lost.from to the current position. A table that is temporarily not
-// captured is left out, because its missed changes are recorded when capture resumes. If no tables
-// are stored yet, nothing happens, and a later commit tries again.
-func (r *Record) recordSkippedAsGaps() {
-	if r.lost == nil || len(r.Covered) == 0 {
+// markTablesAsMissingSkippedWAL marks each captured table as having missed the changes that an
+// earlier command skipped: those from r.lost.from to the current position. A table that is
+// temporarily not captured is left out, because its missed changes are recorded when capture
+// resumes. If no tables are stored yet, nothing happens, and a later commit tries again.
+func (r *PipelineState) markTablesAsMissingSkippedWAL() {
+	if r.skipped == nil || len(r.Covered) == 0 {
 		return
 	}
-	if r.lost.from != r.Position { // else no changes were lost
+	if r.skipped.from != r.Position { // else no changes were lost
 		var skipped []source.Gap
 		for _, c := range r.Covered {
 			if c.Until == "" {
-				skipped = append(skipped, source.Gap{Table: c.Table, From: r.lost.from, To: r.Position, Cause: r.lost.cause})
+				skipped = append(skipped, source.Gap{Table: c.Table, From: r.skipped.from, To: r.Position, Cause: r.skipped.cause})
 			}
 		}
-		r.gaps = addGap(r.gaps, skipped...)
+		r.gaps = addMissedChangeRanges(r.gaps, skipped...)
 	}
-	r.lost = nil
+	r.skipped = nil
 }
 
 // HasSkippedChanges reports whether a range of the WAL or binlog was skipped, and is not yet
 // recorded as a gap (missed changes) for each table.
-func (r *Record) HasSkippedChanges() bool { return r.lost != nil }
+func (r *PipelineState) HasSkippedChanges() bool { return r.skipped != nil }
 
 func isTableDropped(c source.Coverage) bool {
 	_, dropped := c.DroppedAt()
 	return dropped
 }
 
-// gapsOfExistingTables returns all ranges of missed changes, including those whose end is not known
-// yet. It omits those of dropped tables, which no backfill can repair.
-func (r *Record) gapsOfExistingTables() []source.Gap {
+// missedRangesOfUndroppedTables returns all ranges of missed changes, including those whose end is
+// not known yet. It omits those of dropped tables, which no backfill can repair.
+func (r *PipelineState) missedRangesOfUndroppedTables() []source.Gap {
 	dropped := map[string]bool{}
 	for _, c := range r.Covered {
 		if isTableDropped(c) {
@@ -136,14 +136,14 @@ func (r *Record) gapsOfExistingTables() []source.Gap {
 }
 
 // gapsWithUnknownEnd returns the ranges of missed changes whose end is not known yet.
-func (r *Record) gapsWithUnknownEnd() []source.Gap {
+func (r *PipelineState) gapsWithUnknownEnd() []source.Gap {
 	var open []source.Gap
 	for _, c := range r.Covered {
 		switch {
 		case c.Until != "":
 			open = append(open, source.Gap{Table: c.Table, From: c.Until, Cause: "the table is no longer captured"})
-		case r.lost != nil:
-			open = append(open, source.Gap{Table: c.Table, From: r.lost.from, Cause: r.lost.cause})
+		case r.skipped != nil:
+			open = append(open, source.Gap{Table: c.Table, From: r.skipped.from, Cause: r.skipped.cause})
 		}
 	}
 	return open
@@ -168,7 +168,7 @@ func (r *commandReader) readCapturedTables() []source.Coverage {
 	return covered
 }
 
-func putGaps(b []byte, gaps []source.Gap) []byte {
+func encodeMissedChangeRanges(b []byte, gaps []source.Gap) []byte {
 	b = codec.PutUint(b, uint64(len(gaps)))
 	for _, g := range gaps {
 		b = codec.PutString(codec.PutString(b, g.Table), string(g.From))
@@ -177,7 +177,7 @@ func putGaps(b []byte, gaps []source.Gap) []byte {
 	return b
 }
 
-func (r *commandReader) readGaps() []source.Gap {
+func (r *commandReader) readMissedChangeRanges() []source.Gap {
 	var gaps []source.Gap
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		gaps = append(gaps, source.Gap{
@@ -187,16 +187,16 @@ func (r *commandReader) readGaps() []source.Gap {
 	return gaps
 }
 
-func putSkippedRange(b []byte, l *skippedRange) []byte {
+func encodeSkippedWALRange(b []byte, l *skippedWALRange) []byte {
 	if l == nil {
 		return codec.PutBool(b, false)
 	}
 	return codec.PutString(codec.PutString(codec.PutBool(b, true), string(l.from)), l.cause)
 }
 
-func (r *commandReader) readSkippedRange() *skippedRange {
+func (r *commandReader) readSkippedWALRange() *skippedWALRange {
 	if !r.Bool() {
 		return nil
 	}
-	return &skippedRange{from: source.Position(r.Text()), cause: r.Text()}
+	return &skippedWALRange{from: source.Position(r.Text()), cause: r.Text()}
 }

@@ -17,7 +17,7 @@ func gap(table, from, to string) source.Gap {
 	return source.Gap{Table: table, From: source.Position(from), To: source.Position(to), Cause: "why"}
 }
 
-func TestAddGap_AppendsToTablesRangesOfMissedChanges(t *testing.T) {
+func TestAddMissedChangeRanges_AppendsAndDropsRedundantRanges(t *testing.T) {
 	tests := []struct {
 		name string
 		have []source.Gap
@@ -41,7 +41,7 @@ func TestAddGap_AppendsToTablesRangesOfMissedChanges(t *testing.T) {
 	}
 	for _, tt := range tests {
 		before := slices.Clone(tt.have)
-		if got := addGap(tt.have, tt.add); !reflect.DeepEqual(got, tt.want) {
+		if got := addMissedChangeRanges(tt.have, tt.add); !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
 		if !reflect.DeepEqual(tt.have, before) {
@@ -50,10 +50,10 @@ func TestAddGap_AppendsToTablesRangesOfMissedChanges(t *testing.T) {
 	}
 }
 
-func TestAddGap_MergesOldestMissedRangesAboveLimit(t *testing.T) {
+func TestAddMissedChangeRanges_MergesOldestRangesAboveLimit(t *testing.T) {
 	gaps := []source.Gap{gap("u", "1", "2")}
 	for i := range maxGaps + 3 {
-		gaps = addGap(gaps, gap("t", fmt.Sprint(2*i), fmt.Sprint(2*i+1)))
+		gaps = addMissedChangeRanges(gaps, gap("t", fmt.Sprint(2*i), fmt.Sprint(2*i+1)))
 	}
 	byTable := slices.DeleteFunc(slices.Clone(gaps), func(g source.Gap) bool { return g.Table != "t" })
 	if len(byTable) != maxGaps || len(gaps) != maxGaps+1 {
@@ -67,8 +67,8 @@ func TestAddGap_MergesOldestMissedRangesAboveLimit(t *testing.T) {
 	}
 }
 
-// insertGap adds one gap as earlier releases did, before addGap accepted several. Old and new nodes
-// run side by side, so the results must match.
+// insertGap adds one gap as earlier releases did, before addMissedChangeRanges accepted several.
+// Old and new nodes run side by side, so the results must match.
 func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {
 	if slices.Contains(gaps, g) {
 		return gaps
@@ -91,7 +91,7 @@ func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {
 	return gaps
 }
 
-func TestAddGap_GivesSameResultAsAlgorithmOfEarlierReleases(t *testing.T) {
+func TestAddMissedChangeRanges_MatchesAlgorithmOfEarlierReleases(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		var is, was []source.Gap
@@ -101,7 +101,7 @@ func TestAddGap_GivesSameResultAsAlgorithmOfEarlierReleases(t *testing.T) {
 				at := r.IntN(30) // 0 is the table's beginning
 				more[i] = gap(string(rune('a'+r.IntN(3))), strings.TrimPrefix(strconv.Itoa(at), "0"), strconv.Itoa(at+1))
 			}
-			is = addGap(is, more...)
+			is = addMissedChangeRanges(is, more...)
 			for _, g := range more {
 				was = insertGap(was, g)
 			}
@@ -117,10 +117,10 @@ func TestAddGap_GivesSameResultAsAlgorithmOfEarlierReleases(t *testing.T) {
 func heldState(t *testing.T) State {
 	t.Helper()
 	s := New()
-	mustApply(t, &s, Grant{"shop", "a", 100})
-	mustApply(t, &s, Declare{"shop", 1})
+	mustApply(t, &s, GrantLease{"shop", "a", 100})
+	mustApply(t, &s, MarkDatabaseSetupStarted{"shop", 1})
 	mustApply(t, &s, Commit{"shop", 1, 1, "p1", ""})
-	mustApply(t, &s, Cover{"shop", 1, []source.Coverage{{Table: "a", ID: "1"}, {Table: "b", ID: "2"}, {Table: "c", Until: "p0"}}, nil})
+	mustApply(t, &s, SetCapturedTables{"shop", 1, []source.Coverage{{Table: "a", ID: "1"}, {Table: "b", ID: "2"}, {Table: "c", Until: "p0"}}, nil})
 	return s
 }
 
@@ -136,42 +136,42 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 		commands []Command
 		position source.Position
 		gaps     []source.Gap
-		lost     *skippedRange
+		lost     *skippedWALRange
 	}{
-		{"to a position", []Command{Skip{"shop", 1, "p5", "x"}}, "p5", whole("p1", "p5", "x"), nil},
-		{"to where it is", []Command{Skip{"shop", 1, "p1", "x"}}, "p1", nil, nil},
-		{"to a server that is prepared again", []Command{Skip{"shop", 1, "", "x"}}, "", nil, &skippedRange{"p1", "x"}},
+		{"to a position", []Command{SkipChanges{"shop", 1, "p5", "x"}}, "p5", whole("p1", "p5", "x"), nil},
+		{"to where it is", []Command{SkipChanges{"shop", 1, "p1", "x"}}, "p1", nil, nil},
+		{"to a server that is prepared again", []Command{SkipChanges{"shop", 1, "", "x"}}, "", nil, &skippedWALRange{"p1", "x"}},
 		{
 			"and closed by the first commit",
-			[]Command{Skip{"shop", 1, "", "x"}, Commit{"shop", 1, 2, "p7", ""}, Commit{"shop", 1, 3, "p8", ""}},
+			[]Command{SkipChanges{"shop", 1, "", "x"}, Commit{"shop", 1, 2, "p7", ""}, Commit{"shop", 1, 3, "p8", ""}},
 			"p8", whole("p1", "p7", "x"), nil,
 		},
 		{
 			"under the next lease too",
-			[]Command{Skip{"shop", 1, "", "x"}, Grant{"shop", "b", 100}, Commit{"shop", 2, 1, "p7", ""}},
+			[]Command{SkipChanges{"shop", 1, "", "x"}, GrantLease{"shop", "b", 100}, Commit{"shop", 2, 1, "p7", ""}},
 			"p7", whole("p1", "p7", "x"), nil,
 		},
 		{
 			"twice before a commit: it began with the first",
-			[]Command{Skip{"shop", 1, "", "x"}, Skip{"shop", 1, "", "y"}, Commit{"shop", 1, 2, "p7", ""}},
+			[]Command{SkipChanges{"shop", 1, "", "x"}, SkipChanges{"shop", 1, "", "y"}, Commit{"shop", 1, 2, "p7", ""}},
 			"p7", whole("p1", "p7", "x"), nil,
 		},
 		{
 			"and then to a position",
-			[]Command{Skip{"shop", 1, "", "x"}, Skip{"shop", 1, "p6", "y"}},
+			[]Command{SkipChanges{"shop", 1, "", "x"}, SkipChanges{"shop", 1, "p6", "y"}},
 			"p6", whole("p1", "p6", "x"), nil,
 		},
 		{
 			"before it was known what is covered",
-			[]Command{Cover{"shop", 1, nil, nil}, Skip{"shop", 1, "p6", "x"}, Commit{"shop", 1, 2, "p7", ""}},
-			"p7", nil, &skippedRange{"p1", "x"},
+			[]Command{SetCapturedTables{"shop", 1, nil, nil}, SkipChanges{"shop", 1, "p6", "x"}, Commit{"shop", 1, 2, "p7", ""}},
+			"p7", nil, &skippedWALRange{"p1", "x"},
 		},
 		{
 			"which then becomes known",
 			[]Command{
-				Cover{"shop", 1, nil, nil},
-				Skip{"shop", 1, "p6", "x"},
-				Cover{"shop", 1, []source.Coverage{{Table: "a"}, {Table: "b"}}, nil},
+				SetCapturedTables{"shop", 1, nil, nil},
+				SkipChanges{"shop", 1, "p6", "x"},
+				SetCapturedTables{"shop", 1, []source.Coverage{{Table: "a"}, {Table: "b"}}, nil},
 				Commit{"shop", 1, 2, "p7", ""},
 			},
 			"p7", whole("p1", "p7", "x"), nil,
@@ -179,21 +179,21 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 	}
 	for _, tt := range tests {
 		s := heldState(t)
-		var r Record
+		var r PipelineState
 		for _, c := range tt.commands {
 			r = mustApply(t, &s, c)
 		}
-		if r.Position != tt.position || !reflect.DeepEqual(r.gaps, tt.gaps) || !reflect.DeepEqual(r.lost, tt.lost) || !r.Declared {
+		if r.Position != tt.position || !reflect.DeepEqual(r.gaps, tt.gaps) || !reflect.DeepEqual(r.skipped, tt.lost) || !r.Declared {
 			t.Errorf("%s: got %+v, want %q with %v, lost %v, declared", tt.name, r, tt.position, tt.gaps, tt.lost)
 		}
 	}
 }
 
-func TestSkipChanges_OnNewPipelineMarksDatabaseSetupAsStarted(t *testing.T) {
+func TestSkipChanges_BeforeFirstCheckpointMarksWholeTableAsMissed(t *testing.T) {
 	s := New()
-	mustApply(t, &s, Grant{"shop", "a", 100})
-	mustApply(t, &s, Skip{"shop", 1, "", "adopted"})
-	mustApply(t, &s, Cover{"shop", 1, []source.Coverage{{Table: "a"}}, nil})
+	mustApply(t, &s, GrantLease{"shop", "a", 100})
+	mustApply(t, &s, SkipChanges{"shop", 1, "", "adopted"})
+	mustApply(t, &s, SetCapturedTables{"shop", 1, []source.Coverage{{Table: "a"}}, nil})
 	r := mustApply(t, &s, Commit{"shop", 1, 1, "p3", ""})
 	want := []source.Gap{{Table: "a", To: "p3", Cause: "adopted"}}
 	if !r.Declared || !reflect.DeepEqual(r.gaps, want) {
@@ -203,9 +203,9 @@ func TestSkipChanges_OnNewPipelineMarksDatabaseSetupAsStarted(t *testing.T) {
 
 func TestCapturedTables_RemovedTableLosesRecordOfMissedChanges(t *testing.T) {
 	s := heldState(t)
-	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
+	mustApply(t, &s, SkipChanges{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
-	r := mustApply(t, &s, Cover{"shop", 1, []source.Coverage{{Table: "b", ID: "2"}}, []source.Gap{gap("new", "", "p6")}})
+	r := mustApply(t, &s, SetCapturedTables{"shop", 1, []source.Coverage{{Table: "b", ID: "2"}}, []source.Gap{gap("new", "", "p6")}})
 	want := []source.Gap{{Table: "b", From: "p1", To: "p5", Cause: "x"}, gap("new", "", "p6")}
 	if !reflect.DeepEqual(r.gaps, want) {
 		t.Errorf("got %v, want %v", r.gaps, want)
@@ -217,9 +217,9 @@ func TestCapturedTables_RemovedTableLosesRecordOfMissedChanges(t *testing.T) {
 
 func TestCapturedTables_RenamedTableKeepsRecordOfMissedChanges(t *testing.T) {
 	s := heldState(t)
-	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
+	mustApply(t, &s, SkipChanges{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
-	r := mustApply(t, &s, Cover{"shop", 1, []source.Coverage{{Table: "z", ID: "1"}, {Table: "b", ID: "2"}}, nil})
+	r := mustApply(t, &s, SetCapturedTables{"shop", 1, []source.Coverage{{Table: "z", ID: "1"}, {Table: "b", ID: "2"}}, nil})
 	want := []source.Gap{{Table: "z", From: "p1", To: "p5", Cause: "x"}, {Table: "b", From: "p1", To: "p5", Cause: "x"}}
 	if !reflect.DeepEqual(r.gaps, want) {
 		t.Errorf("got %v, want %v", r.gaps, want)
@@ -229,12 +229,12 @@ func TestCapturedTables_RenamedTableKeepsRecordOfMissedChanges(t *testing.T) {
 	}
 }
 
-func TestDropPipeline_KeepsEpochAndSequenceLimit(t *testing.T) {
+func TestDropPipeline_KeepsLeaseEpochAndReservedSequenceNumbers(t *testing.T) {
 	s := heldState(t)
-	mustApply(t, &s, Raise{"shop", 1, 900})
-	mustApply(t, &s, Skip{"shop", 1, "", "x"})
-	r := mustApply(t, &s, Drop{"shop", 1})
-	if want := (Record{Epoch: 1, holder: "a", N: 1, Ceiling: 900}); !reflect.DeepEqual(r, want) {
+	mustApply(t, &s, ReserveSequenceNumbers{"shop", 1, 900})
+	mustApply(t, &s, SkipChanges{"shop", 1, "", "x"})
+	r := mustApply(t, &s, DropPipeline{"shop", 1})
+	if want := (PipelineState{Epoch: 1, holder: "a", N: 1, Ceiling: 900}); !reflect.DeepEqual(r, want) {
 		t.Errorf("got %+v, want %+v", r, want)
 	}
 	if _, err := s.Apply(Commit{"shop", 1, 1, "p9", ""}); err == nil {
@@ -242,10 +242,10 @@ func TestDropPipeline_KeepsEpochAndSequenceLimit(t *testing.T) {
 	}
 }
 
-func TestPipelines_ListMissedChangeRangesWithUnknownEnd(t *testing.T) {
+func TestPipelineListing_IncludesOpenEndedRangesOfMissedChanges(t *testing.T) {
 	s := heldState(t)
-	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
-	mustApply(t, &s, Skip{"shop", 1, "", "y"})
+	mustApply(t, &s, SkipChanges{"shop", 1, "p5", "x"})
+	mustApply(t, &s, SkipChanges{"shop", 1, "", "y"})
 	got := s.Pipelines()[0].Gaps
 	want := []source.Gap{
 		{Table: "a", From: "p1", To: "p5", Cause: "x"},
@@ -259,11 +259,11 @@ func TestPipelines_ListMissedChangeRangesWithUnknownEnd(t *testing.T) {
 	}
 }
 
-func TestPipelines_OmitDroppedTables(t *testing.T) {
+func TestPipelineListing_OmitsDroppedTables(t *testing.T) {
 	s := New()
 	p := source.Position("9")
-	dropped := source.Coverage{Table: "u", ID: "2"}.AsDropped(time.Unix(1_800_000_000, 0), p)
-	s.pipelines["shop"] = Record{Covered: []source.Coverage{{Table: "t", ID: "1"}, dropped}, gaps: []source.Gap{gap("t", "1", "2"), gap("u", "1", "2")}}
+	dropped := source.Coverage{Table: "u", ID: "2"}.WithTableDropped(time.Unix(1_800_000_000, 0), p)
+	s.pipelines["shop"] = PipelineState{Covered: []source.Coverage{{Table: "t", ID: "1"}, dropped}, gaps: []source.Gap{gap("t", "1", "2"), gap("u", "1", "2")}}
 	got := s.Pipelines()[0]
 	if len(got.Covered) != 1 || got.Covered[0].Table != "t" || !reflect.DeepEqual(got.Gaps, []source.Gap{gap("t", "1", "2")}) {
 		t.Errorf("got %+v, want only the table that exists", got)

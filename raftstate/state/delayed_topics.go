@@ -18,29 +18,29 @@ import (
 // command, it must be the same in every release.
 const maxPartitions = 100_000
 
-// DelayRule is a topic glob with a delay: messages of the matching topics are redelivered after
-// that delay.
-type DelayRule struct {
+// RedeliveryRule is a topic glob with a delay: messages of the matching topics are redelivered
+// after that delay.
+type RedeliveryRule struct {
 	Topics string // glob: * matches any text, ? one character
 	Delay  time.Duration
 }
 
-// registerDelayedTopic stores a pair of topic and delay, before the first message with its delay is
-// published.
-func (s *State) registerDelayedTopic(c Use) (Record, error) {
-	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
+// registerTopicForRedelivery stores a pair of topic and delay, before the first message with its
+// delay is published.
+func (s *State) registerTopicForRedelivery(c RegisterTopicForRedelivery) (PipelineState, error) {
+	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
-	if err := validateDelayedTopic(c.Pair); err != nil {
+	if err := validateRedeliveryTopic(c.Pair); err != nil {
 		return r, fmt.Errorf("registering topic %q with delay %s: %w: %w", c.Pair.Topic, c.Pair.Delay, errRejected, err)
 	}
-	at, found := s.findDelayedTopic(c.Pair.Topic, c.Pair.Delay)
+	at, found := s.findRedeliveryTopic(c.Pair.Topic, c.Pair.Delay)
 	if !found {
-		s.setDelayedTopics(slices.Concat(s.pairs[:at], []kafkasync.Pair{c.Pair}, s.pairs[at:]))
+		s.setRedeliveryTopics(slices.Concat(s.redeliveryTopics[:at], []kafkasync.Pair{c.Pair}, s.redeliveryTopics[at:]))
 		return r, nil
 	}
-	switch known := s.pairs[at]; {
+	switch known := s.redeliveryTopics[at]; {
 	case known.ID == c.Pair.ID, c.Pair.ID == "":
 		// The topic is already registered, so keep the stored offsets. Redelivery starts reading
 		// there, and the newer offsets would skip the messages published in between. A missing ID
@@ -53,11 +53,11 @@ func (s *State) registerDelayedTopic(c Use) (Record, error) {
 		// noticing. So redelivery must read each partition from offset 0, not from its current end.
 		c.Pair.Ends = make([]int64, len(c.Pair.Ends))
 	}
-	s.setDelayedTopics(slices.Concat(s.pairs[:at], []kafkasync.Pair{c.Pair}, s.pairs[at+1:]))
+	s.setRedeliveryTopics(slices.Concat(s.redeliveryTopics[:at], []kafkasync.Pair{c.Pair}, s.redeliveryTopics[at+1:]))
 	return r, nil
 }
 
-func validateDelayedTopic(p kafkasync.Pair) error {
+func validateRedeliveryTopic(p kafkasync.Pair) error {
 	switch {
 	case p.Topic == "":
 		return errors.New("the topic name is empty")
@@ -71,10 +71,10 @@ func validateDelayedTopic(p kafkasync.Pair) error {
 	return nil
 }
 
-// setDelayRules replaces one member's redelivery rules (topic glob and delay).
-func (s *State) setDelayRules(c Name) (Record, error) {
+// setRedeliveryRules replaces one member's redelivery rules (topic glob and delay).
+func (s *State) setRedeliveryRules(c SetRedeliveryRules) (PipelineState, error) {
 	if slices.Equal(s.rulesByMember[c.Member], c.DelayRules) {
-		return Record{}, nil
+		return PipelineState{}, nil
 	}
 	if len(c.DelayRules) == 0 {
 		delete(s.rulesByMember, c.Member)
@@ -82,46 +82,47 @@ func (s *State) setDelayRules(c Name) (Record, error) {
 		s.rulesByMember[c.Member] = c.DelayRules
 	}
 	s.revision++
-	return Record{}, nil
+	return PipelineState{}, nil
 }
 
-// releaseDelayedTopic unregisters a topic from redelivery with the given delay, provided that the
-// state is still at the revision that the proposer read. The proposer, not the state machine,
-// checks that no node's topic patterns still match the topic. The state machine must behave the
-// same in every kafkasync version, so a check here would freeze the rules of glob matching.
-func (s *State) releaseDelayedTopic(c Release) (Record, error) {
-	at, found := s.findDelayedTopic(c.Topic, c.Delay)
+// unregisterTopicForRedelivery unregisters a topic from redelivery with the given delay, provided
+// that the state is still at the revision that the proposer read. The proposer, not the state
+// machine, checks that no node's topic patterns still match the topic. The state machine must
+// behave the same in every kafkasync version, so a check here would freeze the rules of glob
+// matching.
+func (s *State) unregisterTopicForRedelivery(c UnregisterTopicForRedelivery) (PipelineState, error) {
+	at, found := s.findRedeliveryTopic(c.Topic, c.Delay)
 	switch {
 	case !found:
-		return Record{}, nil // a retry of a release that has already succeeded
+		return PipelineState{}, nil // a retry of a release that has already succeeded
 	case c.Revision != s.revision:
-		return Record{}, fmt.Errorf("the request is based on revision %d, "+
+		return PipelineState{}, fmt.Errorf("the request is based on revision %d, "+
 			"but the current revision is %d: %w", c.Revision, s.revision, ErrChanged)
 	}
-	s.setDelayedTopics(slices.Concat(s.pairs[:at], s.pairs[at+1:]))
-	return Record{}, nil
+	s.setRedeliveryTopics(slices.Concat(s.redeliveryTopics[:at], s.redeliveryTopics[at+1:]))
+	return PipelineState{}, nil
 }
 
-// setDelayedTopics stores a new list of redelivery topics. The caller must not change the old one
-// in place, because readers may still use it.
-func (s *State) setDelayedTopics(pairs []kafkasync.Pair) {
-	s.pairs = pairs
+// setRedeliveryTopics stores a new list of redelivery topics. The caller must not change the old
+// one in place, because readers may still use it.
+func (s *State) setRedeliveryTopics(pairs []kafkasync.Pair) {
+	s.redeliveryTopics = pairs
 	s.revision++
 }
 
-// findDelayedTopic returns the index of a pair of topic and delay, or the index at which to insert
-// it.
-func (s *State) findDelayedTopic(topic string, delay time.Duration) (at int, found bool) {
-	return slices.BinarySearchFunc(s.pairs, kafkasync.Pair{Topic: topic, Delay: delay}, compareDelayedTopics)
+// findRedeliveryTopic returns the index of a pair of topic and delay, or the index at which to
+// insert it.
+func (s *State) findRedeliveryTopic(topic string, delay time.Duration) (at int, found bool) {
+	return slices.BinarySearchFunc(s.redeliveryTopics, kafkasync.Pair{Topic: topic, Delay: delay}, compareByTopicThenDelay)
 }
 
-// compareDelayedTopics orders redelivery topics by name, then by delay. Those two fields identify
-// an entry.
-func compareDelayedTopics(a, b kafkasync.Pair) int {
+// compareByTopicThenDelay orders redelivery topics by name, then by delay. Those two fields
+// identify an entry.
+func compareByTopicThenDelay(a, b kafkasync.Pair) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Delay, b.Delay))
 }
 
-func putDelayedTopic(b []byte, p kafkasync.Pair) []byte {
+func putRedeliveryTopic(b []byte, p kafkasync.Pair) []byte {
 	b = codec.PutString(codec.PutInt(codec.PutString(b, p.Topic), int64(p.Delay)), p.ID)
 	b = codec.PutUint(b, uint64(len(p.Ends)))
 	for _, end := range p.Ends {
@@ -130,7 +131,7 @@ func putDelayedTopic(b []byte, p kafkasync.Pair) []byte {
 	return b
 }
 
-func (r *commandReader) readDelayedTopic() kafkasync.Pair {
+func (r *commandReader) readRedeliveryTopic() kafkasync.Pair {
 	p := kafkasync.Pair{Topic: r.Text(), Delay: time.Duration(r.Int()), ID: r.Text()}
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		p.Ends = append(p.Ends, r.Int())
@@ -138,19 +139,19 @@ func (r *commandReader) readDelayedTopic() kafkasync.Pair {
 	return p
 }
 
-func putDelayedTopics(b []byte, pairs []kafkasync.Pair) []byte {
+func putRedeliveryTopics(b []byte, pairs []kafkasync.Pair) []byte {
 	b = codec.PutUint(b, uint64(len(pairs)))
 	for _, p := range pairs {
-		b = putDelayedTopic(b, p)
+		b = putRedeliveryTopic(b, p)
 	}
 	return b
 }
 
-func (r *commandReader) readDelayedTopics() []kafkasync.Pair {
+func (r *commandReader) readRedeliveryTopics() []kafkasync.Pair {
 	var pairs []kafkasync.Pair
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		p := r.readDelayedTopic()
-		if i > 0 && compareDelayedTopics(pairs[i-1], p) >= 0 {
+		p := r.readRedeliveryTopic()
+		if i > 0 && compareByTopicThenDelay(pairs[i-1], p) >= 0 {
 			r.Failed = true
 		}
 		pairs = append(pairs, p)
@@ -158,7 +159,7 @@ func (r *commandReader) readDelayedTopics() []kafkasync.Pair {
 	return pairs
 }
 
-func putDelayRules(b []byte, delayRules []DelayRule) []byte {
+func putRedeliveryRules(b []byte, delayRules []RedeliveryRule) []byte {
 	b = codec.PutUint(b, uint64(len(delayRules)))
 	for _, n := range delayRules {
 		b = codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay))
@@ -166,31 +167,31 @@ func putDelayRules(b []byte, delayRules []DelayRule) []byte {
 	return b
 }
 
-func (r *commandReader) readDelayRules() []DelayRule {
-	var delayRules []DelayRule
+func (r *commandReader) readRedeliveryRules() []RedeliveryRule {
+	var delayRules []RedeliveryRule
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		delayRules = append(delayRules, DelayRule{Topics: r.Text(), Delay: time.Duration(r.Int())})
+		delayRules = append(delayRules, RedeliveryRule{Topics: r.Text(), Delay: time.Duration(r.Int())})
 	}
 	return delayRules
 }
 
-func putRulesByMember(b []byte, byMember map[string][]DelayRule) []byte {
+func encodeRedeliveryRulesMap(b []byte, byMember map[string][]RedeliveryRule) []byte {
 	b = codec.PutUint(b, uint64(len(byMember)))
 	for _, member := range slices.Sorted(maps.Keys(byMember)) {
-		b = putDelayRules(codec.PutString(b, member), byMember[member])
+		b = putRedeliveryRules(codec.PutString(b, member), byMember[member])
 	}
 	return b
 }
 
-func (r *commandReader) readRulesByMember() map[string][]DelayRule {
-	named, last := map[string][]DelayRule{}, ""
+func (r *commandReader) readRedeliveryRulesMap() map[string][]RedeliveryRule {
+	named, last := map[string][]RedeliveryRule{}, ""
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		member := r.Text()
 		if i > 0 && member <= last {
 			r.Failed = true
 		}
 		last = member
-		named[member] = r.readDelayRules()
+		named[member] = r.readRedeliveryRules()
 	}
 	return named
 }

@@ -13,7 +13,7 @@ type model struct{ accepted []Command }
 
 func (m *model) epoch(pipeline string) (epoch uint64) {
 	for _, c := range m.accepted {
-		if g, ok := c.(Grant); ok && g.Pipeline == pipeline {
+		if g, ok := c.(GrantLease); ok && g.Pipeline == pipeline {
 			epoch++
 		}
 	}
@@ -31,7 +31,7 @@ func (m *model) accepts(c Command) bool {
 			return false
 		}
 	}
-	if c, ok := c.(StoreBackfill); ok {
+	if c, ok := c.(SaveBackfill); ok {
 		return m.acceptsBackfill(c)
 	}
 	if !m.acceptsPair(c) {
@@ -46,19 +46,19 @@ func lease(c Command) (pipeline string, epoch uint64, under bool) {
 	switch c := c.(type) {
 	case Commit:
 		return c.Pipeline, c.Epoch, true
-	case Raise:
+	case ReserveSequenceNumbers:
 		return c.Pipeline, c.Epoch, true
-	case Declare:
+	case MarkDatabaseSetupStarted:
 		return c.Pipeline, c.Epoch, true
-	case Cover:
+	case SetCapturedTables:
 		return c.Pipeline, c.Epoch, true
-	case Skip:
+	case SkipChanges:
 		return c.Pipeline, c.Epoch, true
-	case Drop:
+	case DropPipeline:
 		return c.Pipeline, c.Epoch, true
-	case Use:
+	case RegisterTopicForRedelivery:
 		return c.Pipeline, c.Epoch, true
-	case StoreBackfill:
+	case SaveBackfill:
 		return c.Pipeline, 0, false
 	default:
 		return "", 0, false
@@ -71,7 +71,7 @@ func (m *model) of(pipeline string) (since []Command) {
 		if name, _, _ := lease(c); name != pipeline {
 			continue
 		}
-		if _, ok := c.(Drop); ok {
+		if _, ok := c.(DropPipeline); ok {
 			since = nil
 			continue
 		}
@@ -81,11 +81,11 @@ func (m *model) of(pipeline string) (since []Command) {
 }
 
 // record returns the record of a pipeline without its gaps.
-func (m *model) record(pipeline string) Record {
-	r := Record{Epoch: m.epoch(pipeline)}
+func (m *model) record(pipeline string) PipelineState {
+	r := PipelineState{Epoch: m.epoch(pipeline)}
 	for _, c := range m.accepted { // fields that a drop keeps
 		switch c := c.(type) {
-		case Grant:
+		case GrantLease:
 			if c.Pipeline == pipeline {
 				r.holder, r.N, r.Ceiling = c.Holder, 0, max(r.Ceiling, c.Micros, 1)
 			}
@@ -93,7 +93,7 @@ func (m *model) record(pipeline string) Record {
 			if c.Pipeline == pipeline {
 				r.N = c.N
 			}
-		case Raise:
+		case ReserveSequenceNumbers:
 			if c.Pipeline == pipeline {
 				r.Ceiling = max(r.Ceiling, c.Ceiling)
 			}
@@ -103,39 +103,39 @@ func (m *model) record(pipeline string) Record {
 		switch c := c.(type) {
 		case Commit:
 			r.Position, r.Intact = c.Position, c.Intact
-		case Declare:
+		case MarkDatabaseSetupStarted:
 			r.Declared = true
-		case Cover:
+		case SetCapturedTables:
 			r.Covered = c.Covered
-		case Skip:
+		case SkipChanges:
 			r.Position, r.Declared, r.Intact = c.Position, true, ""
 		}
 	}
-	_, r.lost = m.losses(pipeline)
+	_, r.skipped = m.losses(pipeline)
 	r.Backfills, _ = m.backfills(pipeline)
 	return r
 }
 
 // closedLoss is a loss and the command that ended it.
 type closedLoss struct {
-	skippedRange
+	skippedWALRange
 
 	to source.Position
 	at int // in of(pipeline)
 }
 
 // losses returns the losses that have ended, and the one that has not.
-func (m *model) losses(pipeline string) (closed []closedLoss, open *skippedRange) {
+func (m *model) losses(pipeline string) (closed []closedLoss, open *skippedWALRange) {
 	var position source.Position
 	covered := 0
 	for i, c := range m.of(pipeline) {
 		switch c := c.(type) {
-		case Cover:
+		case SetCapturedTables:
 			covered = len(c.Covered)
 			continue
-		case Skip:
+		case SkipChanges:
 			if open == nil {
-				open = &skippedRange{from: position, cause: c.Cause}
+				open = &skippedWALRange{from: position, cause: c.Cause}
 			}
 			position = c.Position
 		case Commit:
@@ -157,14 +157,14 @@ func (m *model) gaps(pipeline string) map[string][]source.Gap {
 	var covered []source.Coverage
 	closed, _ := m.losses(pipeline)
 	for i, c := range m.of(pipeline) {
-		if c, ok := c.(Cover); ok {
+		if c, ok := c.(SetCapturedTables); ok {
 			all = moveRenamedGaps(all, covered, c.Covered)
 			covered = c.Covered
 			for _, g := range c.Gaps {
 				all[g.Table] = withGap(all[g.Table], g)
 			}
 		}
-		if c, ok := c.(StoreBackfill); ok {
+		if c, ok := c.(SaveBackfill); ok {
 			all = without(all, c.Closed)
 		}
 		for _, l := range closed {

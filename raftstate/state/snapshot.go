@@ -32,13 +32,13 @@ func EncodeSnapshot(s State) []byte {
 		b = codec.PutString(b, string(r.Position))
 		b = codec.PutInt(b, r.Ceiling)
 		b = codec.PutBool(b, r.Declared)
-		b = putGaps(putCapturedTables(b, r.Covered), r.gaps)
-		b = codec.PutString(putSkippedRange(b, r.lost), string(r.Intact))
+		b = encodeMissedChangeRanges(putCapturedTables(b, r.Covered), r.gaps)
+		b = codec.PutString(encodeSkippedWALRange(b, r.skipped), string(r.Intact))
 		if version > 3 {
 			b = putBackfills(b, r.Backfills)
 		}
 	}
-	b = putRulesByMember(putDelayedTopics(codec.PutUint(b, s.revision), s.pairs), s.rulesByMember)
+	b = encodeRedeliveryRulesMap(putRedeliveryTopics(codec.PutUint(b, s.revision), s.redeliveryTopics), s.rulesByMember)
 	if version > 3 {
 		b = codec.PutUint(b, s.lastBackfill)
 	}
@@ -65,7 +65,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 			r.Failed = true
 		}
 		last = name
-		rec := Record{
+		rec := PipelineState{
 			Epoch:    r.Uint(),
 			holder:   r.Text(),
 			N:        r.Uint(),
@@ -74,7 +74,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 			Declared: r.Bool(),
 		}
 		if version > 1 {
-			rec.Covered, rec.gaps, rec.lost = r.readCapturedTables(), r.readGaps(), r.readSkippedRange()
+			rec.Covered, rec.gaps, rec.skipped = r.readCapturedTables(), r.readMissedChangeRanges(), r.readSkippedWALRange()
 			rec.Intact = source.Position(r.Text())
 		}
 		if version > 3 {
@@ -83,13 +83,13 @@ func DecodeSnapshot(data []byte) (State, error) {
 		s.pipelines[name] = rec
 	}
 	if version > 2 {
-		s.revision, s.pairs, s.rulesByMember = r.Uint(), r.readDelayedTopics(), r.readRulesByMember()
+		s.revision, s.redeliveryTopics, s.rulesByMember = r.Uint(), r.readRedeliveryTopics(), r.readRedeliveryRulesMap()
 	}
 	if version > 3 {
 		s.lastBackfill = r.Uint()
 		r.Failed = r.Failed || s.lastBackfill == 0 // such a state is written as version 3
 	}
-	if err := r.End(); err != nil {
+	if err := r.CheckFullyDecoded(); err != nil {
 		return State{}, fmt.Errorf("decoding a snapshot of format version %d: %w", version, err)
 	}
 	return s, nil

@@ -14,18 +14,18 @@ import (
 
 // As with commands, a difference here means that existing data directories become unreadable.
 func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
-	s := State{clusterID: "c1", pipelines: map[string]Record{
+	s := State{clusterID: "c1", pipelines: map[string]PipelineState{
 		"shop": {
 			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
 			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
 			gaps:    []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x"}},
-			lost:    &skippedRange{from: "0/4", cause: "y"},
+			skipped: &skippedWALRange{from: "0/4", cause: "y"},
 			Intact:  "0/15",
 		},
 		"crm": {Epoch: 1, holder: "bc", Ceiling: 5},
-	}, pairs: []kafkasync.Pair{
+	}, redeliveryTopics: []kafkasync.Pair{
 		{Topic: "t", Delay: time.Second, ID: "x", Ends: []int64{7, 0}}, {Topic: "t", Delay: 5 * time.Minute}, {Topic: "u", Delay: time.Second},
-	}, rulesByMember: map[string][]DelayRule{
+	}, rulesByMember: map[string][]RedeliveryRule{
 		"b": {{Topics: "*", Delay: time.Second}}, "a": {{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}},
 	}, revision: 6}
 	want := "03" + "000000026331" + "0000000000000002" +
@@ -53,9 +53,9 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 func TestDecodeSnapshot_ReadsVersion1(t *testing.T) {
 	old := "01" + "000000026331" + "0000000000000001" +
 		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" + "00060a24181e4000" + "01"
-	want := State{clusterID: "c1", pipelines: map[string]Record{
+	want := State{clusterID: "c1", pipelines: map[string]PipelineState{
 		"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true},
-	}, rulesByMember: map[string][]DelayRule{}}
+	}, rulesByMember: map[string][]RedeliveryRule{}}
 	if got := restored(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -67,15 +67,15 @@ func TestDecodeSnapshot_ReadsVersion2(t *testing.T) {
 		"0000000000000001" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" +
 		"0000000000000001" + "0000000174" + "00000003302f32" + "00000003302f33" + "0000000178" +
 		"01" + "00000003302f34" + "0000000179" + "00000004302f3135"
-	want := State{clusterID: "c1", pipelines: map[string]Record{
+	want := State{clusterID: "c1", pipelines: map[string]PipelineState{
 		"shop": {
 			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
 			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
 			gaps:    []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x"}},
-			lost:    &skippedRange{from: "0/4", cause: "y"},
+			skipped: &skippedWALRange{from: "0/4", cause: "y"},
 			Intact:  "0/15",
 		},
-	}, rulesByMember: map[string][]DelayRule{}}
+	}, rulesByMember: map[string][]RedeliveryRule{}}
 	if got := restored(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -121,13 +121,13 @@ func TestSnapshot_RestoreEqualsReplay(t *testing.T) {
 
 func TestDecodeSnapshot_RejectsDamage(t *testing.T) {
 	s := granted(t)
-	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
-	mustApply(t, &s, Name{"a", []DelayRule{{"t", time.Second}}})
+	mustApply(t, &s, RegisterTopicForRedelivery{"shop", 1, testPair("t", time.Second)})
+	mustApply(t, &s, SetRedeliveryRules{"a", []RedeliveryRule{{"t", time.Second}}})
 	whole := EncodeSnapshot(s)
 	twice := New()
-	twice.pairs = []kafkasync.Pair{testPair("t", time.Second), testPair("t", time.Second)}
+	twice.redeliveryTopics = []kafkasync.Pair{testPair("t", time.Second), testPair("t", time.Second)}
 	turned := New()
-	turned.pairs = []kafkasync.Pair{testPair("u", time.Second), testPair("t", time.Second)}
+	turned.redeliveryTopics = []kafkasync.Pair{testPair("u", time.Second), testPair("t", time.Second)}
 	member := EncodeSnapshot(New())
 	member = append(member[:len(member)-1], 2, 0, 0, 0, 1, 'b', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 'a', 0, 0, 0, 0, 0, 0, 0, 0)
 	for name, data := range map[string][]byte{
@@ -148,13 +148,13 @@ func TestDecodeSnapshot_RejectsDamage(t *testing.T) {
 
 func FuzzDecodeSnapshot(f *testing.F) {
 	f.Add(EncodeSnapshot(New()))
-	f.Add(EncodeSnapshot(State{clusterID: "c1", pipelines: map[string]Record{
+	f.Add(EncodeSnapshot(State{clusterID: "c1", pipelines: map[string]PipelineState{
 		"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 9, Declared: true}, "crm": {},
 		"web": {
 			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
-			gaps:    []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}, lost: &skippedRange{from: "0/4", cause: "y"}, Intact: "0/15",
+			gaps:    []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}, skipped: &skippedWALRange{from: "0/4", cause: "y"}, Intact: "0/15",
 		},
-	}, pairs: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, rulesByMember: map[string][]DelayRule{
+	}, redeliveryTopics: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, rulesByMember: map[string][]RedeliveryRule{
 		"a": {{Topics: "t*", Delay: time.Second}}, "b": {{Topics: "u", Delay: time.Minute}},
 	}, revision: 4}))
 	// Version 1.

@@ -41,16 +41,17 @@ var (
 
 // State is the replicated state. It depends on the applied commands alone.
 type State struct {
-	clusterID     string
-	pipelines     map[string]Record
-	pairs         []kafkasync.Pair       // in use, by topic and delay
-	rulesByMember map[string][]DelayRule // redelivery rules by member; never an empty list
-	revision      uint64                 // incremented by every change of pairs or rulesByMember
-	lastBackfill  uint64                 // ID of the newest backfill of any pipeline
+	clusterID        string
+	pipelines        map[string]PipelineState
+	redeliveryTopics []kafkasync.Pair            // in use, by topic and delay
+	rulesByMember    map[string][]RedeliveryRule // redelivery rules by member; never an empty list
+	revision         uint64                      // incremented by every change of pairs or rulesByMember
+	lastBackfill     uint64                      // ID of the newest backfill of any pipeline
 }
 
-// Record is the state of one pipeline. Its zero value is a pipeline whose lease was never granted.
-type Record struct {
+// PipelineState is the state of one pipeline. Its zero value is a pipeline whose lease was never
+// granted.
+type PipelineState struct {
 	Epoch     uint64 // count of grants of the lease
 	holder    string
 	N         uint64 // number of the last commit under Epoch
@@ -60,87 +61,87 @@ type Record struct {
 	Declared  bool
 	Covered   []source.Coverage
 	gaps      []source.Gap
-	lost      *skippedRange
+	skipped   *skippedWALRange
 	Backfills []Backfill
 }
 
-// skippedRange is a part of the WAL or binlog that the pipeline will never read, for example
+// skippedWALRange is a part of the WAL or binlog that the pipeline will never read, for example
 // because the server has deleted it. Its end is unknown until the pipeline has a new position. Each
 // table is then marked as having missed the changes in the range.
-type skippedRange struct {
+type skippedWALRange struct {
 	from  source.Position
 	cause string
 }
 
 // New returns the state before the first command.
 func New() State {
-	return State{pipelines: map[string]Record{}, rulesByMember: map[string][]DelayRule{}}
+	return State{pipelines: map[string]PipelineState{}, rulesByMember: map[string][]RedeliveryRule{}}
 }
 
 // Apply applies a command and returns the new record of its pipeline, if it has one. After an error
 // the state is unchanged.
-func (s *State) Apply(c Command) (Record, error) {
+func (s *State) Apply(c Command) (PipelineState, error) {
 	switch c := c.(type) {
-	case Identify:
+	case SetClusterID:
 		if s.clusterID == "" {
 			s.clusterID = c.ClusterID
 		}
-		return Record{}, nil
-	case Grant:
+		return PipelineState{}, nil
+	case GrantLease:
 		return s.grantLease(c)
 	case Commit:
 		return s.commitPosition(c)
-	case Raise:
-		return s.raiseSequenceLimit(c)
-	case Declare:
-		r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
+	case ReserveSequenceNumbers:
+		return s.reserveSequenceNumbers(c)
+	case MarkDatabaseSetupStarted:
+		r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
 		if err != nil {
 			return r, err
 		}
 		r.Declared = true
 		s.pipelines[c.Pipeline] = r
 		return r, nil
-	case Cover:
+	case SetCapturedTables:
 		return s.setCapturedTables(c)
-	case Skip:
+	case SkipChanges:
 		return s.skipChanges(c)
-	case Drop:
+	case DropPipeline:
 		return s.dropPipeline(c)
-	case Use:
-		return s.registerDelayedTopic(c)
-	case Name:
-		return s.setDelayRules(c)
-	case Release:
-		return s.releaseDelayedTopic(c)
-	case StoreBackfill:
-		return s.applyStoreBackfill(c)
+	case RegisterTopicForRedelivery:
+		return s.registerTopicForRedelivery(c)
+	case SetRedeliveryRules:
+		return s.setRedeliveryRules(c)
+	case UnregisterTopicForRedelivery:
+		return s.unregisterTopicForRedelivery(c)
+	case SaveBackfill:
+		return s.applySaveBackfill(c)
 	default:
-		return Record{}, fmt.Errorf("command type %d is unknown: %w", c.commandKind(), errRejected)
+		return PipelineState{}, fmt.Errorf("command type %d is unknown: %w", c.commandKind(), errRejected)
 	}
 }
 
 // ClusterID returns the cluster's ID, or "" if none has been set.
 func (s *State) ClusterID() string { return s.clusterID }
 
-// DelayedTopics returns the topics with delayed redelivery, sorted by topic and delay. The caller
-// must not modify the slice.
-func (s *State) DelayedTopics() []kafkasync.Pair { return s.pairs }
+// TopicsWithRedelivery returns the topics with delayed redelivery, sorted by topic and delay. The
+// caller must not modify the slice.
+func (s *State) TopicsWithRedelivery() []kafkasync.Pair { return s.redeliveryTopics }
 
-// DelayRules returns each member's redelivery rules. The caller must not modify the map, which
+// RedeliveryRules returns each member's redelivery rules. The caller must not modify the map, which
 // Apply updates in place.
-func (s *State) DelayRules() map[string][]DelayRule { return s.rulesByMember }
+func (s *State) RedeliveryRules() map[string][]RedeliveryRule { return s.rulesByMember }
 
 // Revision returns a counter that every change of the redelivery topics or redelivery rules
 // increments.
 func (s *State) Revision() uint64 { return s.revision }
 
-// HasSeenBackfill reports whether a command about backfills was ever applied.
-func (s *State) HasSeenBackfill() bool { return s.lastBackfill > 0 }
+// HasAppliedBackfillCommand reports whether a command about backfills was ever applied.
+func (s *State) HasAppliedBackfillCommand() bool { return s.lastBackfill > 0 }
 
 // Record returns the state of a pipeline.
-func (s *State) Record(pipeline string) Record { return s.pipelines[pipeline] }
+func (s *State) Record(pipeline string) PipelineState { return s.pipelines[pipeline] }
 
-func (s *State) grantLease(c Grant) (Record, error) {
+func (s *State) grantLease(c GrantLease) (PipelineState, error) {
 	r := s.pipelines[c.Pipeline]
 	if c.Micros >= seqLimit {
 		return r, fmt.Errorf("the clock of node %q is too far in the future (%d microseconds since 1970): %w", c.Holder, c.Micros, errRejected)
@@ -157,8 +158,8 @@ func (s *State) grantLease(c Grant) (Record, error) {
 	return r, nil
 }
 
-func (s *State) commitPosition(c Commit) (Record, error) {
-	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
+func (s *State) commitPosition(c Commit) (PipelineState, error) {
+	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
@@ -169,13 +170,13 @@ func (s *State) commitPosition(c Commit) (Record, error) {
 		return r, fmt.Errorf("the commit has no position: %w", errRejected)
 	}
 	r.N, r.Position, r.Intact = c.N, c.Position, c.Intact
-	r.recordSkippedAsGaps()
+	r.markTablesAsMissingSkippedWAL()
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
 
-func (s *State) raiseSequenceLimit(c Raise) (Record, error) {
-	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
+func (s *State) reserveSequenceNumbers(c ReserveSequenceNumbers) (PipelineState, error) {
+	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
@@ -187,45 +188,46 @@ func (s *State) raiseSequenceLimit(c Raise) (Record, error) {
 	return r, nil
 }
 
-func (s *State) setCapturedTables(c Cover) (Record, error) {
-	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
+func (s *State) setCapturedTables(c SetCapturedTables) (PipelineState, error) {
+	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
 	r.replaceCapturedTables(c.Covered)
-	r.gaps = addGap(r.gaps, c.Gaps...)
+	r.gaps = addMissedChangeRanges(r.gaps, c.Gaps...)
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
 
-func (s *State) skipChanges(c Skip) (Record, error) {
-	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
+func (s *State) skipChanges(c SkipChanges) (PipelineState, error) {
+	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
-	if r.lost == nil { // otherwise this skip extends an earlier loss that is still open
-		r.lost = &skippedRange{from: r.Position, cause: c.Cause}
+	if r.skipped == nil { // otherwise this skip extends an earlier loss that is still open
+		r.skipped = &skippedWALRange{from: r.Position, cause: c.Cause}
 	}
 	r.Declared, r.Position, r.Intact = true, c.Position, ""
 	if c.Position != "" {
-		r.recordSkippedAsGaps()
+		r.markTablesAsMissingSkippedWAL()
 	}
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
 
-func (s *State) dropPipeline(c Drop) (Record, error) {
-	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
+func (s *State) dropPipeline(c DropPipeline) (PipelineState, error) {
+	r, err := s.pipelineIfEpochIsCurrent(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
-	r = Record{Epoch: r.Epoch, holder: r.holder, N: r.N, Ceiling: r.Ceiling}
+	r = PipelineState{Epoch: r.Epoch, holder: r.holder, N: r.N, Ceiling: r.Ceiling}
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
 
-// recordAtEpoch returns the pipeline's record, or ErrFenced if epoch is not the current one.
-func (s *State) recordAtEpoch(pipeline string, epoch uint64) (Record, error) {
+// pipelineIfEpochIsCurrent returns the pipeline's record, or ErrFenced if epoch is not the current
+// one.
+func (s *State) pipelineIfEpochIsCurrent(pipeline string, epoch uint64) (PipelineState, error) {
 	r, ok := s.pipelines[pipeline]
 	if !ok || r.Epoch != epoch {
 		return r, fmt.Errorf("the lease has epoch %d, but pipeline %q is at epoch %d: %w", epoch, pipeline, r.Epoch, ErrFenced)

@@ -14,20 +14,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestGrant_IncrementsEpochPerPipeline(t *testing.T) {
+func TestGrantLease_IncrementsEpochPerPipeline(t *testing.T) {
 	s := New()
 	for _, want := range []struct {
 		pipeline string
 		epoch    uint64
 	}{{"shop", 1}, {"shop", 2}, {"crm", 1}, {"shop", 3}} {
-		r, err := s.Apply(Grant{Pipeline: want.pipeline, Holder: "a", Micros: 5})
+		r, err := s.Apply(GrantLease{Pipeline: want.pipeline, Holder: "a", Micros: 5})
 		if err != nil || r.Epoch != want.epoch {
 			t.Errorf("%s: got epoch %d, %v, want %d", want.pipeline, r.Epoch, err, want.epoch)
 		}
 	}
 }
 
-func TestGrantLease_SequenceStartsAtOldLimitOrClock(t *testing.T) {
+func TestGrantLease_SequenceNumbersStartAtMaxOfLastReservedAndCurrentTime(t *testing.T) {
 	tests := []struct {
 		name           string
 		raised, micros int64
@@ -39,15 +39,15 @@ func TestGrantLease_SequenceStartsAtOldLimitOrClock(t *testing.T) {
 	}
 	for _, tt := range tests {
 		s := New()
-		mustApply(t, &s, Grant{Pipeline: "shop", Holder: "a", Micros: 100})
-		mustApply(t, &s, Raise{Pipeline: "shop", Epoch: 1, Ceiling: tt.raised})
-		r := mustApply(t, &s, Grant{Pipeline: "shop", Holder: "b", Micros: tt.micros})
+		mustApply(t, &s, GrantLease{Pipeline: "shop", Holder: "a", Micros: 100})
+		mustApply(t, &s, ReserveSequenceNumbers{Pipeline: "shop", Epoch: 1, Ceiling: tt.raised})
+		r := mustApply(t, &s, GrantLease{Pipeline: "shop", Holder: "b", Micros: tt.micros})
 		if r.Ceiling != tt.want {
 			t.Errorf("%s: got floor %d, want %d", tt.name, r.Ceiling, tt.want)
 		}
 	}
 	s := New()
-	if r := mustApply(t, &s, Grant{Pipeline: "shop", Micros: -5}); r.Ceiling != 1 {
+	if r := mustApply(t, &s, GrantLease{Pipeline: "shop", Micros: -5}); r.Ceiling != 1 {
 		t.Errorf("got a first floor of %d, want a positive one", r.Ceiling)
 	}
 }
@@ -64,33 +64,33 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		{"a commit with the last number", Commit{"shop", 2, 5, "p9", ""}, ErrFenced},
 		{"a commit with a lower number", Commit{"shop", 2, 4, "p9", ""}, ErrFenced},
 		{"a commit of nothing", Commit{"shop", 2, 6, "", ""}, errRejected},
-		{"a ceiling of an older epoch", Raise{"shop", 1, 900}, ErrFenced},
-		{"a ceiling above 2^53", Raise{"shop", 2, seqLimit + 1}, errRejected},
-		{"a declaration of an older epoch", Declare{"shop", 1}, ErrFenced},
-		{"a coverage of an older epoch", Cover{"shop", 1, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t"}}}, ErrFenced},
-		{"a skip of an older epoch", Skip{"shop", 1, "p9", "x"}, ErrFenced},
-		{"a skip of an unknown pipeline", Skip{"crm", 0, "", "x"}, ErrFenced},
-		{"a drop of an older epoch", Drop{"shop", 1}, ErrFenced},
-		{"a pair of an older epoch", Use{"shop", 1, testPair("u", time.Second)}, ErrFenced},
-		{"a pair of an unknown pipeline", Use{"crm", 0, testPair("u", time.Second)}, ErrFenced},
-		{"a pair without a topic", Use{"shop", 2, testPair("", time.Second)}, errRejected},
-		{"a pair without a delay", Use{"shop", 2, testPair("u", 0)}, errRejected},
-		{"a pair whose delay is below 0", Use{"shop", 2, testPair("u", -time.Second)}, errRejected},
-		{"a pair whose delay is no whole milliseconds", Use{"shop", 2, testPair("u", time.Second+time.Microsecond)}, errRejected},
-		{"a pair with an end below 0", Use{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: []int64{1, -1}}}, errRejected},
-		{"a pair of too many partitions", Use{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: make([]int64, maxPartitions+1)}}, errRejected},
-		{"a release that looked at an older state", Release{"t", time.Second, 1}, ErrChanged},
-		{"a release that looked at a state that is still to come", Release{"t", time.Second, 3}, ErrChanged},
-		{"a grant by a clock that runs wild", Grant{"shop", "b", seqLimit}, errRejected},
+		{"a ceiling of an older epoch", ReserveSequenceNumbers{"shop", 1, 900}, ErrFenced},
+		{"a ceiling above 2^53", ReserveSequenceNumbers{"shop", 2, seqLimit + 1}, errRejected},
+		{"a declaration of an older epoch", MarkDatabaseSetupStarted{"shop", 1}, ErrFenced},
+		{"a coverage of an older epoch", SetCapturedTables{"shop", 1, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t"}}}, ErrFenced},
+		{"a skip of an older epoch", SkipChanges{"shop", 1, "p9", "x"}, ErrFenced},
+		{"a skip of an unknown pipeline", SkipChanges{"crm", 0, "", "x"}, ErrFenced},
+		{"a drop of an older epoch", DropPipeline{"shop", 1}, ErrFenced},
+		{"a pair of an older epoch", RegisterTopicForRedelivery{"shop", 1, testPair("u", time.Second)}, ErrFenced},
+		{"a pair of an unknown pipeline", RegisterTopicForRedelivery{"crm", 0, testPair("u", time.Second)}, ErrFenced},
+		{"a pair without a topic", RegisterTopicForRedelivery{"shop", 2, testPair("", time.Second)}, errRejected},
+		{"a pair without a delay", RegisterTopicForRedelivery{"shop", 2, testPair("u", 0)}, errRejected},
+		{"a pair whose delay is below 0", RegisterTopicForRedelivery{"shop", 2, testPair("u", -time.Second)}, errRejected},
+		{"a pair whose delay is no whole milliseconds", RegisterTopicForRedelivery{"shop", 2, testPair("u", time.Second+time.Microsecond)}, errRejected},
+		{"a pair with an end below 0", RegisterTopicForRedelivery{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: []int64{1, -1}}}, errRejected},
+		{"a pair of too many partitions", RegisterTopicForRedelivery{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: make([]int64, maxPartitions+1)}}, errRejected},
+		{"a release that looked at an older state", UnregisterTopicForRedelivery{"t", time.Second, 1}, ErrChanged},
+		{"a release that looked at a state that is still to come", UnregisterTopicForRedelivery{"t", time.Second, 3}, ErrChanged},
+		{"a grant by a clock that runs wild", GrantLease{"shop", "b", seqLimit}, errRejected},
 	}
 	for _, tt := range tests {
 		s := New()
-		mustApply(t, &s, Identify{"c1"})
-		mustApply(t, &s, Grant{"shop", "a", 100})
-		mustApply(t, &s, Grant{"shop", "a", 100})
+		mustApply(t, &s, SetClusterID{"c1"})
+		mustApply(t, &s, GrantLease{"shop", "a", 100})
+		mustApply(t, &s, GrantLease{"shop", "a", 100})
 		mustApply(t, &s, Commit{"shop", 2, 5, "p5", ""})
-		mustApply(t, &s, Use{"shop", 2, testPair("t", time.Second)})
-		mustApply(t, &s, Name{"a", []DelayRule{{"t", time.Second}}})
+		mustApply(t, &s, RegisterTopicForRedelivery{"shop", 2, testPair("t", time.Second)})
+		mustApply(t, &s, SetRedeliveryRules{"a", []RedeliveryRule{{"t", time.Second}}})
 		before := EncodeSnapshot(s)
 		if _, err := s.Apply(tt.command); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got error %v, want %v", tt.name, err, tt.want)
@@ -103,8 +103,8 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 
 func TestClusterID_IsSetOnlyOnce(t *testing.T) {
 	s := New()
-	mustApply(t, &s, Identify{"c1"})
-	mustApply(t, &s, Identify{"c2"})
+	mustApply(t, &s, SetClusterID{"c1"})
+	mustApply(t, &s, SetClusterID{"c2"})
 	if s.clusterID != "c1" {
 		t.Errorf("got cluster %q, want c1", s.clusterID)
 	}
@@ -125,8 +125,8 @@ func TestState_MatchesReferenceModelUnderRandomCommands(t *testing.T) {
 			}
 		}
 		pairs, named, revision := model.pairs()
-		if !reflect.DeepEqual(byKey(got.pairs), pairs) || !slices.IsSortedFunc(got.pairs, compareDelayedTopics) {
-			t.Fatalf("seed %d: got pairs %v, want %v in order", seed, got.pairs, pairs)
+		if !reflect.DeepEqual(byKey(got.redeliveryTopics), pairs) || !slices.IsSortedFunc(got.redeliveryTopics, compareByTopicThenDelay) {
+			t.Fatalf("seed %d: got pairs %v, want %v in order", seed, got.redeliveryTopics, pairs)
 		}
 		if !reflect.DeepEqual(got.rulesByMember, named) || got.revision != revision {
 			t.Fatalf("seed %d: got %v named at revision %d, want %v at %d", seed, got.rulesByMember, got.revision, named, revision)
@@ -157,26 +157,26 @@ func randomCommand(rng *rand.Rand, s *State) Command {
 	position := source.Position(fmt.Sprint("p", rng.IntN(1000)))
 	switch rng.IntN(34) {
 	case 0:
-		return Identify{fmt.Sprint("c", rng.IntN(3))}
+		return SetClusterID{fmt.Sprint("c", rng.IntN(3))}
 	case 1:
-		return Grant{pipeline, []string{"a", "b"}[rng.IntN(2)], rng.Int64N(1000) - 100}
+		return GrantLease{pipeline, []string{"a", "b"}[rng.IntN(2)], rng.Int64N(1000) - 100}
 	case 2, 3:
-		return Raise{pipeline, epoch, rng.Int64N(1200)}
+		return ReserveSequenceNumbers{pipeline, epoch, rng.Int64N(1200)}
 	case 4:
-		return Declare{pipeline, epoch}
+		return MarkDatabaseSetupStarted{pipeline, epoch}
 	case 5, 6, 7:
 		return randomCover(rng, pipeline, epoch)
 	case 8, 9, 10:
-		return Skip{pipeline, epoch, position, fmt.Sprint("because ", rng.IntN(100))}
+		return SkipChanges{pipeline, epoch, position, fmt.Sprint("because ", rng.IntN(100))}
 	case 11:
-		return Skip{pipeline, epoch, "", fmt.Sprint("because ", rng.IntN(100))}
+		return SkipChanges{pipeline, epoch, "", fmt.Sprint("because ", rng.IntN(100))}
 	case 12:
 		if rng.IntN(10) > 0 { // else the state would hold too little to compare
-			return Declare{pipeline, epoch}
+			return MarkDatabaseSetupStarted{pipeline, epoch}
 		}
-		return Drop{pipeline, epoch}
+		return DropPipeline{pipeline, epoch}
 	case 13, 14, 15, 16, 17:
-		return Use{pipeline, epoch, randomPair(rng)}
+		return RegisterTopicForRedelivery{pipeline, epoch, randomPair(rng)}
 	case 18, 19:
 		return randomName(rng)
 	case 20, 21, 22:
@@ -188,8 +188,8 @@ func randomCommand(rng *rand.Rand, s *State) Command {
 	}
 }
 
-func randomCover(rng *rand.Rand, pipeline string, epoch uint64) Cover {
-	c := Cover{Pipeline: pipeline, Epoch: epoch}
+func randomCover(rng *rand.Rand, pipeline string, epoch uint64) SetCapturedTables {
+	c := SetCapturedTables{Pipeline: pipeline, Epoch: epoch}
 	ids := rng.Perm(4) // sometimes a table's ID gets another name
 	for i, table := range []string{"t", "u", "v"} {
 		if rng.IntN(8) == 0 {
@@ -211,7 +211,7 @@ func randomCover(rng *rand.Rand, pipeline string, epoch uint64) Cover {
 	return c
 }
 
-func mustApply(t *testing.T, s *State, c Command) Record {
+func mustApply(t *testing.T, s *State, c Command) PipelineState {
 	t.Helper()
 	r, err := s.Apply(c)
 	if err != nil {
@@ -221,7 +221,7 @@ func mustApply(t *testing.T, s *State, c Command) Record {
 }
 
 // applyBytes applies a command that was read from its bytes, as a node reads it from the log.
-func applyBytes(t *testing.T, s *State, data []byte) (Record, error) {
+func applyBytes(t *testing.T, s *State, data []byte) (PipelineState, error) {
 	t.Helper()
 	c, err := Decode(data)
 	if err != nil {

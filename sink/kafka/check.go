@@ -51,7 +51,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 			findings = append(findings, s.checkTopic(ctx, t, brokers)...)
 		}
 		findings = append(findings, s.checkTotalPartitions(ctx, topics, brokers)...)
-		findings = append(findings, CheckWriters(ctx, cfg, topics)...)
+		findings = append(findings, CheckForOtherPipelinesOnTopics(ctx, cfg, topics)...)
 	}
 	if err := s.Close(); err != nil {
 		findings = append(findings, kafkasync.FindingOf("K01", err))
@@ -72,7 +72,7 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 	}
 	return brokers, []kafkasync.Finding{{
 		ID: "K01", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("Kafka at %s responds: %s", s.cfg.brokers(), human.PlainCount(brokers, "broker")),
+		What: fmt.Sprintf("Kafka at %s responds: %s", s.cfg.brokers(), human.PluralizeWithoutCommas(brokers, "broker")),
 	}}
 }
 
@@ -119,7 +119,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 	}
 	findings := []kafkasync.Finding{{
 		ID: "K02", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s exists with %s", t.Name, human.PlainCount(len(described.Partitions), "partition")),
+		What: fmt.Sprintf("the topic %s exists with %s", t.Name, human.PluralizeWithoutCommas(len(described.Partitions), "partition")),
 	}}
 	settings, err := s.fetchTopicSettings(ctx, t.Name)
 	if err != nil {
@@ -164,7 +164,7 @@ func (s *Sink) checkMissingTopic(ctx context.Context, t Topic, missing error) []
 	}
 	findings := []kafkasync.Finding{{
 		ID: "K02", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, human.PlainCount(s.cfg.partitions(), "partition")),
+		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, human.PluralizeWithoutCommas(s.cfg.partitions(), "partition")),
 	}}
 	if short := s.checkRetentionTime(t, s.topicSpec(t.Name, s.cfg.defaultSettings()).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
@@ -203,7 +203,7 @@ func (s *Sink) checkTotalPartitions(ctx context.Context, topics []Topic, brokers
 		ID: "K07", Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
 			"that is %d partition replicas on every broker",
-			missing, partitions, human.PlainCount(replicas, "replica"), partitions*replicas/brokers),
+			missing, partitions, human.PluralizeWithoutCommas(replicas, "replica"), partitions*replicas/brokers),
 	}
 	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning

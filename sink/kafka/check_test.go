@@ -101,7 +101,7 @@ func TestCheck_SuggestedCommandResolvesEachTopicProblem(t *testing.T) {
 	}
 }
 
-func TestCheck_FailsIfRetentionDeletesRecordsBeforeRedelivery(t *testing.T) {
+func TestCheck_FailsIfRetentionDeletesRecordsBeforeTheyAreDueToBeResent(t *testing.T) {
 	const minute = time.Minute
 	limited := map[string]string{"retention.bytes": "16777216", "message.timestamp.type": "LogAppendTime"} // 16 of the largest batches
 	brief := maps.Clone(limited)
@@ -315,7 +315,7 @@ func TestFindMissingACL_NamesDeniedOperation(t *testing.T) {
 }
 
 // Hosted Kafka services limit the total partition count, although a dry run of each topic succeeds.
-func TestCheck_SumsPartitionsOfNewTopics(t *testing.T) {
+func TestCheck_WarnsIfNewTopicsHaveTooManyPartitionsInTotal(t *testing.T) {
 	_, cfg := fake(t, kfake.SeedTopics(2, "there"))
 	topics := []kafka.Topic{{Name: "a"}, {Name: "there"}, {Name: "b"}, {Name: "c"}}
 	for partitions, want := range map[int]string{12: "ok 3 topics with 36 partitions", 400: "warning 3 topics with 1200 partitions"} {
@@ -333,7 +333,7 @@ func TestCheck_SumsPartitionsOfNewTopics(t *testing.T) {
 }
 
 // Two files with the default topics, on one Kafka.
-func TestCheckWriters_FindsPipelineOfOtherConfig(t *testing.T) {
+func TestCheck_WarnsIfUnknownPipelineWritesToSameTopic(t *testing.T) {
 	ours := []string{"shop", "billing"}
 	var topics []kafka.Topic
 	s := open(t, settings(t), kafka.Options{})

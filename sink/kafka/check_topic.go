@@ -29,7 +29,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	}
 	switch {
 	case inSync > replicas:
-		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PlainCount(replicas, "replica")),
+		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PluralizeWithoutCommas(replicas, "replica")),
 			"Kafka before 3.7 rejects all messages for the topic; with later versions, "+
 				"publishing is blocked whenever a broker with one of the replicas is down",
 			s.alterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
@@ -37,14 +37,14 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 		return warn(fmt.Sprintf("the topic %s has a single replica, on the cluster's only broker", t.Name),
 			"the topic's messages are lost if that broker's disk fails", "run three brokers in production")
 	case replicas < min(3, brokers):
-		return warn(fmt.Sprintf("the topic %s has only %s, although the cluster has %d brokers", t.Name, human.PlainCount(replicas, "replica"), brokers),
+		return warn(fmt.Sprintf("the topic %s has only %s, although the cluster has %d brokers", t.Name, human.PluralizeWithoutCommas(replicas, "replica"), brokers),
 			"messages may be lost if the disks of the brokers that hold the replicas fail",
 			"raise the topic's replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
 	case inSync < 2:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d", t.Name, inSync),
 			"a message may be acknowledged by a single broker, and lost if that broker fails", s.alterTopicCommand(t.Name, "min.insync.replicas=2"))
 	case inSync == replicas:
-		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PlainCount(replicas, "replica")),
+		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PluralizeWithoutCommas(replicas, "replica")),
 			"publishing is blocked whenever a broker with one of the replicas is down", s.alterTopicCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
 	}
 	return nil
@@ -79,7 +79,7 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 			ID: "K04", Severity: kafkasync.SeverityWarning, // many tables are never truncated
 			What: fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
 			Why:  noTruncates,
-			Fix:  s.compactedTruncateAdvice(t.Name),
+			Fix:  s.adviceForTruncateOnCompactedTopic(t.Name),
 		})
 	}
 	found := kafkasync.Finding{ID: "K04", Severity: kafkasync.SeverityWarning}
@@ -133,7 +133,7 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 	found := kafkasync.Finding{
 		ID: "K07", Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("the topic %s has %s; the setting kafka.topics.partitions (%d) applies only to new topics",
-			t.Name, human.PlainCount(partitions, "partition"), wanted),
+			t.Name, human.PluralizeWithoutCommas(partitions, "partition"), wanted),
 	}
 	if partitions < wanted {
 		found.Why = "more partitions let more consumers share the work. Adding partitions moves keys to other partitions, " +
@@ -228,10 +228,10 @@ func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.To
 			DefaultInFlight)
 		return found
 	}
-	trimmed, err := s.countPrematurelyTrimmed(ctx, t, described, settings, limit)
+	trimmed, err := s.countPartitionsExpiringTooSoon(ctx, t, described, settings, limit)
 	if trimmed > 0 {
 		found.What += fmt.Sprintf(", and %d of %s already retain messages for less than the delay of %s",
-			trimmed, human.PlainCount(len(described.Partitions), "partition"), t.Delay)
+			trimmed, human.PluralizeWithoutCommas(len(described.Partitions), "partition"), t.Delay)
 		found.Why = "messages are deleted before their delay messages are sent"
 		return found
 	}
@@ -243,9 +243,9 @@ func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.To
 	return found
 }
 
-// countPrematurelyTrimmed counts the partitions where retention.bytes has deleted records too
-// early: their start offset is above 0, and their oldest record is younger than the delay.
-func (s *Sink) countPrematurelyTrimmed(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64) (int, error) {
+// countPartitionsExpiringTooSoon counts the partitions where retention.bytes has deleted records
+// too early: their start offset is above 0, and their oldest record is younger than the delay.
+func (s *Sink) countPartitionsExpiringTooSoon(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64) (int, error) {
 	since := ck.NewOffsetSpecForTimestamp(time.Now().Add(-t.Delay).UnixMilli())
 	var offsets [3][]int64
 	for i, wanted := range []ck.OffsetSpec{ck.EarliestOffsetSpec, since, ck.LatestOffsetSpec} {

@@ -14,13 +14,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// lastRecords is how many records of a topic CheckWriters reads.
+// lastRecords is how many records of a topic CheckForOtherPipelinesOnTopics reads.
 const lastRecords = 100
 
-// CheckWriters returns a warning (finding K09) for each pipeline from another config file that
-// wrote any of the topics' latest messages. It checks only topics whose Pipelines field is set. It
-// skips what it cannot read within 10 s, because publishing does not require the Read ACL.
-func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
+// CheckForOtherPipelinesOnTopics returns a warning (finding K09) for each pipeline from another
+// config file that wrote any of the topics' latest messages. It checks only topics whose Pipelines
+// field is set. It skips what it cannot read within 10 s, because publishing does not require the
+// Read ACL.
+func CheckForOtherPipelinesOnTopics(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkReach)
 	defer cancel()
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return t.Pipelines == nil })
@@ -44,7 +45,7 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 		findings = append(findings, kafkasync.Finding{
 			ID: "K09", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
-				pipeline, human.PlainCount(len(names), "topic"), listed),
+				pipeline, human.PluralizeWithoutCommas(len(names), "topic"), listed),
 			Why: "a consumer could confuse the rows of the two pipelines' databases. " +
 				"A TRUNCATE in one database would make the consumer remove the rows of both databases",
 			Fix: `set topic: "{pipeline}.{table}" in the table rules of one of the two pipelines, ` +
@@ -65,7 +66,7 @@ func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkaf
 	if err != nil {
 		return nil
 	}
-	defer rdkafka.Release(admin.Close)
+	defer rdkafka.CloseWithTimeout(admin.Close)
 	brokers := rdkafka.Offsets{Admin: admin, KeepLeaderless: true}
 	partitions, err := brokers.Partitions(ctx, topics)
 	if err != nil || brokers.FetchStartAndEnd(ctx, partitions) != nil {
@@ -112,7 +113,7 @@ func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafk
 	var records rdkafka.Records
 	for i, feed := range feeds {
 		found := map[string]bool{}
-		for left := partitions[i].End - positions[i].Offset; left > 0 && ctx.Err() == nil && feed.Take(&records, lastRecords, 64<<10) == nil; {
+		for left := partitions[i].End - positions[i].Offset; left > 0 && ctx.Err() == nil && feed.ReadFetchedRecords(&records, lastRecords, 64<<10) == nil; {
 			for r := range records.Len() {
 				for name, value := range records.Headers(r) {
 					if string(name) == "pipeline" {

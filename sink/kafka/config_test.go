@@ -22,7 +22,7 @@ func TestConfig_RejectsReservedProperties(t *testing.T) {
 	}
 }
 
-func TestConfig_AcceptsOtherProperties(t *testing.T) {
+func TestConfig_AllowsTuningAndSecurityProperties(t *testing.T) {
 	for _, name := range []string{
 		"linger.ms", "compression.type", "batch.size", "security.protocol", "ssl.ca.location", "sasl.username", "client.id",
 	} {

@@ -42,14 +42,14 @@ func (c Config) defaultSettings() map[string]string {
 	return defaults
 }
 
-// settingsToOmitPerAttempt lists, for each attempt to create a topic, the default settings to leave
-// out. Hosted Kafka services reject some settings without saying which. The attempts omit as few as
-// possible, the least important first.
+// topicSettingsToOmitPerRetry lists, for each attempt to create a topic, the default settings to
+// leave out. Hosted Kafka services reject some settings without saying which. The attempts omit as
+// few as possible, the least important first.
 //
 // Without broker timestamps, a delayed redelivery waits until the delay has passed on both the
 // node's and the broker's clock. Without its own retention, a topic inherits the brokers', usually
 // a week with no size limit.
-func settingsToOmitPerAttempt() [][]string {
+func topicSettingsToOmitPerRetry() [][]string {
 	return [][]string{
 		nil,
 		{timestampType},
@@ -66,7 +66,7 @@ func settingsToOmitPerAttempt() [][]string {
 // omits settings from the config file.
 func (s *Sink) createMissingTopic(ctx context.Context, name string) error {
 	var refused error
-	for _, names := range settingsToOmitPerAttempt() {
+	for _, names := range topicSettingsToOmitPerRetry() {
 		given, left := s.cfg.defaultSettings(), make(map[string]string)
 		for _, setting := range names {
 			if value, ok := given[setting]; ok {

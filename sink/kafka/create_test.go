@@ -64,7 +64,7 @@ func TestCreate_UsesConfiguredSettings(t *testing.T) {
 			topic := devtest.Topic(t)
 			cfg := settings(t)
 			cfg.Topics.Partitions, cfg.Topics.Config, cfg.Topics.Delay = 5, test.file, test.delay
-			if err := open(t, cfg, kafka.Options{}).Prepare(t.Context(), []string{topic}); err != nil {
+			if err := open(t, cfg, kafka.Options{}).EnsureTopicsExist(t.Context(), []string{topic}); err != nil {
 				t.Fatal(err)
 			}
 			if got := topicOverrides(t, topic); !maps.Equal(got, test.want) {

@@ -63,8 +63,8 @@ func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, e
 	return topics, nil
 }
 
-// PrepareDelayedTopic implements sink.Sink.
-func (s *Sink) PrepareDelayedTopic(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
+// PrepareTopicForRedelivery implements sink.Sink.
+func (s *Sink) PrepareTopicForRedelivery(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
 	if s.broken != nil {
 		return kafkasync.Pair{}, fmt.Errorf("fetching the end offsets of topic %s after the Kafka producer has failed: %w", topic, s.broken)
 	}

@@ -132,7 +132,7 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 	if i := slices.IndexFunc(msgs, keyless); i >= 0 {
 		fault.What = fmt.Sprintf("the topic %s rejects the truncate message for table %s: the topic is compacted, and the message has no key",
 			topic, msgs[i].Table)
-		fault.Fix = s.compactedTruncateAdvice(topic)
+		fault.Fix = s.adviceForTruncateOnCompactedTopic(topic)
 	}
 	return fault
 }
@@ -181,7 +181,7 @@ func (s *Sink) topicFault(name string, err error) error {
 			fault.Fix = s.createTopicCommand(name)
 		}
 	case ck.ErrInvalidReplicationFactor:
-		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PlainCount(s.cfg.replicationFactor(), "replica"))
+		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PluralizeWithoutCommas(s.cfg.replicationFactor(), "replica"))
 		fault.Fix = "start the missing brokers, or lower kafka.topics.replication"
 	case ck.ErrUnsupportedFeature:
 		fault.What = fmt.Sprintf("the brokers are too old to create or use the topic %s", name)
@@ -207,7 +207,7 @@ func (s *Sink) topicFault(name string, err error) error {
 func (s *Sink) noResponseFault(silent time.Duration) error {
 	err := s.window.getLastError()
 	client := rdkafka.Client{Brokers: s.cfg.Brokers, Properties: s.cfg.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
-	if fault := client.Fault(err); fault != nil {
+	if fault := client.ExplainConnectionError(err); fault != nil {
 		return fault
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -220,9 +220,9 @@ func (s *Sink) noResponseFault(silent time.Duration) error {
 	}
 }
 
-// compactedTruncateAdvice returns the advice for an operator whose compacted topic cannot take
-// TRUNCATE messages.
-func (s *Sink) compactedTruncateAdvice(topic string) string {
+// adviceForTruncateOnCompactedTopic returns the advice for an operator whose compacted topic cannot
+// take TRUNCATE messages.
+func (s *Sink) adviceForTruncateOnCompactedTopic(topic string) string {
 	return "set truncate: skip in the table rule, or run: " + s.alterTopicCommand(topic, cleanupPolicy+"=delete")
 }
 

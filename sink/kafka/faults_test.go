@@ -106,7 +106,7 @@ func TestPublish_WaitsAndNotifiesWhileUnreachable(t *testing.T) {
 	}
 }
 
-func TestPublish_WaitsAndNotifiesWhileUnacknowledged(t *testing.T) {
+func TestPublish_BlocksAndReportsStallToCallbackWhileKafkaSendsNoAcks(t *testing.T) {
 	// A stalled machine delays the first notification of one attempt, whereas a slow sink is late
 	// in every attempt.
 	eventually(t, "a first word that nothing is acknowledged for 1s, and where to look", func() bool {

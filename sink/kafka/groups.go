@@ -56,7 +56,7 @@ func (g *Groups) Close() {
 		return
 	}
 	g.groups.Close()
-	rdkafka.Release(g.admin.Close)
+	rdkafka.CloseWithTimeout(g.admin.Close)
 	g.groups, g.admin = nil, nil
 }
 

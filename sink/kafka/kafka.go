@@ -60,13 +60,13 @@ type Sink struct {
 	appended func(time.Time)
 	bound    int64
 
-	producer *rdkafka.Producer
-	admin    *rdkafka.Admin // a separate client that describes and creates topics
-	files    rdkafka.Files  // certificate files as of the clients' creation
-	window   *inFlightWindow
-	watched  chan struct{}           // closed when the watcher has ended
-	lanes    chan *parallelProducers // holds the additional producers, except while they connect
-	broken   error                   // the first failure; nothing is published after it
+	producer       *rdkafka.Producer
+	admin          *rdkafka.Admin          // a separate client that describes and creates topics
+	files          rdkafka.CredentialFiles // certificate files as of the clients' creation
+	window         *inFlightWindow
+	watched        chan struct{}           // closed when the watcher has ended
+	extraProducers chan *parallelProducers // holds the additional producers, except while they connect
+	broken         error                   // the first failure; nothing is published after it
 
 	topicsMu sync.Mutex                // held to modify topics, and by other goroutines to read it
 	topics   map[string]*rdkafka.Topic // known to exist
@@ -95,7 +95,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	files := rdkafka.HashCredentialFiles(cfg.Properties)
 	producer, err := rdkafka.NewProducer(cfg.producerProperties(opts.InFlight))
 	if err != nil {
-		return nil, files.Refused("librdkafka rejects the settings under kafka.config", err)
+		return nil, files.InvalidConfigError("librdkafka rejects the settings under kafka.config", err)
 	}
 	producer.UseTokens(cfg.Token)
 	admin, err := cfg.openAdmin()
@@ -106,9 +106,9 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	s := &Sink{
 		cfg: cfg, log: opts.Logger, notify: opts.Notify, appended: opts.Appended, bound: opts.InFlight,
 		producer: producer, admin: admin, files: files, window: newInFlightWindow(), watched: make(chan struct{}),
-		topics: make(map[string]*rdkafka.Topic), lanes: make(chan *parallelProducers, 1),
+		topics: make(map[string]*rdkafka.Topic), extraProducers: make(chan *parallelProducers, 1),
 	}
-	s.lanes <- &parallelProducers{topics: map[string]laneTopic{}}
+	s.extraProducers <- &parallelProducers{topics: map[string]extraProducerTopic{}}
 	go func() {
 		defer close(s.watched)
 		pollProducerEvents(producer, s.window, s.log, opts.Appended)
@@ -123,14 +123,14 @@ func (s *Sink) Close() error {
 		return nil
 	}
 	s.broken = errClosed
-	s.endStall() // the next sink would not clear this sink's stall
-	rdkafka.Release(s.admin.Close)
+	s.notifyIfAcksResumed() // the next sink would not clear this sink's stall
+	rdkafka.CloseWithTimeout(s.admin.Close)
 	s.window.closed.Store(true)
 	s.producer.Interrupt() // ends the watcher's Poll, so that it sees closed
 	<-s.watched
 	var closing sync.WaitGroup
 	closing.Go(s.producer.Close)
-	rdkafka.Release(func() { (<-s.lanes).close() })
+	rdkafka.CloseWithTimeout(func() { (<-s.extraProducers).close() })
 	closing.Wait()
 	return nil
 }

@@ -51,7 +51,7 @@ func TestSinkConformance_Kafka(t *testing.T) {
 	})
 }
 
-func TestPublish_WritesDocumentedRecord(t *testing.T) {
+func TestPublish_WritesKeyValueAndHeadersInDocumentedFormat(t *testing.T) {
 	topic := devtest.Topic(t)
 	at := time.UnixMilli(1700000000123)
 	msgs := []kafkasync.Message{

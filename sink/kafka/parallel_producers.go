@@ -18,15 +18,15 @@ import (
 // The order within a partition holds, because all of a batch's records for a partition use one
 // producer, and Publish returns only after all producers have their acknowledgements.
 const (
-	laneCount = 5
-	// minSpreadPartitions is the fewest partitions for which a batch is sent through several
+	extraProducerCount = 5
+	// minParallelPartitions is the fewest partitions for which a batch is sent through several
 	// producers in parallel.
-	minSpreadPartitions = 3
-	// maxSpreadMessages is the largest batch that is split across several producers. A larger batch
-	// goes through the main producer alone, which costs less CPU.
-	maxSpreadMessages = 256
-	// laneRetryDelay is the pause after an additional producer has failed to connect.
-	laneRetryDelay = time.Minute
+	minParallelPartitions = 3
+	// maxParallelMessages is the largest batch that is split across several producers. A larger
+	// batch goes through the main producer alone, which costs less CPU.
+	maxParallelMessages = 256
+	// extraProducerRetryDelay is the pause after an additional producer has failed to connect.
+	extraProducerRetryDelay = time.Minute
 )
 
 // parallelProducers holds the additional producers of a Sink. They open in the background when a
@@ -34,18 +34,18 @@ const (
 // credential rotation, new connections may fail while the existing ones still work.
 type parallelProducers struct {
 	producers []*rdkafka.Producer
-	topics    map[string]laneTopic
+	topics    map[string]extraProducerTopic
 	watchers  sync.WaitGroup
 }
 
-// laneTopic holds a topic's librdkafka handle for each additional producer.
-type laneTopic struct {
+// extraProducerTopic holds a topic's librdkafka handle for each additional producer.
+type extraProducerTopic struct {
 	handles    []*rdkafka.Topic
 	partitions int32 // known to all additional producers
 }
 
-// spreadPartition is a partition with its share of a batch.
-type spreadPartition struct {
+// partitionMessages is a partition with its share of a batch.
+type partitionMessages struct {
 	topic    *rdkafka.Topic // the main producer's handle
 	number   int32
 	messages []*kafkasync.Message
@@ -54,8 +54,8 @@ type spreadPartition struct {
 // partitionsForParallelSend groups a batch by partition, or returns nil if the main producer should
 // send the whole batch. Only live changes are sent in parallel: the latency of backfills and
 // delayed redeliveries does not matter.
-func (s *Sink) partitionsForParallelSend(msgs []kafkasync.Message) (partitions []spreadPartition) {
-	if len(msgs) < minSpreadPartitions || len(msgs) > maxSpreadMessages {
+func (s *Sink) partitionsForParallelSend(msgs []kafkasync.Message) (partitions []partitionMessages) {
+	if len(msgs) < minParallelPartitions || len(msgs) > maxParallelMessages {
 		return nil
 	}
 	for i := range msgs {
@@ -65,27 +65,27 @@ func (s *Sink) partitionsForParallelSend(msgs []kafkasync.Message) (partitions [
 			return nil
 		}
 		topic := s.topics[m.Topic]
-		n := slices.IndexFunc(partitions, func(p spreadPartition) bool { return p.topic == topic && p.number == number })
+		n := slices.IndexFunc(partitions, func(p partitionMessages) bool { return p.topic == topic && p.number == number })
 		if n < 0 {
-			n, partitions = len(partitions), append(partitions, spreadPartition{topic: topic, number: number})
+			n, partitions = len(partitions), append(partitions, partitionMessages{topic: topic, number: number})
 		}
 		partitions[n].messages = append(partitions[n].messages, m)
 	}
-	if len(partitions) < minSpreadPartitions {
+	if len(partitions) < minParallelPartitions {
 		return nil
 	}
 	return partitions
 }
 
-// readyParallelProducers returns the additional producers if they know all the partitions.
+// parallelProducersIfConnected returns the additional producers if they know all the partitions.
 // Otherwise it starts connecting them, and returns nil.
-func (s *Sink) readyParallelProducers(partitions []spreadPartition) *parallelProducers {
+func (s *Sink) parallelProducersIfConnected(partitions []partitionMessages) *parallelProducers {
 	if len(partitions) == 0 {
 		return nil
 	}
 	var l *parallelProducers
 	select {
-	case l = <-s.lanes:
+	case l = <-s.extraProducers:
 	default:
 		return nil // still connecting
 	}
@@ -96,25 +96,25 @@ func (s *Sink) readyParallelProducers(partitions []spreadPartition) *parallelPro
 		}
 	}
 	if len(unknown) == 0 {
-		s.lanes <- l
+		s.extraProducers <- l
 		return l
 	}
 	go func() {
 		if err := s.connectParallelProducers(l, unknown); err != nil {
 			s.log.Debug("additional Kafka producers could not connect", "err", err)
 			select {
-			case <-time.After(laneRetryDelay):
+			case <-time.After(extraProducerRetryDelay):
 			case <-s.watched: // the sink is closing
 			}
 		}
-		s.lanes <- l
+		s.extraProducers <- l
 	}()
 	return nil
 }
 
 // connectParallelProducers opens the missing producers, and fetches the partitions of the topics.
 func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) error {
-	for len(l.producers) < laneCount {
+	for len(l.producers) < extraProducerCount {
 		properties := s.cfg.producerProperties(s.bound)
 		properties["linger.ms"] = "1" // Flush blocks, so Publish can flush only the main producer
 		p, err := rdkafka.NewProducer(properties)
@@ -126,7 +126,7 @@ func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) e
 		l.watchers.Go(func() { pollProducerEvents(p, s.window, s.log, s.appended) })
 	}
 	for _, name := range topics {
-		var known laneTopic
+		var known extraProducerTopic
 		for i, p := range l.producers {
 			if s.window.closed.Load() {
 				return errClosed
@@ -150,11 +150,11 @@ func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) e
 
 // publishInParallel publishes a batch in parallel: its partitions are assigned round-robin to the
 // main producer and the additional producers.
-func (s *Sink) publishInParallel(ctx context.Context, l *parallelProducers, partitions []spreadPartition) error {
+func (s *Sink) publishInParallel(ctx context.Context, l *parallelProducers, partitions []partitionMessages) error {
 	for i, p := range partitions {
 		// The main producer partitions its records itself, and so notices added partitions.
 		producer, topic, number := s.producer, p.topic, rdkafka.PartitionByKey
-		if lane := i%(laneCount+1) - 1; lane >= 0 {
+		if lane := i%(extraProducerCount+1) - 1; lane >= 0 {
 			producer, topic, number = l.producers[lane], l.topics[p.topic.Name()].handles[lane], p.number
 			// Detecting a truncated log needs the partition's last offset from any producer.
 			topic.MergeEndOffset(p.topic, number)

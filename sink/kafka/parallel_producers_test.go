@@ -77,7 +77,7 @@ func (f *laneFixture) publish(t *testing.T, msgs []kafkasync.Message) int {
 	return len(f.producers)
 }
 
-func TestParallelProducers_KeepOrderAndEndOffsets(t *testing.T) {
+func TestParallelProducers_PreserveOrderAndReportCorrectEndOffsets(t *testing.T) {
 	f := newLaneFixture(t)
 	for round := range 60 {
 		f.publish(t, f.changes([]int{1, 5, 100, 17, 300, 256}[round%6]))
@@ -126,7 +126,7 @@ func (f *laneFixture) secondPartition(msgs []kafkasync.Message) int32 {
 	return f.Partition(&msgs[slices.IndexFunc(msgs, func(m kafkasync.Message) bool { return f.Partition(&m) != first })])
 }
 
-func TestParallelProducers_PublishWaitsAndNotifiesWhileKafkaStalls(t *testing.T) {
+func TestParallelProducers_PublishBlocksAndReportsStallToCallback(t *testing.T) {
 	f := newLaneFixture(t)
 	msgs, done := f.changes(100), make(chan error, 1)
 	for len(f.notified) > 0 { // a slow start

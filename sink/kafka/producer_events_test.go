@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func TestAppendedCallback_ReportsOnlyLogAppendTime(t *testing.T) {
+func TestPublish_ReportsBrokerTimestampsOnlyForLogAppendTimeTopics(t *testing.T) {
 	for _, kind := range []string{"LogAppendTime", "CreateTime"} {
 		t.Run(kind, func(t *testing.T) {
 			topic := devtest.Topic(t)

@@ -44,14 +44,14 @@ func (s *Sink) Partition(m *kafkasync.Message) int32 {
 	if topic == nil || m.Key == nil {
 		return -1
 	}
-	return topic.Place(m.Key)
+	return topic.PartitionForKey(m.Key)
 }
 
 func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	s.batch.reset() // a failed call may have left records in it
 	partitions := s.partitionsForParallelSend(msgs)
-	if l := s.readyParallelProducers(partitions); l != nil {
+	if l := s.parallelProducersIfConnected(partitions); l != nil {
 		return s.publishInParallel(ctx, l, partitions)
 	}
 	s.batch.producer = s.producer
@@ -132,7 +132,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		s.window.held.Add(b.cost)
 		n, err := b.producer.Produce(&b.records, taken)
 		taken += n
-		b.cost = b.records.MemoryCostFrom(taken)
+		b.cost = b.records.MemoryBytesFromIndex(taken)
 		held := s.window.held.Add(-b.cost)
 		if err == nil {
 			return nil
@@ -171,7 +171,7 @@ func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
 			return err
 		}
 		if free {
-			s.endStall()
+			s.notifyIfAcksResumed()
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -199,7 +199,7 @@ func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
 func (s *Sink) checkStall(now time.Time) error {
 	if acked := s.window.acked.Load(); acked != s.stall.acked {
 		s.stall.acked, s.stall.since = acked, now
-		s.endStall()
+		s.notifyIfAcksResumed()
 		return nil
 	}
 	silent := now.Sub(s.stall.since)
@@ -207,7 +207,7 @@ func (s *Sink) checkStall(now time.Time) error {
 		return nil
 	}
 	why := s.noResponseFault(silent)
-	if err := s.files.RestartErrorIfChanged(why); err != nil {
+	if err := s.files.ErrorIfChangedOnDisk(why); err != nil {
 		return err
 	}
 	s.stall.notified = now
@@ -215,8 +215,9 @@ func (s *Sink) checkStall(now time.Time) error {
 	return nil
 }
 
-// endStall calls Notify with nil if a stall was reported, to signal that the stall is over.
-func (s *Sink) endStall() {
+// notifyIfAcksResumed calls Notify with nil if a stall was reported, to signal that the stall is
+// over.
+func (s *Sink) notifyIfAcksResumed() {
 	if !s.stall.notified.IsZero() {
 		s.stall.notified = time.Time{}
 		s.notify(nil)

@@ -91,7 +91,7 @@ func TestCheckBrokersReachable_DoesNotListTopics(t *testing.T) {
 	if err := kafka.CheckBrokersReachable(ctx, cfg); err != nil {
 		t.Error(err)
 	}
-	if err := open(t, cfg, kafka.Options{}).Prepare(t.Context(), nil); err != nil {
+	if err := open(t, cfg, kafka.Options{}).EnsureTopicsExist(t.Context(), nil); err != nil {
 		t.Error(err)
 	}
 	if asked.Load() == 0 || all.Load() > 0 {

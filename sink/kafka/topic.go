@@ -23,8 +23,8 @@ const (
 	propagationTime = 30 * time.Second
 )
 
-// Prepare implements sink.Sink. It must not run concurrently with Publish.
-func (s *Sink) Prepare(ctx context.Context, topics []string) error {
+// EnsureTopicsExist implements sink.Sink. It must not run concurrently with Publish.
+func (s *Sink) EnsureTopicsExist(ctx context.Context, topics []string) error {
 	if s.broken != nil {
 		return fmt.Errorf("preparing topics after the Kafka producer has failed: %w", s.broken)
 	}
@@ -161,7 +161,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 		case err == nil:
 			s.window.setLastError(nil)
 			s.stall.since = time.Now()
-			s.endStall()
+			s.notifyIfAcksResumed()
 			return nil
 		case !isTransient(err):
 			return err

@@ -96,7 +96,7 @@ type batch struct {
 func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message, memoryBytes int64) {
 	if n := len(b.messages); n > 0 && sameHeadersExceptSeq(m, b.messages[n-1]) {
 		b.values = strconv.AppendInt(b.values[:0], m.Seq, 10)
-		b.records.AddWithSameHeaders(topic, partition, memoryBytes, m.Key, m.Value, b.values)
+		b.records.AddReusingPreviousHeaders(topic, partition, memoryBytes, m.Key, m.Value, b.values)
 	} else {
 		b.headers, b.values = m.AppendHeaders(b.headers[:0], b.values[:0])
 		b.records.Add(topic, partition, memoryBytes, m.Key, m.Value, b.headers)

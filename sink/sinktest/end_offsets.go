@@ -26,7 +26,7 @@ func testDetectsLogTruncation(t *testing.T, h Harness) {
 
 	// A later sink compares the offsets with those of the earlier one.
 	s = h.Open(t)
-	mustPrepare(t, s, topic)
+	mustEnsureTopicExists(t, s, topic)
 	s.SetKnownEndOffsets([]sink.Topic{polled, {Name: "unused", Ends: []int64{1}}})
 	mustPublish(t, s, Messages(topic, 101, 100))
 	polled = mustFetchTopic(t, s, topic)
@@ -34,7 +34,7 @@ func testDetectsLogTruncation(t *testing.T, h Harness) {
 
 	// A sink that expects a higher end offset detects a log truncation.
 	s = h.Open(t)
-	mustPrepare(t, s, topic)
+	mustEnsureTopicExists(t, s, topic)
 	expected := sink.Topic{Name: topic, Ends: slices.Clone(polled.Ends)}
 	for p := range expected.Ends {
 		expected.Ends[p] += 1000
@@ -64,9 +64,9 @@ func mustFetchTopic(t *testing.T, s sink.Sink, topic string) sink.Topic {
 	return found[0]
 }
 
-func mustPrepare(t *testing.T, s sink.Sink, topic string) {
+func mustEnsureTopicExists(t *testing.T, s sink.Sink, topic string) {
 	t.Helper()
-	if err := s.Prepare(t.Context(), []string{topic}); err != nil {
+	if err := s.EnsureTopicsExist(t.Context(), []string{topic}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -88,8 +88,8 @@ func (m *Memory) TruncateLog(topic string, end int64) {
 	}
 }
 
-// Prepare creates the topics in the in-memory Kafka. It never waits.
-func (s *MemorySink) Prepare(ctx context.Context, topics []string) error {
+// EnsureTopicsExist creates the topics in the in-memory Kafka. It never waits.
+func (s *MemorySink) EnsureTopicsExist(ctx context.Context, topics []string) error {
 	err := s.checkUsable(ctx)
 	for _, topic := range topics {
 		s.ensureTopic(topic)

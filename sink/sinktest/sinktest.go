@@ -278,7 +278,7 @@ func testUnusableAfterClose(t *testing.T, h Harness) {
 	if err := s.Publish(t.Context(), Messages(topic, 1, 1)); err == nil {
 		t.Error("publishing after Close: got nil, want an error")
 	}
-	if err := s.Prepare(t.Context(), []string{topic}); err == nil {
+	if err := s.EnsureTopicsExist(t.Context(), []string{topic}); err == nil {
 		t.Error("preparing after Close: got nil, want an error")
 	}
 	closeSink(t, s)

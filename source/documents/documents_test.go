@@ -63,7 +63,7 @@ func TestLoad_FindsRowsByMessageKey(t *testing.T) {
 			}
 			l := db.loader(t, c.enc, route.Rule{Match: db.table("items"), Key: c.key})
 			for _, sql := range queries {
-				d := l.Documents(source.Query{Table: db.table("items"), SQL: sql})
+				d := l.NewDocumentReader(source.Query{Table: db.table("items"), SQL: sql})
 				first, next, err := d.Keys(t.Context(), "", 2)
 				must(t, err)
 				rest, end, err := d.Keys(t.Context(), next, 2)
@@ -120,7 +120,7 @@ func TestLoad_RejectsOnlyTheBadKeyOrRow(t *testing.T) {
 	})
 }
 
-func TestLoad_RejectsRowWhoseQueryExceedsStatementTimeout(t *testing.T) {
+func TestLoad_RejectsOnlyTheDocumentThatTakesTooLongToQuery(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		// Each sleep is shorter than 5 s. MySQL's SLEEP wakes every 5 s, which is also the
 		// statement timeout, and misses a timeout that fires while it is awake
@@ -175,7 +175,7 @@ func TestLoad_TimesOutOnALockedTable(t *testing.T) {
 
 // The load holds a and waits for b, and then for c. The application holds c and waits for a.
 // Postgres aborts the session whose deadlock_timeout expires while the cycle exists.
-func TestLoad_TimesOutBeforeDeadlockAbortsApplication(t *testing.T) {
+func TestLoad_GivesUpOnLockSoThatApplicationIsNotTheDeadlockVictim(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int)", "CREATE TABLE c (id int)")
@@ -216,7 +216,7 @@ func TestLoad_ReportsQueryErrorWithPosition(t *testing.T) {
 			{"DELETE FROM t", "", "0:0"},
 		} {
 			var mistake *source.QueryError
-			err := l.Documents(source.Query{Table: db.table("t"), SQL: c.sql}).Load(t.Context(), nil, nil)
+			err := l.NewDocumentReader(source.Query{Table: db.table("t"), SQL: c.sql}).Load(t.Context(), nil, nil)
 			if !errors.As(err, &mistake) || kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), c.words) {
 				t.Errorf("%s: got %v, want a mistake with %q", c.sql, err, c.words)
 			} else if got := fmt.Sprintf("%d:%d", mistake.Line, mistake.Column); got != c.place {

@@ -34,8 +34,9 @@ type Statement interface {
 	KeyKinds() []source.Kind
 	// Columns returns the columns of the query, in the order of the fields.
 	Columns() []source.ResultColumn
-	// Scope says how to restrict the query's result to the keys that exist in its main table.
-	Scope() Scope
+	// MainTableFilter says how to restrict the query's result to the keys that exist in its main
+	// table.
+	MainTableFilter() MainTableFilter
 	// Run runs the query for the given keys. For each result row, it calls found with the index of
 	// the key that has exactly the same text as the row's key (see SameText). If the statement
 	// fails in a way that a single row may have caused and that leaves the connection usable, the
@@ -43,10 +44,11 @@ type Statement interface {
 	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
 }
 
-// Scope restricts a query's result to the keys that exist in its main table, source.Query.Table. A
-// UNION, for example, can return other keys. These must not become documents: reindexing,
-// reconciliation and verification list the keys of the main table, so they would never see them.
-type Scope struct {
+// MainTableFilter restricts a query's result to the keys that exist in its main table,
+// source.Query.Table. A UNION, for example, can return other keys. These must not become documents:
+// reindexing, reconciliation and verification list the keys of the main table, so they would never
+// see them.
+type MainTableFilter struct {
 	Children bool // the rows of tables that inherit from the main table count too
 	// KeysSQL selects the key columns of the main table, to check which keys exist. It is "" if
 	// that check is unnecessary, because the user's query can return only keys of the main table.
@@ -93,8 +95,8 @@ type documents[C Conn] struct {
 	admit func(context.Context, C) error
 }
 
-// Documents implements source.Loader. It does not connect.
-func (l *Loader[C]) Documents(q source.Query) source.Documents {
+// NewDocumentReader implements source.Loader. It does not connect.
+func (l *Loader[C]) NewDocumentReader(q source.Query) source.Documents {
 	d := &documents[C]{Loader: l, query: q}
 	d.maxBatch.Store(maxKeys)
 	if l.replica != nil {
@@ -103,8 +105,8 @@ func (l *Loader[C]) Documents(q source.Query) source.Documents {
 	return d
 }
 
-// Columns implements source.Loader.
-func (l *Loader[C]) Columns(ctx context.Context, q source.Query) (columns []source.ResultColumn, err error) {
+// ResultColumns implements source.Loader.
+func (l *Loader[C]) ResultColumns(ctx context.Context, q source.Query) (columns []source.ResultColumn, err error) {
 	err = l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 		delete(k.statements, q) // a cached statement notices a schema change only when it runs
 		statement, err := k.cachedStatement(ctx, q)
@@ -134,7 +136,7 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 		if err != nil {
 			return err
 		}
-		page := source.Page{Table: d.query.Table, Children: statement.Scope().Children, After: after, Limit: maxBatch}
+		page := source.Page{Table: d.query.Table, Children: statement.MainTableFilter().Children, After: after, Limit: maxBatch}
 		progress, err := k.conn.Next(ctx, page, &k.values)
 		if err != nil {
 			return err
@@ -182,7 +184,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	for from := 0; from < len(keys) && err == nil; {
 		maxBatch, began := d.maxBatch.Load(), time.Now()
 		to := min(from+int(maxBatch), len(keys))
-		if err = l.loadRange(ctx, from, to); err == nil && to-from == int(maxBatch) && time.Since(began) < Timeout/4 {
+		if err = l.loadKeysBisectingOnError(ctx, from, to); err == nil && to-from == int(maxBatch) && time.Since(began) < Timeout/4 {
 			d.maxBatch.CompareAndSwap(maxBatch, min(2*maxBatch, maxKeys))
 		}
 		from = to
@@ -190,11 +192,11 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	return err
 }
 
-// loadRange loads keys[start:end]. If that fails with a RowError, it bisects the range, down to a
-// single key.
-func (l *load[C]) loadRange(ctx context.Context, start, end int) error {
+// loadKeysBisectingOnError loads keys[start:end]. If that fails with a RowError, it bisects the
+// range, down to a single key.
+func (l *load[C]) loadKeysBisectingOnError(ctx context.Context, start, end int) error {
 	var failed *RowError
-	err := l.withConnForKeys(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
+	err := l.withConnPrioritizedBySize(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
 		err := l.runStatement(ctx, k, start, end)
 		if !errors.As(err, &failed) {
 			return err
@@ -216,10 +218,10 @@ func (l *load[C]) loadRange(ctx context.Context, start, end int) error {
 		if failed.Slow {
 			l.maxBatch.Store(int64(half))
 		}
-		if err := l.loadRange(ctx, start, start+half); err != nil {
+		if err := l.loadKeysBisectingOnError(ctx, start, start+half); err != nil {
 			return err
 		}
-		return l.loadRange(ctx, start+half, end)
+		return l.loadKeysBisectingOnError(ctx, start+half, end)
 	case failed.Slow:
 		if l.slow++; l.slow >= maxSlow {
 			return &kafkasync.Fault{
@@ -248,8 +250,8 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		}
 		keys, indexes = append(keys, key), append(indexes, i)
 	}
-	if sql := statement.Scope().KeysSQL; sql != "" && len(keys) > 0 {
-		if keys, indexes, err = k.filterExistingKeys(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes); err != nil {
+	if sql := statement.MainTableFilter().KeysSQL; sql != "" && len(keys) > 0 {
+		if keys, indexes, err = k.keepKeysWithRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes); err != nil {
 			return err
 		}
 	}
@@ -267,11 +269,11 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	})
 }
 
-// filterExistingKeys removes the keys for which q returns no row. keyIndexes runs parallel to keys,
+// keepKeysWithRow removes the keys for which q returns no row. keyIndexes runs parallel to keys,
 // and is filtered in the same way. This check and the query for the documents need not see the same
 // snapshot: a row that is inserted or deleted in between causes a change message, which loads its
 // document again.
-func (k *pooledConn[C]) filterExistingKeys(ctx context.Context, q source.Query, keys []Key, keyIndexes []int) ([]Key, []int, error) {
+func (k *pooledConn[C]) keepKeysWithRow(ctx context.Context, q source.Query, keys []Key, keyIndexes []int) ([]Key, []int, error) {
 	statement, err := k.cachedStatement(ctx, q)
 	if err != nil {
 		return nil, nil, err

@@ -40,7 +40,7 @@ type Conn interface {
 	Prepare(ctx context.Context, q source.Query) (Statement, error)
 	// OverriddenSettings returns the session settings that can affect a result and differ from a
 	// client's default.
-	OverriddenSettings(ctx context.Context) ([]Override, error)
+	OverriddenSettings(ctx context.Context) ([]OverriddenSetting, error)
 	// Set changes a setting that OverriddenSettings has returned.
 	Set(ctx context.Context, name, value string) error
 }
@@ -118,9 +118,9 @@ var (
 	errServerChanged = errors.New("the pipeline has switched to a different database server")
 )
 
-// withConnForKeys is like withPooledConn, for a statement with the given number of keys. Large
-// statements first queue among themselves, so a small one gets the next free connection.
-func (l *Loader[C]) withConnForKeys(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
+// withConnPrioritizedBySize is like withPooledConn, for a statement with the given number of keys.
+// Large statements first queue among themselves, so a small one gets the next free connection.
+func (l *Loader[C]) withConnPrioritizedBySize(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
 	if keyCount > maxSmallKeys {
 		select {
 		case l.bulkSlots <- struct{}{}:
@@ -218,9 +218,9 @@ func withTimeout(ctx context.Context, do func(context.Context) error) error {
 // KeyColumns is a selector that selects only the key columns, in key order.
 type KeyColumns struct{ source.Selector }
 
-// Columns implements source.Selector.
-func (k KeyColumns) Columns(table string, columns, primaryKey []string) ([]string, error) {
-	if _, err := k.Selector.Columns(table, columns, primaryKey); err != nil {
+// WantedColumns implements source.Selector.
+func (k KeyColumns) WantedColumns(table string, columns, primaryKey []string) ([]string, error) {
+	if _, err := k.Selector.WantedColumns(table, columns, primaryKey); err != nil {
 		return nil, err
 	}
 	return k.Key(table, primaryKey), nil

@@ -29,11 +29,13 @@ type fakeDatabase struct {
 func (s *fakeDatabase) IsPrimaryFor(context.Context, source.Position) (bool, error) { return true, nil }
 func (s *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error)    { return s, nil }
 func (s *fakeDatabase) KeyKinds() []source.Kind                                     { return []source.Kind{source.Int} }
-func (s *fakeDatabase) Scope() Scope                                                { return Scope{} }
+func (s *fakeDatabase) MainTableFilter() MainTableFilter                            { return MainTableFilter{} }
 func (s *fakeDatabase) Close() error                                                { s.open.Add(-1); return nil }
 func (s *fakeDatabase) Columns() []source.ResultColumn                              { return nil }
-func (s *fakeDatabase) OverriddenSettings(context.Context) ([]Override, error)      { return nil, nil }
-func (s *fakeDatabase) Set(context.Context, string, string) error                   { return nil }
+func (s *fakeDatabase) OverriddenSettings(context.Context) ([]OverriddenSetting, error) {
+	return nil, nil
+}
+func (s *fakeDatabase) Set(context.Context, string, string) error { return nil }
 
 func (s *fakeDatabase) Run(ctx context.Context, keys []Key, found func(int, []source.Field)) error {
 	if err := s.run(ctx, keys); err != nil {
@@ -92,7 +94,7 @@ func slowStatement(each *time.Duration, timeouts *int) func(context.Context, []K
 func TestLoad_ShrinksBatchesAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each, timeouts := 15*time.Millisecond, 0
-		d := (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).Documents(source.Query{})
+		d := (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).NewDocumentReader(source.Query{})
 		if found, _, err := count(t.Context(), d, 5000); found != 5000 || err != nil || timeouts != 3 {
 			t.Errorf("got %d documents, %v and %d timeouts, want 5000 after those of 1000, 500 and 500 keys", found, err, timeouts)
 		}
@@ -103,10 +105,10 @@ func TestLoad_ShrinksBatchesAfterTimeout(t *testing.T) {
 	})
 }
 
-func TestLoad_SmallStatementGetsTheNextConnection(t *testing.T) {
+func TestLoad_QueryForFewKeysOvertakesQueuedBulkQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each := time.Millisecond
-		d := (&fakeDatabase{run: slowStatement(&each, new(int))}).loader(t).Documents(source.Query{})
+		d := (&fakeDatabase{run: slowStatement(&each, new(int))}).loader(t).NewDocumentReader(source.Query{})
 		var bulk sync.WaitGroup
 		defer bulk.Wait()
 		for range 5 * maxConns {
@@ -124,10 +126,10 @@ func TestLoad_SmallStatementGetsTheNextConnection(t *testing.T) {
 	})
 }
 
-func TestLoad_FailsEarlyIfEveryRowIsSlow(t *testing.T) {
+func TestLoad_GivesUpAfterSeveralDocumentQueriesTimeOutInSuccession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each, timeouts := time.Minute, 0
-		_, refused, err := count(t.Context(), (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).Documents(source.Query{}), 1000)
+		_, refused, err := count(t.Context(), (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).NewDocumentReader(source.Query{}), 1000)
 		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || refused >= maxSlow {
 			t.Errorf("got %v after %d timeouts and %d refused documents, want a Fault after a few", err, timeouts, refused)
 		}
@@ -141,7 +143,7 @@ func TestLoad_TimesOutOnUnresponsiveServerAndOpensAtMostTwoConnections(t *testin
 		var all sync.WaitGroup
 		for range 5 {
 			all.Go(func() {
-				if _, _, err := count(t.Context(), l.Documents(source.Query{}), 1); !errors.Is(err, errNoResponse) {
+				if _, _, err := count(t.Context(), l.NewDocumentReader(source.Query{}), 1); !errors.Is(err, errNoResponse) {
 					t.Errorf("got %v, want %v", err, errNoResponse)
 				}
 			})
@@ -159,12 +161,12 @@ func TestLoader_CloseLetsConnectionsInUseFinish(t *testing.T) {
 	s := &fakeDatabase{}
 	l := s.loader(t)
 	s.run = func(ctx context.Context, _ []Key) error { l.Close(ctx); return nil }
-	if _, _, err := count(t.Context(), l.Documents(source.Query{}), 1); err != nil || s.open.Load() != 0 {
+	if _, _, err := count(t.Context(), l.NewDocumentReader(source.Query{}), 1); err != nil || s.open.Load() != 0 {
 		t.Errorf("got %v and %d open connections, want none", err, s.open.Load())
 	}
 }
 
-func TestAwaitVisible_WaitsOnceForTransactionsLostInFailover(t *testing.T) {
+func TestAwaitVisible_DoesNotWaitAgainForMoreCommitsLostInSameFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := (&fakeDatabase{answer: func(all []source.Commit) Visibility { return Visibility{Lacked: all} }}).loader(t)
 		failover := time.Now()
@@ -181,7 +183,7 @@ func TestAwaitVisible_WaitsOnceForTransactionsLostInFailover(t *testing.T) {
 	})
 }
 
-func TestAwaitVisible_KeepsWaitingForARunningTransaction(t *testing.T) {
+func TestAwaitVisible_NeverGivesUpOnCommitThatIsLoggedButNotYetVisible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*lostAfter)
 		defer cancel()

@@ -86,7 +86,7 @@ func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (so
 	for {
 		err := d.replica.WithConn(limited, func(ctx context.Context, replica C) error {
 			err := admit(ctx, replica)
-			if isReplicaRejected(err) {
+			if isReplicaBehindOrDiverged(err) {
 				refusal = err
 			}
 			return err
@@ -98,15 +98,15 @@ func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (so
 			return onReplica, nil
 		case refusal != nil && limited.Err() != nil:
 			return nil, d.replica.db.Explain(refusal)
-		case !isReplicaRejected(err):
+		case !isReplicaBehindOrDiverged(err):
 			return nil, err
 		}
 	}
 }
 
-// isReplicaRejected reports whether err says that the replica lags behind the primary or has
-// diverged from it. Either state may be temporary, so the caller retries.
-func isReplicaRejected(err error) bool {
+// isReplicaBehindOrDiverged reports whether err says that the replica lags behind the primary or
+// has diverged from it. Either state may be temporary, so the caller retries.
+func isReplicaBehindOrDiverged(err error) bool {
 	return errors.Is(err, errBehind) || errors.Is(err, errDiverged)
 }
 
@@ -163,8 +163,8 @@ func (d *documents[C]) withPooledConn(ctx context.Context, do func(context.Conte
 	return d.Loader.withPooledConn(ctx, d.withReplicaCheck(do))
 }
 
-// withConnForKeys is like Loader.withConnForKeys, but first checks that a read replica has caught
-// up.
-func (d *documents[C]) withConnForKeys(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
-	return d.Loader.withConnForKeys(ctx, keyCount, d.withReplicaCheck(do))
+// withConnPrioritizedBySize is like Loader.withConnPrioritizedBySize, but first checks that a read
+// replica has caught up.
+func (d *documents[C]) withConnPrioritizedBySize(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
+	return d.Loader.withConnPrioritizedBySize(ctx, keyCount, d.withReplicaCheck(do))
 }

@@ -86,7 +86,7 @@ func (db database) withReadURL(t *testing.T, readURL, sql string) source.Replica
 	must(t, err)
 	l := s.NewLoader(func() source.Position { return "" })
 	t.Cleanup(func() { l.Close(context.Background()) })
-	return l.Documents(source.Query{Table: db.table("t"), SQL: sql}).(source.Replicated)
+	return l.NewDocumentReader(source.Query{Table: db.table("t"), SQL: sql}).(source.Replicated)
 }
 
 func (db database) url() string { return db.server.URL(db.either(db.name, "")) }
@@ -132,7 +132,7 @@ func wantReplicaUnusable(t *testing.T, d source.Replicated, why string) {
 
 const behind, diverged = "too far behind", "not in the primary's history"
 
-func TestOnReplica_ReadsOnlyFromCurrentReplicaOfPrimary(t *testing.T) {
+func TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary(t *testing.T) {
 	onAll(t, func(t *testing.T, unrelated database) {
 		p := newReplicaPair(t, unrelated.kind, nil)
 		server, promote := p.replica()
@@ -213,7 +213,7 @@ func TestOnReplica_RecoveryConflictDoesNotMarkDocumentsRejected(t *testing.T) {
 	p.run(t, "BEGIN; LOCK t; UPDATE t SET v = 'new'; COMMIT")
 }
 
-func TestOnReplica_NeedsNoBinlogOnReplica(t *testing.T) {
+func TestReadReplica_ServesDocumentsEvenIfItsOwnBinlogIsDisabled(t *testing.T) {
 	t.Parallel()
 	p := newReplicaPair(t, mysql.MariaDB, nil)
 	server, err := p.server.(*devstack.MySQL).StartReplica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{"skip_log_bin": "1"}})

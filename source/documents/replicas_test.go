@@ -33,7 +33,7 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 	t.Helper()
 	ctx, p := t.Context(), replicaPair{database: database{kind: kind, name: "shop"}}
 	if kind == pg {
-		devtest.InstallComponents(t, devstack.PostgresVersion(devtest.Version()))
+		devtest.InstallComponents(t, devstack.PostgresComponent(devtest.Version()))
 		s, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: devtest.Version(), Settings: map[string]string{"fsync": "off"}})
 		must(t, err)
 		t.Cleanup(func() { _ = s.Close() })
@@ -86,7 +86,7 @@ func (db database) follow(t *testing.T, before func()) (head source.Position, ne
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	must(t, err)
 	before()
-	stream, err := s.Open(t.Context(), head, memory.NextRun())
+	stream, err := s.Open(t.Context(), head, memory.AfterPipelineRestart())
 	must(t, err)
 	t.Cleanup(func() { _ = stream.Close() })
 	return head, func() []source.Commit {
@@ -109,7 +109,7 @@ func wantWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
 	}
 }
 
-func TestAwaitVisible_WaitsForCommitAndFollowsFailover(t *testing.T) {
+func TestAwaitVisible_BlocksUntilQueriesSeeCommitAndSwitchesToNewPrimary(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {
@@ -131,7 +131,7 @@ func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 	var head source.Position
 	l := p.source(t, route.Encoding{}, nil).NewLoader(func() source.Position { return head })
 	defer l.Close(t.Context())
-	d := l.Documents(source.Query{Table: p.table("t")})
+	d := l.NewDocumentReader(source.Query{Table: p.table("t")})
 	// Postgres will be restarted while this connection is open.
 	wantDocuments(t, d, "1", `{"id":1,"v":"old"}`)
 	head, next := p.follow(t, func() { p.hold(true) })
@@ -196,7 +196,7 @@ func (p replicaPair) failOver(t *testing.T, old source.Position) {
 	open := func(db database, hosts ...string) source.Documents {
 		l := db.source(t, route.Encoding{}, nil, hosts...).NewLoader(func() source.Position { return checkpoint.Load().(source.Position) })
 		t.Cleanup(func() { l.Close(context.Background()) })
-		return l.Documents(source.Query{Table: p.table("t")})
+		return l.NewDocumentReader(source.Query{Table: p.table("t")})
 	}
 	promoted := database{p.kind, replica, p.name}
 	both, onlyOld := open(p.database, p.server.Addr(), replica.Addr()), open(p.database)

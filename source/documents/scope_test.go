@@ -20,7 +20,7 @@ func allKeys(t *testing.T, d source.Documents) string {
 	}
 }
 
-func TestLoad_OmitsQueryRowsWhoseKeyIsNotInRootTable(t *testing.T) {
+func TestLoad_ReturnsNoDocumentForUnionRowThatComesFromAnotherTable(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		const both = "SELECT id FROM t UNION ALL SELECT id FROM pages"
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)",
@@ -39,7 +39,7 @@ func TestLoad_OmitsQueryRowsWhoseKeyIsNotInRootTable(t *testing.T) {
 	})
 }
 
-func TestKeys_IncludeInheritingTablesThatTheQueryReads(t *testing.T) {
+func TestDocumentKeys_IncludeRowsOfChildTablesUnlessQueryUsesFromOnly(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (4)")

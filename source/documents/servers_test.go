@@ -118,7 +118,7 @@ func (db database) loader(t testing.TB, enc route.Encoding, rules ...route.Rule)
 
 func (db database) documents(t testing.TB, table, sql string) source.Documents {
 	t.Helper()
-	return db.loader(t, route.Encoding{}).Documents(source.Query{Table: db.table(table), SQL: sql})
+	return db.loader(t, route.Encoding{}).NewDocumentReader(source.Query{Table: db.table(table), SQL: sql})
 }
 
 // load returns one result per key: the document as compact JSON, "refused: " and the reason, or

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Override is a session setting, such as the time zone, that has another value on the Loader's
-// connections than the default that an ordinary client gets.
-type Override struct {
+// OverriddenSetting is a session setting, such as the time zone, that has another value on the
+// Loader's connections than the default that an ordinary client gets.
+type OverriddenSetting struct {
 	Name, Value, Default string
 	// Trials are extra values of the setting with which to run the query, to see whether the
 	// setting changes the result. Trying Default alone may show no difference in a few rows. For
@@ -25,11 +25,11 @@ type Override struct {
 	Fix     string
 }
 
-// SessionDifferences implements source.Loader. It runs the query with each value of a session
+// DiffSessionFromDefaults implements source.Loader. It runs the query with each value of a session
 // setting and compares the results, so it also detects effects inside views and functions.
-func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys []string) ([]source.SessionDifference, error) {
+func (l *Loader[C]) DiffSessionFromDefaults(ctx context.Context, q source.Query, keys []string) ([]source.SessionDifference, error) {
 	d := &documents[C]{Loader: l, query: q}
-	var overrides []Override
+	var overrides []OverriddenSetting
 	err := l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
 		overrides, err = c.OverriddenSettings(ctx)
 		return err
@@ -42,7 +42,7 @@ func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys
 		all[i] = source.SessionDifference{Setting: o.Name, Value: o.Value, Default: o.Default, Fix: o.Fix}
 		for _, value := range append([]string{o.Default}, o.Trials...) {
 			err := l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) (err error) {
-				all[i].Effect, err = d.describeSettingEffect(ctx, k, &o, value, keys)
+				all[i].Effect, err = d.diffDocumentsUnderSetting(ctx, k, &o, value, keys)
 				return err
 			})
 			if err != nil {
@@ -56,13 +56,14 @@ func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys
 	return all, nil
 }
 
-// sample holds the values of each key's document as text, or nil for a key without a document.
-type sample [][]string
+// documentTexts holds the values of each key's document as text, or nil for a key without a
+// document.
+type documentTexts [][]string
 
-// describeSettingEffect describes how the documents change if a setting has another value. An error
-// closes the connection, so no later load runs with that value.
-func (d *documents[C]) describeSettingEffect(ctx context.Context, k *pooledConn[C], o *Override, value string, keys []string) (string, error) {
-	before, columns, err := d.loadSample(ctx, k, keys)
+// diffDocumentsUnderSetting describes how the documents change if a setting has another value. An
+// error closes the connection, so no later load runs with that value.
+func (d *documents[C]) diffDocumentsUnderSetting(ctx context.Context, k *pooledConn[C], o *OverriddenSetting, value string, keys []string) (string, error) {
+	before, columns, err := d.loadDocumentsAsText(ctx, k, keys)
 	if err != nil {
 		return "", err
 	}
@@ -72,11 +73,11 @@ func (d *documents[C]) describeSettingEffect(ctx context.Context, k *pooledConn[
 	if err := k.conn.Set(ctx, o.Name, value); err != nil {
 		return "", err
 	}
-	trial, _, failed := d.loadSample(ctx, k, keys)
+	trial, _, failed := d.loadDocumentsAsText(ctx, k, keys)
 	if err := k.conn.Set(ctx, o.Name, o.Value); err != nil {
 		return "", errors.Join(failed, err)
 	}
-	after, _, err := d.loadSample(ctx, k, keys)
+	after, _, err := d.loadDocumentsAsText(ctx, k, keys)
 	queryErr, isQueryErr := errors.AsType[*source.QueryError](failed)
 	switch {
 	case err != nil:
@@ -96,7 +97,7 @@ func (d *documents[C]) describeSettingEffect(ctx context.Context, k *pooledConn[
 			return "the setting changes whether the query returns the row " + key, nil
 		}
 		for i := range min(len(columns), len(before[n]), len(trial[n])) {
-			if !o.valuesEqual(columns[i].Type, before[n][i], trial[n][i]) {
+			if !o.equalIgnoringOutputFormat(columns[i].Type, before[n][i], trial[n][i]) {
 				return fmt.Sprintf("the setting changes the field %q of the document %s", columns[i].Name, key), nil
 			}
 		}
@@ -104,9 +105,9 @@ func (d *documents[C]) describeSettingEffect(ctx context.Context, k *pooledConn[
 	return "", nil
 }
 
-// loadSample prepares the statement again, because settings also apply when a statement is parsed,
-// and runs it.
-func (d *documents[C]) loadSample(ctx context.Context, k *pooledConn[C], keys []string) (sample, []source.ResultColumn, error) {
+// loadDocumentsAsText prepares the statement again, because settings also apply when a statement is
+// parsed, and runs it.
+func (d *documents[C]) loadDocumentsAsText(ctx context.Context, k *pooledConn[C], keys []string) (documentTexts, []source.ResultColumn, error) {
 	spelling, err := d.keyCodec()
 	if err != nil {
 		return nil, nil, err
@@ -116,7 +117,7 @@ func (d *documents[C]) loadSample(ctx context.Context, k *pooledConn[C], keys []
 	if err != nil {
 		return nil, nil, err
 	}
-	docs := make(sample, len(keys))
+	docs := make(documentTexts, len(keys))
 	l := &load[C]{documents: d, spelling: spelling, keys: keys, each: func(n int, fields []source.Field, _ error) error {
 		docs[n] = nil
 		for _, f := range fields {
@@ -131,11 +132,11 @@ func (d *documents[C]) loadSample(ctx context.Context, k *pooledConn[C], keys []
 	return docs, statement.Columns(), l.runStatement(ctx, k, 0, len(keys))
 }
 
-// valuesEqual reports whether a field has the same value after the session setting was changed for
-// a test. A mere change of output format is no difference. Timestamps are still compared, as
-// instants, because a time zone can also change the value: date_trunc('day', ...) returns a
-// different instant in each zone.
-func (o *Override) valuesEqual(t source.Base, before, after string) bool {
+// equalIgnoringOutputFormat reports whether a field has the same value after the session setting
+// was changed for a test. A mere change of output format is no difference. Timestamps are still
+// compared, as instants, because a time zone can also change the value: date_trunc('day', ...)
+// returns a different instant in each zone.
+func (o *OverriddenSetting) equalIgnoringOutputFormat(t source.Base, before, after string) bool {
 	if before == after || !slices.Contains(o.Formats, t) {
 		return before == after
 	}

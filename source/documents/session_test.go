@@ -50,7 +50,7 @@ func TestColumns_ReturnsResultTypes(t *testing.T) {
 			want = append(want, source.ResultColumn{Name: "prices", Type: source.TypeDecimal}, source.ResultColumn{Name: "codes", Type: source.TypeText},
 				source.ResultColumn{Name: "nested"}, source.ResultColumn{Name: "embedding"})
 		}
-		got, err := db.loader(t, route.Encoding{}).Columns(t.Context(), source.Query{Table: db.table("t"), SQL: sql + " FROM t"})
+		got, err := db.loader(t, route.Encoding{}).ResultColumns(t.Context(), source.Query{Table: db.table("t"), SQL: sql + " FROM t"})
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("got %v and %v, want %v", got, err, want)
 		}
@@ -60,7 +60,7 @@ func TestColumns_ReturnsResultTypes(t *testing.T) {
 // effects returns the settings that change the documents of table t, each with its effect.
 func effects(t *testing.T, db database, l source.Loader, sql string) string {
 	t.Helper()
-	all, err := l.SessionDifferences(t.Context(), source.Query{Table: db.table("t"), SQL: sql}, []string{"1"})
+	all, err := l.DiffSessionFromDefaults(t.Context(), source.Query{Table: db.table("t"), SQL: sql}, []string{"1"})
 	must(t, err)
 	var found []string
 	for _, d := range all {
@@ -118,13 +118,13 @@ func TestSessionDifferences_ReportsSettingsThatChangeADocument(t *testing.T) {
 					t.Errorf("%s: got %q, want %q", sql, got, want)
 				}
 			}
-			wantDocuments(t, l.Documents(source.Query{Table: db.table("t"), SQL: "SELECT id, seen, day FROM t"}),
+			wantDocuments(t, l.NewDocumentReader(source.Query{Table: db.table("t"), SQL: "SELECT id, seen, day FROM t"}),
 				"1", `{"id":1,"seen":"2026-03-02T11:00:00Z","day":"2026-03-02"}`)
 		})
 	}
 }
 
-func TestLoad_AcceptsTopLevelSelectOptions(t *testing.T) {
+func TestLoad_AcceptsQueryWithSelectModifierSuchAsSQLNoCache(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		options := db.either("ALL", "SQL_NO_CACHE SQL_CALC_FOUND_ROWS SQL_BUFFER_RESULT HIGH_PRIORITY")
@@ -134,7 +134,7 @@ func TestLoad_AcceptsTopLevelSelectOptions(t *testing.T) {
 	})
 }
 
-func TestLoad_StringAggregateOfNullsIsNullForSingleKey(t *testing.T) {
+func TestLoad_StringAggregateOverNullsStaysNullWhenLoadingOneDocument(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE people (id int PRIMARY KEY, nick varchar(9))",
 			"INSERT INTO people VALUES (1, 'x'), (2, NULL), (3, 'y')",

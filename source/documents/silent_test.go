@@ -58,7 +58,7 @@ func TestLoader_HonorsContextOnSilentServer(t *testing.T) {
 		var silent atomic.Bool
 		l := db.source(t, route.Encoding{}, nil, startProxy(t, db.server.Addr(), &silent)).NewLoader(func() source.Position { return "" })
 		defer l.Close(t.Context())
-		d := l.Documents(source.Query{Table: db.table("t")})
+		d := l.NewDocumentReader(source.Query{Table: db.table("t")})
 		for name, call := range map[string]func(context.Context) error{
 			"Load":              func(ctx context.Context) error { _, err := load(ctx, d, "1"); return err },
 			"Load without keys": func(ctx context.Context) error { return d.Load(ctx, nil, nil) },

@@ -26,15 +26,15 @@ func InvalidQueryFault(q source.Query, at int, err error) error {
 	}
 }
 
-// Text is a query without its trailing semicolon, split at the IN lists marked /*ids*/, into which
-// the loader inserts the keys to load.
-type Text struct {
+// QueryTemplate is a query without its trailing semicolon, split at the IN lists marked /*ids*/,
+// into which the loader inserts the keys to load.
+type QueryTemplate struct {
 	SQL    string   // with the placeholder ids that the user wrote
 	pieces []string // the SQL around the /*ids*/ lists
 }
 
-// WithIDs returns the query with ids as the content of each /*ids*/ list.
-func (t Text) WithIDs(ids string) string { return strings.Join(t.pieces, ids) }
+// SubstituteIDs returns the query with ids as the content of each /*ids*/ list.
+func (t QueryTemplate) SubstituteIDs(ids string) string { return strings.Join(t.pieces, ids) }
 
 // Syntax selects a database's rules for strings, quoted names and comments.
 type Syntax int
@@ -52,11 +52,11 @@ type bracket struct {
 	marked bool // it holds the comment /*ids*/
 }
 
-// Parse finds the IN lists of a query that contain the comment /*ids*/. It reports a misplaced
-// /*ids*/, and leaves all other errors to the database.
-func Parse(q source.Query, syntax Syntax) (Text, error) {
-	sql := syntax.blankSelectOptions(q.SQL)
-	var t Text
+// ParseQueryTemplate finds the IN lists of a query that contain the comment /*ids*/. It reports a
+// misplaced /*ids*/, and leaves all other errors to the database.
+func ParseQueryTemplate(q source.Query, syntax Syntax) (QueryTemplate, error) {
+	sql := syntax.eraseMySQLSelectModifiers(q.SQL)
+	var t QueryTemplate
 	var open []bracket
 	// last is the latest token other than a comment, and end is the offset at which the query ends.
 	// cut is the offset at which the latest /*ids*/ list ends: the SQL from there on is not in
@@ -87,9 +87,10 @@ func Parse(q source.Query, syntax Syntax) (Text, error) {
 	return t, nil
 }
 
-// blankSelectOptions blanks out the options of SELECT that MySQL or MariaDB refuse in a derived
-// table. None of them changes the result. The offsets of the other tokens stay, for error messages.
-func (s Syntax) blankSelectOptions(sql string) string {
+// eraseMySQLSelectModifiers blanks out the options of SELECT that MySQL or MariaDB refuse in a
+// derived table. None of them changes the result. The offsets of the other tokens stay, for error
+// messages.
+func (s Syntax) eraseMySQLSelectModifiers(sql string) string {
 	result, options := []byte(sql), false
 	for at := 0; at < len(sql) && s == MySQL; {
 		token, comment := s.nextToken(sql[at:])
@@ -128,13 +129,13 @@ func (s Syntax) nextToken(sql string) (token string, comment bool) {
 		// The server executes /*! and /*M! comments, so they count as SQL.
 		return prefixThroughDelimiter(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!")
 	case strings.HasPrefix(sql, "/*"):
-		return nestedComment(sql), true
+		return scanNestedBlockComment(sql), true
 	case c == '\'', c == '"':
-		return quotedPrefix(sql, 0, mysql), false
+		return scanQuotedToken(sql, 0, mysql), false
 	case c == '`' && mysql:
-		return quotedPrefix(sql, 0, false), false
+		return scanQuotedToken(sql, 0, false), false
 	case !mysql && (strings.HasPrefix(sql, "E'") || strings.HasPrefix(sql, "e'")):
-		return quotedPrefix(sql, 1, true), false
+		return scanQuotedToken(sql, 1, true), false
 	case !mysql && dollarTag.MatchString(sql):
 		tag := dollarTag.FindString(sql)
 		return prefixThroughDelimiter(sql, len(tag), tag), false
@@ -151,9 +152,9 @@ func prefixThroughDelimiter(sql string, from int, end string) string {
 	return sql
 }
 
-// quotedPrefix returns sql up to and including the quote that closes sql[openQuote]. If
+// scanQuotedToken returns sql up to and including the quote that closes sql[openQuote]. If
 // backslashEscapes is set, a backslash escapes the next byte.
-func quotedPrefix(sql string, openQuote int, backslashEscapes bool) string {
+func scanQuotedToken(sql string, openQuote int, backslashEscapes bool) string {
 	for i := openQuote + 1; i < len(sql); i++ {
 		switch {
 		case backslashEscapes && sql[i] == '\\', sql[i] == sql[openQuote] && i+1 < len(sql) && sql[i+1] == sql[openQuote]:
@@ -165,8 +166,9 @@ func quotedPrefix(sql string, openQuote int, backslashEscapes bool) string {
 	return sql
 }
 
-// nestedComment returns the Postgres comment at the start of sql, including any nested comments.
-func nestedComment(sql string) string {
+// scanNestedBlockComment returns the Postgres comment at the start of sql, including any nested
+// comments.
+func scanNestedBlockComment(sql string) string {
 	depth := 0
 	for i := 0; i+1 < len(sql); i++ {
 		switch sql[i : i+2] {

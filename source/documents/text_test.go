@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestParse_FindsINListsMarkedWithIDsComment(t *testing.T) {
+func TestParseQueryTemplate_FindsEachListIntoWhichIDsAreSubstituted(t *testing.T) {
 	for _, c := range []struct {
 		syntax    Syntax
 		sql, want string // want is "" if the SQL is unchanged
@@ -25,29 +25,29 @@ func TestParse_FindsINListsMarkedWithIDsComment(t *testing.T) {
 		if want == "" {
 			want = c.sql
 		}
-		text, err := Parse(source.Query{SQL: c.sql}, c.syntax)
-		if got := text.WithIDs("?"); err != nil || got != want {
+		text, err := ParseQueryTemplate(source.Query{SQL: c.sql}, c.syntax)
+		if got := text.SubstituteIDs("?"); err != nil || got != want {
 			t.Errorf("%s: got %s and %v, want %s", c.sql, got, err, want)
 		}
 	}
 }
 
-func TestParse_RejectsIDsCommentOutsideINList(t *testing.T) {
+func TestParseQueryTemplate_RejectsIDPlaceholderOutsideAnInClause(t *testing.T) {
 	for sql, column := range map[string]int{"\né = 42 /*ids*/": 8, "\n(a = 42 /*ids*/)": 9, "\na IN ((1, 2 /*ids*/))": 13} {
 		var mistake *source.QueryError
-		if _, err := Parse(source.Query{SQL: sql}, Postgres); !errors.As(err, &mistake) || mistake.Line != 2 || mistake.Column != column {
+		if _, err := ParseQueryTemplate(source.Query{SQL: sql}, Postgres); !errors.As(err, &mistake) || mistake.Line != 2 || mistake.Column != column {
 			t.Errorf("%s: got %v at %+v, want line 2, column %d", sql, err, mistake, column)
 		}
 	}
 }
 
-func TestParse_BlanksOutTopLevelOptions(t *testing.T) {
+func TestParseQueryTemplate_ReplacesMySQLSelectModifiersWithSpaces(t *testing.T) {
 	for sql, want := range map[string]string{
 		"SELECT /**/ DISTINCT SQL_NO_CACHE high_priority a": "SELECT /**/ DISTINCT                            a",
 		"SELECT sql_cache, sql_no_cache b":                  "SELECT sql_cache, sql_no_cache b",
 		"SELECT 'SELECT sql_cache a'":                       "SELECT 'SELECT sql_cache a'",
 	} {
-		if text, err := Parse(source.Query{SQL: sql}, MySQL); err != nil || text.SQL != want {
+		if text, err := ParseQueryTemplate(source.Query{SQL: sql}, MySQL); err != nil || text.SQL != want {
 			t.Errorf("%s: got %q and %v, want %q", sql, text.SQL, err, want)
 		}
 	}

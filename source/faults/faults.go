@@ -101,8 +101,8 @@ func SQLFix(sql, remark string) Fix { return Fix{Text: sql + remark, SQL: sql} }
 // Append returns the Fix with more text at its end.
 func (f Fix) Append(text string) Fix { return Fix{Text: f.Text + text, SQL: f.SQL} }
 
-// WaitFault returns a Fault of class Wait (retried until the cause is removed) that suggests f as
-// the remedy.
-func (f Fix) WaitFault(what string) *kafkasync.Fault {
+// ToRetryableFault returns a Fault of class Wait (retried until the cause is removed) that suggests
+// f as the remedy.
+func (f Fix) ToRetryableFault(what string) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: f.Text, SQL: f.SQL}
 }

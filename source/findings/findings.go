@@ -33,13 +33,13 @@ func (l *List) Warnf(id, why, fix, what string, args ...any) {
 	l.report(id, kafkasync.SeverityWarning, why, faults.Fix{Text: fix}, fmt.Sprintf(what, args...))
 }
 
-// ErrorSQLf is Errorf for a suggested remedy that contains SQL statements.
-func (l *List) ErrorSQLf(id, why string, fix faults.Fix, what string, args ...any) {
+// ErrorWithSQLFixf is Errorf for a suggested remedy that contains SQL statements.
+func (l *List) ErrorWithSQLFixf(id, why string, fix faults.Fix, what string, args ...any) {
 	l.report(id, kafkasync.SeverityError, why, fix, fmt.Sprintf(what, args...))
 }
 
-// WarnSQLf is Warnf for a suggested remedy that contains SQL statements.
-func (l *List) WarnSQLf(id, why string, fix faults.Fix, what string, args ...any) {
+// WarnWithSQLFixf is Warnf for a suggested remedy that contains SQL statements.
+func (l *List) WarnWithSQLFixf(id, why string, fix faults.Fix, what string, args ...any) {
 	l.report(id, kafkasync.SeverityWarning, why, fix, fmt.Sprintf(what, args...))
 }
 
@@ -102,20 +102,20 @@ type Rules interface {
 	AnyRuleMatches(table string) bool
 }
 
-// RereadsTable reports whether the rules of a source.Selector republish unchanged rows of a table,
-// for a periodic backfill (refresh) or when a related row changes (touches). The table is then
-// queried even if the pipeline has backfill: off.
-func RereadsTable(sel any, table string) bool {
-	rules, ok := sel.(interface{ RepublishesRows(table string) bool })
-	return ok && rules.RepublishesRows(table)
+// RepublishesUnchangedRows reports whether the rules of a source.Selector republish unchanged rows
+// of a table, for a periodic backfill (refresh) or when a related row changes (touches). The table
+// is then queried even if the pipeline has backfill: off.
+func RepublishesUnchangedRows(sel any, table string) bool {
+	rules, ok := sel.(interface{ RepublishesUnchangedRows(table string) bool })
+	return ok && rules.RepublishesUnchangedRows(table)
 }
 
-// PublishesTable reports whether a captured table has Kafka messages of its own. It returns false
-// if the source.Selector captures the table only to republish rows of other tables, as for a join
-// table whose changes republish the parent rows.
-func PublishesTable(sel any, table string) bool {
-	rules, ok := sel.(interface{ PublishesOnlyRelatedRows(table string) bool })
-	return !ok || !rules.PublishesOnlyRelatedRows(table)
+// TableHasOwnMessages reports whether a captured table has Kafka messages of its own. It returns
+// false if the source.Selector captures the table only to republish rows of other tables, as for a
+// join table whose changes republish the parent rows.
+func TableHasOwnMessages(sel any, table string) bool {
+	rules, ok := sel.(interface{ IsUnpublishedTable(table string) bool })
+	return !ok || !rules.IsUnpublishedTable(table)
 }
 
 // JoinNames joins the names for a single line. It shortens a long list.

@@ -6,9 +6,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// MarkLogEnd implements source.Bookmarker. It returns a function that reports whether a position
-// has reached the current end of the binlog.
-func (s *Source) MarkLogEnd(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
+// NewCaughtUpCheck implements source.Bookmarker. It returns a function that reports whether a
+// position has reached the current end of the binlog.
+func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	// connectForDocuments skips an old primary, whose binlog ends too early.
 	c, err := s.connectForDocuments(ctx, checkpoint)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// pinnedServer connects only to the server whose binlog a stream reads.
-type pinnedServer struct {
+// binlogServer connects only to the server whose binlog a stream reads.
+type binlogServer struct {
 	source *Source
 	server server
 }
@@ -25,7 +25,7 @@ type pinnedServer struct {
 // event share a connection, which is then closed. A long-lived connection would miss a later GRANT,
 // because a connection keeps the global privileges that its user had when it was opened.
 type catalogClient struct {
-	pinnedServer
+	binlogServer
 	open *session // nil if not connected
 }
 
@@ -48,7 +48,7 @@ func (q *catalogClient) close() {
 }
 
 // connect opens a session. It fails if the address now points to a different server.
-func (l pinnedServer) connect(ctx context.Context) (*session, error) {
+func (l binlogServer) connect(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	c, err := l.source.connectTo(ctx, l.server.host)
@@ -71,9 +71,9 @@ func (q *catalogClient) describe(ctx context.Context, schema, table string) (*ro
 	return c.describe(ctx, schema, table)
 }
 
-// describeAsOf is like describe, but also returns the end of the binlog as read after the
+// describeWithBinlogEnd is like describe, but also returns the end of the binlog as read after the
 // description. The position is nil if the user lacks the privilege to read it.
-func (q *catalogClient) describeAsOf(ctx context.Context, schema, table string) (*rows.TableInfo, *endPosition, error) {
+func (q *catalogClient) describeWithBinlogEnd(ctx context.Context, schema, table string) (*rows.TableInfo, *transactionEnd, error) {
 	c, err := q.session(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -87,13 +87,13 @@ func (q *catalogClient) describeAsOf(ctx context.Context, schema, table string) 
 	}
 	if q.source.mariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
 		at, err := c.currentPosition(ctx, true)
-		return info, &endPosition{at: at}, err
+		return info, &transactionEnd{at: at}, err
 	}
 	file, offset, err := c.binlogEnd(ctx, false)
 	if isDenied(err) {
 		return info, nil, nil
 	}
-	return info, &endPosition{file: file, offset: offset}, err
+	return info, &transactionEnd{file: file, offset: offset}, err
 }
 
 // addHiddenColumns appends the columns that MariaDB writes to the binlog but hides from the
@@ -165,9 +165,9 @@ func (c *session) requireColumns(ctx context.Context, schema, table string) erro
 	return nil
 }
 
-// emptyTables returns the tables that have no rows. A table that is locked, or that the user may
-// not read, does not count as empty.
-func (l pinnedServer) emptyTables(ctx context.Context, tables []string) (found []string, err error) {
+// findEmptyTables returns the tables that have no rows. A table that is locked, or that the user
+// may not read, does not count as empty.
+func (l binlogServer) findEmptyTables(ctx context.Context, tables []string) (found []string, err error) {
 	err = l.probeTablesForRows(ctx, tables, 1, func(table string, rows int, err error) {
 		if err == nil && rows == 0 {
 			found = append(found, table)
@@ -177,7 +177,7 @@ func (l pinnedServer) emptyTables(ctx context.Context, tables []string) (found [
 }
 
 // firstUnreadableTable returns the first table that the user may not read, or "" if there is none.
-func (l pinnedServer) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
+func (l binlogServer) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
 	err = l.probeTablesForRows(ctx, tables, 0, func(table string, _ int, err error) {
 		if found == "" && isDenied(err) {
 			found = table
@@ -189,7 +189,7 @@ func (l pinnedServer) firstUnreadableTable(ctx context.Context, tables []string)
 // probeTablesForRows reads up to limit rows of each table, and calls result with the row count or
 // the server's error. After queryTimeout it skips the remaining tables: finding that a table is
 // empty is slow after millions of rows were deleted.
-func (l pinnedServer) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
+func (l binlogServer) probeTablesForRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
 	if len(tables) == 0 {
 		return nil
 	}
@@ -333,7 +333,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		if err != nil {
 			return nil, s.withPipelineName(err)
 		}
-		forms, types := map[string]source.Form{}, map[string]source.Type{}
+		forms, types := map[string]source.TextFormat{}, map[string]source.Type{}
 		for _, row := range columns {
 			types[row[0]] = rows.TypeFromCatalog(strings.ToLower(row[1]), row[2])
 			forms[row[0]] = textFormatOfColumnType(strings.ToLower(row[1]), strings.ToLower(row[2]), row[3])
@@ -345,7 +345,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 
 // textFormatOfColumnType returns how a column's values are formatted as text, or FormUnknown for
 // types that are rare in keys.
-func textFormatOfColumnType(dataType, columnType, collation string) source.Form {
+func textFormatOfColumnType(dataType, columnType, collation string) source.TextFormat {
 	switch dataType {
 	case "tinyint", "smallint", "mediumint", "int":
 		return source.FormInt
@@ -364,10 +364,10 @@ func textFormatOfColumnType(dataType, columnType, collation string) source.Form 
 	case "decimal": // in "decimal(10,2) unsigned", the scale is 2
 		if _, rest, ok := strings.Cut(columnType, ","); ok {
 			scale, _, _ := strings.Cut(rest, ")")
-			return source.Form("decimal " + scale)
+			return source.TextFormat("decimal " + scale)
 		}
 	case "binary", "date", "uuid":
-		return source.Form(columnType)
+		return source.TextFormat(columnType)
 	}
 	return source.FormUnknown
 }

@@ -49,7 +49,7 @@ func TestBinlogRetention_IsDerivedFromServerExpiryVariables(t *testing.T) {
 	}
 }
 
-func TestReplicaStatements_MatchServerVersion(t *testing.T) {
+func TestShowReplicaStatus_UsesSyntaxOfServerVersion(t *testing.T) {
 	for _, tt := range []struct {
 		version         string
 		mariaDB         bool

@@ -83,7 +83,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	}
 	switch {
 	case isDenied(err):
-		c.ErrorSQLf("M19", "the current binlog position cannot be queried", c.source.grantReplicationAdvice(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.binlogStatusPrivilege())
+		c.ErrorWithSQLFixf("M19", "the current binlog position cannot be queried", c.source.grantReplicationAdvice(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.binlogStatusPrivilege())
 		return
 	case err != nil:
 		c.reportFailure("M18", err)
@@ -98,7 +98,7 @@ func (c *checker) checkBinlogAccess(ctx context.Context) {
 	defer cancel()
 	switch err := c.source.validateSeek(limit, from); {
 	case isDenied(err):
-		c.ErrorSQLf("M19", "the server sends its binlog only to users with this privilege", c.source.grantReplicationAdvice(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
+		c.ErrorWithSQLFixf("M19", "the server sends its binlog only to users with this privilege", c.source.grantReplicationAdvice(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
 		c.reportFailure("M18", err)
 	}
@@ -118,7 +118,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, from server) {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if only != "" && !lists(only, t.schema) || lists(never, t.schema) {
-			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.detectProvider().settingsLocation(), "the server's option file")+
+			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.detectProvider().whereToSetServerVariables(), "the server's option file")+
 				", and restart the server; or stop capturing the tables of this database",
 				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.fullName(), only, never)
 		}
@@ -178,7 +178,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 func (c *checker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
-		filled = slices.DeleteFunc(slices.Clone(filled), func(t checkedTable) bool { return !findings.RereadsTable(c.sel, t.fullName()) })
+		filled = slices.DeleteFunc(slices.Clone(filled), func(t checkedTable) bool { return !findings.RepublishesUnchangedRows(c.sel, t.fullName()) })
 	}
 	if len(filled) == 0 {
 		return
@@ -187,7 +187,7 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 	defer r.disconnect()
 	for i := range filled {
 		t := &filled[i]
-		if _, err := c.sel.Columns(t.fullName(), t.columnNames(), t.primary); err != nil || len(c.sel.Key(t.fullName(), t.primary)) == 0 {
+		if _, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary); err != nil || len(c.sel.Key(t.fullName(), t.primary)) == 0 {
 			// Skip the table: check T03 reports a column error, and a table without a message key
 			// is never published or backfilled.
 			continue
@@ -208,21 +208,21 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 			c.reportFailure("M34", err)
 		}
 		if err == nil {
-			c.checkFanOutConditions(ctx, r, t)
+			c.checkRelatedRowWhereClauses(ctx, r, t)
 		}
 	}
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
-// checkFanOutConditions checks the WHERE conditions that select which rows of t are republished
-// when a related row changes (the touches setting). The server must accept them, and the user must
-// be able to read the tables of their subqueries.
-func (c *checker) checkFanOutConditions(ctx context.Context, r *reader, t *checkedTable) {
-	rules, ok := c.sel.(interface{ RelatedRowConditions(table string) []string })
+// checkRelatedRowWhereClauses checks the WHERE conditions that select which rows of t are
+// republished when a related row changes (the touches setting). The server must accept them, and
+// the user must be able to read the tables of their subqueries.
+func (c *checker) checkRelatedRowWhereClauses(ctx context.Context, r *reader, t *checkedTable) {
+	rules, ok := c.sel.(interface{ FanOutWhereClauses(table string) []string })
 	if !ok {
 		return
 	}
-	for _, where := range rules.RelatedRowConditions(t.fullName()) {
+	for _, where := range rules.FanOutWhereClauses(t.fullName()) {
 		_, err := r.Next(ctx, source.Page{Table: t.fullName(), Where: where, Indexed: true}, new(source.Batch))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {

@@ -29,7 +29,7 @@ func (c *checker) checkReplica(ctx context.Context) {
 	case !replica:
 		c.Okf("M11", "the server is not a replica")
 	}
-	if name := c.server.replicaLoggingDisabledBy(); name != "" && len(c.source.address.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
+	if name := c.server.logReplicaUpdatesNameIfOff(); name != "" && len(c.source.address.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
 			c.server.setAndRestartAdvice(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
@@ -55,9 +55,9 @@ func (c *checker) replicaPrivilege() string {
 	return c.pickMySQLOrMariaDB("REPLICATION CLIENT", "REPLICA MONITOR")
 }
 
-// replicaLoggingDisabledBy returns the name of the variable that keeps replicated changes out of
+// logReplicaUpdatesNameIfOff returns the name of the variable that keeps replicated changes out of
 // the binlog, or "" if the server logs them.
-func (f serverFacts) replicaLoggingDisabledBy() string {
+func (f serverFacts) logReplicaUpdatesNameIfOff() string {
 	if name, _ := f.firstExistingVariable("log_replica_updates", "log_slave_updates"); !f.isEnabled(name) {
 		return name
 	}
@@ -67,7 +67,7 @@ func (f serverFacts) replicaLoggingDisabledBy() string {
 // checkReplicaSettings checks how a replica, or a standby in the URL, logs and commits replicated
 // changes.
 func (c *checker) checkReplicaSettings(f serverFacts) {
-	if name := f.replicaLoggingDisabledBy(); name != "" {
+	if name := f.logReplicaUpdatesNameIfOff(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
 			c.withPipelineName(f.setAndRestartAdvice(name+"=ON")+", or read from the primary"+thenBackfill),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)
@@ -117,7 +117,7 @@ func (c *checker) checkSemiSync(f serverFacts) {
 	point, waits := f.firstExistingVariable("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
 	const why = "after a failover, the new primary may lack changes that were already published, " +
 		"so consumers may keep values that the database no longer has"
-	if f.innoDBWritesBinlog() {
+	if f.storesBinlogInInnoDB() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, "+
 			"and enable semi-synchronous replication; see docs/mysql.md",
 			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.displayName())
@@ -151,7 +151,7 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 	const why = "binlog readers that share a server_id keep disconnecting each other"
 	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server or other binlog reader uses, or remove the setting"
 	if nodes > 1 {
-		fix += "; the " + human.PlainCount(nodes, "node") + " use consecutive ids, starting at this number"
+		fix += "; the " + human.PluralizeWithoutCommas(nodes, "node") + " use consecutive ids, starting at this number"
 	}
 	if ours(c.server.variables["server_id"]) {
 		c.Errorf("M10", why, fix, "the pipeline and the database server both use the server_id %s",
@@ -169,7 +169,7 @@ func (c *checker) checkServerIDConflicts(ctx context.Context) {
 		return
 	}
 	for _, row := range rows {
-		if len(row) > 1 && ours(row[0]) && row[1] != replicaNameOfApplication(c.opts.Application) {
+		if len(row) > 1 && ours(row[0]) && row[1] != reportedReplicaHostName(c.opts.Application) {
 			c.Errorf("M10", why, fix, "another binlog reader (%q) uses the pipeline's server_id %s", row[1], row[0])
 		}
 	}

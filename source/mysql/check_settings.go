@@ -19,14 +19,14 @@ func (c *checker) checkBinlog(f serverFacts) {
 	}
 	c.Okf("M03", "the server writes a binary log")
 	if format := f.variables["binlog_format"]; !f.variableIs("binlog_format", "ROW", "") && format != "" {
-		c.ErrorSQLf("M04", "the binlog contains SQL statements instead of row changes. Each such statement either causes "+
+		c.ErrorWithSQLFixf("M04", "the binlog contains SQL statements instead of row changes. Each such statement either causes "+
 			"the whole table to be resent or stops the pipeline",
 			f.setVariablesAdvice("then reconnect all clients, because open sessions keep the old value", "binlog_format = 'ROW'"),
 			"binlog_format of %s is %s", of, format)
 	}
 	c.Okf("M04", "the binlog is in row format")
 	if image := f.variables["binlog_row_metadata"]; !f.variableIs("binlog_row_metadata", "FULL") {
-		c.WarnSQLf(c.pickMySQLOrMariaDB("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
+		c.WarnWithSQLFixf(c.pickMySQLOrMariaDB("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
 			f.setVariablesAdvice("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
@@ -37,7 +37,7 @@ func (c *checker) checkBinlog(f serverFacts) {
 	}
 	c.Okf("M09", "the server has a server_id")
 	flush := "sync_binlog"
-	if f.innoDBWritesBinlog() {
+	if f.storesBinlogInInnoDB() {
 		flush = "innodb_flush_log_at_trx_commit"
 	}
 	if !f.variableIs(flush, "1") {
@@ -84,10 +84,10 @@ func (c *checker) checkGTIDSettings(f serverFacts) {
 	fix := f.enableGTIDsAdvice("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
 		"resume it with kafkasync recover PIPELINE --new-slot")
 	if len(c.source.address.hosts) > 1 {
-		c.ErrorSQLf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.variables["gtid_mode"])
+		c.ErrorWithSQLFixf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.variables["gtid_mode"])
 		return
 	}
-	c.WarnSQLf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.variables["gtid_mode"])
+	c.WarnWithSQLFixf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.variables["gtid_mode"])
 }
 
 // serverFacts holds the properties of a server and of the database user.
@@ -132,8 +132,8 @@ func inspectServer(ctx context.Context, conn *client.Conn, host string) (serverF
 	return f, nil
 }
 
-// innoDBWritesBinlog reports whether InnoDB writes the binlog. See isInnoDBBinlog.
-func (f serverFacts) innoDBWritesBinlog() bool {
+// storesBinlogInInnoDB reports whether InnoDB writes the binlog. See isInnoDBBinlog.
+func (f serverFacts) storesBinlogInInnoDB() bool {
 	return f.variableIs("binlog_storage_engine", "innodb")
 }
 

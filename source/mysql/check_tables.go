@@ -32,14 +32,14 @@ func (c *checker) checkRules() {
 	}
 	switch {
 	case len(c.captured) > 0:
-		c.Okf("T01", "%s captured", human.PlainCount(len(c.captured), "table"))
+		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", c.grantSelectAdvice(c.server.user), "no table is visible to user %s: "+
+		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", c.grantSelectAdvice(c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
 	case !c.HasProblem("T01", "M20"): // these findings would have the same cause
 		fix := c.grantSelectAdvice(c.server.user)
 		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
-		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.user)
+		c.ErrorWithSQLFixf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.user)
 	}
 	if len(left) > 0 {
 		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
@@ -59,7 +59,7 @@ func (c *checker) reportUnmatchedRule(name string, all []string) {
 	if misspelled := findings.MissingTableAdvice(name, all, ""); misspelled != "" {
 		fix = faults.Fix{Text: misspelled}
 	}
-	c.ErrorSQLf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.user)
+	c.ErrorWithSQLFixf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.user)
 }
 
 // checkTables checks for each captured table whether its rule can be applied, and which of its
@@ -84,7 +84,7 @@ func (c *checker) checkTables() {
 				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.fullName())
 		}
 		if t.hidden && !c.server.variableIs("binlog_row_metadata", "FULL") {
-			c.WarnSQLf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
+			c.WarnWithSQLFixf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
 				faults.SQLFix(grantSelectSQL(t.schema, t.name, c.server.user), ""),
 				"user %s has only column-level privileges on %s", c.server.user, t.fullName())
@@ -102,7 +102,7 @@ func (c *checker) checkTables() {
 
 // checkColumns checks the columns that the table's rule asks for.
 func (c *checker) checkColumns(t *checkedTable) {
-	wanted, err := c.sel.Columns(t.fullName(), t.columnNames(), t.primary)
+	wanted, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary)
 	if err != nil {
 		c.reportRuleError(t, err)
 		return
@@ -126,7 +126,7 @@ func (c *checker) reportRuleError(t *checkedTable, err error) {
 	}
 	keyless := false
 	if len(t.primary) == 0 && len(t.columns) > 0 {
-		_, withKey := c.sel.Columns(t.fullName(), t.columnNames(), t.columnNames()[:1])
+		_, withKey := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.columnNames()[:1])
 		keyless = withKey == nil
 	}
 	switch {
@@ -138,12 +138,12 @@ func (c *checker) reportRuleError(t *checkedTable, err error) {
 	case fix == "":
 		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.fullName(), strings.Join(t.columnNames(), ", "))
 	}
-	c.Errorf("T03", c.describeUnpublishableEffect(t, !keyless), fix, "%s", what)
+	c.Errorf("T03", c.consequenceOfUnpublishableTable(t, !keyless), fix, "%s", what)
 }
 
-// describeUnpublishableEffect describes what happens to a table that cannot be published.
+// consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
 // fixableInConfig means that a corrected rule could publish it.
-func (c *checker) describeUnpublishableEffect(t *checkedTable, fixableInConfig bool) string {
+func (c *checker) consequenceOfUnpublishableTable(t *checkedTable, fixableInConfig bool) string {
 	if rules, ok := c.sel.(findings.Rules); fixableInConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.fullName()) {
 		return "the pipeline stops at the next change to the table"
 	}
@@ -173,7 +173,7 @@ func (c *checker) checkColumnDecodable(t *checkedTable, column *checkedColumn) {
 		return
 	}
 	if strings.Contains(column.columnType, "COMPRESSED") {
-		c.Errorf("R05", c.describeUnpublishableEffect(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
+		c.Errorf("R05", c.consequenceOfUnpublishableTable(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 			t.quotedName(), quoteName(column.name), strings.TrimSpace(stripCompressedComment(column.columnType))),
 			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.name, t.fullName())
 	}
@@ -200,7 +200,7 @@ func (c *checker) checkKey(t *checkedTable, column *checkedColumn) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
 			"the primary key of %s contains only a prefix of column %q", t.fullName(), column.name)
 	}
-	if !findings.PublishesTable(c.sel, t.fullName()) { // no consumer sees the key
+	if !findings.TableHasOwnMessages(c.sel, t.fullName()) { // no consumer sees the key
 		return
 	}
 	const binary = "; -- keep the rest of the column definition. Alternatively, make consumers compare keys case-insensitively"
@@ -248,11 +248,11 @@ func (c *checker) checkCascades() {
 		instead = "Upgrading does not help: no MariaDB version logs cascaded changes"
 	}
 	refreshes, _ := c.sel.(interface {
-		Refresh(table string) time.Duration
+		PeriodicBackfillInterval(table string) time.Duration
 	})
 	for i := range c.captured {
 		t := &c.captured[i]
-		if refreshes != nil && len(t.cascades) > 0 && refreshes.Refresh(t.fullName()) > 0 {
+		if refreshes != nil && len(t.cascades) > 0 && refreshes.PeriodicBackfillInterval(t.fullName()) > 0 {
 			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", "",
 				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.fullName())
 			continue
@@ -281,12 +281,12 @@ func (c *checker) checkRowImages() {
 	full := c.server.setVariablesAdvice("", "binlog_row_image = 'FULL'")
 	for i := range c.captured {
 		t := &c.captured[i]
-		wanted, err := c.sel.Columns(t.fullName(), t.columnNames(), t.primary)
+		wanted, err := c.sel.WantedColumns(t.fullName(), t.columnNames(), t.primary)
 		if err != nil {
 			continue // T03 reports it
 		}
 		key := c.sel.Key(t.fullName(), t.primary)
-		touches := source.ReferenceColumns(c.sel, t.fullName())
+		touches := source.ColumnsReferencingParents(c.sel, t.fullName())
 		var lacks, json []string
 		for _, name := range wanted {
 			column := t.column(name)
@@ -303,7 +303,7 @@ func (c *checker) checkRowImages() {
 		lost := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(key, name) })
 		unknown := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(touches, name) })
 		if len(unknown) > 0 {
-			c.ErrorSQLf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
+			c.ErrorWithSQLFixf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
 				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
 					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.fullName())
@@ -312,16 +312,16 @@ func (c *checker) checkRowImages() {
 		lacks = c.warnOfMissingOldValues(t, lacks, full)
 		switch {
 		case len(lost) > 0:
-			c.ErrorSQLf("M05", "a change without the key column cannot be published, "+
+			c.ErrorWithSQLFixf("M05", "a change without the key column cannot be published, "+
 				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
 				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.fullName())
 		case len(lacks) > 0:
-			c.WarnSQLf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
+			c.WarnWithSQLFixf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
 				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.fullName())
 		}
 		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.fullName(), t.primary), func(name string) bool { return t.column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
-			c.WarnSQLf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
+			c.WarnWithSQLFixf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
 				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
 					"only the ignored columns (%s)", image, t.fullName(), strings.Join(ignored, ", "))
 		}
@@ -346,7 +346,7 @@ func (c *checker) warnOfMissingOldValues(t *checkedTable, omitted []string, fix 
 	}
 	compared := slices.DeleteFunc(rules.ColumnsNeedingOldValue(t.fullName()), func(name string) bool { return !slices.Contains(omitted, name) })
 	if len(compared) > 0 {
-		c.WarnSQLf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
+		c.WarnWithSQLFixf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
 				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.fullName())

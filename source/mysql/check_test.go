@@ -60,23 +60,23 @@ type rules struct {
 	unpublished string // a table with publish: false
 }
 
-func (r rules) PublishesOnlyRelatedRows(table string) bool { return table == r.unpublished }
+func (r rules) IsUnpublishedTable(table string) bool { return table == r.unpublished }
 
 func (r rules) ColumnsNeedingOldValue(string) []string { return slices.Clone(r.changed) }
 
-func (r rules) RelatedRowConditions(string) []string { return r.where }
+func (r rules) FanOutWhereClauses(string) []string { return r.where }
 
-func (r rules) ReferenceColumns(string) []string { return r.touches }
+func (r rules) ColumnsReferencingParents(string) []string { return r.touches }
 
 func (r rules) IgnoredColumns(string, []string) []string { return r.ignored }
 
-func (r rules) Refresh(string) time.Duration { return r.refresh }
+func (r rules) PeriodicBackfillInterval(string) time.Duration { return r.refresh }
 
-func (r rules) RepublishesRows(string) bool { return r.refresh > 0 }
+func (r rules) RepublishesUnchangedRows(string) bool { return r.refresh > 0 }
 
 func (r rules) Captures(table string) bool { _, ok := r.payload[table]; return ok }
 
-func (r rules) Columns(table string, columns, primaryKey []string) ([]string, error) {
+func (r rules) WantedColumns(table string, columns, primaryKey []string) ([]string, error) {
 	key := r.Key(table, primaryKey)
 	if len(key) == 0 {
 		return nil, fmt.Errorf("%s has no key", table)
@@ -337,7 +337,7 @@ func TestCheck_ReportsTableThatBackfillCannotRead(t *testing.T) {
 	})
 }
 
-func TestCheck_SuggestsColumnForUnindexableKey(t *testing.T) {
+func TestCheck_SuggestsAutoIncrementColumnIfKeyIsTooLongForAnIndex(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.options.Backfill = true
@@ -381,7 +381,7 @@ func TestCheck_SuggestedSQLGrantsAccessToHiddenColumns(t *testing.T) {
 	})
 }
 
-func TestCheck_ValidatesFanOutWhereConditions(t *testing.T) {
+func TestCheck_WarnsIfConfiguredWhereClauseIsInvalidOrLacksPrivileges(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		other := devtest.DatabaseOnMySQL(t, server)
@@ -432,7 +432,7 @@ func TestCheck_DoesNotBlockOnLockedTable(t *testing.T) {
 	})
 }
 
-func TestCheck_NoCascadeWarningIfTableIsBackfilledPeriodically(t *testing.T) {
+func TestCheck_AcceptsUnloggedOnDeleteCascadeIfTableIsResentPeriodically(t *testing.T) {
 	p := newCheckTarget(t, devtest.MariaDB(t))
 	p.do(t, "CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE)")
 	p.rules.payload[p.table("parts")] = nil
@@ -881,7 +881,7 @@ func TestCheck_ReportsXATransactions(t *testing.T) {
 	p.wantProblem(t, warns, "M31", "1 were prepared")
 }
 
-func TestCheck_ReportsUserWithAllPrivileges(t *testing.T) {
+func TestCheck_SuggestsNarrowerGrantsIfUserHasAllPrivileges(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, "GRANT ALL PRIVILEGES ON *.* TO "+p.user)

@@ -77,7 +77,7 @@ func (c Config) configFault(what, fix string) error {
 
 // String formats the settings with the password and the URL masked. The URL may contain a password.
 func (c Config) String() string {
-	return fmt.Sprintf("{Flavour:%s URL:%s Password:%s ServerID:%d}", c.Flavour, human.Secret(c.URL), human.Secret(c.Password), c.ServerID)
+	return fmt.Sprintf("{Flavour:%s URL:%s Password:%s ServerID:%d}", c.Flavour, human.RedactSecret(c.URL), human.RedactSecret(c.Password), c.ServerID)
 }
 
 // GoString returns String, so that %#v shows no secrets.
@@ -257,7 +257,7 @@ func parseTLSSettings(settings map[string]string) (s tlsSettings, err error) {
 
 // reloadingTLS returns TLS settings that start as initial and are reloaded from the files named in
 // the URL, because certificates are renewed while the process runs.
-func reloadingTLS(initial tlsSettings, cfg Config, log *slog.Logger) *renewed.Files[tlsSettings] {
+func reloadingTLS(initial tlsSettings, cfg Config, log *slog.Logger) *renewed.FileCache[tlsSettings] {
 	read := func() (tlsSettings, error) {
 		to, err := parseURL(cfg.URL)
 		if err != nil {

@@ -129,7 +129,7 @@ func (s *Source) connectTo(ctx context.Context, host string) (*session, error) {
 // authenticate connects to one server with the TLS mode of the URL. secure is the TLS configuration
 // that was used, or nil for an unencrypted connection.
 func (s *Source) authenticate(ctx context.Context, host string) (conn *client.Conn, secure *tls.Config, err error) {
-	secure = s.tls.Get().config(host)
+	secure = s.tls.Reload().config(host)
 	conn, err = s.dial(ctx, host, secure, leaveConnUnwrapped)
 	if err != nil && s.address.tls.mode == tlsPreferred && isTLSUnsupported(err) {
 		secure = nil
@@ -171,7 +171,7 @@ func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		}
 		// Most queries have no timeout, because listing the tables may take minutes. So rely on a
 		// TCP timeout to end a query whose server has become unreachable.
-		if err := peer.DetectDeadPeer(c); err != nil {
+		if err := peer.SetTCPUserTimeout(c); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 		stop = context.AfterFunc(ctx, func() { _ = c.Close() })

@@ -36,15 +36,15 @@ const (
 	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
-// captureTracker maintains the list of captured tables that is stored in Raft. The list records
-// since which binlog position each table is captured. That position is the table's CREATE TABLE if
-// the stream reads that statement, and otherwise the stream's start position.
-type captureTracker struct {
+// capturedTableTracker maintains the list of captured tables that is stored in Raft. The list
+// records since which binlog position each table is captured. That position is the table's CREATE
+// TABLE if the stream reads that statement, and otherwise the stream's start position.
+type capturedTableTracker struct {
 	memory   source.Memory // the pipeline's state in Raft
 	selector source.Selector
-	catalog  pinnedServer
+	catalog  binlogServer
 	log      *slog.Logger
-	omitted  *omittedTables
+	omitted  *skippedTables
 	// checkPublishable returns an unpublishableError if the table, as it is defined now, cannot be
 	// published, for example because it has no key.
 	checkPublishable func(ctx context.Context, table string) error
@@ -52,65 +52,65 @@ type captureTracker struct {
 	// contains the GTIDs of XA transactions that are prepared but not committed yet.
 	readTo func() position
 	from   source.Position // the stream's start position
-	// unregistered holds the captured tables that exist on the server, but are not in the stored
+	// notStoredYet holds the captured tables that exist on the server, but are not in the stored
 	// list yet. The value is whether any of the table's rows were published.
 	//
 	// These tables are stored only once the stream reaches target, where the binlog ended when the
 	// server listed them. Until then the stream may still read a table's CREATE TABLE, which would
 	// prove that none of the table's changes were missed.
-	unregistered map[string]bool
+	notStoredYet map[string]bool
 	target       position
 	caughtUp     bool // the stream has reached target
 	// removed lists the tables dropped or renamed since the server's table list was last processed.
 	// The next list may have been read before their removal, and still include them.
 	removed []removedTables
 	// listed are the captured tables that the server showed when it was last asked.
-	listed      []string
-	skips       bool                  // see Options
-	readable    map[string]bool       // tables that a backfill can read
-	pendingGaps map[string]source.Gap // gaps not yet stored, by table; see queueGap
-	lastFlush   time.Time             // when pendingGaps was last stored
-	warned      warnings              // see Source
-	former      map[string]string     // see Source
-	// registered indexes the stored list of captured tables by name. Saving the list resets it to
+	listed        []string
+	skips         bool                  // see Options
+	readable      map[string]bool       // tables that a backfill can read
+	pendingGaps   map[string]source.Gap // gaps not yet stored, by table; see queueGap
+	lastFlush     time.Time             // when pendingGaps was last stored
+	warned        warnings              // see Source
+	originalNames map[string]string     // see Source
+	// storedByName indexes the stored list of captured tables by name. Saving the list resets it to
 	// nil.
-	registered map[string]source.Coverage
+	storedByName map[string]source.Coverage
 }
 
-// newCaptureTracker returns the tracker of captured tables for a stream. l lists the tables that
-// exist on the server. The tracker notes which of them are not stored as captured yet.
-func (s *Source) newCaptureTracker(memory source.Memory, catalog pinnedServer, from source.Position, l *tableListing) *captureTracker {
-	c := &captureTracker{
-		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, unregistered: map[string]bool{}, target: l.end,
-		listed: slices.Clone(l.tables), skips: s.skips, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}, warned: s.warned, former: s.former,
+// newCapturedTableTracker returns the tracker of captured tables for a stream. l lists the tables
+// that exist on the server. The tracker notes which of them are not stored as captured yet.
+func (s *Source) newCapturedTableTracker(memory source.Memory, catalog binlogServer, from source.Position, l *tableListing) *capturedTableTracker {
+	c := &capturedTableTracker{
+		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, notStoredYet: map[string]bool{}, target: l.end,
+		listed: slices.Clone(l.tables), skips: s.skips, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}, warned: s.warned, originalNames: s.originalNames,
 	}
 	for _, table := range l.tables {
-		if !c.isRegistered(table) {
-			c.unregistered[table] = false
+		if !c.isStoredAsCaptured(table) {
+			c.notStoredYet[table] = false
 		}
 	}
 	return c
 }
 
-// registryEntry returns a table's entry in the stored list of captured tables. It uses a map,
+// storedEntryForTable returns a table's entry in the stored list of captured tables. It uses a map,
 // because it is called for the first rows of every table, and a linear search would take quadratic
 // time.
-func (c *captureTracker) registryEntry(table string) (source.Coverage, bool) {
-	if c.registered == nil {
+func (c *capturedTableTracker) storedEntryForTable(table string) (source.Coverage, bool) {
+	if c.storedByName == nil {
 		covered := c.memory.CapturedTables()
-		c.registered = make(map[string]source.Coverage, len(covered))
+		c.storedByName = make(map[string]source.Coverage, len(covered))
 		for _, known := range covered {
-			c.registered[known.Table] = known
+			c.storedByName[known.Table] = known
 		}
 	}
-	known, ok := c.registered[table]
+	known, ok := c.storedByName[table]
 	return known, ok
 }
 
-// isRegistered reports whether the stored list of captured tables contains a table, and does not
-// mark it as dropped.
-func (c *captureTracker) isRegistered(table string) bool {
-	known, ok := c.registryEntry(table)
+// isStoredAsCaptured reports whether the stored list of captured tables contains a table, and does
+// not mark it as dropped.
+func (c *capturedTableTracker) isStoredAsCaptured(table string) bool {
+	known, ok := c.storedEntryForTable(table)
 	return ok && !isDropped(known)
 }
 
@@ -119,10 +119,10 @@ func isDropped(known source.Coverage) bool {
 	return dropped
 }
 
-// awaitsRegistration reports whether a table exists on the server, but is not in the stored list of
-// captured tables yet.
-func (c *captureTracker) awaitsRegistration(table string) bool {
-	_, ok := c.unregistered[table]
+// existsButIsNotStoredYet reports whether a table exists on the server, but is not in the stored
+// list of captured tables yet.
+func (c *capturedTableTracker) existsButIsNotStoredYet(table string) bool {
+	_, ok := c.notStoredYet[table]
 	return ok
 }
 
@@ -131,60 +131,61 @@ func withoutTables(covered []source.Coverage, tables ...string) []source.Coverag
 	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
 }
 
-// saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed changes).
-func (c *captureTracker) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	c.registered = nil
+// saveTablesAndMissedChanges replaces the stored list of captured tables, and adds gaps (missed
+// changes).
+func (c *capturedTableTracker) saveTablesAndMissedChanges(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	c.storedByName = nil
 	return c.memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
-// onTableRows is called when the binlog has rows of a publishable table. It stores the table as
-// captured if it is new, and resumes publishing it if it was skipped.
-func (c *captureTracker) onTableRows(ctx context.Context, table string, at position) error {
-	known, _ := c.registryEntry(table)
+// startOrResumeCapturingTable is called when the binlog has rows of a publishable table. It stores
+// the table as captured if it is new, and resumes publishing it if it was skipped.
+func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, table string, at position) error {
+	known, _ := c.storedEntryForTable(table)
 	switch {
-	case c.awaitsRegistration(table):
-		c.unregistered[table] = true
+	case c.existsButIsNotStoredYet(table):
+		c.notStoredYet[table] = true
 		return nil
-	case c.isRegistered(table):
+	case c.isStoredAsCaptured(table):
 		return c.resumeTable(ctx, table, at)
-	case isDropped(known) && isRereadingBefore(known.Until, at):
+	case isDropped(known) && isReplayingBinlogBefore(known.Until, at):
 		return nil
 	}
-	return c.registerTableSeenInBinlog(ctx, table)
+	return c.captureTableSeenInBinlog(ctx, table)
 }
 
-// registerTableSeenInBinlog stores a table as captured because its rows appeared in the binlog, and
+// captureTableSeenInBinlog stores a table as captured because its rows appeared in the binlog, and
 // records its earlier changes as missed. If the server did not list the table, the recorded cause
 // is that the database user cannot see the table.
-func (c *captureTracker) registerTableSeenInBinlog(ctx context.Context, table string) error {
+func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, table string) error {
 	cause := causeUnseen
-	if c.awaitsRegistration(table) {
-		delete(c.unregistered, table)
+	if c.existsButIsNotStoredYet(table) {
+		delete(c.notStoredYet, table)
 		cause = causeLate
 	}
-	return c.registerTables(ctx, []string{table}, nil, c.from, cause)
+	return c.storeTablesAsCaptured(ctx, []string{table}, nil, c.from, cause)
 }
 
 // onPositionReached is called with the end of the last complete transaction. It does nothing until
 // the stream reaches c.target, where the binlog ended when the server's tables were listed. It then
 // resumes the skipped tables that have become publishable, and stores as captured the listed tables
 // whose CREATE TABLE the stream has not read.
-func (c *captureTracker) onPositionReached(ctx context.Context, at position) error {
+func (c *capturedTableTracker) onPositionReached(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readTo().hasReached(c.target) {
 		return nil
 	}
 	c.caughtUp = true
-	if err := c.recheckOmittedTables(ctx, at, matchEveryTable); err != nil || len(c.unregistered) == 0 {
+	if err := c.resumeNowPublishableTables(ctx, at, matchEveryTable); err != nil || len(c.notStoredYet) == 0 {
 		return err
 	}
-	tables := slices.Sorted(maps.Keys(c.unregistered))
-	clear(c.unregistered)
-	return c.registerNewTables(ctx, tables, c.from, causeLate)
+	tables := slices.Sorted(maps.Keys(c.notStoredYet))
+	clear(c.notStoredYet)
+	return c.storeNewTablesAsCaptured(ctx, tables, c.from, causeLate)
 }
 
-// hasSkippedTableReappeared reports whether a table that is skipped as unpublishable has reappeared
-// in the server's table list. The user may have been granted access to the table.
-func (c *captureTracker) hasSkippedTableReappeared(l *tableListing) bool {
+// isUnpublishableTableVisibleAgain reports whether a table that is skipped as unpublishable has
+// reappeared in the server's table list. The user may have been granted access to the table.
+func (c *capturedTableTracker) isUnpublishableTableVisibleAgain(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
 	return slices.ContainsFunc(c.memory.CapturedTables(), func(known source.Coverage) bool {
@@ -192,11 +193,11 @@ func (c *captureTracker) hasSkippedTableReappeared(l *tableListing) bool {
 	})
 }
 
-// registerListedTables looks for new tables in the list that the server has returned. They are
+// captureNewlyVisibleTables looks for new tables in the list that the server has returned. They are
 // stored as captured once the stream reaches l.end, where the binlog ended at the time of the
 // query. The list is needed because the binlog does not reveal tables that became visible through a
 // GRANT after the stream started.
-func (c *captureTracker) registerListedTables(ctx context.Context, l *tableListing, at position) error {
+func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l *tableListing, at position) error {
 	// Stop waiting for GTIDs that were in gtid_owned when the tables were listed earlier, and are
 	// now in neither gtid_owned nor gtid_executed. They were rolled back, so the binlog will never
 	// have them.
@@ -208,10 +209,10 @@ func (c *captureTracker) registerListedTables(ctx context.Context, l *tableListi
 	}
 	changed := false
 	for _, table := range l.tables {
-		if c.isRegistered(table) || c.awaitsRegistration(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
+		if c.isStoredAsCaptured(table) || c.existsButIsNotStoredYet(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
 			continue
 		}
-		c.unregistered[table], changed = false, true
+		c.notStoredYet[table], changed = false, true
 	}
 	if !changed {
 		return nil
@@ -220,26 +221,26 @@ func (c *captureTracker) registerListedTables(ctx context.Context, l *tableListi
 	return c.onPositionReached(ctx, at)
 }
 
-// registerNewTables stores tables that were never published as captured, and records their earlier
-// changes as missed. A table that is empty now is an exception. If it had rows when capture began,
-// they were deleted afterwards, and the stream publishes those deletes.
-func (c *captureTracker) registerNewTables(ctx context.Context, tables []string, since source.Position, cause string) error {
-	empty, err := c.catalog.emptyTables(ctx, tables)
+// storeNewTablesAsCaptured stores tables that were never published as captured, and records their
+// earlier changes as missed. A table that is empty now is an exception. If it had rows when capture
+// began, they were deleted afterwards, and the stream publishes those deletes.
+func (c *capturedTableTracker) storeNewTablesAsCaptured(ctx context.Context, tables []string, since source.Position, cause string) error {
+	empty, err := c.catalog.findEmptyTables(ctx, tables)
 	if err != nil {
 		return err
 	}
-	return c.registerTables(ctx, tables, empty, since, cause)
+	return c.storeTablesAsCaptured(ctx, tables, empty, since, cause)
 }
 
-// registerTables records that tables are captured from a position onward. It records their earlier
-// changes as missed (a gap), except for emptyTables. A recreated table gets a gap even if it is
-// empty, because consumers may still hold rows of the dropped table.
-func (c *captureTracker) registerTables(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
+// storeTablesAsCaptured records that tables are captured from a position onward. It records their
+// earlier changes as missed (a gap), except for emptyTables. A recreated table gets a gap even if
+// it is empty, because consumers may still hold rows of the dropped table.
+func (c *capturedTableTracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables []string, since source.Position, cause string) error {
 	var gaps []source.Gap
 	for _, table := range tables {
-		known, _ := c.registryEntry(table)
+		known, _ := c.storedEntryForTable(table)
 		returns := isDropped(known)
-		if c.isSchemaChangeCopy(table) || slices.Contains(emptyTables, table) && !returns {
+		if c.isOnlineSchemaChangeTempTable(table) || slices.Contains(emptyTables, table) && !returns {
 			continue
 		}
 		gap := source.Gap{Table: table, To: since, Cause: cause}
@@ -255,15 +256,15 @@ func (c *captureTracker) registerTables(ctx context.Context, tables, emptyTables
 	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// onKeyChanged queues a gap (missed changes) for a table whose row ids changed, so that a backfill
-// resends its rows. A table that is skipped as unpublishable already has a gap, and a table known
-// to be empty at this position needs none.
-func (c *captureTracker) onKeyChanged(ctx context.Context, table string, at position) error {
-	if !c.isRegistered(table) || c.isTableSkipped(table) {
+// requestBackfillForNewPrimaryKey queues a gap (missed changes) for a table whose row ids changed,
+// so that a backfill resends its rows. A table that is skipped as unpublishable already has a gap,
+// and a table known to be empty at this position needs none.
+func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Context, table string, at position) error {
+	if !c.isStoredAsCaptured(table) || c.isTableSkipped(table) {
 		return nil
 	}
 	if c.caughtUp {
-		if empty, err := c.catalog.emptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
+		if empty, err := c.catalog.findEmptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
 			return err
 		}
 	}
@@ -284,11 +285,11 @@ func gapsForTables(tables []source.Coverage, at source.Position, cause string) [
 
 // saveTablesAndLogGaps stores the list of captured tables with additional gaps (missed changes),
 // and logs the gaps.
-func (c *captureTracker) saveTablesAndLogGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+func (c *capturedTableTracker) saveTablesAndLogGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if len(covered) == 0 {
 		return nil
 	}
-	if err := c.saveTablesAndGaps(ctx, covered, gaps); err != nil {
+	if err := c.saveTablesAndMissedChanges(ctx, covered, gaps); err != nil {
 		return err
 	}
 	for _, g := range gaps {

@@ -15,9 +15,9 @@ import (
 const gapFlushInterval = time.Second
 
 // queueGap queues a gap (a record of missed changes) for tables whose rows the current event
-// changed without their being published. The checkpoint stays before the event until flushGaps has
-// stored the gap.
-func (c *captureTracker) queueGap(ctx context.Context, at position, cause string, tables ...string) {
+// changed without their being published. The checkpoint stays before the event until
+// storeQueuedMissedChanges has stored the gap.
+func (c *capturedTableTracker) queueGap(ctx context.Context, at position, cause string, tables ...string) {
 	noticed := at.encode()
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
@@ -28,7 +28,7 @@ func (c *captureTracker) queueGap(ctx context.Context, at position, cause string
 	}
 }
 
-func (c *captureTracker) logGap(ctx context.Context, g source.Gap) {
+func (c *capturedTableTracker) logGap(ctx context.Context, g source.Gap) {
 	if c.warned.recordIfNotRecent(g.Table + " " + g.Cause) {
 		c.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
 	}
@@ -52,17 +52,17 @@ func (w warnings) recordIfNotRecent(text string) bool {
 
 // flushDeadline returns when the queued gaps (missed changes) are due to be stored, or the zero
 // time if there are none.
-func (c *captureTracker) flushDeadline() time.Time {
+func (c *capturedTableTracker) flushDeadline() time.Time {
 	if len(c.pendingGaps) == 0 {
 		return time.Time{}
 	}
 	return c.lastFlush.Add(gapFlushInterval)
 }
 
-// flushGaps writes the queued records of missed changes to Raft, at most once per gapFlushInterval
-// unless the stream has ended. It also stores their tables as captured if they are new. It reports
-// whether the queue is now empty. Only then may the checkpoint advance.
-func (c *captureTracker) flushGaps(ctx context.Context, ended bool) (bool, error) {
+// storeQueuedMissedChanges writes the queued records of missed changes to Raft, at most once per
+// gapFlushInterval unless the stream has ended. It also stores their tables as captured if they are
+// new. It reports whether the queue is now empty. Only then may the checkpoint advance.
+func (c *capturedTableTracker) storeQueuedMissedChanges(ctx context.Context, ended bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil
 	}
@@ -73,12 +73,12 @@ func (c *captureTracker) flushGaps(ctx context.Context, ended bool) (bool, error
 	var gaps []source.Gap
 	for _, table := range slices.Sorted(maps.Keys(c.pendingGaps)) {
 		g := c.pendingGaps[table]
-		if gaps = append(gaps, g); !c.isRegistered(table) {
-			delete(c.unregistered, table)
+		if gaps = append(gaps, g); !c.isStoredAsCaptured(table) {
+			delete(c.notStoredYet, table)
 			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, g.To))
 		}
 	}
-	if err := c.saveTablesAndGaps(ctx, covered, gaps); err != nil {
+	if err := c.saveTablesAndMissedChanges(ctx, covered, gaps); err != nil {
 		return false, err
 	}
 	clear(c.pendingGaps)
@@ -89,7 +89,7 @@ func (c *captureTracker) flushGaps(ctx context.Context, ended bool) (bool, error
 // skipUnreadableEvent skips an event that cannot be decoded, and records the changes of the
 // affected tables as missed. The event must not be skipped if Options.Skips is off, or if a
 // backfill could not read one of the tables. The function then returns decodeErr as a fault.
-func (c *captureTracker) skipUnreadableEvent(ctx context.Context, at position, decodeErr error, tables ...string) error {
+func (c *capturedTableTracker) skipUnreadableEvent(ctx context.Context, at position, decodeErr error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.IsCapturedOnlyForStores(c.selector, table) })
 	if !c.skips && (len(published) > 0 || len(tables) == 0) {
 		return decodeErr
@@ -118,11 +118,11 @@ func (c *captureTracker) skipUnreadableEvent(ctx context.Context, at position, d
 }
 
 // capturedTables returns the captured tables that are known to exist.
-func (c *captureTracker) capturedTables() []string { return c.tablesInDatabases(nil) }
+func (c *capturedTableTracker) capturedTables() []string { return c.tablesInDatabases(nil) }
 
 // tablesInDatabases returns the captured tables of some databases, or of all if none are given.
-func (c *captureTracker) tablesInDatabases(databases []string) []string {
-	tables := slices.Collect(maps.Keys(c.unregistered))
+func (c *capturedTableTracker) tablesInDatabases(databases []string) []string {
+	tables := slices.Collect(maps.Keys(c.notStoredYet))
 	for _, known := range c.memory.CapturedTables() {
 		if !isDropped(known) {
 			tables = append(tables, known.Table)

@@ -81,7 +81,7 @@ func TestRecoverFromLogLoss_ResumesAfterBinlogLoss(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.memory.SetSourceState("") // as Skip does
+			p.memory.SetSourceSpecificState("") // as Skip does
 			p = db.reopen(t, columns{"t": nil}, to, p.memory)
 			p.wants(t, insert())
 		}
@@ -113,7 +113,7 @@ type repeatSelector struct {
 	again string
 }
 
-func (o repeatSelector) HasDelayMessages(table string) bool { return table == o.again }
+func (o repeatSelector) HasDelayedRedelivery(table string) bool { return table == o.again }
 
 func TestFailover_SkipsLostTransactions(t *testing.T) {
 	t.Parallel()
@@ -148,11 +148,11 @@ func TestFailover_SkipsLostTransactions(t *testing.T) {
 		there.run(t, "SET GLOBAL read_only = OFF", "INSERT INTO t VALUES (3)")
 
 		selector := repeatSelector{db.selector(wanted), db.prefix() + "t"}
-		p.memory.SetEarlierPosition(p.pos) // as for a server that was promoted long ago
-		_, err = there.openWithSkips(t, there.config(), selector).Open(t.Context(), p.pos, p.memory.NextRun())
+		p.memory.SetPositionMinutesAgo(p.pos) // as for a server that was promoted long ago
+		_, err = there.openWithSkips(t, there.config(), selector).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
 		wantStop(t, err, "lacks transactions")
-		p.memory.SetEarlierPosition(earlier)
-		_, err = there.open(t, selector).Open(t.Context(), p.pos, p.memory.NextRun())
+		p.memory.SetPositionMinutesAgo(earlier)
+		_, err = there.open(t, selector).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
 		wantStop(t, err, "lacks transactions", recoverCommand)
 		p.wantGaps(t)
 
@@ -187,7 +187,7 @@ func TestRecoverFromLogLoss_RejectsServerRestoredFromOlderBackup(t *testing.T) {
 }
 
 // An unreadable event is skipped with a gap for its table only. The other tables continue.
-func TestGaps_UnreadableEventAffectsOnlyItsTable(t *testing.T) {
+func TestMissedChanges_UnreadableEventAffectsOnlyItsTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL, j json)", "CREATE TABLE u (id int PRIMARY KEY, body longtext)",
 			`INSERT INTO t VALUES (1, 71, JSON_OBJECT('a', REPEAT('x', 300), 'b', 1)), (2, 72, NULL), (3, 73, NULL)`)
@@ -217,7 +217,7 @@ func TestGaps_UnreadableEventAffectsOnlyItsTable(t *testing.T) {
 }
 
 // A server can log a thousand such statements per second, and each stored gap is a Raft command.
-func TestGaps_StoredEverySecondAndBeforePositionAdvances(t *testing.T) {
+func TestMissedChanges_AreRecordedAtMostOncePerSecondAndBeforeCheckpoint(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 1)", "CREATE TABLE u (id int PRIMARY KEY)")
 		p := db.follow(t, db.openWithSkips(t, db.config(), db.selector(columns{"t": nil, "u": nil})))
@@ -243,10 +243,10 @@ func TestGaps_StoredEverySecondAndBeforePositionAdvances(t *testing.T) {
 	})
 }
 
-func TestSuite_DetectsPlantedBugsThatLeaveMissedChangesUnrecorded(t *testing.T) {
+func TestSuite_DetectsPlantedBugThatCheckpointsBeforeRecordingMissedChanges(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	devtest.InstallComponents(t, devstack.ComponentMySQL)
-	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestGaps_StoredEverySecondAndBeforePositionAdvances")
+	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestMissedChanges_AreRecordedAtMostOncePerSecondAndBeforeCheckpoint")
 }
 
 // Without SELECT on a table, no backfill could resend it.
@@ -402,7 +402,7 @@ func TestStream_DeletedGTIDDomainIsNotDataLoss(t *testing.T) {
 
 // MariaDB with log_slave_updates=OFF is a replica for a while, as during an upgrade, and is
 // promoted again.
-func TestFailover_ResumesOnlyIfChangesMissingFromBinlogWereAlreadyRead(t *testing.T) {
+func TestFailover_StopsIfNewPrimaryDidNotLogTransactionsAfterTheCheckpoint(t *testing.T) {
 	t.Parallel()
 	db, p := readOne(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
 	if err := p.stream.Close(); err != nil {

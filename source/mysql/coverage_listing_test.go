@@ -14,7 +14,7 @@ import (
 )
 
 // On MariaDB, a listing of the tables waits until a CREATE TABLE ... SELECT is done.
-func TestMonitor_PollsDuringTableListing(t *testing.T) {
+func TestMonitor_KeepsMeasuringLagWhileQueryForTableNamesIsBlocked(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MariaDB", nil)
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -52,7 +52,7 @@ func TestMonitor_PollsDuringTableListing(t *testing.T) {
 // MySQL lists a new table a moment before the GTID of its CREATE TABLE is in gtid_executed. No
 // statement can stop a commit there, so the test builds the same state: one session owns a GTID,
 // and another one creates the table outside the binlog.
-func TestCapture_MissesNothingIfNewTableIsListedBeforeItsGTIDIsExecuted(t *testing.T) {
+func TestCapture_MissesNothingIfTableIsVisibleBeforeCreateIsInGTIDExecuted(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MySQL", nil)
 	const create = "CREATE TABLE made (id int PRIMARY KEY); INSERT INTO made VALUES (1)"

@@ -14,72 +14,72 @@ import (
 // onTableCreated handles a CREATE TABLE. If proven is set, the statement certainly created the
 // table, so no changes were missed. Otherwise the table is stored as captured later, with a gap
 // (missed changes).
-func (c *captureTracker) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
-	delete(c.former, table) // the entry belonged to an earlier table of this name
-	known, _ := c.registryEntry(table)
-	if c.isRegistered(table) || !proven && !isDropped(known) {
+func (c *capturedTableTracker) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
+	delete(c.originalNames, table) // the entry belonged to an earlier table of this name
+	known, _ := c.storedEntryForTable(table)
+	if c.isStoredAsCaptured(table) || !proven && !isDropped(known) {
 		return nil
 	}
-	delete(c.unregistered, table)
-	return c.registerTables(ctx, []string{table}, []string{table}, at.encode(), source.Recreated)
+	delete(c.notStoredYet, table)
+	return c.storeTablesAsCaptured(ctx, []string{table}, []string{table}, at.encode(), source.Recreated)
 }
 
-// originalTableNames returns the name under which each table was first captured, or "" if the table
-// is not being published or another table owns its topic.
-func (c *captureTracker) originalTableNames(tables []string) []string {
+// tableNamesBeforeRenames returns the name under which each table was first captured, or "" if the
+// table is not being published or another table owns its topic.
+func (c *capturedTableTracker) tableNamesBeforeRenames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
-		if known, ok := c.registryEntry(table); ok && known.Until == "" && claimTopic(c.selector, table) == nil {
-			first[i] = cmp.Or(c.former[table], table)
+		if known, ok := c.storedEntryForTable(table); ok && known.Until == "" && reserveTopicForTable(c.selector, table) == nil {
+			first[i] = cmp.Or(c.originalNames[table], table)
 		}
 	}
 	return first
 }
 
-// onTableRenamed handles a table whose new name is table. Its existing rows were not published
-// under that name, so it gets a gap (missed changes). The table is skipped if another table owns
-// the topic. originalName is the name under which the table was first captured, or "".
-func (c *captureTracker) onTableRenamed(ctx context.Context, table, originalName string, at position) error {
-	delete(c.unregistered, table)
+// captureTableUnderNewName handles a table whose new name is table. Its existing rows were not
+// published under that name, so it gets a gap (missed changes). The table is skipped if another
+// table owns the topic. originalName is the name under which the table was first captured, or "".
+func (c *capturedTableTracker) captureTableUnderNewName(ctx context.Context, table, originalName string, at position) error {
+	delete(c.notStoredYet, table)
 	var err error
-	if c.isRegistered(table) {
+	if c.isStoredAsCaptured(table) {
 		// The rename replaced a table whose rows consumers still hold, so a backfill is needed even
 		// if the new table is empty.
-		err = c.registerTables(ctx, []string{table}, nil, at.encode(), causeRenamed)
+		err = c.storeTablesAsCaptured(ctx, []string{table}, nil, at.encode(), causeRenamed)
 	} else {
-		err = c.registerNewTables(ctx, []string{table}, at.encode(), causeRenamed)
+		err = c.storeNewTablesAsCaptured(ctx, []string{table}, at.encode(), causeRenamed)
 	}
 	if err != nil {
 		return err
 	}
-	delete(c.former, table)
-	if originalName != "" && originalName != table && len(c.former) < maxCached {
-		c.former[table] = originalName
+	delete(c.originalNames, table)
+	if originalName != "" && originalName != table && len(c.originalNames) < maxCached {
+		c.originalNames[table] = originalName
 	}
-	if err := claimTopic(c.selector, table); err != nil {
-		return c.omitTable(ctx, table, at, err)
+	if err := reserveTopicForTable(c.selector, table); err != nil {
+		return c.stopPublishingTable(ctx, table, at, err)
 	}
 	return nil
 }
 
-// reclaimTopic moves a Kafka topic from a renamed table to the new table that has taken its old
-// name. For example, an application moves shop.orders to archive.orders, and creates a new
-// shop.orders. If both tables map to the same topic, the new table gets the topic, and the archived
-// table is no longer published.
-func (c *captureTracker) reclaimTopic(ctx context.Context, table string, at position) error {
+// takeTopicFromRenamedTable moves a Kafka topic from a renamed table to the new table that has
+// taken its old name. For example, an application moves shop.orders to archive.orders, and creates
+// a new shop.orders. If both tables map to the same topic, the new table gets the topic, and the
+// archived table is no longer published.
+func (c *capturedTableTracker) takeTopicFromRenamedTable(ctx context.Context, table string, at position) error {
 	topics, ok := c.selector.(topicClaimer)
-	for now, was := range c.former {
+	for now, was := range c.originalNames {
 		if !ok || was != table {
 			continue
 		}
-		delete(c.former, now)
-		if !c.isRegistered(now) {
+		delete(c.originalNames, now)
+		if !c.isStoredAsCaptured(now) {
 			continue // dropped or renamed again
 		}
 		topics.Release(now)
 		taken := topics.ClaimTopic(table) != nil // by a third table
 		if err := topics.ClaimTopic(now); err != nil && !taken {
-			return c.omitTable(ctx, now, at, err)
+			return c.stopPublishingTable(ctx, now, at, err)
 		}
 	}
 	return nil
@@ -96,10 +96,10 @@ func (d *removedTables) has(table string) bool {
 	return schema == d.schema || slices.Contains(d.tables, table)
 }
 
-// onTablesRemoved marks tables as dropped in the stored list of captured tables. They stay in the
-// list for a day, because consumers may still hold their rows when another table of the same name
-// appears.
-func (c *captureTracker) onTablesRemoved(ctx context.Context, gone removedTables, at position) error {
+// markTablesAsDropped marks tables as dropped in the stored list of captured tables. They stay in
+// the list for a day, because consumers may still hold their rows when another table of the same
+// name appears.
+func (c *capturedTableTracker) markTablesAsDropped(ctx context.Context, gone removedTables, at position) error {
 	if gone.schema == "" && len(gone.tables) == 0 {
 		return nil
 	}
@@ -109,11 +109,11 @@ func (c *captureTracker) onTablesRemoved(ctx context.Context, gone removedTables
 	c.omitted.deleteIf(gone.has)
 	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.has(table) })
 	covered := c.memory.CapturedTables()
-	for table, published := range c.unregistered {
+	for table, published := range c.notStoredYet {
 		if !gone.has(table) {
 			continue
 		}
-		if delete(c.unregistered, table); published {
+		if delete(c.notStoredYet, table); published {
 			covered = append(withoutTables(covered, table), newCapturedTableEntry(table, at.encode()))
 		}
 	}
@@ -127,18 +127,18 @@ func (c *captureTracker) onTablesRemoved(ctx context.Context, gone removedTables
 		if topics, ok := c.selector.(topicClaimer); ok {
 			topics.Release(covered[i].Table)
 		}
-		covered[i] = covered[i].AsDropped(time.Now(), at.encode())
+		covered[i] = covered[i].WithTableDropped(time.Now(), at.encode())
 	}
 	if !changed {
 		return nil
 	}
-	return c.saveTablesAndGaps(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
+	return c.saveTablesAndMissedChanges(ctx, source.PruneDroppedTables(covered, time.Now()), nil)
 }
 
-// isSchemaChangeCopy reports whether a table is the shadow copy or backup that an online schema
-// change tool makes of a captured table. gh-ost, pt-online-schema-change and LHM reuse these names,
-// and no consumer stores the rows.
-func (c *captureTracker) isSchemaChangeCopy(table string) bool {
+// isOnlineSchemaChangeTempTable reports whether a table is the shadow copy or backup that an online
+// schema change tool makes of a captured table. gh-ost, pt-online-schema-change and LHM reuse these
+// names, and no consumer stores the rows.
+func (c *capturedTableTracker) isOnlineSchemaChangeTempTable(table string) bool {
 	schema, name := source.SplitName(table)
 	of := strings.TrimPrefix(name, "lhmn_")
 	if aside, ok := strings.CutPrefix(name, "lhma_"); ok { // followed by a timestamp
@@ -151,5 +151,5 @@ func (c *captureTracker) isSchemaChangeCopy(table string) bool {
 			}
 		}
 	}
-	return of != name && c.isRegistered(source.FullName(schema, of))
+	return of != name && c.isStoredAsCaptured(source.FullName(schema, of))
 }

@@ -32,23 +32,23 @@ type topicClaimer interface {
 	Release(table string)
 }
 
-// claimTopic reserves a table's topic. It fails if another table owns the topic.
-func claimTopic(s source.Selector, table string) error {
+// reserveTopicForTable reserves a table's topic. It fails if another table owns the topic.
+func reserveTopicForTable(s source.Selector, table string) error {
 	if topics, ok := s.(topicClaimer); ok {
 		return topics.ClaimTopic(table)
 	}
 	return nil
 }
 
-// omittedTables holds the reasons why captured tables are omitted (skipped as unpublishable).
+// skippedTables holds the reasons why captured tables are omitted (skipped as unpublishable).
 // Status requests read it concurrently with the stream.
-type omittedTables struct {
+type skippedTables struct {
 	mu  sync.Mutex
 	why map[string]*kafkasync.Fault
 }
 
 // record stores why a table is omitted, and reports whether the reason is new.
-func (o *omittedTables) record(table string, why error) bool {
+func (o *skippedTables) record(table string, why error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.why == nil {
@@ -60,20 +60,20 @@ func (o *omittedTables) record(table string, why error) bool {
 	return before == nil || before.Error() != fault.Error()
 }
 
-// recordAndLog records why a table is omitted, and logs the reason if it is new.
-func (o *omittedTables) recordAndLog(ctx context.Context, log *slog.Logger, table string, why error) {
+// setReasonAndLogIfNew records why a table is omitted, and logs the reason if it is new.
+func (o *skippedTables) setReasonAndLogIfNew(ctx context.Context, log *slog.Logger, table string, why error) {
 	if o.record(table, why) {
 		log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
 	}
 }
 
-func (o *omittedTables) has(table string) bool {
+func (o *skippedTables) has(table string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.why[table] != nil
 }
 
-func (o *omittedTables) deleteIf(gone func(table string) bool) {
+func (o *skippedTables) deleteIf(gone func(table string) bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	maps.DeleteFunc(o.why, func(table string, _ *kafkasync.Fault) bool { return gone(table) })
@@ -99,8 +99,8 @@ func (s *Source) CaptureProblems() map[string]error {
 // syncWithConfigRules applies the table rules of the config file to the stored list of captured
 // tables, before the binlog is read. It stops capturing the tables that no longer match, and
 // reserves a Kafka topic for each of the others.
-func (c *captureTracker) syncWithConfigRules(ctx context.Context, at position) error {
-	if err := c.endUncapturedTables(ctx, at); err != nil {
+func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at position) error {
+	if err := c.stopCapturingUnconfiguredTables(ctx, at); err != nil {
 		return err
 	}
 	out := map[string]bool{}
@@ -109,7 +109,7 @@ func (c *captureTracker) syncWithConfigRules(ctx context.Context, at position) e
 	}
 	// An operator may have removed a table with `kafkasync table forget`.
 	c.omitted.deleteIf(func(table string) bool { return !out[table] })
-	if err := c.claimAllTopics(ctx, at); err != nil {
+	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err
 	}
 	return c.onPositionReached(ctx, at)
@@ -117,19 +117,19 @@ func (c *captureTracker) syncWithConfigRules(ctx context.Context, at position) e
 
 // willSkipTable reports whether a table is skipped as unpublishable, or will be because another
 // table owns its topic.
-func (c *captureTracker) willSkipTable(table string) bool {
-	if claimTopic(c.selector, table) != nil {
+func (c *capturedTableTracker) willSkipTable(table string) bool {
+	if reserveTopicForTable(c.selector, table) != nil {
 		return true
 	}
 	return c.isTableSkipped(table)
 }
 
-// omitTable stops publishing a table at a position, so that it does not block the other tables. Its
-// changes are missed until resumeTable, which records them as a gap.
-func (c *captureTracker) omitTable(ctx context.Context, table string, at position, why error) error {
-	c.omitted.recordAndLog(ctx, c.log, table, why)
-	if !c.isRegistered(table) {
-		if err := c.registerTableSeenInBinlog(ctx, table); err != nil {
+// stopPublishingTable stops publishing a table at a position, so that it does not block the other
+// tables. Its changes are missed until resumeTable, which records them as a gap.
+func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table string, at position, why error) error {
+	c.omitted.setReasonAndLogIfNew(ctx, c.log, table, why)
+	if !c.isStoredAsCaptured(table) {
+		if err := c.captureTableSeenInBinlog(ctx, table); err != nil {
 			return err
 		}
 	}
@@ -139,18 +139,18 @@ func (c *captureTracker) omitTable(ctx context.Context, table string, at positio
 		return nil
 	}
 	covered[i].Until = at.encode()
-	return c.saveTablesAndGaps(ctx, covered, nil)
+	return c.saveTablesAndMissedChanges(ctx, covered, nil)
 }
 
 // resumeTable resumes publishing a table that was skipped as unpublishable, and records the changes
 // missed in between as a gap.
-func (c *captureTracker) resumeTable(ctx context.Context, table string, at position) error {
+func (c *capturedTableTracker) resumeTable(ctx context.Context, table string, at position) error {
 	if !c.isTableSkipped(table) {
 		return nil
 	}
 	covered := c.memory.CapturedTables()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
-	if isRereadingBefore(covered[i].Until, at) {
+	if isReplayingBinlogBefore(covered[i].Until, at) {
 		return nil
 	}
 	c.omitted.deleteIf(func(name string) bool { return name == table })
@@ -163,25 +163,25 @@ func (c *captureTracker) resumeTable(ctx context.Context, table string, at posit
 	return c.saveTablesAndLogGaps(ctx, covered, gaps)
 }
 
-// isRereadingBefore reports whether the stream is rereading the binlog from before a table was
-// dropped or stopped being published. That is so if current is before stoppedAt. The result is
+// isReplayingBinlogBefore reports whether the stream is rereading the binlog from before a table
+// was dropped or stopped being published. That is so if current is before stoppedAt. The result is
 // false if the two positions are unrelated, as after `recover --new-slot` on another server, or are
 // from different kinds of database.
-func isRereadingBefore(stoppedAt source.Position, current position) bool {
+func isReplayingBinlogBefore(stoppedAt source.Position, current position) bool {
 	from, err := parsePosition(stoppedAt)
 	return err == nil && from.hasReached(current) && !current.hasReached(from)
 }
 
 // isTableSkipped reports whether the stored list of captured tables marks a table as unpublishable.
-func (c *captureTracker) isTableSkipped(table string) bool {
-	known, _ := c.registryEntry(table)
+func (c *capturedTableTracker) isTableSkipped(table string) bool {
+	known, _ := c.storedEntryForTable(table)
 	return known.Until != "" && !isDropped(known)
 }
 
-// recheckOmittedTables resumes publishing the tables that were skipped as unpublishable, if the
-// cause is gone. For example, a migration may have added a primary key. It examines only the tables
-// for which changed returns true.
-func (c *captureTracker) recheckOmittedTables(ctx context.Context, at position, changed func(table string) bool) error {
+// resumeNowPublishableTables resumes publishing the tables that were skipped as unpublishable, if
+// the cause is gone. For example, a migration may have added a primary key. It examines only the
+// tables for which changed returns true.
+func (c *capturedTableTracker) resumeNowPublishableTables(ctx context.Context, at position, changed func(table string) bool) error {
 	for _, known := range c.memory.CapturedTables() {
 		if !c.isTableSkipped(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
@@ -190,7 +190,7 @@ func (c *captureTracker) recheckOmittedTables(ctx context.Context, at position, 
 		var unpublishable *unpublishableError
 		switch {
 		case errors.As(err, &unpublishable):
-			c.omitted.recordAndLog(ctx, c.log, known.Table, err)
+			c.omitted.setReasonAndLogIfNew(ctx, c.log, known.Table, err)
 		case err != nil:
 			return err
 		default:
@@ -202,15 +202,16 @@ func (c *captureTracker) recheckOmittedTables(ctx context.Context, at position, 
 	return nil
 }
 
-// claimAllTopics reserves a Kafka topic for each captured table, in the order in which the tables
-// were stored. So if two tables would share a topic, it is always the later one that is skipped.
-func (c *captureTracker) claimAllTopics(ctx context.Context, at position) error {
+// reserveTopicsForAllTables reserves a Kafka topic for each captured table, in the order in which
+// the tables were stored. So if two tables would share a topic, it is always the later one that is
+// skipped.
+func (c *capturedTableTracker) reserveTopicsForAllTables(ctx context.Context, at position) error {
 	for _, known := range c.memory.CapturedTables() {
 		if known.Until != "" || !c.selector.Captures(known.Table) {
 			continue
 		}
-		if err := claimTopic(c.selector, known.Table); err != nil {
-			if err := c.omitTable(ctx, known.Table, at, err); err != nil {
+		if err := reserveTopicForTable(c.selector, known.Table); err != nil {
+			if err := c.stopPublishingTable(ctx, known.Table, at, err); err != nil {
 				return err
 			}
 		}
@@ -218,11 +219,11 @@ func (c *captureTracker) claimAllTopics(ctx context.Context, at position) error 
 	return nil
 }
 
-// endUncapturedTables updates the stored list of captured tables for those that the config file no
-// longer captures. A table that a rule excludes explicitly is removed from the list. A table that
-// matches no rule at all stays in the list, marked as interrupted, so that its missed changes are
-// known if its rule is restored.
-func (c *captureTracker) endUncapturedTables(ctx context.Context, at position) error {
+// stopCapturingUnconfiguredTables updates the stored list of captured tables for those that the
+// config file no longer captures. A table that a rule excludes explicitly is removed from the list.
+// A table that matches no rule at all stays in the list, marked as interrupted, so that its missed
+// changes are known if its rule is restored.
+func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Context, at position) error {
 	rules, ok := c.selector.(findings.Rules)
 	if !ok {
 		return nil
@@ -253,5 +254,5 @@ func (c *captureTracker) endUncapturedTables(ctx context.Context, at position) e
 	if slices.Equal(before, after) {
 		return nil
 	}
-	return c.saveTablesAndGaps(ctx, after, nil)
+	return c.saveTablesAndMissedChanges(ctx, after, nil)
 }

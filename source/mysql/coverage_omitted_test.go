@@ -224,7 +224,7 @@ func TestCapture_StopsIfConfigExplicitlyNamesUnpublishableTable(t *testing.T) {
 
 // An application archives a table and continues with a new one, which keeps the topic, even in the
 // next run.
-func TestCapture_NewTableTakesOverTopicOfRenamedTableWithSameName(t *testing.T) {
+func TestCapture_TableRecreatedAfterRenameTakesOverTheKafkaTopic(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		archive := devtest.DatabaseOnMySQL(t, server)
 		for _, rotate := range [][]string{
@@ -258,7 +258,7 @@ func TestCapture_NewTableTakesOverTopicOfRenamedTableWithSameName(t *testing.T) 
 	})
 }
 
-func TestCapture_ReadsJoinTableWithoutKeyToRepublishRelatedRows(t *testing.T) {
+func TestCapture_JoinTableNeedsNoPrimaryKeyIfItOnlyRepublishesParentRows(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE pairs (category_id int, product_id int)")
 		file := newRouter(t, route.Rule{Match: db.prefix() + "products"}, route.Rule{

@@ -341,7 +341,7 @@ func TestCapture_RequiresBackfillOnlyIfNewPrimaryKeyDiffersFromPrevious(t *testi
 }
 
 // Without a primary key, the server uses the first unique index on whole NOT NULL columns.
-func TestStream_UsesUniqueIndexWithoutPrimaryKey(t *testing.T) {
+func TestStream_KeysMessagesByUniqueIndexIfTableHasNoPrimaryKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE migrations (version varchar(20) NOT NULL, UNIQUE (version))", "INSERT INTO migrations VALUES ('1')",
 			"CREATE TABLE t (a int, b int NOT NULL, c int NOT NULL, UNIQUE k1 (a), UNIQUE k3 (c), UNIQUE k2 (b))")
@@ -438,7 +438,7 @@ func TestCatalogClient_UsesOneConnectionPerStatement(t *testing.T) {
 
 // Without a privilege on a table, a user can read its rows in the binlog, but does not see the
 // table.
-func TestCapture_RegistersTableHiddenFromUserAtItsFirstBinlogRow(t *testing.T) {
+func TestCapture_DiscoversTableFromBinlogIfUserCannotSeeItInCatalog(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("blind%d", serial.Add(1))
@@ -455,7 +455,7 @@ func TestCapture_RegistersTableHiddenFromUserAtItsFirstBinlogRow(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := &streamReader{prefix: db.prefix(), memory: memory.NextRun()}
+		p := &streamReader{prefix: db.prefix(), memory: memory.AfterPipelineRestart()}
 		if p.stream, err = s.Open(t.Context(), head, p.memory); err != nil {
 			t.Fatal(err)
 		}
@@ -474,7 +474,7 @@ func TestPrepareFirstStart_RepeatedCallKeepsListOfCapturedTables(t *testing.T) {
 		p := db.begin(t, columns{"t": nil})
 		db.run(t, "CREATE TABLE more (id int PRIMARY KEY)", "INSERT INTO more VALUES (1)")
 		wanted := columns{"t": nil, "more": nil}
-		head, err := db.open(t, db.selector(wanted)).PrepareFirstStart(t.Context(), p.memory.NextRun())
+		head, err := db.open(t, db.selector(wanted)).PrepareFirstStart(t.Context(), p.memory.AfterPipelineRestart())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -503,7 +503,7 @@ func TestValidateSeek_ChecksPositionAndReportsWhetherChangesAreSkipped(t *testin
 		}
 		_, err := s.ValidateSeek(t.Context(), from, "nonsense")
 		wantStop(t, err, "nonsense", "position show")
-		if err := s.Release(t.Context()); err != nil {
+		if err := s.DropSlot(t.Context()); err != nil {
 			t.Error(err)
 		}
 		if left, err := s.DropServerObjects(t.Context()); err != nil || len(left) != 0 {

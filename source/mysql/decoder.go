@@ -24,16 +24,16 @@ type decoder struct {
 	lowerCaseNames bool // the server stores table names in lower case
 	selector       source.Selector
 	tables         *tableCache
-	coverage       *captureTracker
+	coverage       *capturedTableTracker
 	log            *slog.Logger
 
-	at       position    // the end of the last complete transaction
-	moved    bool        // at has changed since takeNewPosition
-	advanced bool        // the current event has moved the position
-	ended    endPosition // file and offset of the last complete transaction's end
-	file     string      // the current binlog file; "" if unknown
-	offset   uint64      // offset in file, if known
-	wrapped  bool        // the file exceeds 4 GiB, so event offsets have overflowed
+	at       position       // the end of the last complete transaction
+	moved    bool           // at has changed since takeNewPosition
+	advanced bool           // the current event has moved the position
+	ended    transactionEnd // file and offset of the last complete transaction's end
+	file     string         // the current binlog file; "" if unknown
+	offset   uint64         // offset in file, if known
+	wrapped  bool           // the file exceeds 4 GiB, so event offsets have overflowed
 	tx       transaction
 	prepared preparedXA      // XA transactions awaiting commit or rollback
 	payload  *events.Payload // the current compressed transaction, or nil
@@ -89,7 +89,7 @@ func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *event
 		// A crash can leave an unterminated transaction in the binlog. It was never committed.
 		dec.discardOpenTransaction(ctx, b)
 		dec.advanceToNextFile()
-		return dec.tables.setFormat(e.Raw)
+		return dec.tables.setFormatDescriptionEvent(e.Raw)
 	case replication.ROTATE_EVENT:
 		return dec.handleRotate(e)
 	case replication.PREVIOUS_GTIDS_EVENT:
@@ -232,7 +232,7 @@ func (dec *decoder) runOrBufferInTransaction(e *events.Event, do func() error) e
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
 	if dec.tx.xid != "" {
-		return dec.bufferIfCaptured(e)
+		return dec.bufferXAEventIfTableIsCaptured(e)
 	}
 	return do()
 }
@@ -258,14 +258,14 @@ func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *eve
 		} else if d.omitErr != nil && !dec.coverage.omitted.has(d.name) {
 			// The table's current definition is publishable, but these rows have an older one that
 			// is not, so skip the table again.
-			err = dec.omitTable(ctx, d.name, d.omitErr)
+			err = dec.stopPublishingTable(ctx, d.name, d.omitErr)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	if ends {
-		dec.tables.endStatement()
+		dec.tables.forgetTableIDsOfStatement()
 	}
 	return nil
 }
@@ -301,7 +301,7 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 	case callbackErr == nil && d.fromCatalog:
 		dec.skip = 0
 		dec.tables.skipRowsOfStaleDefinition(d, err)
-		return dec.omitTable(ctx, d.name, d.omitErr)
+		return dec.stopPublishingTable(ctx, d.name, d.omitErr)
 	}
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
 		if err = dec.coverage.skipUnreadableEvent(ctx, dec.at, err, d.name); err == nil {
@@ -314,7 +314,7 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 // addChange copies a row into the batch. The after image of an update may contain only the changed
 // columns; the others are taken from the before image.
 func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []source.Value) error {
-	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.positionText(), Concealed: d.layout.UpdateChangedUndecodedData()}
+	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.positionText(), Concealed: d.layout.LastUpdateHasHiddenChange()}
 	switch {
 	case old == nil:
 		c.Op = kafkasync.Created
@@ -365,9 +365,9 @@ func copyRow(b *source.Batch, row []source.Value) []source.Value {
 }
 
 // takeNewPosition returns the end of the last complete transaction, if it is new and not held back.
-func (dec *decoder) takeNewPosition() (endPosition, bool) {
-	if !dec.moved || dec.isHeldByPreparedXA() {
-		return endPosition{}, false
+func (dec *decoder) takeNewPosition() (transactionEnd, bool) {
+	if !dec.moved || dec.preparedXABlocksCheckpoint() {
+		return transactionEnd{}, false
 	}
 	dec.moved, dec.ended.at = false, dec.at
 	// Remove deleted MariaDB GTID domains from the returned position only. dec.at keeps them,
@@ -378,9 +378,10 @@ func (dec *decoder) takeNewPosition() (endPosition, bool) {
 	return dec.ended, true
 }
 
-// isHeldByPreparedXA reports whether prepared XA transactions hold the position back. A GTID set
-// can exclude a prepared transaction so that it is read again; the other kinds of position cannot.
-func (dec *decoder) isHeldByPreparedXA() bool {
+// preparedXABlocksCheckpoint reports whether prepared XA transactions hold the position back. A
+// GTID set can exclude a prepared transaction so that it is read again; the other kinds of position
+// cannot.
+func (dec *decoder) preparedXABlocksCheckpoint() bool {
 	return dec.at.kind != kindMySQL && !dec.prepared.empty()
 }
 

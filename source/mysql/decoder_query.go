@@ -135,7 +135,7 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 		case !dec.selector.Captures(table):
 			return nil
 		case temporary:
-			return dec.handleAmbiguousTruncate(ctx, b, table)
+			return dec.handleTruncateOfPossibleTempTable(ctx, b, table)
 		default:
 			return dec.addTruncate(ctx, b, table)
 		}
@@ -159,7 +159,7 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	if err := dec.trackTableNames(ctx, s); err != nil || !dec.coverage.caughtUp {
 		return err
 	}
-	return dec.coverage.recheckOmittedTables(ctx, dec.at, changed)
+	return dec.coverage.resumeNowPublishableTables(ctx, dec.at, changed)
 }
 
 // tablesAffectedBy returns a predicate for the tables to re-examine after a statement: those that
@@ -174,7 +174,7 @@ func (dec *decoder) tablesAffectedBy(s ddl.Statement) func(table string) bool {
 	}
 	frees := slices.ContainsFunc(gone, dec.selector.Captures)
 	return func(table string) bool {
-		return slices.Contains(named, table) || slices.Contains(named, dec.coverage.former[table]) || frees && dec.coverage.isTableSkipped(table)
+		return slices.Contains(named, table) || slices.Contains(named, dec.coverage.originalNames[table]) || frees && dec.coverage.isTableSkipped(table)
 	}
 }
 
@@ -187,9 +187,9 @@ func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) 
 	if table := dec.lowercaseIfServerDoes(s.Rekeyed); table != "" && dec.selector.Captures(table) {
 		former := dec.lastKnownPrimaryKey(table)
 		if former == nil {
-			former = impossiblePrimaryKey()
+			former = sentinelForUnknownPrimaryKey()
 		}
-		return dec.recordGapIfIDsChanged(ctx, table, former, s.Named)
+		return dec.requestBackfillIfKeyChanged(ctx, table, former, s.Named)
 	}
 	table := dec.lowercaseIfServerDoes(s.Reduced)
 	if table == "" || !dec.selector.Captures(table) {
@@ -198,7 +198,7 @@ func (dec *decoder) trackPrimaryKeyChange(ctx context.Context, s ddl.Statement) 
 	if former := dec.lastKnownPrimaryKey(table); containsAny(former, s.Lost) {
 		// The statement dropped a primary key column. If the key still has a column of that name,
 		// the column was recreated, and the row ids may have changed.
-		return dec.recordGapIfIDsChanged(ctx, table, former, s.Lost)
+		return dec.requestBackfillIfKeyChanged(ctx, table, former, s.Lost)
 	}
 	return nil
 }
@@ -211,34 +211,34 @@ func (dec *decoder) lastKnownPrimaryKey(table string) []string {
 	return nil
 }
 
-// recordGapIfIDsChanged records a gap (which triggers a backfill) if a table's message ids differ
-// from those under its former primary key, because consumers then hold rows under obsolete ids. It
-// does nothing if the former key is unknown. reusedNames lists the column names that now refer to a
-// different column.
-func (dec *decoder) recordGapIfIDsChanged(ctx context.Context, table string, formerKey, reusedNames []string) error {
+// requestBackfillIfKeyChanged records a gap (which triggers a backfill) if a table's message ids
+// differ from those under its former primary key, because consumers then hold rows under obsolete
+// ids. It does nothing if the former key is unknown. reusedNames lists the column names that now
+// refer to a different column.
+func (dec *decoder) requestBackfillIfKeyChanged(ctx context.Context, table string, formerKey, reusedNames []string) error {
 	if formerKey == nil {
 		return nil
 	}
-	if changed, err := dec.tables.keyChangeAltersIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
+	if changed, err := dec.tables.newPrimaryKeyAltersMessageIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
-	return dec.coverage.onKeyChanged(ctx, table, dec.at)
+	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
 }
 
-// The next two methods implement tableObserver. They forward to the captureTracker, and add the
-// decoder's position.
-func (dec *decoder) onTableRows(ctx context.Context, table string, keyChanged bool) error {
-	if err := dec.coverage.onTableRows(ctx, table, dec.at); err != nil || !keyChanged {
+// The next two methods implement tableObserver. They forward to the capturedTableTracker, and add
+// the decoder's position.
+func (dec *decoder) markTablePublishable(ctx context.Context, table string, keyChanged bool) error {
+	if err := dec.coverage.startOrResumeCapturingTable(ctx, table, dec.at); err != nil || !keyChanged {
 		return err
 	}
-	return dec.coverage.onKeyChanged(ctx, table, dec.at)
+	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
 }
 
-func (dec *decoder) omitTable(ctx context.Context, table string, why error) error {
+func (dec *decoder) stopPublishingTable(ctx context.Context, table string, why error) error {
 	// The table is backfilled once publishing resumes, which also corrects any rows that were
 	// decoded with a wrong definition.
 	delete(dec.guesses, table)
-	return dec.coverage.omitTable(ctx, table, dec.at, why)
+	return dec.coverage.stopPublishingTable(ctx, table, dec.at, why)
 }
 
 // trackTableNames updates the stored list of captured tables after a statement has created, renamed
@@ -250,34 +250,34 @@ func (dec *decoder) trackTableNames(ctx context.Context, s ddl.Statement) error 
 		if slices.Contains(tables, table) {
 			continue
 		}
-		if gone.tables = append(gone.tables, table); dec.coverage.isRegistered(table) {
+		if gone.tables = append(gone.tables, table); dec.coverage.isStoredAsCaptured(table) {
 			dec.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
 		}
 	}
 	maps.DeleteFunc(dec.tables.published, func(table string, _ *source.Table) bool { return gone.has(table) })
 	maps.DeleteFunc(dec.guesses, func(table string, _ catalogGuess) bool { return gone.has(table) })
-	first := dec.coverage.originalTableNames(old)
-	if err := dec.coverage.onTablesRemoved(ctx, gone, dec.at); err != nil {
+	first := dec.coverage.tableNamesBeforeRenames(old)
+	if err := dec.coverage.markTablesAsDropped(ctx, gone, dec.at); err != nil {
 		return err
 	}
 	for i, table := range tables {
 		if !dec.selector.Captures(table) {
 			continue
 		}
-		err := dec.coverage.reclaimTopic(ctx, table, dec.at)
+		err := dec.coverage.takeTopicFromRenamedTable(ctx, table, dec.at)
 		switch {
 		case err != nil:
 		case s.Verb == ddl.Create:
 			err = dec.coverage.onTableCreated(ctx, table, dec.at, s.Proven)
 		case old[i] == table:
-		case !slices.Contains(old, table) || !isShadowCopy(old[i], table):
+		case !slices.Contains(old, table) || !isOnlineSchemaChangeCopyOf(old[i], table):
 			delete(dec.tables.published, table) // the entry describes the replaced table
-			err = dec.coverage.onTableRenamed(ctx, table, first[i], dec.at)
+			err = dec.coverage.captureTableUnderNewName(ctx, table, first[i], dec.at)
 		default:
 			// An online schema change swapped in its copy of the table, which rarely has a
 			// different primary key. If the former key is unknown, assume that it is unchanged, to
 			// avoid a backfill of a table that is probably huge.
-			err = dec.recordGapIfIDsChanged(ctx, table, dec.lastKnownPrimaryKey(table), nil)
+			err = dec.requestBackfillIfKeyChanged(ctx, table, dec.lastKnownPrimaryKey(table), nil)
 		}
 		if err != nil {
 			return err
@@ -286,22 +286,22 @@ func (dec *decoder) trackTableNames(ctx context.Context, s ddl.Statement) error 
 	return nil
 }
 
-// isShadowCopy reports whether name is the copy of table that an online schema change tool swaps
-// in: gh-ost, pt-online-schema-change or LHM.
-func isShadowCopy(name, table string) bool {
+// isOnlineSchemaChangeCopyOf reports whether name is the copy of table that an online schema change
+// tool swaps in: gh-ost, pt-online-schema-change or LHM.
+func isOnlineSchemaChangeCopyOf(name, table string) bool {
 	schema, short := source.SplitName(table)
 	in, name := source.SplitName(name)
 	return in == schema && (name == "_"+short+"_gho" || strings.HasPrefix(name, "_") && strings.TrimLeft(name, "_") == short+"_new" || name == "lhmn_"+short)
 }
 
-// handleAmbiguousTruncate handles a TRUNCATE that may refer to a temporary table with the name of a
-// captured table. If the captured table is empty now, publishing a truncate is correct either way.
-// Otherwise the table needs a backfill.
-func (dec *decoder) handleAmbiguousTruncate(ctx context.Context, b *source.Batch, table string) error {
-	if !dec.coverage.isRegistered(table) && !dec.coverage.awaitsRegistration(table) {
+// handleTruncateOfPossibleTempTable handles a TRUNCATE that may refer to a temporary table with the
+// name of a captured table. If the captured table is empty now, publishing a truncate is correct
+// either way. Otherwise the table needs a backfill.
+func (dec *decoder) handleTruncateOfPossibleTempTable(ctx context.Context, b *source.Batch, table string) error {
+	if !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.existsButIsNotStoredYet(table) {
 		return nil
 	}
-	empty, err := dec.coverage.catalog.emptyTables(ctx, []string{table})
+	empty, err := dec.coverage.catalog.findEmptyTables(ctx, []string{table})
 	switch {
 	case err != nil:
 		return err
@@ -328,7 +328,7 @@ func (dec *decoder) addTruncate(ctx context.Context, b *source.Batch, name strin
 		}
 		d, err := dec.tables.currentDefinition(info, name)
 		if dec.tables.shouldSkipTable(name, err) {
-			return dec.omitTable(ctx, name, err)
+			return dec.stopPublishingTable(ctx, name, err)
 		}
 		if err != nil {
 			return err

@@ -32,7 +32,7 @@ type uncapturedTable struct {
 func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
 	temporary := mayUseTemporaryTable(e)
 	for _, table := range edit.Tables {
-		if table = dec.lowercaseIfServerDoes(table); !dec.selector.Captures(table) || temporary && !dec.coverage.isRegistered(table) && !dec.coverage.awaitsRegistration(table) {
+		if table = dec.lowercaseIfServerDoes(table); !dec.selector.Captures(table) || temporary && !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.existsButIsNotStoredYet(table) {
 			continue
 		}
 		if !edit.Empties || temporary || dec.tx.xid != "" {

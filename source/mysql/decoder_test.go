@@ -37,7 +37,7 @@ func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byt
 
 func newDecoder(kind kind) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	c := &captureTracker{memory: sourcetest.NewState(), log: log, warned: warnings{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
+	c := &capturedTableTracker{memory: sourcetest.NewState(), log: log, warned: warnings{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
 	return &decoder{tables: newTableCache(false, nil, nil, nil), coverage: c, log: log, at: position{kind: kind}}
 }
 
@@ -182,10 +182,10 @@ func TestApplyPurgedGTIDs_WaitsUntilBinlogIsRead(t *testing.T) {
 		{"binlog.000002", ":1-9", false, "mysql:" + us + ":1-5," + restored + ":1-9", 1},
 		{"binlog.000002", ":1-12", true, "mysql:" + us + ":1-5," + restored + ":1-12", 1},
 	} {
-		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), endPosition{file: "binlog.000002", offset: 157}, step.applies})
+		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), transactionEnd{file: "binlog.000002", offset: 157}, step.applies})
 		dec.file = step.file
-		s.applyPurgedGTIDs(t.Context())
-		if _, err := dec.coverage.flushGaps(t.Context(), true); err != nil {
+		s.addUnloggedGTIDsToPosition(t.Context())
+		if _, err := dec.coverage.storeQueuedMissedChanges(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
 		if got := dec.at.encode(); got != step.want || len(memory.Gaps()) != step.gaps {
@@ -289,7 +289,7 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 	}
 }
 
-func TestDecoder_RejectsAnonymousTransactionWithGTIDs(t *testing.T) {
+func TestDecoder_RejectsAnonymousTransactionIfPositionIsAGTIDSet(t *testing.T) {
 	var b source.Batch
 	body := make([]byte, 25)
 	if err := newDecoder(kindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -339,7 +339,7 @@ func TestIsReadOnly_AcceptsBooleansAndWords(t *testing.T) {
 }
 
 // The test servers are single-node Galera clusters.
-func TestShowsReplication_ReadsStatusVariables(t *testing.T) {
+func TestMariaDBStatus_RunningReplicaOrMultiNodeGaleraCountsAsReplicating(t *testing.T) {
 	for _, c := range []struct {
 		counter, value string
 		want           bool

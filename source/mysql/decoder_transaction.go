@@ -166,7 +166,7 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 		if err := dec.dispatchEvent(ctx, b, inner); err != nil {
 			return err
 		}
-		dec.payload.Done()
+		dec.payload.ConsumePeekedEvent()
 	}
 }
 
@@ -186,7 +186,7 @@ func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch)
 	}
 	dec.handleRollback(ctx, b)
 	dec.tx = transaction{}
-	dec.tables.endStatement()
+	dec.tables.forgetTableIDsOfStatement()
 }
 
 // requireNoOpenTransaction fails if a transaction begins before the previous one has ended, because
@@ -224,13 +224,13 @@ func (dec *decoder) advancePosition(e *events.Event) error {
 		dec.trackOffset(e)
 		if dec.wrapped || dec.offset > 1<<32-1 { // there is no position until the next file
 			dec.tx = transaction{}
-			dec.tables.endStatement()
+			dec.tables.forgetTableIDsOfStatement()
 			return nil
 		}
 		dec.at.file.file, dec.at.file.at = dec.file, uint32(dec.offset)
 	}
 	dec.tx = transaction{}
-	dec.tables.endStatement()
+	dec.tables.forgetTableIDsOfStatement()
 	dec.moved, dec.advanced = true, true
 	return nil
 }
@@ -240,8 +240,8 @@ func (dec *decoder) advancePosition(e *events.Event) error {
 // servers log part of a transaction followed by ROLLBACK TO in that case, and also if the
 // transaction changed a non-transactional table, such as a MyISAM table.
 
-// onBatchReturned is called for each batch that the stream returns.
-func (dec *decoder) onBatchReturned(b *source.Batch) {
+// trackPublishedChanges is called for each batch that the stream returns.
+func (dec *decoder) trackPublishedChanges(b *source.Batch) {
 	dec.trackUncommittedRows(b)
 	dec.returned += len(b.Changes)
 }
@@ -273,7 +273,7 @@ func (dec *decoder) handleRollback(ctx context.Context, b *source.Batch) {
 		n--
 	}
 	truncateBatch(b, n)
-	dec.queueRollbackGaps(ctx, 0)
+	dec.requestBackfillsAfterRollback(ctx, 0)
 }
 
 // truncateBatch keeps only the first n changes of a batch.
@@ -309,13 +309,14 @@ func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savep
 	} else {
 		dec.trackUncommittedRows(b)
 	}
-	dec.queueRollbackGaps(ctx, last)
+	dec.requestBackfillsAfterRollback(ctx, last)
 }
 
-// queueRollbackGaps requests a backfill of each table that has changes which were published and
-// then rolled back. The decoder numbers all changes consecutively, and the rollback has undone
-// those after lastKeptChange. The backfill also corrects all earlier changes of the table.
-func (dec *decoder) queueRollbackGaps(ctx context.Context, lastKeptChange int) {
+// requestBackfillsAfterRollback requests a backfill of each table that has changes which were
+// published and then rolled back. The decoder numbers all changes consecutively, and the rollback
+// has undone those after lastKeptChange. The backfill also corrects all earlier changes of the
+// table.
+func (dec *decoder) requestBackfillsAfterRollback(ctx context.Context, lastKeptChange int) {
 	for table, newest := range dec.tx.returned {
 		if newest > lastKeptChange {
 			dec.coverage.queueGap(ctx, dec.at, causeRollback, table)

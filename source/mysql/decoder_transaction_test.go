@@ -58,7 +58,7 @@ func TestXA_PublishedAtCommit(t *testing.T) {
 }
 
 // An application may have died, and left its transaction prepared for good.
-func TestXA_TablesAreCapturedWhileTransactionIsPrepared(t *testing.T) {
+func TestXA_PreparedTransactionDoesNotDelayCaptureOfNewlyConfiguredTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)")
 		p := db.begin(t, columns{"t": nil})

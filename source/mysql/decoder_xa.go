@@ -54,9 +54,9 @@ func (p *preparedXA) begin(xid string) error {
 	return nil
 }
 
-// bufferIfCaptured holds a table map or rows event until the current XA transaction ends. It skips
-// uncaptured tables to save memory.
-func (dec *decoder) bufferIfCaptured(e *events.Event) error {
+// bufferXAEventIfTableIsCaptured holds a table map or rows event until the current XA transaction
+// ends. It skips uncaptured tables to save memory.
+func (dec *decoder) bufferXAEventIfTableIsCaptured(e *events.Event) error {
 	body := e.Body()
 	const fixed = 8 // table id and flags
 	if len(body) < fixed {
@@ -133,7 +133,7 @@ const longPrepared = time.Minute
 // warnIfXAHoldsCheckpoint warns once when a prepared XA transaction has held the position back for
 // longPrepared. A restart would reread everything since then.
 func (dec *decoder) warnIfXAHoldsCheckpoint(ctx context.Context) {
-	if !dec.isHeldByPreparedXA() || dec.prepared.warned || time.Since(dec.prepared.since) < longPrepared {
+	if !dec.preparedXABlocksCheckpoint() || dec.prepared.warned || time.Since(dec.prepared.since) < longPrepared {
 		return
 	}
 	dec.prepared.warned = true

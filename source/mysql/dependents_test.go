@@ -19,7 +19,7 @@ func (db *database) batchesAfter(t *testing.T, p *streamReader, statements strin
 	db.run(t, statements)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	reached, err := db.open(t, columns{}).MarkLogEnd(ctx, "")
+	reached, err := db.open(t, columns{}).NewCaughtUpCheck(ctx, "")
 	for b := new(source.Batch); err == nil && (b.Pos == "" || !reached(b.Pos)); {
 		if err = p.stream.Next(ctx, b); err == nil {
 			each(b)
@@ -55,7 +55,7 @@ func TestStream_ReportsAlteredTableBeforeCheckpointPassesTheDDL(t *testing.T) {
 	})
 }
 
-func TestStream_FlagsUpdateIfDifferentValuesDecodeToSameText(t *testing.T) {
+func TestStream_MarksUpdateAsChangedIfDifferentValuesDecodeToSameText(t *testing.T) {
 	onOwn(t, map[string]string{"binlog_row_metadata": "MINIMAL"}, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET NAMES utf8mb4",
 			"CREATE TABLE t (id int PRIMARY KEY, vote enum('👍', '👎') COLLATE utf8mb4_bin, n int)",

@@ -23,7 +23,7 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 }
 
 func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: s.watchCommits, Explain: s.withPipelineName, Selector: s.selector, Replica: s.readReplica()}, checkpoint)
+	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: s.watchCommits, Explain: s.withPipelineName, Selector: s.selector, Replica: s.readReplicaCallbacks()}, checkpoint)
 }
 
 // connectForDocuments connects to the first server of the URL that accepts writes and has all
@@ -64,7 +64,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
 	}
-	for _, setting := range append(c.source.readSettings(), "SESSION "+groupConcatSetting+", "+sqlModeSetting()+", "+own) {
+	for _, setting := range append(c.source.sessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlModeSetting()+", "+own) {
 		if _, err := execSQL(ctx, c.session.conn, "preparing to load documents", "SET "+setting); err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ type commitWatch struct {
 	// State from earlier polls of the same server.
 	server string
 	waits  *semiSyncCounters
-	end    *endPosition
+	end    *transactionEnd
 }
 
 // watchCommits implements documents.Database.Watch. It returns a check of whether other sessions
@@ -133,7 +133,7 @@ func (s *Source) watchCommits(commits []source.Commit) documents.VisibilityCheck
 		}
 		switch {
 		case s.mariaDB():
-			return w.pollMariaDB(ctx, c.session)
+			return w.pollVisibilityOnMariaDB(ctx, c.session)
 		case c.session.server.gtid:
 			return w.pollGTIDs(ctx, c.session)
 		}
@@ -146,7 +146,7 @@ func (s *Source) watchCommits(commits []source.Commit) documents.VisibilityCheck
 // (gtid_owned). A transaction that commits between these two queries is in neither result, and
 // appears to be missing until the next poll.
 func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Visibility, err error) {
-	done, err := c.queryCommitProgress(ctx, false)
+	done, err := c.queryLastCommittedPosition(ctx, false)
 	if err != nil {
 		return a, err
 	}
@@ -182,9 +182,9 @@ func (w *commitWatch) pollSemiSyncWaits(ctx context.Context, c *session) (docume
 	return documents.Visibility{Running: now.waiting > 0 && now.ended <= w.waits.ended+w.waits.waiting}, nil
 }
 
-// pollMariaDB checks whether MariaDB has committed everything that was in its binlog at the first
-// poll. MariaDB does not show which GTIDs are committed.
-func (w *commitWatch) pollMariaDB(ctx context.Context, c *session) (a documents.Visibility, err error) {
+// pollVisibilityOnMariaDB checks whether MariaDB has committed everything that was in its binlog at
+// the first poll. MariaDB does not show which GTIDs are committed.
+func (w *commitWatch) pollVisibilityOnMariaDB(ctx context.Context, c *session) (a documents.Visibility, err error) {
 	// While commits wait for an unavailable replica, querying the end of the binlog would block and
 	// tie up a connection.
 	now, err := c.querySemiSyncCounters(ctx)
@@ -200,7 +200,7 @@ func (w *commitWatch) pollMariaDB(ctx context.Context, c *session) (a documents.
 		return a, err
 	}
 	for _, commit := range w.commits {
-		if id, err := gtid.ParseMariaPosition(commit.Pos); err == nil && len(history.MissingFrom(id)) > 0 && !replicated.Reached(id) {
+		if id, err := gtid.ParseMariaPosition(commit.Pos); err == nil && len(history.GTIDsNeverInBinlog(id)) > 0 && !replicated.Reached(id) {
 			a.Lacked = append(a.Lacked, commit)
 		}
 	}
@@ -209,9 +209,9 @@ func (w *commitWatch) pollMariaDB(ctx context.Context, c *session) (a documents.
 		if err != nil {
 			return a, err
 		}
-		w.end = &endPosition{at: position{kind: kindMariaDB}, file: file, offset: at}
+		w.end = &transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: at}
 	}
-	done, err := c.queryCommitProgress(ctx, true)
+	done, err := c.queryLastCommittedPosition(ctx, true)
 	a.Running = !done.includes(w.end)
 	return a, err
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// postgresType returns the Postgres type that can hold a MySQL column's values, for
+// equivalentPostgresType returns the Postgres type that can hold a MySQL column's values, for
 // source.ResultColumn.SQLType.
-func postgresType(f *mysql.Field, as source.Notation) string {
+func equivalentPostgresType(f *mysql.Field, as source.Notation) string {
 	if as == source.JSON {
 		return "jsonb"
 	}

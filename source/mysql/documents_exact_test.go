@@ -38,14 +38,14 @@ func TestLoader_CopiesEveryTypeToPostgresTable(t *testing.T) {
 		}
 		defer func() { _ = conn.Close(context.Background()) }()
 		for i, table := range tables {
-			pgtabletest.Copy(t, loader, router, table, conn, func(rejected map[string]error) {
+			pgtabletest.CopyTableToTargetAndVerify(t, loader, router, table, conn, func(rejected map[string]error) {
 				for id, why := range rejected {
 					if !unrepresentable.MatchString(why.Error()) {
 						t.Errorf("%s, key %.100q: got the rejection %v", table, id, why)
 					}
 				}
 				if i == 0 {
-					requireSameValues(t, loader.Documents(source.Query{Table: table}), conn, rejected)
+					requireSameValues(t, loader.NewDocumentReader(source.Query{Table: table}), conn, rejected)
 				}
 			})
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// readReplica returns the callbacks for loading documents from the read replica at Config.ReadURL,
-// or nil if none is configured.
-func (s *Source) readReplica() *documents.Replica[*documentConn] {
+// readReplicaCallbacks returns the callbacks for loading documents from the read replica at
+// Config.ReadURL, or nil if none is configured.
+func (s *Source) readReplicaCallbacks() *documents.Replica[*documentConn] {
 	if s.cfg.ReadURL == "" {
 		return nil
 	}

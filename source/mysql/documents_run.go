@@ -109,7 +109,7 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 			}
 			return nil
 		}
-		row, _, err := result.Row(&s.c.buffer, (*packet)[1:], len(s.columns))
+		row, _, err := result.DecodeRow(&s.c.buffer, (*packet)[1:], len(s.columns))
 		if err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 
 // readColumns reads the column definitions at the start of a result set. It fails if they no longer
 // match the query's columns.
-func (s *documentStatement) readColumns() (*rows.Result, error) {
+func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
 	conn, packet := s.c.session.conn, &s.c.packet
 	if err := packet.readPacket(conn); err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ func (s *documentStatement) readColumns() (*rows.Result, error) {
 	if n, _, _ := mysql.LengthEncodedInt(*packet); n != uint64(len(s.columns)) {
 		return nil, rows.ErrAltered
 	}
-	result := rows.NewResult(fieldNames(s.columns), nil)
+	result := rows.NewSelectRowDecoder(fieldNames(s.columns), nil)
 	for i := range s.columns {
 		var f mysql.Field
 		if err := packet.readPacket(conn); err != nil {

@@ -35,7 +35,7 @@ func sqlModeSetting() string {
 
 // OverriddenSettings implements documents.Conn. UTC has many names, so a time zone is compared by
 // its offsets in two seasons.
-func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Override, error) {
+func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.OverriddenSetting, error) {
 	rows, err := c.session.queryStrings(ctx, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
 		@@session.time_zone, @@global.time_zone,
 		CONVERT_TZ(NOW(), '+00:00', @@global.time_zone) = NOW() AND
@@ -44,12 +44,12 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 		return nil, err
 	}
 	row := rows[0]
-	all := []documents.Override{{
+	all := []documents.OverriddenSetting{{
 		Name: "sql_mode", Value: row[0], Default: row[1],
 		Fix: "rewrite the query so that its result does not depend on sql_mode, for example on how zero or invalid dates are handled",
 	}}
 	if row[4] != "1" {
-		all = append(all, documents.Override{
+		all = append(all, documents.OverriddenSetting{
 			Name: "time_zone", Value: row[2], Default: row[3], Trials: []string{"+13:00", "-12:00"}, Formats: []source.Base{source.TypeTimestamp},
 			Fix: "name the time zone in the query, as in DATE(CONVERT_TZ(created_at, @@session.time_zone, 'Europe/Berlin'))",
 		})
@@ -73,7 +73,7 @@ func (s *documentStatement) Columns() []source.ResultColumn {
 			columns[i].Type = resultType(&s.columns[i])
 		}
 		if s.of.Exact {
-			columns[i].SQLType, columns[i].KeyOrder = postgresType(&s.columns[i], f.As), slices.Index(s.keyIndexes, i)+1
+			columns[i].SQLType, columns[i].KeyOrder = equivalentPostgresType(&s.columns[i], f.As), slices.Index(s.keyIndexes, i)+1
 		}
 	}
 	return columns

@@ -21,7 +21,7 @@ type documentStatement struct {
 	c      *documentConn
 	of     source.Query
 	schema string // default schema of the query's tables
-	text   documents.Text
+	text   documents.QueryTemplate
 	query  string     // as the user wrote it
 	key    []string   // columns of the message key
 	types  []wireType // types of the key columns in the table
@@ -29,7 +29,7 @@ type documentStatement struct {
 	columns    []mysql.Field // of the query
 	keyIndexes []int         // indexes of the key columns in columns
 	fields     []source.Field
-	scope      documents.Scope
+	scope      documents.MainTableFilter
 }
 
 // Prepare implements documents.Conn.
@@ -48,7 +48,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	}
 	s := &documentStatement{c: c, of: q, schema: facts.schema}
 	primary, _ := facts.keyColumns()
-	if s.key, err = c.source.selector.Columns(q.Table, names, primary); err != nil {
+	if s.key, err = c.source.selector.WantedColumns(q.Table, names, primary); err != nil {
 		return nil, invalidTableRuleFault(q.Table, err)
 	}
 	if err := s.prepare(ctx, quoteName(facts.schema)+"."+quoteName(facts.name)); err != nil {
@@ -70,7 +70,7 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 			return err
 		}
 	}
-	if s.text, err = documents.Parse(q, documents.MySQL); err != nil {
+	if s.text, err = documents.ParseQueryTemplate(q, documents.MySQL); err != nil {
 		return err
 	}
 	s.query = s.text.SQL
@@ -103,8 +103,8 @@ func isSameTableColumn(a, b *mysql.Field) bool {
 	return bytes.Equal(a.Schema, b.Schema) && bytes.Equal(a.OrgTable, b.OrgTable) && bytes.Equal(a.OrgName, b.OrgName)
 }
 
-// Scope implements documents.Statement. It says which keys can have a document.
-func (s *documentStatement) Scope() documents.Scope { return s.scope }
+// MainTableFilter implements documents.Statement. It says which keys can have a document.
+func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return s.scope }
 
 // selectWholeRowSQL returns the default query, which selects the row itself. * omits invisible
 // columns, such as MySQL's generated primary key, so invisible key columns are added.
@@ -141,7 +141,7 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 	// Use a NULL key: with a real key, the server would read the row while planning the query.
 	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")"
 	rows, err := s.c.session.queryStrings(ctx, "checking which columns contain JSON",
-		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.WithIDs(none)+") q LIMIT 0) q ON FALSE")
+		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.SubstituteIDs(none)+") q LIMIT 0) q ON FALSE")
 	if err != nil {
 		return err
 	}
@@ -216,5 +216,5 @@ func (s *documentStatement) sqlForCompositeKeys(keys []documents.Key, single boo
 
 // wrapQuery substitutes list for the query's id placeholders, and filters the result by where.
 func (s *documentStatement) wrapQuery(list, where string) string {
-	return "SELECT * FROM (" + s.text.WithIDs(list) + ") q WHERE " + where
+	return "SELECT * FROM (" + s.text.SubstituteIDs(list) + ") q WHERE " + where
 }

@@ -72,7 +72,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 		return &kafkasync.Fault{What: fmt.Sprintf("two consecutive connections to %s reached different servers", from.host)}
 	}
 	const operation = "preparing to read the binlog"
-	for _, setting := range s.dumpSettings(at) {
+	for _, setting := range s.binlogDumpSessionSettings(at) {
 		if _, err := execSQL(ctx, d.conn, operation, "SET "+setting); err != nil {
 			return err
 		}
@@ -95,8 +95,9 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 	return nil
 }
 
-// dumpSettings returns the session settings that a replica sets before it requests the binlog.
-func (s *Source) dumpSettings(at position) []string {
+// binlogDumpSessionSettings returns the session settings that a replica sets before it requests the
+// binlog.
+func (s *Source) binlogDumpSessionSettings(at position) []string {
 	settings := []string{
 		fmt.Sprintf("SESSION net_write_timeout = %d", int(s.writeTimeout.Seconds())),
 		// This announces that the reader understands checksums.
@@ -119,9 +120,9 @@ func (d *dump) sendCommand(body []byte) error {
 	return d.conn.WritePacket(append(make([]byte, header, header+len(body)), body...))
 }
 
-// replicaNameOfApplication returns the name under which a server lists an application among its
+// reportedReplicaHostName returns the name under which a server lists an application among its
 // replicas.
-func replicaNameOfApplication(application string) string {
+func reportedReplicaHostName(application string) string {
 	const maxBytes = 60 // the longest host name that the server accepts
 	return strings.ToValidUTF8(application[:min(len(application), maxBytes)], "")
 }
@@ -129,7 +130,7 @@ func replicaNameOfApplication(application string) string {
 // registerReplicaCommand returns the COM_REGISTER_SLAVE command, which adds the reader to the
 // server's list of replicas.
 func registerReplicaCommand(serverID uint32, application string) []byte {
-	name := replicaNameOfApplication(application)
+	name := reportedReplicaHostName(application)
 	b := append([]byte{mysql.COM_REGISTER_SLAVE}, binary.LittleEndian.AppendUint32(nil, serverID)...)
 	b = append(append(b, byte(len(name))), name...)
 	// Empty user, password and port, and two obsolete fields.
@@ -137,7 +138,7 @@ func registerReplicaCommand(serverID uint32, application string) []byte {
 }
 
 // dumpCommand returns the command that requests the binlog after a position. MariaDB receives the
-// position through dumpSettings instead.
+// position through binlogDumpSessionSettings instead.
 func dumpCommand(serverID uint32, at position) ([]byte, error) {
 	le := binary.LittleEndian
 	if at.kind == kindMySQL {
@@ -161,7 +162,7 @@ func dumpCommand(serverID uint32, at position) ([]byte, error) {
 // run reads the connection until it ends.
 func (d *dump) run() {
 	defer close(d.ended)
-	d.queue.Fill(d.conn, d.dir, func(kind replication.EventType) {
+	d.queue.ReceiveBinlogEvents(d.conn, d.dir, func(kind replication.EventType) {
 		if !isDumpPreambleEvent(kind) {
 			d.binlogConn.timeout.Store(int64(silenceTimeout))
 		}
@@ -195,7 +196,7 @@ func (s *Source) dumpFault(d *dump, from server, err error) error {
 	}
 	var serverErr *mysql.MyError
 	if errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, serverErr.Code) {
-		fault := s.grantReplicationAdvice(from.user).WaitFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
+		fault := s.grantReplicationAdvice(from.user).ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
 		fault.Err = serverErr
 		return fault
 	}
@@ -279,8 +280,8 @@ func (l *binlogConn) timeoutFault() error {
 	}
 }
 
-// recordResponse is called when the server responds to the monitor.
-func (l *binlogConn) recordResponse() { l.lastResponse.Store(time.Now().UnixNano()) }
+// noteServerIsAlive is called when the server responds to the monitor.
+func (l *binlogConn) noteServerIsAlive() { l.lastResponse.Store(time.Now().UnixNano()) }
 
 func (l *binlogConn) respondedRecently() bool {
 	return time.Since(time.Unix(0, l.lastResponse.Load())) < responseTimeout

@@ -43,7 +43,7 @@ func grantSelectSQL(schema, table, user string) string {
 // hiddenColumnsFault returns the fault for a table whose required columns are hidden from the user.
 func hiddenColumnsFault(schema, table, user string) *kafkasync.Fault {
 	return faults.SQLFix(grantSelectSQL(schema, table, user), " -- or grant SELECT on each column that the primary key and the rule use").
-		WaitFault(fmt.Sprintf("user %s has only column-level privileges on %s, "+
+		ToRetryableFault(fmt.Sprintf("user %s has only column-level privileges on %s, "+
 			"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)))
 }
 
@@ -53,11 +53,12 @@ func (s *Source) withPipelineName(err error) error { return faults.WithPipelineN
 // classifyError wraps err with the name of the operation, and converts a known server error to a
 // Fault. See faults.Classify.
 func classifyError(err error, operation string) error {
-	return faults.Classify(err, operation, faultOf)
+	return faults.Classify(err, operation, faultAndCauseOf)
 }
 
-// faultOf returns the Fault for a known server error, or nil, and the error to print with it.
-func faultOf(err error) (*kafkasync.Fault, error) {
+// faultAndCauseOf returns the Fault for a known server error, or nil, and the error to print with
+// it.
+func faultAndCauseOf(err error) (*kafkasync.Fault, error) {
 	var serverErr *mysql.MyError
 	switch {
 	case errors.As(err, &serverErr):
@@ -170,7 +171,7 @@ func (s *Source) connectFault(err error, host string) error {
 				return fault, err
 			}
 		}
-		return faultOf(err)
+		return faultAndCauseOf(err)
 	})
 }
 

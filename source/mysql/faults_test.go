@@ -39,7 +39,7 @@ func wantFault(t *testing.T, err error, class kafkasync.Class, words ...string) 
 // openError opens a stream and reads until it fails.
 func (db *database) openError(t *testing.T, from source.Position, memory *sourcetest.FakeState) error {
 	t.Helper()
-	stream, err := db.open(t, db.selector(columns{"t": nil})).Open(t.Context(), from, memory.NextRun())
+	stream, err := db.open(t, db.selector(columns{"t": nil})).Open(t.Context(), from, memory.AfterPipelineRestart())
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func TestStream_StopsOnLostTransactions(t *testing.T) {
 		s := db.open(t, db.selector(columns{"t": nil}))
 		// No other server can resend the server's own transactions.
 		s.SetPatience(time.Minute)
-		_, err = s.Open(t.Context(), beyond, p.memory.NextRun())
+		_, err = s.Open(t.Context(), beyond, p.memory.AfterPipelineRestart())
 		wantStop(t, err, "lacks transactions", "900000", recoverCommand)
 		// After as many new transactions, the loss would be invisible.
 		p.wantGaps(t, "t")
@@ -127,9 +127,9 @@ func TestStream_StopsOnLostTransactions(t *testing.T) {
 func TestOpen_RecordsMissedChangesIfBinlogWasTruncated(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
-		read := string(p.memory.SourceState())
+		read := string(p.memory.SourceSpecificState())
 		// Some nodes have stored a second word.
-		p.memory.SetSourceState(source.Position(read[:strings.LastIndexByte(read, ':')] + ":4000000000 others"))
+		p.memory.SetSourceSpecificState(source.Position(read[:strings.LastIndexByte(read, ':')] + ":4000000000 others"))
 		// The second start finds the same files, because no position was stored in between.
 		for range 2 {
 			p = db.reopen(t, columns{"t": nil}, p.pos, p.memory)
@@ -142,7 +142,7 @@ func TestOpen_RecordsMissedChangesIfBinlogWasTruncated(t *testing.T) {
 }
 
 // Local writes do not count as catching up with another server's transactions.
-func TestOpen_LocalWritesDoNotCountAsReplicationProgress(t *testing.T) {
+func TestOpen_GivesUpOnServerThatLacksCheckpointEvenIfItTakesNewWrites(t *testing.T) {
 	db, p := readOne(t, devtest.MariaDB(t))
 	s := db.open(t, db.selector(columns{"t": nil}))
 	s.SetPatience(200 * time.Millisecond)
@@ -150,7 +150,7 @@ func TestOpen_LocalWritesDoNotCountAsReplicationProgress(t *testing.T) {
 	eventually(t, func() bool {
 		n++
 		db.run(t, fmt.Sprintf("INSERT INTO t VALUES (%d)", n))
-		_, err := s.Open(t.Context(), "mariadb:0-77-5000000", p.memory.NextRun())
+		_, err := s.Open(t.Context(), "mariadb:0-77-5000000", p.memory.AfterPipelineRestart())
 		return kafkasync.ClassOf(err) == kafkasync.Stop
 	})
 }
@@ -175,7 +175,7 @@ func TestOpen_StopsOnDifferentServer(t *testing.T) {
 		other := map[string]source.Position{
 			"mysql": "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", "mariadb": "mariadb:7-77-100",
 		}[server.Flavour()]
-		wantStop(t, db.openError(t, other, sourcetest.NewResumedState()), "is not the server whose binlog the pipeline was reading", recoverCommand)
+		wantStop(t, db.openError(t, other, sourcetest.NewStateAfterCrashInSetup()), "is not the server whose binlog the pipeline was reading", recoverCommand)
 	})
 	t.Run("without GTIDs", func(t *testing.T) {
 		server := ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"})
@@ -211,7 +211,7 @@ func TestFirstStart_StartsOverAfterSwitchFromPostgres(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 		const before = "7380012345678901234:1:0/16B3748"
-		memory := sourcetest.NewResumedState()
+		memory := sourcetest.NewStateAfterCrashInSetup()
 		err := memory.SaveCapturedTables(t.Context(), []source.Coverage{{Table: db.prefix() + "t", ID: "16385/16390", Since: before}, {Table: db.prefix() + "u", ID: "16386/16391", Until: before}}, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -281,7 +281,7 @@ func TestConnect_ReportsDeniedAccess(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			stream, err := s.Open(t.Context(), head, memory.NextRun())
+			stream, err := s.Open(t.Context(), head, memory.AfterPipelineRestart())
 			if err != nil {
 				return err
 			}
@@ -370,7 +370,7 @@ func eventually(t *testing.T, done func() bool) {
 }
 
 // A replica restored from a backup has no binlog entries for a domain that has been idle since.
-func TestFailover_ResumesIfBinlogLacksOnlyIdleMariaDBGTIDDomain(t *testing.T) {
+func TestFailover_MariaDBResumesIfGTIDDomainMissingFromBinlogHasNoNewWrites(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MariaDB", nil)
 	db, p := readOne(t, server)

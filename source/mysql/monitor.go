@@ -29,7 +29,7 @@ const (
 // the binlog, whether the server is writable, the committed transactions and the visible tables. A
 // failure loses no data: the monitor logs the error once and retries.
 type monitor struct {
-	server     pinnedServer
+	server     binlogServer
 	log        *slog.Logger
 	semiSync   *semiSync
 	onResponse func() // called when the server responds
@@ -54,7 +54,7 @@ type monitor struct {
 // purgedGTIDs is MySQL's gtid_purged, and the end of the binlog as read afterwards.
 type purgedGTIDs struct {
 	set     gtid.Set
-	asOf    endPosition
+	asOf    transactionEnd
 	applies bool // role.applies
 }
 
@@ -63,12 +63,12 @@ type binlogFile struct {
 	size uint64
 }
 
-func newMonitor(server pinnedServer, log *slog.Logger, semiSync *semiSync, onAnswer func(), endStream func(error)) *monitor {
+func newMonitor(server binlogServer, log *slog.Logger, semiSync *semiSync, onAnswer func(), endStream func(error)) *monitor {
 	return &monitor{server: server, log: log, semiSync: semiSync, onResponse: onAnswer, endStream: endStream, done: make(chan struct{}), listed: make(chan struct{}, 1)}
 }
 
-// wait returns when run has ended.
-func (m *monitor) wait() { <-m.done }
+// waitUntilStopped returns when run has ended.
+func (m *monitor) waitUntilStopped() { <-m.done }
 
 // setStreamPosition records the stream's progress. If the file is unknown, inferStreamOffset
 // derives it from the GTID position.
@@ -86,7 +86,7 @@ func (m *monitor) setStreamPosition(file string, at uint64, pos position) {
 // its binlog in InnoDB and events carry no offsets. last is the current end of the binlog. If the
 // stream has read all GTIDs up to that end, the end becomes the stream's offset. Otherwise the
 // previous estimate stays, and everything written after it counts as unread.
-func (m *monitor) inferStreamOffset(last endPosition) {
+func (m *monitor) inferStreamOffset(last transactionEnd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.read.Reached(last.at.maria) {
@@ -95,10 +95,10 @@ func (m *monitor) inferStreamOffset(last endPosition) {
 }
 
 // streamPosition returns the stream's file and offset.
-func (m *monitor) streamPosition() endPosition {
+func (m *monitor) streamPosition() transactionEnd {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return endPosition{file: m.file, offset: m.at}
+	return transactionEnd{file: m.file, offset: m.at}
 }
 
 // lagBytes returns the stream's lag in bytes of binlog, or -1 if it is unknown.
@@ -160,7 +160,7 @@ func (m *monitor) pollUntilError(ctx context.Context) error {
 	}
 	defer c.close()
 	for {
-		if err := m.pollOnce(ctx, c); err != nil {
+		if err := m.pollServerRoleAndBinlogEnd(ctx, c); err != nil {
 			return err
 		}
 		if err := m.awaitNextPoll(ctx, c); err != nil {
@@ -183,7 +183,7 @@ func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if err := m.pollCommitted(ctx, c); err != nil {
+		if err := m.refreshLastCommittedPosition(ctx, c); err != nil {
 			return err
 		}
 		if !wait.For(ctx, commitPollInterval) {
@@ -192,7 +192,7 @@ func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
 	}
 }
 
-func (m *monitor) pollOnce(ctx context.Context, c *session) error {
+func (m *monitor) pollServerRoleAndBinlogEnd(ctx context.Context, c *session) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	r, err := m.checkServerRole(ctx, c)
@@ -210,11 +210,11 @@ func (m *monitor) pollOnce(ctx context.Context, c *session) error {
 	if err != nil {
 		return err
 	}
-	if binlogEndsBefore(file, at, read) {
+	if binlogEndsBeforeReadPosition(file, at, read) {
 		// After a binlog reset, the dump would stay on the old file, which receives no more events.
 		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.file, read.offset)})
 	}
-	m.purged.Store(&purgedGTIDs{gone, endPosition{file: file, offset: at}, r.applies})
+	m.purged.Store(&purgedGTIDs{gone, transactionEnd{file: file, offset: at}, r.applies})
 	files, err := m.binlogFilesUpTo(ctx, c, file, at)
 	if err != nil {
 		return err
@@ -235,7 +235,7 @@ func (m *monitor) binlogFilesUpTo(ctx context.Context, c *session, file string, 
 		if err != nil {
 			return nil, err
 		}
-		m.inferStreamOffset(endPosition{last, file, at})
+		m.inferStreamOffset(transactionEnd{last, file, at})
 	}
 	if m.streamPosition().file == file {
 		return []binlogFile{{file, at}}, nil
@@ -248,8 +248,9 @@ func (m *monitor) binlogFilesUpTo(ctx context.Context, c *session, file string, 
 	return files, err
 }
 
-// binlogEndsBefore reports whether the binlog ends before a position that was already read.
-func binlogEndsBefore(endFile string, endOffset uint64, read endPosition) bool {
+// binlogEndsBeforeReadPosition reports whether the binlog ends before a position that was already
+// read.
+func binlogEndsBeforeReadPosition(endFile string, endOffset uint64, read transactionEnd) bool {
 	_, last, err := splitBinlogName(endFile)
 	_, number, readErr := splitBinlogName(read.file) // read.file is initially ""
 	return err == nil && readErr == nil && (last < number || last == number && endOffset < read.offset)
@@ -270,7 +271,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			continue
 		}
 		began := time.Now()
-		err := m.listTables(ctx)
+		err := m.sendTableListToStream(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -282,9 +283,9 @@ func (m *monitor) watchTables(ctx context.Context) {
 	}
 }
 
-// listTables lists the captured tables, and passes the list to the stream. It connects each time,
-// because a connection keeps the global privileges that its user had when it was opened.
-func (m *monitor) listTables(ctx context.Context) error {
+// sendTableListToStream lists the captured tables, and passes the list to the stream. It connects
+// each time, because a connection keeps the global privileges that its user had when it was opened.
+func (m *monitor) sendTableListToStream(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	c, err := m.server.connect(ctx)
@@ -317,7 +318,7 @@ func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error)
 	case r.readOnly && len(m.server.source.address.hosts) > 1:
 		return r, m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})
 	}
-	m.server.source.recordUnloggedChanges(ctx, c.server.host, r)
+	m.server.source.warnIfReplicatedChangesNotLogged(ctx, c.server.host, r)
 	return r, nil
 }
 

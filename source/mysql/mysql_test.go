@@ -151,22 +151,22 @@ func onOwn(t *testing.T, settings map[string]string, test func(t *testing.T, ser
 	onEach(t, test, func(t *testing.T, flavour string) *devstack.MySQL { return ownServer(t, flavour, settings) })
 }
 
-func TestConformance_MySQL(t *testing.T) {
+func TestSourceInterfaceConformance_MySQL(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	runConformanceSuite(t, devtest.MySQL(t))
 }
 
-func TestConformance_MariaDB(t *testing.T) {
+func TestSourceInterfaceConformance_MariaDB(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	runConformanceSuite(t, devtest.MariaDB(t))
 }
 
-func TestConformance_Galera(t *testing.T) {
+func TestSourceInterfaceConformance_Galera(t *testing.T) {
 	t.Parallel()
 	runConformanceSuite(t, ownServer(t, "MariaDB", map[string]string{"wsrep_on": "ON", "wsrep_gtid_mode": "ON", "wsrep_gtid_domain_id": "7"}))
 }
 
-func TestConformance_MySQLWithoutGTIDs(t *testing.T) {
+func TestSourceInterfaceConformance_MySQLWithoutGTIDs(t *testing.T) {
 	t.Parallel()
 	runConformanceSuite(t, ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}))
 }
@@ -190,7 +190,7 @@ func runConformanceSuite(t *testing.T, server *devstack.MySQL) {
 			})
 			db := &database{server: server, name: name}
 			db.connect(t)
-			db.run(t, sourcetest.Schema()...)
+			db.run(t, sourcetest.CreateTableStatements()...)
 			return db
 		},
 		Prefix:     name + ".",

@@ -37,9 +37,9 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	at.readOn = savedFilePosition(memory).server
 	c, err := s.connectForPosition(ctx, at)
 	checkpoint := at
-	if err = s.catchUp.waitFaultIfCatchingUp(err); err != nil {
+	if err = s.catchUp.makeRetryableWhileCatchingUp(err); err != nil {
 		if c, at, err = s.skipLostTransactions(ctx, err, at, memory); err != nil {
-			return nil, s.recordGapsIfBinlogLost(ctx, err, memory, at)
+			return nil, s.recordMissedChangesIfBinlogLost(ctx, err, memory, at)
 		}
 	}
 	defer c.close()
@@ -50,7 +50,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	if r.binlogReceivesNoChanges() {
 		return nil, unloggedChangesFault(c.server.host, r.unlogged)
 	}
-	if err := s.detectTruncation(ctx, c, memory, at); err != nil {
+	if err := s.detectBinlogTruncation(ctx, c, memory, at); err != nil {
 		return nil, err
 	}
 	listed, err := s.takeTableListing(ctx, c)
@@ -65,7 +65,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	if err != nil {
 		return nil, err
 	}
-	registry := s.newCaptureTracker(memory, pinnedServer{s, c.server}, at.encode(), listed)
+	registry := s.newCapturedTableTracker(memory, binlogServer{s, c.server}, at.encode(), listed)
 	st := s.newStream(c.server, d, at, registry, r.semiSync)
 	// If a failover or unlogged GTIDs changed the start position, report it as progress, so that it
 	// replaces the stored checkpoint.
@@ -114,8 +114,8 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	if err != nil {
 		return "", err
 	}
-	if !memory.SetupStarted() {
-		if err := memory.MarkSetupStarted(ctx); err != nil {
+	if !memory.ServerSetupStarted() {
+		if err := memory.MarkServerSetupStarted(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -144,7 +144,7 @@ func (s *Source) skipUnpublishableTables(ctx context.Context, c *session, covere
 			continue
 		}
 		if _, err := t.currentDefinition(info, covered[i].Table); t.shouldSkipTable(covered[i].Table, err) {
-			s.omitted.recordAndLog(ctx, s.log, covered[i].Table, err)
+			s.omitted.setReasonAndLogIfNew(ctx, s.log, covered[i].Table, err)
 			covered[i].Until = at
 		}
 	}

@@ -19,9 +19,9 @@ func TestFilePosition_OrdersInnoDBBinlogFiles(t *testing.T) {
 		}
 	}
 	// A backfill that closes a gap waits for this.
-	done := commitProgress{file: 2, offset: 20000}
+	done := committedPosition{file: 2, offset: 20000}
 	for file, want := range map[string]bool{"binlog-000000.ibb": true, "binlog-000001.ibb": true, "binlog-000002.ibb": false} {
-		if got := done.includes(&endPosition{at: position{kind: kindMariaDB}, file: file, offset: 20000}); got != want {
+		if got := done.includes(&transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: 20000}); got != want {
 			t.Errorf("%s is committed: got %t, want %t", file, got, want)
 		}
 	}
@@ -48,13 +48,13 @@ func TestMonitor_InfersStreamOffsetFromGTIDForInnoDBBasedBinlog(t *testing.T) {
 		}
 	}
 	m.setStreamPosition(j.file, j.offset, at("mariadb:0-1-7"))
-	if binlogEndsBefore(file, 20000, m.streamPosition()) {
+	if binlogEndsBeforeReadPosition(file, 20000, m.streamPosition()) {
 		t.Errorf("got the place %+v, which is behind the end of the log", m.streamPosition())
 	}
 	for _, tt := range []struct {
-		last   endPosition
+		last   transactionEnd
 		behind int64
-	}{{endPosition{at("mariadb:0-1-7"), file, 20000}, 0}, {endPosition{at("mariadb:0-1-9"), file, 20500}, 500}} {
+	}{{transactionEnd{at("mariadb:0-1-7"), file, 20000}, 0}, {transactionEnd{at("mariadb:0-1-9"), file, 20500}, 500}} {
 		m.inferStreamOffset(tt.last)
 		m.files = []binlogFile{{file, tt.last.offset}}
 		if got := m.lagBytes(); got != tt.behind {
@@ -63,8 +63,8 @@ func TestMonitor_InfersStreamOffsetFromGTIDForInnoDBBasedBinlog(t *testing.T) {
 	}
 }
 
-func TestSemiSync_DoesNotDelayMariaDBPositionThatHasNoBinlogFileName(t *testing.T) {
-	if _, ok := newSemiSync(true).takeCommittedPosition(func() (endPosition, bool) { return endPosition{at: position{kind: kindMariaDB}}, true }); !ok {
+func TestSemiSync_MariaDBPositionWithoutFileNameIsCheckpointedAtOnce(t *testing.T) {
+	if _, ok := newSemiSync(true).takeCommittedPosition(func() (transactionEnd, bool) { return transactionEnd{at: position{kind: kindMariaDB}}, true }); !ok {
 		t.Error("got no position, and no answer of the server could release it")
 	}
 }

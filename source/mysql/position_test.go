@@ -158,7 +158,7 @@ func TestSource_StopsOnPostgresPosition(t *testing.T) {
 		t.Fatal(err)
 	}
 	const at = "7380012345678901234:1:0/16B3748"
-	_, opened := s.Open(t.Context(), at, sourcetest.NewResumedState())
+	_, opened := s.Open(t.Context(), at, sourcetest.NewStateAfterCrashInSetup())
 	_, guarded := s.CheckLogRetained(t.Context(), at, time.Now())
 	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
 		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now mariadb, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
@@ -167,7 +167,7 @@ func TestSource_StopsOnPostgresPosition(t *testing.T) {
 	}
 }
 
-func TestFilePosition_DetectsTruncation(t *testing.T) {
+func TestFilePosition_DetectsBinlogThatEndsBeforeThePosition(t *testing.T) {
 	files := []binlogFile{{"binlog.000004", 900}, {"binlog.000005", 200}}
 	for _, c := range []struct {
 		file string

@@ -11,11 +11,11 @@ import (
 // Hosting providers offer neither.
 const orHosted = "for a hosted server, see docs/hosted.md"
 
-// provider is a managed database service.
-type provider int
+// hostingProvider is a managed database service.
+type hostingProvider int
 
 const (
-	noProvider provider = iota // none detected, although there may be one
+	noProvider hostingProvider = iota // none detected, although there may be one
 	rds
 	aurora
 	cloudSQL
@@ -23,7 +23,7 @@ const (
 )
 
 // detectProvider detects the hosting provider from the server's variables and version.
-func (f serverFacts) detectProvider() provider {
+func (f serverFacts) detectProvider() hostingProvider {
 	has := func(variable string) bool { _, ok := f.variables[variable]; return ok }
 	switch {
 	case has("aurora_version"):
@@ -41,9 +41,10 @@ func (f serverFacts) detectProvider() provider {
 // rdsDataDir is part of datadir on RDS and Aurora.
 const rdsDataDir = "/rdsdbdata"
 
-// settingsLocation returns where a provider's customers set server variables, or "" for noProvider.
-func (p provider) settingsLocation() string {
-	return map[provider]string{
+// whereToSetServerVariables returns where a provider's customers set server variables, or "" for
+// noProvider.
+func (p hostingProvider) whereToSetServerVariables() string {
+	return map[hostingProvider]string{
 		rds: "the DB parameter group of RDS", aurora: "the DB cluster parameter group of Aurora",
 		cloudSQL: "the database flags of Cloud SQL", azure: "the server parameters of the Azure portal",
 	}[p]
@@ -55,7 +56,7 @@ func (f serverFacts) setVariablesAdvice(remark string, settings ...string) fault
 	if remark != "" {
 		remark += "; "
 	}
-	if where := f.detectProvider().settingsLocation(); where != "" {
+	if where := f.detectProvider().whereToSetServerVariables(); where != "" {
 		values := strings.NewReplacer(" = ''", " to an empty value", " = ", "=", "'", "").Replace(strings.Join(settings, ", "))
 		return faults.Fix{Text: strings.TrimSuffix(fmt.Sprintf("in %s, set %s; %s", where, values, remark), "; ")}
 	}
@@ -69,7 +70,7 @@ func (f serverFacts) setVariablesAdvice(remark string, settings ...string) fault
 // setAndRestartAdvice returns the advice for setting variables that cannot be changed while the
 // server runs.
 func (f serverFacts) setAndRestartAdvice(settings string) string {
-	if where := f.detectProvider().settingsLocation(); where != "" {
+	if where := f.detectProvider().whereToSetServerVariables(); where != "" {
 		return fmt.Sprintf("in %s, set %s, then restart the server", where, settings)
 	}
 	return editOptionFileAdvice(settings)

@@ -47,13 +47,13 @@ func (r *reader) connect(ctx context.Context) error {
 	if from := r.source.streamServer.Load(); from != nil {
 		// Read from the server whose binlog is streamed. Another server in the URL may be an old
 		// primary that has come back.
-		connect = pinnedServer{r.source, *from}.connect
+		connect = binlogServer{r.source, *from}.connect
 	}
 	c, err := connect(ctx)
 	if err != nil {
 		return err
 	}
-	for _, setting := range r.source.readSettings() {
+	for _, setting := range r.source.sessionSettingsForSelects() {
 		if _, err := execSQL(ctx, c.conn, "preparing to read rows", "SET "+setting); err != nil {
 			c.close()
 			return err
@@ -63,10 +63,10 @@ func (r *reader) connect(ctx context.Context) error {
 	return nil
 }
 
-// readSettings returns the session settings that make queries for rows behave the same on every
-// server. Text arrives in the column's charset, as in the binlog. The lock timeout is one second,
-// because other tables can be read in the meantime.
-func (s *Source) readSettings() []string {
+// sessionSettingsForSelects returns the session settings that make queries for rows behave the same
+// on every server. Text arrives in the column's charset, as in the binlog. The lock timeout is one
+// second, because other tables can be read in the meantime.
+func (s *Source) sessionSettingsForSelects() []string {
 	// Without information_schema_stats_expiry = 0, row estimates could be a day old.
 	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
 	if s.mariaDB() {
@@ -96,7 +96,7 @@ func (r *reader) disconnect() {
 // Next implements source.Reader.
 func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	var progress source.Progress
-	err := r.withPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
+	err := r.runWithTableReadPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
 		progress, err = r.readPage(ctx, p, page, b)
 		return err
 	})
@@ -106,10 +106,10 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 	return progress, nil
 }
 
-// PlaceholderRow implements source.Reader. It fills b with one row whose key columns have zero
+// BuildRowWithZeroKey implements source.Reader. It fills b with one row whose key columns have zero
 // values, for a message about an empty table.
-func (r *reader) PlaceholderRow(ctx context.Context, table string, b *source.Batch) error {
-	return r.withPlan(ctx, table, b, func(p *readPlan) error {
+func (r *reader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
+	return r.runWithTableReadPlan(ctx, table, b, func(p *readPlan) error {
 		if err := r.bindResultColumns(ctx, p); err != nil {
 			return err
 		}
@@ -132,10 +132,10 @@ func (r *reader) bindResultColumns(ctx context.Context, p *readPlan) error {
 	return stmt.Close()
 }
 
-// withPlan calls read with a table's readPlan, which says which columns to select and which index
-// to scan. If the table was altered after the plan was cached, read runs again with a new plan. On
-// failure the connection is closed, because part of a result may still be in flight.
-func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, read func(*readPlan) error) error {
+// runWithTableReadPlan calls read with a table's readPlan, which says which columns to select and
+// which index to scan. If the table was altered after the plan was cached, read runs again with a
+// new plan. On failure the connection is closed, because part of a result may still be in flight.
+func (r *reader) runWithTableReadPlan(ctx context.Context, table string, b *source.Batch, read func(*readPlan) error) error {
 	b.Reset()
 	err := r.connect(ctx)
 	if err != nil {
@@ -225,7 +225,7 @@ func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *sour
 			return nil // discard the remaining rows; the next page asks for fewer
 		}
 		progress.Read++
-		row, meets, err := p.result.Row(&r.buffer, proxy, stmt.ColumnNum())
+		row, meets, err := p.result.DecodeRow(&r.buffer, proxy, stmt.ColumnNum())
 		if err != nil || !meets {
 			return err
 		}
@@ -270,7 +270,7 @@ func (r *reader) pageError(ctx context.Context, p *readPlan, page source.Page, e
 	}
 	if denied {
 		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.server.user), "").
-			WaitFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.address.user, page.Table))
+			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.address.user, page.Table))
 	}
 	return classifyError(serverErr, "reading rows of "+page.Table)
 }
@@ -280,7 +280,7 @@ func (r *reader) pageError(ctx context.Context, p *readPlan, page source.Page, e
 func (r *reader) invisibleTableFault(table string) error {
 	schema, name := source.SplitName(table)
 	return faults.SQLFix(grantSelectSQL(schema, name, r.session.server.user), " -- if the table exists").
-		WaitFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user))
+		ToRetryableFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user))
 }
 
 // invalidTableRuleFault returns the fault for a table to which its rule cannot be applied.

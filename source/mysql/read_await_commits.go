@@ -35,9 +35,9 @@ func (r *reader) awaitPendingCommits(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		last := &endPosition{at: position{kind: kindMariaDB}, file: file, offset: at}
+		last := &transactionEnd{at: position{kind: kindMariaDB}, file: file, offset: at}
 		settled = func() (bool, error) {
-			done, err := c.queryCommitProgress(ctx, true)
+			done, err := c.queryLastCommittedPosition(ctx, true)
 			return done.includes(last), err
 		}
 	case c.server.gtid:

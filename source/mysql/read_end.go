@@ -11,11 +11,11 @@ import (
 
 var _ source.EndReader = (*reader)(nil)
 
-// UpToLastRowCondition implements source.EndReader. It returns an SQL condition that matches the
+// WhereUpToCurrentLastRow implements source.EndReader. It returns an SQL condition that matches the
 // rows up to the table's current last key.
-func (r *reader) UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error) {
+func (r *reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
 	b := new(source.Batch)
-	err = r.withPlan(ctx, table, b, func(p *readPlan) error {
+	err = r.runWithTableReadPlan(ctx, table, b, func(p *readPlan) error {
 		// Switch the session to UTC. The returned condition may contain TIMESTAMP literals, and the
 		// backfill evaluates it in UTC later.
 		if err := r.configureSession(ctx, p, source.Page{}); err != nil {

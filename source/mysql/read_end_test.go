@@ -7,18 +7,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestReaderEnd_ConditionExcludesOnlyRowsAfterLastKey(t *testing.T) {
+func TestReader_UpperBoundExcludesOnlyRowsInsertedAboveTheHighestKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET time_zone = '+00:00'", "CREATE TABLE t (n int, shop varchar(9), at timestamp NOT NULL, PRIMARY KEY (shop DESC, at))",
 			"CREATE TABLE blank (id int PRIMARY KEY)", "INSERT INTO t VALUES (1, 'x', '2020-01-01 09:00'), (4, 'b)', '2020-01-01 02:00'), (3, 'b)', '2020-01-01 01:00')")
 		r := db.reader(t, columns{"t": {"n"}, "blank": nil})
-		if where, _, err := r.(source.EndReader).UpToLastRowCondition(t.Context(), db.prefix()+"blank"); where != "" || err != nil {
+		if where, _, err := r.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), db.prefix()+"blank"); where != "" || err != nil {
 			t.Errorf("got %q and %v of an empty table, want neither", where, err)
 		}
 		if _, err := r.Next(t.Context(), source.Page{Table: db.prefix() + "t", Where: "true", Local: true, Limit: 1}, new(source.Batch)); err != nil {
 			t.Fatal(err)
 		}
-		where, shape, err := r.(source.EndReader).UpToLastRowCondition(t.Context(), db.prefix()+"t")
+		where, shape, err := r.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), db.prefix()+"t")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -32,7 +32,7 @@ func (k *keyPart) chooseLiteralFormat(f *mysql.Field) {
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
 		mysql.MYSQL_TYPE_BIT, mysql.MYSQL_TYPE_NEWDECIMAL, mysql.MYSQL_TYPE_FLOAT, mysql.MYSQL_TYPE_DOUBLE:
-		k.quote = quoteNumber
+		k.quote = validateNumericLiteral
 	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE, mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP, mysql.MYSQL_TYPE_TIME:
 		k.quote = quoteLiteral
 	default:
@@ -43,7 +43,7 @@ func (k *keyPart) chooseLiteralFormat(f *mysql.Field) {
 
 func quoteLiteral(text string) (string, error) { return quoteText(text), nil }
 
-func quoteNumber(text string) (string, error) {
+func validateNumericLiteral(text string) (string, error) {
 	if text == "" || strings.Trim(text, "0123456789+-.e") != "" {
 		return "", fmt.Errorf("%q is not a number", text)
 	}
@@ -135,7 +135,7 @@ func (k *keyPart) comparisonSQL(sign, value string) string {
 func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 	text := []byte(p.shape)
 	for i := range p.order {
-		value, err := p.result.Key(b, i)
+		value, err := p.result.KeyValueOfLastRow(b, i)
 		if err != nil {
 			return "", fmt.Errorf("column %q: %w", p.order[i].column, err)
 		}

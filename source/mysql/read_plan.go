@@ -41,8 +41,8 @@ type readPlan struct {
 	types    []string // DATA_TYPE of each selected column
 	order    order
 
-	fields [][]byte     // the result's raw column definitions
-	result *rows.Result // decodes the result's rows
+	fields [][]byte               // the result's raw column definitions
+	result *rows.SelectRowDecoder // decodes the result's rows
 }
 
 // tableFacts is the definition of a table in the catalog.
@@ -98,13 +98,13 @@ func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, erro
 		names[i] = c.name
 	}
 	primary, _ := facts.keyColumns()
-	wanted, err := s.selector.Columns(table, names, primary)
+	wanted, err := s.selector.WantedColumns(table, names, primary)
 	if err != nil {
 		return nil, invalidTableRuleFault(table, err)
 	}
 	index := facts.chooseScanIndex(s.selector.Key(table, primary))
 	if index == nil {
-		return nil, noUsableIndexFault(table, p.name, names, facts.columnsIfIndexable(s.selector.Key(table, primary)))
+		return nil, noUsableIndexFault(table, p.name, names, facts.columnsIfTheyFitInAnIndex(s.selector.Key(table, primary)))
 	}
 	p.table = &source.Table{Name: table, Columns: wanted, PrimaryKey: primary}
 	p.indexed, p.order = p.name+" FORCE INDEX ("+quoteName(index.name)+")", slices.Clone(index.parts)
@@ -159,7 +159,7 @@ func (f *tableFacts) chooseScanIndex(key []string) *indexFacts {
 		index := &f.indexes[i]
 		switch {
 		case !index.usable:
-		case index.name == primaryIndex, index.hasExactColumns(key):
+		case index.name == primaryIndex, index.consistsOfColumns(key):
 			return index
 		case best == nil:
 			best = index
@@ -168,9 +168,9 @@ func (f *tableFacts) chooseScanIndex(key []string) *indexFacts {
 	return best
 }
 
-// columnsIfIndexable returns the columns if an index can hold all of their values in full, else
-// nil.
-func (f *tableFacts) columnsIfIndexable(columns []string) []string {
+// columnsIfTheyFitInAnIndex returns the columns if an index can hold all of their values in full,
+// else nil.
+func (f *tableFacts) columnsIfTheyFitInAnIndex(columns []string) []string {
 	// In bytes: InnoDB's index key limit, and an upper bound for a non-string column.
 	const maxKeyBytes, other = 3072, 32
 	size := 0
@@ -187,7 +187,7 @@ func (f *tableFacts) columnsIfIndexable(columns []string) []string {
 	return columns
 }
 
-func (i *indexFacts) hasExactColumns(key []string) bool {
+func (i *indexFacts) consistsOfColumns(key []string) bool {
 	return len(i.parts) == len(key) && !slices.ContainsFunc(i.parts, func(k keyPart) bool { return !slices.Contains(key, k.column) })
 }
 
@@ -257,18 +257,18 @@ func (r *reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.
 		return nil, fmt.Errorf("the server sent %d columns, but the query selects %d", len(stmt.RawColumnFields), len(p.list))
 	}
 	if sent := stmt.RawColumnFields[:len(p.list)]; !slices.EqualFunc(p.fields, sent, bytes.Equal) {
-		return stmt, p.bindResultDecoder(sent)
+		return stmt, p.buildRowDecoder(sent)
 	}
 	return stmt, nil
 }
 
-// bindResultDecoder builds the result decoder from the server's column definitions.
-func (p *readPlan) bindResultDecoder(columnDefinitions [][]byte) error {
+// buildRowDecoder builds the result decoder from the server's column definitions.
+func (p *readPlan) buildRowDecoder(columnDefinitions [][]byte) error {
 	key := make([]int, len(p.order))
 	for i := range p.order {
 		key[i] = p.order[i].at
 	}
-	result, fields := rows.NewResult(p.table.Columns, key), make([]mysql.Field, len(columnDefinitions))
+	result, fields := rows.NewSelectRowDecoder(p.table.Columns, key), make([]mysql.Field, len(columnDefinitions))
 	for i, raw := range columnDefinitions {
 		err := fields[i].Parse(raw)
 		if err == nil {

@@ -113,7 +113,7 @@ func TestReader_UserSuppliedWhereClauseUsesServerTimeZone(t *testing.T) {
 		wantLines(t, db.rows(t, r, source.Page{Table: "orders", Where: "made > NOW() - INTERVAL 1 HOUR", Local: true}), "orders r id=1", "orders r id=3")
 		wantLines(t, db.rows(t, r, source.Page{Table: "ticks", Where: "at < '2026-01-01 21:30:00'", Local: true}),
 			"ticks r at=0000-00-00 00:00:00.000", "ticks r at=2026-01-02T00:30:00Z", "ticks r at=2026-01-02T01:30:00.5Z", "ticks r at=2026-01-02T02:30:00Z")
-		end, _, err := r.(source.EndReader).UpToLastRowCondition(t.Context(), db.prefix()+"ticks")
+		end, _, err := r.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), db.prefix()+"ticks")
 		if got := db.rows(t, r, source.Page{Table: "ticks", Where: end}); err != nil || len(got) != 5 {
 			t.Errorf("got %q (%v) up to the end of the table, want all 5 rows", got, err)
 		}
@@ -148,7 +148,7 @@ func TestDescribe_ReportsPrimaryKeyAndTextFormatOfColumns(t *testing.T) {
 		if got := strings.Join(described[name].PrimaryKey, " "); got != "small id" {
 			t.Errorf("got the key %s, want small id", got)
 		}
-		for column, want := range map[string]source.Form{
+		for column, want := range map[string]source.TextFormat{
 			"id": source.FormBigInt, "small": source.FormInt, "folded": source.FormUnknown, "exact": "char", "padded": source.FormUnknown, "price": "decimal 2", "raw": "binary(4)",
 		} {
 			if got := described[name].Forms[column]; got != want {
@@ -158,7 +158,7 @@ func TestDescribe_ReportsPrimaryKeyAndTextFormatOfColumns(t *testing.T) {
 	})
 }
 
-func TestReader_UsesAnyUniqueIndex(t *testing.T) {
+func TestReader_PaginatesByUniqueIndexIfTableHasNoPrimaryKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server,
 			"CREATE TABLE unkeyed (n int, code varchar(9) NOT NULL, kind int NOT NULL, note text, UNIQUE KEY (n), UNIQUE KEY (kind, code)); INSERT INTO unkeyed VALUES (1, 'b', 1, 'x'), (NULL, 'a', 1, 'y'), (2, 'a', 0, 'z')",

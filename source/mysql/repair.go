@@ -42,12 +42,12 @@ func (s *Source) validateSeek(ctx context.Context, at position) error {
 		return err
 	}
 	defer c.close()
-	return s.probeDump(ctx, c, at)
+	return s.verifyBinlogReadableFrom(ctx, c, at)
 }
 
-// probeDump briefly requests the binlog from a position. That is the only way to learn whether
-// MariaDB still has it, and whether a file is damaged.
-func (s *Source) probeDump(ctx context.Context, c *session, at position) error {
+// verifyBinlogReadableFrom briefly requests the binlog from a position. That is the only way to
+// learn whether MariaDB still has it, and whether a file is damaged.
+func (s *Source) verifyBinlogReadableFrom(ctx context.Context, c *session, at position) error {
 	d, err := s.startDump(ctx, c.server, at)
 	if err != nil {
 		return err
@@ -108,12 +108,12 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
 	if s.mariaDB() { // MariaDB reveals a purge only to a dump request
-		if err := s.catchUp.waitFaultIfCatchingUp(s.validateSeek(ctx, at)); err != nil {
+		if err := s.catchUp.makeRetryableWhileCatchingUp(s.validateSeek(ctx, at)); err != nil {
 			return kept, s.withPipelineName(err)
 		}
 	}
 	c, err := s.connectForPosition(ctx, at)
-	if err := s.catchUp.waitFaultIfCatchingUp(err); err != nil {
+	if err := s.catchUp.makeRetryableWhileCatchingUp(err); err != nil {
 		return kept, s.withPipelineName(err)
 	}
 	defer c.close()

@@ -65,7 +65,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	if gone.Empty() {
 		return nil
 	}
-	if never, err := c.wereGTIDsNeverInBinlog(ctx, from, gone); err != nil || never {
+	if never, err := c.wereReplicatedWithoutLogging(ctx, from, gone); err != nil || never {
 		return err
 	}
 	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
@@ -88,7 +88,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	for _, id := range lacks {
 		texts = append(texts, id.String())
 		foreign = foreign && !history.HasServerAndDomain(id)
-		missing += replicated.CountMissing(id) // local writes do not count as catching up
+		missing += replicated.TransactionsBehind(id) // local writes do not count as catching up
 	}
 	fault := lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
@@ -96,7 +96,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 		return &lostError{source.WrapAsLostLog(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return newBinlogLostError(fault) // as in verifyResumeMySQL
-	case foreign && len(lacks) == at.Len():
+	case foreign && len(lacks) == at.DomainCount():
 		// The server has none of the position's GTIDs, so it is probably unrelated. It may also be
 		// a replica that has not yet applied its new primary's first transaction.
 		fault = otherServerFault(c.server.host,
@@ -104,12 +104,12 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	}
 	if missing == 0 {
 		if r, err := c.queryRole(ctx, true); err != nil || r.unlogged != "" {
-			return cmp.Or[error](err, appliedWithoutLoggingFault(c.server.host, r.unlogged))
+			return cmp.Or[error](err, transactionsNotInBinlogFault(c.server.host, r.unlogged))
 		}
 	}
 	from.maria = at.Clone()
 	for _, id := range lacks {
-		if !from.maria.RewindDomain(replicated, id) {
+		if !from.maria.RewindDomainTo(replicated, id) {
 			from = position{}
 			break
 		}
@@ -117,9 +117,9 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	return &behindError{fault, c.server.host, missing, from}
 }
 
-// appliedWithoutLoggingFault returns the fault for a server that applied unread transactions
+// transactionsNotInBinlogFault returns the fault for a server that applied unread transactions
 // without logging them.
-func appliedWithoutLoggingFault(host, setting string) *kafkasync.Fault {
+func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
@@ -162,7 +162,7 @@ func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	// GTID in its binlog, but can still stream from there. If gtid_slave_pos is further ahead, the
 	// server has applied transactions that are still needed and are not in its binlog.
 	unlogged := rows[0][2] == "0"
-	return slices.DeleteFunc(history.MissingFrom(at), func(id gtid.MariaID) bool {
+	return slices.DeleteFunc(history.GTIDsNeverInBinlog(at), func(id gtid.MariaID) bool {
 		return (unlogged || !history.HasDomain(id.Domain)) && replicated.EndsWith(id)
 	}), history, replicated, nil
 }
@@ -185,14 +185,14 @@ func (s *Source) verifyResumeFile(ctx context.Context, c *session, at filePositi
 	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing file: " + at.file)))
 }
 
-// hasOwnTransactionsIn reports whether a position contains transactions that originated on this
-// server. File positions are checked by verifyResumeFile instead.
-func (c *session) hasOwnTransactionsIn(ctx context.Context, at position) (bool, error) {
+// originatedAnyTransactionIn reports whether a position contains transactions that originated on
+// this server. File positions are checked by verifyResumeFile instead.
+func (c *session) originatedAnyTransactionIn(ctx context.Context, at position) (bool, error) {
 	if at.kind != kindMariaDB {
 		return at.set.HasTransactionFrom(c.server.uuid), nil
 	}
 	own, err := c.ownServerID(ctx)
-	return at.maria.WithoutServer(own).Len() < at.maria.Len(), err
+	return at.maria.WithoutServer(own).DomainCount() < at.maria.DomainCount(), err
 }
 
 // describeTruncation describes how the binlog ends before o, or returns "" if it does not. A purged

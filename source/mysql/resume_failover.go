@@ -122,10 +122,10 @@ type catchUpTimer struct {
 // node was the leader meanwhile, and the timer may date from an earlier failover.
 const forgetAfter = 5 * time.Minute
 
-// waitFaultIfCatchingUp makes the error of verifyResume retryable if the server lacks transactions
-// but may still be applying them. It returns any other error unchanged. It also returns err
-// unchanged once the server has made no progress for p.limit.
-func (p *catchUpTimer) waitFaultIfCatchingUp(err error) error {
+// makeRetryableWhileCatchingUp makes the error of verifyResume retryable if the server lacks
+// transactions but may still be applying them. It returns any other error unchanged. It also
+// returns err unchanged once the server has made no progress for p.limit.
+func (p *catchUpTimer) makeRetryableWhileCatchingUp(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pause := time.Since(p.last)
@@ -164,15 +164,15 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 	if connectErr != nil {
 		return nil, at, connectErr
 	}
-	if s.requireSharedHistory(ctx, c, memory.EarlierPosition(), memory) != nil {
+	if s.requireSharedHistory(ctx, c, memory.PositionMinutesAgo(), memory) != nil {
 		c.close()
 		return nil, at, err
 	}
 	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them", "server", c.server.host, "lacks", behind.missing, "from", string(behind.rest.encode()))
 	once := slices.DeleteFunc(memory.CapturedTables(), func(known source.Coverage) bool {
-		return known.Until != "" || source.HasDelayMessages(s.selector, known.Table)
+		return known.Until != "" || source.HasDelayedRedelivery(s.selector, known.Table)
 	})
-	if err := s.recordGaps(ctx, memory, once, at.encode(), causeBehind); err != nil {
+	if err := s.recordMissedChanges(ctx, memory, once, at.encode(), causeBehind); err != nil {
 		c.close()
 		return nil, at, err
 	}

@@ -30,7 +30,7 @@ func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, 
 	s := (&database{server: replica, name: db.name}).open(t, db.selector(columns{"t": nil}))
 	s.SetPatience(time.Minute)
 	inspect := func() error {
-		stream, err := s.Open(t.Context(), p.pos, p.memory.NextRun())
+		stream, err := s.Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
 		if err == nil {
 			err = stream.Close()
 		}
@@ -73,7 +73,7 @@ func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, 
 
 	// Once something is written to it, each server lacks what the other one has.
 	run(old.server, "INSERT INTO t VALUES (4)")
-	_, err := open(t, cfg, old.selector(columns{"t": nil})).Open(t.Context(), again.pos, again.memory.NextRun())
+	_, err := open(t, cfg, old.selector(columns{"t": nil})).Open(t.Context(), again.pos, again.memory.AfterPipelineRestart())
 	wantFault(t, err, kafkasync.Wait, old.server.Addr(), replaced.Addr(), "each has transactions that the other lacks", "read_only = ON")
 	found = mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop", Checkpoint: checkpoint})
 	if f := pick(t, found, fails, "M16", "each has transactions that the other lacks"); !strings.Contains(f.Fix, "read_only = ON") {

@@ -28,13 +28,14 @@ func (e *lostError) Unwrap() error { return e.error }
 
 func newBinlogLostError(fault error) error { return &lostError{source.WrapAsLostLog(fault), false} }
 
-// recordGapsIfBinlogLost records a gap (missed changes) for all tables if err is a lostError, and
-// returns err. It does so once per position, because a waiting pipeline is restarted repeatedly.
-func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.Memory, at position) error {
+// recordMissedChangesIfBinlogLost records a gap (missed changes) for all tables if err is a
+// lostError, and returns err. It does so once per position, because a waiting pipeline is restarted
+// repeatedly.
+func (s *Source) recordMissedChangesIfBinlogLost(ctx context.Context, err error, memory source.Memory, at position) error {
 	if !errors.As(err, new(*lostError)) || s.lostAt == at.encode() {
 		return err
 	}
-	if err := s.recordGaps(ctx, memory, memory.CapturedTables(), at.encode(), causeLost); err != nil {
+	if err := s.recordMissedChanges(ctx, memory, memory.CapturedTables(), at.encode(), causeLost); err != nil {
 		return err
 	}
 	s.lostAt = at.encode()
@@ -45,15 +46,16 @@ func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory s
 const unreadFile = "unread.000001"
 
 // saveFilePosition stores the file and offset of the end of the last transaction read. It uses
-// Memory.SourceState, which is stored with the checkpoint and which earlier releases ignore.
+// Memory.SourceSpecificState, which is stored with the checkpoint and which earlier releases
+// ignore.
 func saveFilePosition(memory source.Memory, read filePosition) {
-	memory.SetSourceState(position{kind: kindFile, file: read}.encode())
+	memory.SetSourceSpecificState(position{kind: kindFile, file: read}.encode())
 }
 
 // savedFilePosition returns what saveFilePosition stored, or the zero value if that is unknown.
 func savedFilePosition(memory source.Memory) filePosition {
 	// Ignore anything after a space: some versions stored additional fields there.
-	text, _, _ := strings.Cut(string(memory.SourceState()), " ")
+	text, _, _ := strings.Cut(string(memory.SourceSpecificState()), " ")
 	at, err := parsePosition(source.Position(text))
 	if err != nil {
 		return filePosition{}
@@ -61,26 +63,26 @@ func savedFilePosition(memory source.Memory) filePosition {
 	return at.file
 }
 
-func (s *stream) saveProgress(e endPosition) {
+func (s *stream) saveBinlogFileAndOffset(e transactionEnd) {
 	if e.file != "" {
 		saveFilePosition(s.decoder.coverage.memory, filePosition{s.server.uuid, e.file, uint32(min(e.offset, math.MaxUint32))})
 	}
 }
 
-// detectTruncation checks whether the server has lost the end of its binlog: its files end before
-// the last transaction that was read from them. If so, it records missed changes for all tables,
-// once per position.
+// detectBinlogTruncation checks whether the server has lost the end of its binlog: its files end
+// before the last transaction that was read from them. If so, it records missed changes for all
+// tables, once per position.
 //
 // The danger is that the server reuses the lost GTIDs, so that the new transactions look as if they
 // were already read. A server reuses only its own GTIDs. So the check is skipped if the position
 // has no transaction that originated on this server.
-func (s *Source) detectTruncation(ctx context.Context, c *session, memory source.Memory, at position) error {
+func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory source.Memory, at position) error {
 	read := savedFilePosition(memory)
 	since := func(known source.Coverage) bool { return known.Since != at.encode() }
 	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
 	}
-	if own, err := c.hasOwnTransactionsIn(ctx, at); err != nil || !own {
+	if own, err := c.originatedAnyTransactionIn(ctx, at); err != nil || !own {
 		return err
 	}
 	files, err := c.binlogFiles(ctx)
@@ -94,12 +96,13 @@ func (s *Source) detectTruncation(ctx context.Context, c *session, memory source
 	for i := range covered {
 		covered[i].Since = at.encode()
 	}
-	return (&captureTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
+	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
 }
 
-// recordGaps records a gap (missed changes) for some tables, without needing an open stream.
-func (s *Source) recordGaps(ctx context.Context, memory source.Memory, tables []source.Coverage, at source.Position, cause string) error {
-	return (&captureTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), gapsForTables(tables, at, cause))
+// recordMissedChanges records a gap (missed changes) for some tables, without needing an open
+// stream.
+func (s *Source) recordMissedChanges(ctx context.Context, memory source.Memory, tables []source.Coverage, at source.Position, cause string) error {
+	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), gapsForTables(tables, at, cause))
 }
 
 // RecoverFromLogLoss implements source.Repairable. Nothing has to be prepared: reading resumes at
@@ -119,7 +122,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position
 	if err != nil {
 		return "", err
 	}
-	if err := s.probeDump(ctx, c, end); source.IsLostLog(err) {
+	if err := s.verifyBinlogReadableFrom(ctx, c, end); source.IsLostLog(err) {
 		return "", faults.WaitFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err

@@ -22,7 +22,7 @@ const (
 
 // checkRetention checks how long the server keeps its binlog.
 func (c *checker) checkRetention(f serverFacts) {
-	c.checkPurging(f)
+	c.hintIfBinlogMayNeverBePurged(f)
 	if f.rds.detected {
 		c.checkRDSRetention(f)
 		return
@@ -65,9 +65,9 @@ func (c *checker) checkRetention(f serverFacts) {
 	}
 }
 
-// checkPurging adds a hint if the server may never purge its binlog.
-func (c *checker) checkPurging(f serverFacts) {
-	if f.purgesOnlyWithReaders() {
+// hintIfBinlogMayNeverBePurged adds a hint if the server may never purge its binlog.
+func (c *checker) hintIfBinlogMayNeverBePurged(f serverFacts) {
+	if f.needsConnectedReplicasToPurge() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
 			f.setVariablesAdvice("", "slave_connections_needed_for_purge = 0").Text,
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
@@ -158,9 +158,9 @@ func (f serverFacts) purgesImmediately() bool {
 	return f.detectProvider() == azure && f.variableIs("binlog_expire_logs_seconds", "0")
 }
 
-// purgesOnlyWithReaders reports whether the server (MariaDB 11.4 or later) purges nothing while too
-// few replicas are connected.
-func (f serverFacts) purgesOnlyWithReaders() bool {
+// needsConnectedReplicasToPurge reports whether the server (MariaDB 11.4 or later) purges nothing
+// while too few replicas are connected.
+func (f serverFacts) needsConnectedReplicasToPurge() bool {
 	return cmp.Or(f.variables["slave_connections_needed_for_purge"], "0") != "0"
 }
 
@@ -187,7 +187,7 @@ func (f serverFacts) describeChangesAtRisk(retention time.Duration) string {
 		return ""
 	}
 	risk := "unread changes that are " + strings.Join(which, " or ") + ", because the server purges them from its binlog"
-	if f.purgesOnlyWithReaders() {
+	if f.needsConnectedReplicasToPurge() {
 		risk += ". The server's disk may also fill up, because the server does not purge binlog files while too few replicas are " +
 			"connected (slave_connections_needed_for_purge)"
 	}

@@ -19,28 +19,28 @@ type semiSync struct {
 	released chan struct{} // signaled when the position may be released
 
 	mu    sync.Mutex
-	waits bool           // the server waits for a replica before it commits
-	done  commitProgress // as of the last poll
-	next  *endPosition   // the waiting position, or nil
+	waits bool              // the server waits for a replica before it commits
+	done  committedPosition // as of the last poll
+	next  *transactionEnd   // the waiting position, or nil
 	since time.Time
 }
 
-// endPosition is the end of a transaction, both as a position and as a binlog file and offset.
-type endPosition struct {
+// transactionEnd is the end of a transaction, both as a position and as a binlog file and offset.
+type transactionEnd struct {
 	at     position
 	file   string
 	offset uint64
 }
 
-// commitProgress is how far a server has committed. It is a GTID set for MySQL, and a file and
+// committedPosition is how far a server has committed. It is a GTID set for MySQL, and a file and
 // offset for MariaDB, whose gtid_binlog_pos includes uncommitted transactions.
-type commitProgress struct {
+type committedPosition struct {
 	set    gtid.Set
 	file   uint64
 	offset uint64
 }
 
-func (s *commitProgress) includes(e *endPosition) bool {
+func (s *committedPosition) includes(e *transactionEnd) bool {
 	if e.at.kind == kindMySQL {
 		return s.set.Contains(e.at.set)
 	}
@@ -55,7 +55,7 @@ func newSemiSync(waitsForReplica bool) *semiSync {
 // takeCommittedPosition returns the newest position that is safe to checkpoint. It holds back a
 // position whose transactions are still waiting for a replica's acknowledgement, and then returns
 // false. latest returns the end of the last transaction read, or false if there is no new one.
-func (s *semiSync) takeCommittedPosition(latest func() (endPosition, bool)) (newest endPosition, ok bool) {
+func (s *semiSync) takeCommittedPosition(latest func() (transactionEnd, bool)) (newest transactionEnd, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
@@ -72,7 +72,7 @@ func (s *semiSync) takeCommittedPosition(latest func() (endPosition, bool)) (new
 	}
 	if s.waits && !s.done.includes(s.next) {
 		signalNonBlocking(s.pending)
-		return endPosition{}, false
+		return transactionEnd{}, false
 	}
 	newest, s.next = *s.next, nil
 	return newest, true
@@ -88,9 +88,10 @@ func (s *semiSync) setWaitsForReplica(replica bool) {
 	}
 }
 
-// setCommitted records how far the server has committed. If a checkpoint is being held back for
-// transactions that are still not committed, it returns for how long. Otherwise it returns 0.
-func (s *semiSync) setCommitted(done commitProgress) (waited time.Duration) {
+// setCommittedAndReportWait records how far the server has committed. If a checkpoint is being held
+// back for transactions that are still not committed, it returns for how long. Otherwise it returns
+// 0.
+func (s *semiSync) setCommittedAndReportWait(done committedPosition) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done = done
@@ -105,16 +106,16 @@ func (s *semiSync) setCommitted(done commitProgress) (waited time.Duration) {
 	return time.Since(s.since)
 }
 
-// pollCommitted queries how far the server has committed, and updates semiSync.
-func (m *monitor) pollCommitted(ctx context.Context, c *session) error {
+// refreshLastCommittedPosition queries how far the server has committed, and updates semiSync.
+func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *session) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	done, err := c.queryCommitProgress(ctx, m.server.source.mariaDB())
+	done, err := c.queryLastCommittedPosition(ctx, m.server.source.mariaDB())
 	if err != nil {
 		return err
 	}
 	const long = time.Minute
-	waited := m.semiSync.setCommitted(done)
+	waited := m.semiSync.setCommittedAndReportWait(done)
 	if waited >= long && m.uncommitted < long {
 		m.log.WarnContext(ctx, "the pipeline's binlog position cannot advance until a replica acknowledges the pending transactions, "+
 			"or rpl_semi_sync_source_timeout expires", "since", waited.Round(time.Second))
@@ -123,25 +124,25 @@ func (m *monitor) pollCommitted(ctx context.Context, c *session) error {
 	return nil
 }
 
-// queryCommitProgress queries how far the server has committed.
-func (c *session) queryCommitProgress(ctx context.Context, mariaDB bool) (commitProgress, error) {
+// queryLastCommittedPosition queries how far the server has committed.
+func (c *session) queryLastCommittedPosition(ctx context.Context, mariaDB bool) (committedPosition, error) {
 	const operation = "checking which transactions the server has committed"
 	if !mariaDB {
 		rows, err := c.queryStrings(ctx, operation, "SELECT @@global.gtid_executed")
 		if err != nil {
-			return commitProgress{}, err
+			return committedPosition{}, err
 		}
 		set, err := gtid.ParseSet(rows[0][0])
 		if err != nil {
-			return commitProgress{}, fmt.Errorf("%s: %w", operation, err)
+			return committedPosition{}, fmt.Errorf("%s: %w", operation, err)
 		}
-		return commitProgress{set: set}, nil
+		return committedPosition{set: set}, nil
 	}
 	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
 	if err != nil {
-		return commitProgress{}, err
+		return committedPosition{}, err
 	}
-	var s commitProgress
+	var s committedPosition
 	for _, row := range rows {
 		if row[0] == "Binlog_snapshot_file" {
 			_, s.file, err = splitBinlogName(row[1])
@@ -149,14 +150,14 @@ func (c *session) queryCommitProgress(ctx context.Context, mariaDB bool) (commit
 			s.offset, err = strconv.ParseUint(row[1], 10, 64)
 		}
 		if err != nil {
-			return commitProgress{}, fmt.Errorf("%s: %w", operation, err)
+			return committedPosition{}, fmt.Errorf("%s: %w", operation, err)
 		}
 	}
 	if s.file != c.binlogFile {
 		// The server reports a new file while the last transactions of the old file still wait for
 		// a replica. The query for the end of the binlog blocks until they commit.
 		if _, _, err := c.binlogEnd(ctx, mariaDB); err != nil {
-			return commitProgress{}, err
+			return committedPosition{}, err
 		}
 		c.binlogFile = s.file
 	}

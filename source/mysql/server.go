@@ -203,9 +203,9 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err erro
 	switch {
 	case r.unlogged == "":
 	case mariaDB:
-		r.applies, err = c.isReplicatingMariaDB(ctx)
+		r.applies, err = c.isRunningMariaDBReplica(ctx)
 	default:
-		if r.applies, err = c.isReplicatingMySQL(ctx); isDenied(err) {
+		if r.applies, err = c.isRunningMySQLReplica(ctx); isDenied(err) {
 			// The user may read the binlog but not the replica status, so unlogged replicated
 			// changes cannot be detected.
 			r.unlogged, err = "", nil
@@ -214,8 +214,8 @@ func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err erro
 	return r, err
 }
 
-// isReplicatingMySQL reports whether MySQL's replica SQL thread is running.
-func (c *session) isReplicatingMySQL(ctx context.Context) (bool, error) {
+// isRunningMySQLReplica reports whether MySQL's replica SQL thread is running.
+func (c *session) isRunningMySQLReplica(ctx context.Context) (bool, error) {
 	statement, _ := showReplicaStatements(false, serverFacts{version: c.server.version})
 	result, err := execSQL(ctx, c.conn, "checking whether the server is a replica", statement)
 	if err != nil || result.Resultset == nil {
@@ -232,9 +232,9 @@ func (c *session) isReplicatingMySQL(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// isReplicatingMariaDB is isReplicatingMySQL for MariaDB, including Galera. Unlike SHOW REPLICA
-// STATUS, these status variables need no privilege.
-func (c *session) isReplicatingMariaDB(ctx context.Context) (bool, error) {
+// isRunningMariaDBReplica is isRunningMySQLReplica for MariaDB, including Galera. Unlike SHOW
+// REPLICA STATUS, these status variables need no privilege.
+func (c *session) isRunningMariaDBReplica(ctx context.Context) (bool, error) {
 	rows, err := c.queryStrings(ctx, "checking whether the server is a replica",
 		"SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', 'wsrep_cluster_size')")
 	return slices.ContainsFunc(rows, func(row []string) bool { return statusShowsReplication(row[0], row[1]) }), err
@@ -265,9 +265,9 @@ func unloggedChangesFault(host, setting string) *kafkasync.Fault {
 // the changes that it has already applied stay missing from the binlog.
 const thenBackfill = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
-// recordUnloggedChanges records for the status whether replicated changes are missing from the
-// binlog, and warns once.
-func (s *Source) recordUnloggedChanges(ctx context.Context, host string, r role) {
+// warnIfReplicatedChangesNotLogged records for the status whether replicated changes are missing
+// from the binlog, and warns once.
+func (s *Source) warnIfReplicatedChangesNotLogged(ctx context.Context, host string, r role) {
 	var why error
 	if r.applies {
 		why = s.withPipelineName(unloggedChangesFault(host, r.unlogged))
@@ -277,12 +277,12 @@ func (s *Source) recordUnloggedChanges(ctx context.Context, host string, r role)
 	}
 }
 
-// wereGTIDsNeverInBinlog reports whether transactions in MySQL's gtid_purged were never written to
-// the binlog, as opposed to deleted from it. That is so if they were replicated from another
-// server, and this server does not log replicated changes. The conclusion holds only if the
+// wereReplicatedWithoutLogging reports whether transactions in MySQL's gtid_purged were never
+// written to the binlog, as opposed to deleted from it. That is so if they were replicated from
+// another server, and this server does not log replicated changes. The conclusion holds only if the
 // position was read from this same server. On any other server, they may be the next transactions
 // to read.
-func (c *session) wereGTIDsNeverInBinlog(ctx context.Context, at position, purged gtid.Set) (bool, error) {
+func (c *session) wereReplicatedWithoutLogging(ctx context.Context, at position, purged gtid.Set) (bool, error) {
 	if at.readOn != c.server.uuid || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}
@@ -291,7 +291,8 @@ func (c *session) wereGTIDsNeverInBinlog(ctx context.Context, at position, purge
 }
 
 // addGTIDsMissingFromBinlog adds to a position the transactions that MySQL applied without logging.
-// Otherwise the server would refuse the dump request. applyPurgedGTIDs adds them to the checkpoint.
+// Otherwise the server would refuse the dump request. addUnloggedGTIDsToPosition adds them to the
+// checkpoint.
 func (c *session) addGTIDsMissingFromBinlog(ctx context.Context, r role, at position) (position, error) {
 	if r.unlogged == "" || at.kind != kindMySQL {
 		return at, nil

@@ -42,8 +42,8 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	db.run(t, "SET GLOBAL read_only = OFF")
 	s := db.open(t, db.selector(tables))
 	p := db.follow(t, s)
-	p.memory.SetSourceState(source.Position(strings.Replace(string(p.memory.SourceState()), "unread.000001:4", "binlog.000001:4000000000", 1)))
-	p = db.reads(t, s, p.pos, p.memory.NextRun())
+	p.memory.SetSourceSpecificState(source.Position(strings.Replace(string(p.memory.SourceSpecificState()), "unread.000001:4", "binlog.000001:4000000000", 1)))
+	p = db.reads(t, s, p.pos, p.memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "t c id=1")
 	p.wantGaps(t) // its files were truncated, but it had originated nothing

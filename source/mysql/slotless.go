@@ -6,19 +6,23 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// slotless implements the methods for replication slots and publications as no-ops. MySQL and
-// MariaDB have neither, so there is nothing to create or remove on the server.
-type slotless struct{}
+// noopReplicationSlots implements the methods for replication slots and publications as no-ops.
+// MySQL and MariaDB have neither, so there is nothing to create or remove on the server.
+type noopReplicationSlots struct{}
 
-func (slotless) Release(context.Context) error                                    { return nil }
-func (slotless) DropServerObjects(context.Context) ([]string, error)              { return nil, nil }
-func (slotless) UnpublishTableSQL(string) string                                  { return "" }
-func (slotless) UnpublishUnwritableTables(context.Context, source.Position) error { return nil }
-func (slotless) RetainedBytes() int64                                             { return 0 }
-func (slotless) RequireOwnSlot(context.Context, source.Position) error            { return nil }
-func (slotless) DropOldSlotsSQL(context.Context) ([]string, error)                { return nil, nil }
-func (slotless) UsesSlotOfPipeline(string, source.Position, source.Position) bool { return false }
+func (noopReplicationSlots) DropSlot(context.Context) error                      { return nil }
+func (noopReplicationSlots) DropServerObjects(context.Context) ([]string, error) { return nil, nil }
+func (noopReplicationSlots) UnpublishTableSQL(string) string                     { return "" }
+func (noopReplicationSlots) UnpublishTablesWithFailingDML(context.Context, source.Position) error {
+	return nil
+}
+func (noopReplicationSlots) RetainedBytes() int64                                  { return 0 }
+func (noopReplicationSlots) RequireOwnSlot(context.Context, source.Position) error { return nil }
+func (noopReplicationSlots) DropOldSlotsSQL(context.Context) ([]string, error)     { return nil, nil }
+func (noopReplicationSlots) UsesSlotOfRemovedPipeline(string, source.Position, source.Position) bool {
+	return false
+}
 
-func (slotless) DropObjectsOfPipeline(context.Context, string, source.Position, []source.Coverage) (bool, []string, error) {
+func (noopReplicationSlots) DropObjectsOfPipeline(context.Context, string, source.Position, []source.Coverage) (bool, []string, error) {
 	return false, nil, nil
 }

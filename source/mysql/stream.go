@@ -28,9 +28,9 @@ type stream struct {
 
 // newStream returns a stream that starts at a position. waits is whether the server's commits wait
 // for a replica.
-func (s *Source) newStream(from server, d *dump, at position, c *captureTracker, waits bool) *stream {
+func (s *Source) newStream(from server, d *dump, at position, c *capturedTableTracker, waits bool) *stream {
 	acked := newSemiSync(waits)
-	catalog := &catalogClient{pinnedServer: pinnedServer{s, from}}
+	catalog := &catalogClient{binlogServer: binlogServer{s, from}}
 	at.set, at.maria = at.set.Clone(), at.maria.Clone() // the decoder mutates them
 	dec := &decoder{lowerCaseNames: from.lowerCaseNames, selector: s.selector, coverage: c, log: s.log, at: at, guesses: map[string]catalogGuess{}, sideEffects: map[uncapturedTable]string{}}
 	dec.tables = newTableCache(s.mariaDB(), s.selector, catalog, dec)
@@ -38,7 +38,7 @@ func (s *Source) newStream(from server, d *dump, at position, c *captureTracker,
 	return &stream{
 		source: s, server: from, dump: d, decoder: dec,
 		catalog: catalog, semiSync: acked,
-		monitor: newMonitor(catalog.pinnedServer, s.log, acked, d.binlogConn.recordResponse, func(err error) {
+		monitor: newMonitor(catalog.binlogServer, s.log, acked, d.binlogConn.noteServerIsAlive, func(err error) {
 			d.queue.End(err)
 			d.binlogConn.close()
 		}),
@@ -56,7 +56,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if err := s.gatherBatch(ctx, b); err != nil {
 		return err
 	}
-	s.decoder.onBatchReturned(b)
+	s.decoder.trackPublishedChanges(b)
 	return nil
 }
 
@@ -111,23 +111,23 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 		return err
 	}
 	s.monitor.setStreamPosition(s.decoder.file, s.decoder.offset, s.decoder.at)
-	s.applyPurgedGTIDs(ctx)
+	s.addUnloggedGTIDsToPosition(ctx)
 	s.decoder.warnIfXAHoldsCheckpoint(ctx)
 	s.decoder.warnOfLongPreparedXA(ctx)
-	if err := s.applyTableListing(ctx); err != nil {
+	if err := s.syncWithServerTableList(ctx); err != nil {
 		return err
 	}
-	if stored, err := s.decoder.coverage.flushGaps(ctx, ended != nil); err != nil || !stored {
+	if stored, err := s.decoder.coverage.storeQueuedMissedChanges(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
 	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNewPosition); ok {
 		b.Pos = e.at.encode()
-		s.saveProgress(e)
+		s.saveBinlogFileAndOffset(e)
 		return s.decoder.coverage.onPositionReached(ctx, e.at)
 	}
 	if !s.decoder.tx.open {
 		// The checkpoint has not moved, for example because of prepared XA or unacknowledged
-		// transactions. The captureTracker must still learn how far the stream has read.
+		// transactions. The capturedTableTracker must still learn how far the stream has read.
 		if err := s.decoder.coverage.onPositionReached(ctx, s.decoder.at); err != nil {
 			return err
 		}
@@ -138,9 +138,9 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 	return nil
 }
 
-// applyPurgedGTIDs adds to the position the transactions that the server has executed but never
-// logged, as after restoring a dump, and records their changes as missed. Without their GTIDs in
-// the position, the next stream would seem to need purged binlog.
+// addUnloggedGTIDsToPosition adds to the position the transactions that the server has executed but
+// never logged, as after restoring a dump, and records their changes as missed. Without their GTIDs
+// in the position, the next stream would seem to need purged binlog.
 //
 // The monitor polls gtid_purged, which also contains transactions that were logged and then purged.
 // So this function waits until the stream has reached the end that the binlog had at that poll. By
@@ -148,8 +148,8 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 //
 // While the server applies replicated changes without logging them, no missed changes are recorded,
 // because there would be a new record every second. The status reports those changes instead: see
-// recordUnloggedChanges.
-func (s *stream) applyPurgedGTIDs(ctx context.Context) {
+// warnIfReplicatedChangesNotLogged.
+func (s *stream) addUnloggedGTIDsToPosition(ctx context.Context) {
 	gone := s.monitor.purged.Load()
 	if gone == nil || s.decoder.tx.open || s.decoder.isCurrentEventBefore(&gone.asOf) {
 		return
@@ -160,25 +160,25 @@ func (s *stream) applyPurgedGTIDs(ctx context.Context) {
 	}
 }
 
-// applyTableListing updates the stored list of captured tables from the server's latest table list.
-// It does nothing inside a transaction, because the position is still before the transaction, and
-// some of its rows may have been skipped.
-func (s *stream) applyTableListing(ctx context.Context) error {
+// syncWithServerTableList updates the stored list of captured tables from the server's latest table
+// list. It does nothing inside a transaction, because the position is still before the transaction,
+// and some of its rows may have been skipped.
+func (s *stream) syncWithServerTableList(ctx context.Context) error {
 	if s.decoder.tx.open || s.monitor.listing.Load() == nil {
 		return nil
 	}
 	l := s.monitor.listing.Swap(nil)
 	// An older connection may lack the privileges to see a newly listed table.
 	s.catalog.close()
-	if s.decoder.coverage.hasSkippedTableReappeared(l) {
+	if s.decoder.coverage.isUnpublishableTableVisibleAgain(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
 		if s.decoder.coverage.caughtUp {
-			if err := s.decoder.coverage.recheckOmittedTables(ctx, s.decoder.at, matchEveryTable); err != nil {
+			if err := s.decoder.coverage.resumeNowPublishableTables(ctx, s.decoder.at, matchEveryTable); err != nil {
 				return err
 			}
 		}
 	}
-	return s.decoder.coverage.registerListedTables(ctx, l, s.decoder.at)
+	return s.decoder.coverage.captureNewlyVisibleTables(ctx, l, s.decoder.at)
 }
 
 // readEvents processes events until the queue is empty or the batch is full. If the dump has ended,
@@ -208,7 +208,7 @@ func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err er
 		s.waiting = nil
 		// Look for newly visible tables after each event rather than after each batch. That is
 		// possible only between transactions, and under load every batch ends inside one.
-		if err := s.applyTableListing(ctx); err != nil {
+		if err := s.syncWithServerTableList(ctx); err != nil {
 			return nil, err
 		}
 		s.catalog.close()
@@ -250,7 +250,7 @@ func (s *stream) Close() error {
 	s.closing.Do(func() {
 		s.cancel()
 		s.dump.close()
-		s.monitor.wait()
+		s.monitor.waitUntilStopped()
 		if s.waiting != nil {
 			s.waiting.Free()
 			s.waiting = nil

@@ -42,7 +42,7 @@ func TestStream_ReadsCompressedMariaDBEvents(t *testing.T) {
 
 // If the binlog lacks the names of columns, they are read from the server's catalog, which
 // describes the present.
-func TestStream_UsesCatalogWithoutRowMetadata(t *testing.T) {
+func TestStream_ReadsColumnNamesFromCatalogIfBinlogLacksThem(t *testing.T) {
 	t.Parallel()
 	for flavour, without := range map[string]string{"MySQL": "MINIMAL", "MariaDB": "NO_LOG"} {
 		t.Run(flavour, func(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 // retry opens the binlog until that succeeds, as the supervisor does.
 func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest.FakeState) *streamReader {
 	t.Helper()
-	p := &streamReader{prefix: db.prefix(), memory: memory.NextRun(), pos: from}
+	p := &streamReader{prefix: db.prefix(), memory: memory.AfterPipelineRestart(), pos: from}
 	eventually(t, func() bool {
 		var err error
 		p.stream, err = db.open(t, db.selector(columns{"t": nil})).Open(t.Context(), from, p.memory)
@@ -48,7 +48,7 @@ func TestStream_ResumesAfterServerRestartOrKill(t *testing.T) {
 			if err := p.fails(t); kafkasync.ClassOf(err) == kafkasync.Stop {
 				t.Fatalf("a server that is gone: got %v, want to try again", err)
 			}
-			_, err := db.open(t, db.suite()).Open(t.Context(), p.pos, p.memory.NextRun())
+			_, err := db.open(t, db.suite()).Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
 			if !kafkasync.Unreachable(err) {
 				t.Errorf("got the error %v, want that nobody answers", err)
 			}
@@ -204,7 +204,7 @@ func readUntilTimeout(t *testing.T, server *devstack.MySQL) time.Duration {
 }
 
 // A server that is silent on one connection may still be alive.
-func TestStream_WaitsForSilentButResponsiveServer(t *testing.T) {
+func TestStream_KeepsIdleBinlogConnectionOpenWhileServerAnswersQueries(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -311,7 +311,7 @@ func TestFailover_ReadsWritableServer(t *testing.T) {
 		both := "mysql://root@" + replica.Addr() + "," + primary.Addr() + "/"
 		begin := func(from source.Position, memory *sourcetest.FakeState) (*streamReader, error) {
 			s := open(t, mysql.Config{Flavour: primary.Flavour(), URL: both, ServerID: 9000 + serial.Add(1)}, db.selector(columns{"t": nil}))
-			p := &streamReader{prefix: db.prefix(), memory: memory.NextRun(), pos: from}
+			p := &streamReader{prefix: db.prefix(), memory: memory.AfterPipelineRestart(), pos: from}
 			if from == "" {
 				head, err := s.PrepareFirstStart(t.Context(), p.memory)
 				if err != nil {

@@ -26,7 +26,7 @@ type columns map[string][]string
 
 func (c columns) Captures(table string) bool { _, ok := c[table]; return ok }
 
-func (c columns) Columns(table string, _, primaryKey []string) ([]string, error) {
+func (c columns) WantedColumns(table string, _, primaryKey []string) ([]string, error) {
 	if wanted := c[table]; wanted != nil {
 		return wanted, nil
 	}
@@ -88,7 +88,7 @@ func (db *database) reopen(t *testing.T, wanted columns, from source.Position, m
 
 func (db *database) reads(t *testing.T, s *mysql.Source, from source.Position, memory *sourcetest.FakeState) *streamReader {
 	t.Helper()
-	p := &streamReader{prefix: db.prefix(), memory: memory.NextRun(), pos: from}
+	p := &streamReader{prefix: db.prefix(), memory: memory.AfterPipelineRestart(), pos: from}
 	var err error
 	if p.stream, err = s.Open(t.Context(), from, p.memory); err != nil {
 		t.Fatalf("Open: %v", err)
@@ -321,7 +321,7 @@ func TestStream_PublishesMySQLCascades(t *testing.T) {
 	p.wants(t, "child d <- id=10", "child d <- id=11")
 }
 
-func TestStream_HandlesMariaDBOnlyTables(t *testing.T) {
+func TestStream_DecodesMariaDBCompressedAndVersionedTablesAndSkipsSequences(t *testing.T) {
 	server := devtest.MariaDB(t)
 	for _, tt := range []struct {
 		name  string

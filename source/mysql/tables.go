@@ -50,20 +50,20 @@ type tableCache struct {
 // tableObserver is told about each captured table that has rows in the binlog, and whether the rows
 // can be published.
 type tableObserver interface {
-	// onTableRows is called when the binlog has rows of a table that can be published. keyChanged
-	// means that the table's messages are now keyed by different columns.
-	onTableRows(ctx context.Context, table string, keyChanged bool) error
-	omitTable(ctx context.Context, table string, why error) error
-	// onCatalogDefinition is called when a table's definition had to be read from the catalog.
-	// binlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means that a
-	// unique index substitutes for the primary key.
-	onCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd endPosition)
+	// markTablePublishable is called when the binlog has rows of a table that can be published.
+	// keyChanged means that the table's messages are now keyed by different columns.
+	markTablePublishable(ctx context.Context, table string, keyChanged bool) error
+	stopPublishingTable(ctx context.Context, table string, why error) error
+	// noteDefinitionReadFromCatalog is called when a table's definition had to be read from the
+	// catalog. binlogEnd is where the binlog ended right after that query. keyIsUniqueIndex means
+	// that a unique index substitutes for the primary key.
+	noteDefinitionReadFromCatalog(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd)
 }
 
 // catalog supplies the table metadata that the binlog lacks. It is queried once per schema change.
 type catalog interface {
 	describe(ctx context.Context, schema, table string) (*rows.TableInfo, error)
-	describeAsOf(ctx context.Context, schema, table string) (*rows.TableInfo, *endPosition, error)
+	describeWithBinlogEnd(ctx context.Context, schema, table string) (*rows.TableInfo, *transactionEnd, error)
 	whyMayChangeOtherTables(ctx context.Context, table string, temporary bool) (why string, err error)
 }
 
@@ -88,9 +88,9 @@ func (t *tableCache) invalidateIf(changed func(table string) bool) {
 	maps.DeleteFunc(t.known, func(_ string, d *tableDefinition) bool { return changed(d.name) })
 }
 
-// setFormat stores a file's format description event. The copy is patched to declare no checksums,
-// because the parser receives events without them.
-func (t *tableCache) setFormat(format []byte) error {
+// setFormatDescriptionEvent stores a file's format description event. The copy is patched to
+// declare no checksums, because the parser receives events without them.
+func (t *tableCache) setFormatDescriptionEvent(format []byte) error {
 	if len(format) < events.AlgorithmOffset {
 		return errors.New("decoding the binlog: the format description event is truncated")
 	}
@@ -172,18 +172,18 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	switch {
 	case t.shouldSkipTable(name, err):
 		delete(t.published, name)
-		return &tableDefinition{name: name, omitErr: err}, t.observer.omitTable(ctx, name, err)
+		return &tableDefinition{name: name, omitErr: err}, t.observer.stopPublishingTable(ctx, name, err)
 	case err != nil || d.table == nil:
 		return d, err
 	}
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.uniqueIndexChangeAltersIDs(ctx, name, former.PrimaryKey); err != nil {
+		if rekeyed, err = t.newUniqueIndexAltersMessageIDs(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}
 	t.published[name] = d.table
-	return d, t.observer.onTableRows(ctx, name, rekeyed)
+	return d, t.observer.markTablePublishable(ctx, name, rekeyed)
 }
 
 // shouldSkipTable reports whether a table that failed with err is skipped, so that the other tables
@@ -250,7 +250,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schem
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
 	d.fromCatalog, d.table.Types = !complete, d.layout.Types(info)
 	if !named {
-		d.table.Lossy = info.ColumnsWithLossyEnumLabels()
+		d.table.Lossy = info.EnumColumnsWithGarbledLabels()
 	}
 	d.layout.IgnoreColumns(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
 	return d, nil
@@ -310,10 +310,10 @@ func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent,
 // in the binlog's rows, or -1 for a column that the binlog lacks.
 func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDefinition func() (source.Definition, error)) (d *tableDefinition, ordinals []int, err error) {
 	logged := info.Definition()
-	if err := claimTopic(t.selector, name); err != nil {
+	if err := reserveTopicForTable(t.selector, name); err != nil {
 		return nil, nil, &unpublishableError{err: err}
 	}
-	wanted, primary, err := source.ChooseColumns(t.selector, name, logged, currentDefinition)
+	wanted, primary, err := source.ChooseColumnsToDecode(t.selector, name, logged, currentDefinition)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
 		return nil, nil, &unpublishableError{fmt.Errorf("choosing the columns of %s: %w", name, err), hasKey}
@@ -350,5 +350,5 @@ func (t *tableCache) tablesOfCurrentStatement() (names []string, known bool) {
 	return names, len(t.open) > 0
 }
 
-// endStatement forgets the table ids of the current statement.
-func (t *tableCache) endStatement() { clear(t.open) }
+// forgetTableIDsOfStatement forgets the table ids of the current statement.
+func (t *tableCache) forgetTableIDsOfStatement() { clear(t.open) }

@@ -16,19 +16,19 @@ import (
 // binlog lacks column metadata. If that definition is newer than the rows, they got wrong ids or
 // values. This shows only later, when the stream reaches the ALTER TABLE.
 type catalogGuess struct {
-	asOf endPosition // end of the binlog after the catalog query; later events did not affect it
+	asOf transactionEnd // end of the binlog after the catalog query; later events did not affect it
 	// substitute means that the ids come from a unique index, because the table has no primary key.
 	substitute bool
 }
 
-// onCatalogDefinition notes that a table's rows are being decoded with its definition from the
-// catalog, so that checkForMisdecodedRows can detect later if that definition was too new.
-func (dec *decoder) onCatalogDefinition(table string, keyIsUniqueIndex bool, binlogEnd endPosition) {
+// noteDefinitionReadFromCatalog notes that a table's rows are being decoded with its definition
+// from the catalog, so that checkForMisdecodedRows can detect later if that definition was too new.
+func (dec *decoder) noteDefinitionReadFromCatalog(table string, keyIsUniqueIndex bool, binlogEnd transactionEnd) {
 	dec.guesses[table] = catalogGuess{asOf: binlogEnd, substitute: keyIsUniqueIndex}
 }
 
 // isCurrentEventBefore reports whether the current event precedes e in the same binlog.
-func (dec *decoder) isCurrentEventBefore(e *endPosition) bool {
+func (dec *decoder) isCurrentEventBefore(e *transactionEnd) bool {
 	if e.at.kind == kindMariaDB {
 		return !dec.at.hasReached(e.at)
 	}
@@ -50,14 +50,14 @@ func (dec *decoder) checkForMisdecodedRows(ctx context.Context, s ddl.Statement)
 		tables = append(tables, dec.lowercaseAllIfServerDoes(s.Tables)...)
 	}
 	for _, table := range tables {
-		dec.recordGapIfMisdecoded(ctx, table)
+		dec.requestBackfillIfMisdecoded(ctx, table)
 	}
 }
 
-// recordGapIfMisdecoded is called when the current event changes a table's columns. If the table's
-// definition was read from the catalog after the server had logged this event, the definition was
-// too new for the rows before the event. The table is then marked for a backfill.
-func (dec *decoder) recordGapIfMisdecoded(ctx context.Context, table string) {
+// requestBackfillIfMisdecoded is called when the current event changes a table's columns. If the
+// table's definition was read from the catalog after the server had logged this event, the
+// definition was too new for the rows before the event. The table is then marked for a backfill.
+func (dec *decoder) requestBackfillIfMisdecoded(ctx context.Context, table string) {
 	g, ok := dec.guesses[table]
 	delete(dec.guesses, table)
 	if ok && dec.isCurrentEventBefore(&g.asOf) {
@@ -70,7 +70,7 @@ func (dec *decoder) recordGapIfMisdecoded(ctx context.Context, table string) {
 // different type is an error in rows.NewLayout. Other changes, such as two swapped columns of one
 // type, go unnoticed until the stream reaches the ALTER TABLE: see checkForMisdecodedRows.
 func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, schema, table string) (*rows.TableInfo, error) {
-	info, asOf, err := t.catalog.describeAsOf(ctx, schema, table)
+	info, asOf, err := t.catalog.describeWithBinlogEnd(ctx, schema, table)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 			m.ColumnCount, has))
 	}
 	if asOf != nil {
-		t.observer.onCatalogDefinition(source.FullName(schema, table), info.Substitute, *asOf)
+		t.observer.noteDefinitionReadFromCatalog(source.FullName(schema, table), info.Substitute, *asOf)
 	}
 	return info, nil
 }

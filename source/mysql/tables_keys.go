@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// impossiblePrimaryKey returns a primary key that equals no real one, because no column can have
-// this name.
-func impossiblePrimaryKey() []string { return []string{"\x00"} }
+// sentinelForUnknownPrimaryKey returns a primary key that equals no real one, because no column can
+// have this name.
+func sentinelForUnknownPrimaryKey() []string { return []string{"\x00"} }
 
 // containsAny reports whether any of columns is in others. Column names are case-insensitive.
 func containsAny(columns, others []string) bool {
@@ -20,45 +20,45 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// keyChangeAltersIDs reports whether a change of the primary key has changed which columns a
-// table's messages contain. It records the new key for the next comparison. reusedNames lists the
-// column names that now refer to a different column, and so count as changed even if formerKey has
-// them too. If the table is missing from the catalog, the result is true.
-func (t *tableCache) keyChangeAltersIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
+// newPrimaryKeyAltersMessageIDs reports whether a change of the primary key has changed which
+// columns a table's messages contain. It records the new key for the next comparison. reusedNames
+// lists the column names that now refer to a different column, and so count as changed even if
+// formerKey has them too. If the table is missing from the catalog, the result is true.
+func (t *tableCache) newPrimaryKeyAltersMessageIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil {
 		return true, err
 	}
-	return t.idColumnsDiffer(info, name, formerKey, reusedNames), nil
+	return t.messageIDColumnsChanged(info, name, formerKey, reusedNames), nil
 }
 
-// uniqueIndexChangeAltersIDs is called if the binlog shows new key columns for a table, although no
-// statement has replaced its primary key. It reports whether the ids in the table's messages have
-// changed. That is possible only if a unique index serves as the key. With a real primary key, a
-// column was only renamed.
-func (t *tableCache) uniqueIndexChangeAltersIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
+// newUniqueIndexAltersMessageIDs is called if the binlog shows new key columns for a table,
+// although no statement has replaced its primary key. It reports whether the ids in the table's
+// messages have changed. That is possible only if a unique index serves as the key. With a real
+// primary key, a column was only renamed.
+func (t *tableCache) newUniqueIndexAltersMessageIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil || !info.Substitute {
 		return false, err
 	}
-	return t.idColumnsDiffer(info, name, formerKey, nil), nil
+	return t.messageIDColumnsChanged(info, name, formerKey, nil), nil
 }
 
-func (t *tableCache) idColumnsDiffer(info *rows.TableInfo, name string, formerKey, reusedNames []string) bool {
+func (t *tableCache) messageIDColumnsChanged(info *rows.TableInfo, name string, formerKey, reusedNames []string) bool {
 	delete(t.published, name)
 	if d, err := t.currentDefinition(info, name); err == nil {
 		t.published[name] = d.table
 	}
 	now := info.Definition()
 	if containsAny(now.PrimaryKey, reusedNames) {
-		formerKey = impossiblePrimaryKey()
+		formerKey = sentinelForUnknownPrimaryKey()
 	}
-	is, err := t.selector.Columns(name, now.Columns, now.PrimaryKey)
+	is, err := t.selector.WantedColumns(name, now.Columns, now.PrimaryKey)
 	if err != nil {
 		return false // the table is unpublishable, and is omitted with a gap
 	}
-	was, err := t.selector.Columns(name, slices.Concat(now.Columns, formerKey), formerKey)
+	was, err := t.selector.WantedColumns(name, slices.Concat(now.Columns, formerKey), formerKey)
 	return err == nil && !slices.Equal(was, is)
 }

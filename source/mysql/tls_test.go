@@ -68,7 +68,7 @@ func TestConnect_HonorsTLSModes(t *testing.T) {
 					t.Errorf("%s %s: %v", tt.host, tt.query, err)
 					continue
 				}
-				stream, err := s.Open(t.Context(), head, memory.NextRun())
+				stream, err := s.Open(t.Context(), head, memory.AfterPipelineRestart())
 				if err != nil {
 					t.Fatalf("%s %s: %v", tt.host, tt.query, err)
 				}

@@ -20,12 +20,12 @@ import (
 
 const tracing = "analyzing the query's dependencies"
 
-// Trace implements source.Tracer. It analyzes a query to find which documents a changed row
-// affects.
-func (s *Source) Trace(ctx context.Context, q source.Query) (*source.Trace, error) {
+// AnalyzeDependencies implements source.Tracer. It analyzes a query to find which documents a
+// changed row affects.
+func (s *Source) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
 	session := s.NewTraceSession()
 	defer session.Close(ctx)
-	return session.Trace(ctx, q)
+	return session.AnalyzeDependencies(ctx, q)
 }
 
 // NewTraceSession implements source.SessionTracer.
@@ -38,7 +38,7 @@ type traceSession struct {
 	*documents.Loader[*documentConn]
 }
 
-func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
+func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (t *source.Trace, err error) {
 	err = s.WithConn(ctx, func(ctx context.Context, c *documentConn) error {
 		schema, name := source.SplitName(q.Table)
 		catalog, err := newTraceCatalog(ctx, c, schema)
@@ -121,9 +121,9 @@ func (c *traceCatalog) explainAccesses(ctx context.Context, sql string) ([]trace
 	return plan, nil
 }
 
-// NewFinder implements source.Tracer. The Finder runs the queries (lookups) that find the documents
-// affected by changed rows.
-func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
+// NewAffectedDocumentFinder implements source.Tracer. The Finder runs the queries (lookups) that
+// find the documents affected by changed rows.
+func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
@@ -199,13 +199,13 @@ func lookupSQL(page trace.Page) string {
 		// MySQL refuses a JSON_TABLE over a merged JSON_TABLE. LIMIT prevents the merge.
 		rows += " LIMIT " + strconv.Itoa(max(len(page.Rows), 1))
 	}
-	return trace.WithClause(page.Lookup, rows) + fmt.Sprintf("SELECT DISTINCT %s AS page, k.* FROM (%s) k WHERE %[1]s > _utf8mb4 X'%[3]x' ORDER BY 1 LIMIT %d",
+	return trace.ChangedRowsCTE(page.Lookup, rows) + fmt.Sprintf("SELECT DISTINCT %s AS page, k.* FROM (%s) k WHERE %[1]s > _utf8mb4 X'%[3]x' ORDER BY 1 LIMIT %d",
 		cursor, page.Lookup.SQL, page.After, trace.PageKeys)
 }
 
-// Find implements trace.Conn. It finds the documents that are affected by the changed rows in page,
-// and returns one page of their keys.
-func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
+// FindAffectedDocumentKeys implements trace.Conn. It finds the documents that are affected by the
+// changed rows in page, and returns one page of their keys.
+func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
 	s := &documentStatement{c: c}
 	s.schema, _ = source.SplitName(page.Table)
 	stmt, err := s.prepareInSchema(ctx, lookupSQL(page))

@@ -15,10 +15,10 @@ import (
 // part fits into the receive buffer.
 const timeout = 30 * time.Second
 
-// DetectDeadPeer makes reads and writes on conn fail once the peer has been unreachable for 30
+// SetTCPUserTimeout makes reads and writes on conn fail once the peer has been unreachable for 30
 // seconds without closing the connection. By default, the kernel retransmits for about 15 minutes.
 // It does nothing for connections other than TCP, or on systems other than Linux.
-func DetectDeadPeer(conn net.Conn) error {
+func SetTCPUserTimeout(conn net.Conn) error {
 	if secure, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = secure.NetConn()
 	}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestDetectDeadPeer_FailsConnectionToUnreachableHost(t *testing.T) {
+func TestSetTCPUserTimeout_FailsConnectionToUnreachableHost(t *testing.T) {
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -26,7 +26,7 @@ func TestDetectDeadPeer_FailsConnectionToUnreachableHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	if err := DetectDeadPeer(conn); err != nil {
+	if err := SetTCPUserTimeout(conn); err != nil {
 		t.Fatal(err)
 	}
 	control(t, conn, func(fd int) error {

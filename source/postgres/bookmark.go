@@ -8,21 +8,21 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// MarkLogEnd implements source.Bookmarker. It writes a heartbeat, because the WAL may end with
-// records that never move a stream's position.
-func (s *Source) MarkLogEnd(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
+// NewCaughtUpCheck implements source.Bookmarker. It writes a heartbeat, because the WAL may end
+// with records that never move a stream's position.
+func (s *Source) NewCaughtUpCheck(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	server, err := parseCheckpoint(checkpoint)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.fillPipelineNameInRemedy(err)
 	}
 	conn, err := connect(ctx, pinToServer(s.conn, server))
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.fillPipelineNameInRemedy(err)
 	}
 	defer closeConn(ctx, conn)
 	mark, err := emitLogicalMessage(ctx, conn, "")
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.fillPipelineNameInRemedy(err)
 	}
 	return func(p source.Position) bool {
 		at, err := parsePosition(p)
@@ -30,6 +30,8 @@ func (s *Source) MarkLogEnd(ctx context.Context, checkpoint source.Position) (fu
 	}, nil
 }
 
-// CoverageReadAt implements source.CoveragePoller. It returns when the catalog was last polled for
-// changes to the tables and the publication.
-func (s *Source) CoverageReadAt() time.Time { return *cmp.Or(s.coverageReadAt.Load(), &time.Time{}) }
+// LastCatalogPollTime implements source.CatalogPoller. It returns when the catalog was last polled
+// for changes to the tables and the publication.
+func (s *Source) LastCatalogPollTime() time.Time {
+	return *cmp.Or(s.catalogPolledAt.Load(), &time.Time{})
+}

@@ -9,9 +9,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// heap is a table or a partition. The server logs the changes of a partition with the partition's
-// own replica identity, even if the publication sends them under the name of the partition root.
-type heap struct {
+// relation is a table or a partition. The server logs the changes of a partition with the
+// partition's own replica identity, even if the publication sends them under the name of the
+// partition root.
+type relation struct {
 	OID         uint32
 	Schema, Rel string
 	Name        string // schema.table, unquoted, as rules match it
@@ -47,9 +48,9 @@ type index struct {
 // table is an ordinary or partitioned table, which a table rule in the config file can match. It is
 // never a partition.
 type table struct {
-	heap
+	relation
 	Columns []attribute
-	Leaves  []heap // of a partitioned table
+	Leaves  []relation // of a partitioned table
 }
 
 // attribute is a column as described by pg_attribute.
@@ -66,10 +67,10 @@ type attribute struct {
 }
 
 // quotedName returns the schema-qualified name, quoted for SQL.
-func (h *heap) quotedName() string { return pgx.Identifier{h.Schema, h.Rel}.Sanitize() }
+func (h *relation) quotedName() string { return pgx.Identifier{h.Schema, h.Rel}.Sanitize() }
 
 // primaryKey returns the primary key columns in key order, or nil.
-func (h *heap) primaryKey() []string {
+func (h *relation) primaryKey() []string {
 	for _, x := range h.Indexes {
 		if x.Primary {
 			return x.Columns
@@ -80,7 +81,7 @@ func (h *heap) primaryKey() []string {
 
 // replicaIdentityIndex returns the replica identity index, or nil if the replica identity is FULL,
 // NOTHING or unusable.
-func (h *heap) replicaIdentityIndex() *index {
+func (h *relation) replicaIdentityIndex() *index {
 	for i, x := range h.Indexes {
 		if x.Usable && (h.Identity == 'd' && x.Primary || h.Identity == 'i' && x.ReplicaIdentity) {
 			return &h.Indexes[i]
@@ -91,11 +92,11 @@ func (h *heap) replicaIdentityIndex() *index {
 
 // storageRelations returns the relations that hold the rows of the table. It leaves out foreign
 // tables, whose changes are not in this server's WAL.
-func (t *table) storageRelations() []heap {
+func (t *table) storageRelations() []relation {
 	if t.Kind != 'p' {
-		return []heap{t.heap}
+		return []relation{t.relation}
 	}
-	return slices.DeleteFunc(slices.Clone(t.Leaves), func(h heap) bool { return h.Kind == 'f' })
+	return slices.DeleteFunc(slices.Clone(t.Leaves), func(h relation) bool { return h.Kind == 'f' })
 }
 
 // identityColumns returns the columns that the WAL contains for every deleted row: those in the
@@ -103,7 +104,7 @@ func (t *table) storageRelations() []heap {
 func (t *table) identityColumns() []string {
 	var columns []string
 	for _, c := range t.Columns {
-		if !slices.ContainsFunc(t.storageRelations(), func(h heap) bool { return !h.inReplicaIdentity(c.Name) }) {
+		if !slices.ContainsFunc(t.storageRelations(), func(h relation) bool { return !h.inReplicaIdentity(c.Name) }) {
 			columns = append(columns, c.Name)
 		}
 	}
@@ -111,7 +112,7 @@ func (t *table) identityColumns() []string {
 }
 
 // inReplicaIdentity reports whether the replica identity includes the column.
-func (h *heap) inReplicaIdentity(column string) bool {
+func (h *relation) inReplicaIdentity(column string) bool {
 	if h.Identity == 'f' {
 		return true
 	}
@@ -125,7 +126,7 @@ func (t *table) hasUsableReplicaIdentity() bool { return t.relationWithBadIdenti
 
 // relationWithBadIdentity returns the table or its first partition whose replica identity would
 // make UPDATE and DELETE fail once it is published, or nil.
-func (t *table) relationWithBadIdentity() *heap {
+func (t *table) relationWithBadIdentity() *relation {
 	for _, h := range t.storageRelations() {
 		if h.replicaIdentityProblem() != "" {
 			return &h
@@ -137,12 +138,12 @@ func (t *table) relationWithBadIdentity() *heap {
 // isUnlogged reports whether the table or one of its partitions is unlogged. The server refuses the
 // whole CREATE PUBLICATION if it names an unlogged table.
 func (t *table) isUnlogged() bool {
-	return slices.ContainsFunc(t.storageRelations(), func(h heap) bool { return h.Persistence == 'u' })
+	return slices.ContainsFunc(t.storageRelations(), func(h relation) bool { return h.Persistence == 'u' })
 }
 
 // replicaIdentityProblem returns why the application's UPDATE and DELETE would fail once the table
 // or partition is published, or "".
-func (h *heap) replicaIdentityProblem() string {
+func (h *relation) replicaIdentityProblem() string {
 	if h.Unsent != 0 {
 		return "its replica identity includes a generated column, which the publication does not send"
 	}
@@ -171,7 +172,7 @@ func (h *heap) replicaIdentityProblem() string {
 // because rules match the root. The number of queries does not depend on the number of tables, and
 // no query locks a table.
 func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]table, error) {
-	heaps, err := queryHeaps(ctx, conn, rootsSQL)
+	heaps, err := queryTablesOrPartitions(ctx, conn, rootsSQL)
 	if err != nil {
 		return nil, classifyError(err, "listing the tables")
 	}
@@ -182,19 +183,19 @@ func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) 
 		if captures(h.Name) {
 			at[h.OID] = len(found)
 			oids = append(oids, h.OID)
-			found = append(found, table{heap: h.heap})
+			found = append(found, table{relation: h.relation})
 		}
 	}
-	leaves, err := queryHeaps(ctx, conn, leavesSQL, oids)
+	leaves, err := queryTablesOrPartitions(ctx, conn, leavesSQL, oids)
 	if err != nil {
 		return nil, classifyError(err, "listing the partitions")
 	}
 	for _, l := range leaves {
 		t := &found[at[l.root]]
-		t.Leaves = append(t.Leaves, l.heap)
+		t.Leaves = append(t.Leaves, l.relation)
 		oids = append(oids, l.OID)
 	}
-	if err := addColumns(ctx, conn, found, at); err != nil {
+	if err := loadColumnDefinitions(ctx, conn, found, at); err != nil {
 		return nil, classifyError(err, "listing the columns")
 	}
 	indexes, err := queryIndexes(ctx, conn, oids)
@@ -214,7 +215,7 @@ func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) 
 // loadColumnsAndIndexes adds the columns and indexes of a single table.
 func (t *table) loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error {
 	found := []table{*t}
-	if err := addColumns(ctx, conn, found, map[uint32]int{t.OID: 0}); err != nil {
+	if err := loadColumnDefinitions(ctx, conn, found, map[uint32]int{t.OID: 0}); err != nil {
 		return classifyError(err, "listing the columns")
 	}
 	indexes, err := queryIndexes(ctx, conn, []uint32{t.OID})
@@ -228,7 +229,7 @@ func (t *table) loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error
 
 // loadPartitions adds the partitions of a single table, with their indexes.
 func (t *table) loadPartitions(ctx context.Context, conn *pgx.Conn) error {
-	leaves, err := queryHeaps(ctx, conn, leavesSQL, []uint32{t.OID})
+	leaves, err := queryTablesOrPartitions(ctx, conn, leavesSQL, []uint32{t.OID})
 	if err != nil {
 		return classifyError(err, "listing the partitions")
 	}
@@ -239,12 +240,12 @@ func (t *table) loadPartitions(ctx context.Context, conn *pgx.Conn) error {
 	indexes, err := queryIndexes(ctx, conn, oids)
 	for _, l := range leaves {
 		l.Indexes = indexes[l.OID]
-		t.Leaves = append(t.Leaves, l.heap)
+		t.Leaves = append(t.Leaves, l.relation)
 	}
 	return classifyError(err, "listing the indexes")
 }
 
-const heapColumns = `c.oid, n.nspname, c.relname, c.relkind::text, c.relpersistence::text,
+const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relpersistence::text,
 	c.relreplident::text, pg_has_role(c.relowner, 'USAGE'), (
 		SELECT ARRAY[coalesce(max(a.attgenerated::text) FILTER (WHERE c.relreplident = 'f' OR EXISTS (
 				SELECT FROM pg_index i WHERE i.indrelid = c.oid AND a.attnum = ANY(i.indkey::int2[])
@@ -266,7 +267,7 @@ const userTables = `
 	WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition
 	  AND n.nspname <> 'information_schema' AND NOT starts_with(n.nspname, 'pg_')`
 
-const rootsSQL = `SELECT c.oid, ` + heapColumns + `
+const rootsSQL = `SELECT c.oid, ` + relationColumnsSQL + `
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTables + `
 	ORDER BY n.nspname, c.relname`
 
@@ -275,24 +276,24 @@ const leavesSQL = `WITH RECURSIVE tree (root, oid) AS (
 		SELECT c.oid, c.oid FROM pg_class c WHERE c.oid = ANY($1::oid[]) AND c.relkind = 'p'
 		UNION ALL
 		SELECT t.root, i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
-	SELECT t.root, ` + heapColumns + `
+	SELECT t.root, ` + relationColumnsSQL + `
 	FROM tree t JOIN pg_class c ON c.oid = t.oid JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE c.relkind <> 'p'
 	ORDER BY n.nspname, c.relname`
 
-// rootedHeap is a table or partition, with the OID of its partition root.
-type rootedHeap struct {
-	heap
+// relationWithRoot is a table or partition, with the OID of its partition root.
+type relationWithRoot struct {
+	relation
 	root uint32
 }
 
-func queryHeaps(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]rootedHeap, error) {
+func queryTablesOrPartitions(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]relationWithRoot, error) {
 	rows, err := conn.Query(ctx, sql, args...)
 	if err != nil {
 		return nil, err
 	}
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (rootedHeap, error) {
-		var h rootedHeap
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (relationWithRoot, error) {
+		var h relationWithRoot
 		var kind, persistence, identity string
 		var generated []string // of the replica identity, and of the whole row
 		var listed bool
@@ -324,7 +325,7 @@ const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, at
 	WHERE attrelid = ANY($1::oid[]) AND attnum > 0 AND NOT attisdropped
 	ORDER BY attrelid, attnum`
 
-func addColumns(ctx context.Context, conn *pgx.Conn, tables []table, indexByOID map[uint32]int) error {
+func loadColumnDefinitions(ctx context.Context, conn *pgx.Conn, tables []table, indexByOID map[uint32]int) error {
 	oids := make([]uint32, len(tables))
 	for i := range tables {
 		oids[i] = tables[i].OID

@@ -72,7 +72,7 @@ func (c *catalogClient) disconnect(ctx context.Context) {
 }
 
 func (c *catalogClient) Describe(ctx context.Context, oid uint32) (source.Definition, error) {
-	t := &table{heap: heap{OID: oid}}
+	t := &table{relation: relation{OID: oid}}
 	if err := c.withConn(ctx, t.loadColumnsAndIndexes); err != nil {
 		return source.Definition{}, err
 	}
@@ -88,8 +88,8 @@ func (c *catalogClient) BinaryEqualsText(ctx context.Context, oid uint32) (textu
 	return textual, err
 }
 
-func (c *catalogClient) LastKey(table uint32, fits func([]string) bool) []string {
-	return c.keys.lastKey(table, fits)
+func (c *catalogClient) NewestMatchingPrimaryKey(table uint32, fits func([]string) bool) []string {
+	return c.keys.newestMatchingKey(table, fits)
 }
 
 // rolledBackSQL asks whether any of the given transactions was rolled back. pg_xact_status needs
@@ -136,7 +136,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 }
 
 func (t *table) describe() source.Description {
-	d := source.Description{Definition: source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, Forms: map[string]source.Form{}}
+	d := source.Description{Definition: source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, Forms: map[string]source.TextFormat{}}
 	for i := range t.Columns {
 		d.Forms[t.Columns[i].Name] = t.Columns[i].valueTextFormat()
 		if t.Columns[i].TypeOID == pgtype.BPCharOID {
@@ -148,7 +148,7 @@ func (t *table) describe() source.Description {
 
 // valueTextFormat returns how the column's values are formatted, or FormUnknown for types that are
 // rare in keys.
-func (a *attribute) valueTextFormat() source.Form {
+func (a *attribute) valueTextFormat() source.TextFormat {
 	if a.Folds {
 		return source.FormUnknown
 	}
@@ -160,14 +160,14 @@ func (a *attribute) valueTextFormat() source.Form {
 	case pgtype.TextOID, pgtype.VarcharOID:
 		return "text"
 	case pgtype.BPCharOID: // "character(8)": the values are padded to their length
-		return source.Form(a.TypeName)
+		return source.TextFormat(a.TypeName)
 	case pgtype.NumericOID:
 		// Values of "numeric(10,2)" always have two decimals. Without a scale, the number varies.
 		if _, scale, ok := strings.Cut(a.TypeName, ","); ok {
-			return source.Form("numeric " + strings.TrimSuffix(scale, ")"))
+			return source.TextFormat("numeric " + strings.TrimSuffix(scale, ")"))
 		}
 	case pgtype.UUIDOID, pgtype.ByteaOID, pgtype.DateOID, pgtype.BoolOID:
-		return source.Form(a.TypeName)
+		return source.TextFormat(a.TypeName)
 	}
 	return source.FormUnknown
 }

@@ -245,7 +245,7 @@ func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 		{150000, "CockroachDB CCL v30.1.0", false},
 	} {
 		u := &checker{server: serverFacts{Version: c.version, VersionText: c.text}}
-		if got := u.checkServer(); got != c.want {
+		if got := u.checkIsSupportedPrimary(); got != c.want {
 			t.Errorf("%s: got %v, want %v", c.text, got, c.want)
 		}
 		if !c.want && (len(u.All()) != 1 || u.All()[0].ID != "P01") {
@@ -254,17 +254,17 @@ func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 	}
 }
 
-func TestParseTableOIDFromEntryID_IgnoresPrimaryKeySuffix(t *testing.T) {
+func TestCapturedTableID_TableOIDIsParsedDespiteOddKeyColumnNames(t *testing.T) {
 	for _, key := range [][]string{{"id"}, {"a.7@", "[b]"}} {
-		id, err := joinMembershipAndPrimaryKey(publicationMembershipID('t', 16390, 16385, "742"), key)
+		id, err := encodeCapturedTableID(publicationMembershipID('t', 16390, 16385, "742"), key)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := parseTableOIDFromEntryID(id); got != 16385 {
+		if got := parseOIDFromCapturedTableID(id); got != 16385 {
 			t.Errorf("got table %d in %s, want 16385", got, id)
 		}
 	}
-	if got := parseTableOIDFromEntryID(`x["a.7@"]`); got != 0 {
+	if got := parseOIDFromCapturedTableID(`x["a.7@"]`); got != 0 {
 		t.Errorf("got table %d in an id without one, want 0", got)
 	}
 }
@@ -272,7 +272,7 @@ func TestParseTableOIDFromEntryID_IgnoresPrimaryKeySuffix(t *testing.T) {
 // Postgres 18 rejects UPDATE and DELETE if the replica identity contains a generated column that
 // the publication does not send.
 func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
-	conn, err := pgx.Connect(t.Context(), devtest.DatabaseOn(t, devtest.PostgresVersion(t, "18")))
+	conn, err := pgx.Connect(t.Context(), devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, "18")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -319,7 +319,7 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.markGeneratedColumnsSent(found)
+			p.acceptPublishedGeneratedKeys(found)
 			for i := range found {
 				// Compare with the result of an UPDATE by the application.
 				refused := run("UPDATE " + found[i].quotedName() + " SET id = id")
@@ -337,7 +337,7 @@ type allTablesSelector struct{}
 
 func (allTablesSelector) Captures(string) bool { return true }
 
-func (allTablesSelector) Columns(_ string, _, primaryKey []string) ([]string, error) {
+func (allTablesSelector) WantedColumns(_ string, _, primaryKey []string) ([]string, error) {
 	return primaryKey, nil
 }
 

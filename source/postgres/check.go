@@ -88,7 +88,7 @@ func (c *checker) run(ctx context.Context) {
 	c.checkPublication()
 	c.hintAtTableOwnership(ctx, conn)
 	c.checkSlot()
-	c.checkCheckpoint(ctx, conn)
+	c.checkPipelineCanResume(ctx, conn)
 	c.checkFailover(ctx, conn)
 	c.checkPatroni()
 	c.checkDecodingSpill(ctx, conn)
@@ -105,7 +105,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("P01", err)
 		return false
 	}
-	if !c.checkServer() {
+	if !c.checkIsSupportedPrimary() {
 		return false
 	}
 	if c.tables, err = listTables(ctx, conn, func(string) bool { return true }); err != nil {
@@ -116,7 +116,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("P07", err)
 		return false
 	}
-	c.pub.markGeneratedColumnsSent(c.tables) // before they are copied
+	c.pub.acceptPublishedGeneratedKeys(c.tables) // before they are copied
 	for _, t := range c.tables {
 		if c.sel.Captures(t.Name) {
 			c.captured = append(c.captured, t)
@@ -142,7 +142,7 @@ func (c *checker) reportFailure(id string, err error) {
 			fix = "no action is needed if kafkasync is running: the pipeline resumes automatically after a minute. " +
 				"If the pipeline's recover setting is manual: " + fix
 		}
-		return c.withPipelineName(fix)
+		return c.fillInPipelineName(fix)
 	})
 }
 

@@ -52,7 +52,7 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 		c.checkStandby(s)
 	}
 	if len(standbys) > 0 {
-		c.Okf("P22", "the slot is synchronized to %s for failover", human.PlainCount(len(standbys), "standby server"))
+		c.Okf("P22", "the slot is synchronized to %s for failover", human.PluralizeWithoutCommas(len(standbys), "standby server"))
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 // failoverPair starts a Postgres 18 primary and a standby, both listed in the URL.
 func failoverPair(t *testing.T) (p, standby *checkFixture, primary, second server) {
 	t.Helper()
-	devtest.InstallComponents(t, devstack.PostgresVersion("18"))
+	devtest.InstallComponents(t, devstack.PostgresComponent("18"))
 	settings := map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off", "wal_receiver_status_interval": "1s"}
 	one, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: "18", Settings: settings})
 	if err != nil {

@@ -16,9 +16,9 @@ import (
 // enabled, these are all tables that have messages of their own. Otherwise they are only the tables
 // whose unchanged rows are republished, either periodically or when a related row changes.
 func (c *checker) tablesToRead() []table {
-	rules, knows := c.sel.(interface{ PublishesOnlyRelatedRows(table string) bool })
+	rules, knows := c.sel.(interface{ IsUnpublishedTable(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
-		return knows && rules.PublishesOnlyRelatedRows(t.Name) || !c.opts.Backfill && !findings.RereadsTable(c.sel, t.Name)
+		return knows && rules.IsUnpublishedTable(t.Name) || !c.opts.Backfill && !findings.RepublishesUnchangedRows(c.sel, t.Name)
 	})
 }
 
@@ -34,25 +34,25 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	case f != nil:
 		c.Warnf("P32", findings.BackfillImpossible, f.Fix, "%s", f.What)
 	default:
-		c.checkFanOutWherePrivileges(ctx, found)
+		c.checkRoleCanQueryParentRows(ctx, found)
 	}
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkFanOutWherePrivileges checks that the role may run each touches[].where condition of the
+// checkRoleCanQueryParentRows checks that the role may run each touches[].where condition of the
 // config file. Such a condition selects the parent rows that a change republishes, and may read
 // other tables in a subquery.
 //
 // Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
 // can cause errors of its own, so only privilege errors are reported.
-func (c *checker) checkFanOutWherePrivileges(ctx context.Context, found []table) {
-	rules, ok := c.sel.(interface{ RelatedRowConditions(table string) []string })
+func (c *checker) checkRoleCanQueryParentRows(ctx context.Context, found []table) {
+	rules, ok := c.sel.(interface{ FanOutWhereClauses(table string) []string })
 	if !ok {
 		return
 	}
 	var tried []source.Page
 	for i := range found {
-		for _, where := range rules.RelatedRowConditions(found[i].Name) {
+		for _, where := range rules.FanOutWhereClauses(found[i].Name) {
 			tried = append(tried, source.Page{Table: found[i].Name, Where: where})
 		}
 	}

@@ -36,7 +36,7 @@ type serverFacts struct {
 
 	PasswordLeft time.Duration // until the role's password expires, at most a year
 
-	ProviderRoles   []string // those of providerRoles that exist
+	ProviderRoles   []string // those of hostingProviderRoleNames that exist
 	Aurora, Patroni bool
 	NoAlterSystem   bool     // allow_alter_system is off, since Postgres 17
 	Commanded       []string // the settings on the server's command line
@@ -58,7 +58,7 @@ const serverSQL = `SELECT current_setting('server_version_num')::int, version(),
 func inspectServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
 	var s serverFacts
 	var timeoutMS, idleSeconds, passwordSeconds int64
-	err := conn.QueryRow(ctx, serverSQL, providerRoles()).Scan(&s.Version, &s.VersionText, &s.Recovery, &s.ReadOnly,
+	err := conn.QueryRow(ctx, serverSQL, hostingProviderRoleNames()).Scan(&s.Version, &s.VersionText, &s.Recovery, &s.ReadOnly,
 		&s.WALLevel, &s.Encoding, &s.Database, &s.Role, &s.Superuser, &s.Creates,
 		&s.Slots, &s.MaxSlots, &s.Senders, &s.MaxSenders, &s.SlotKeepMB, &timeoutMS, &idleSeconds,
 		&passwordSeconds, &s.ProviderRoles, &s.Aurora, &s.Patroni, &s.NoAlterSystem, &s.Commanded)
@@ -84,7 +84,7 @@ func (s *serverFacts) requireLogicalWAL() *kafkasync.Fault {
 		return nil
 	}
 	return s.adviseSettingChange(setting{name: "wal_level", value: "logical", restart: true}).
-		WaitFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
+		ToRetryableFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
 }
 
 // requireFreeSlotAndSender rejects a server without a free walsender, or without a free slot if the
@@ -115,13 +115,14 @@ const (
 	minPasswordLeft  = 30 * 24 * time.Hour
 )
 
-// checkServer reports whether the server is a supported primary, so that other checks can run.
-func (c *checker) checkServer() bool {
+// checkIsSupportedPrimary reports whether the server is a supported primary, so that other checks
+// can run.
+func (c *checker) checkIsSupportedPrimary() bool {
 	s := c.server
 	if c.reportFault("P01", s.requireVersion()) {
 		return false
 	}
-	if hasInvalidationOverflowBug(s.Version) {
+	if hasConcurrentDDLDecodingBug(s.Version) {
 		c.Warnf("P01", "after a schema change that runs while other transactions are open, "+
 			"logical decoding may fail permanently, which stops the pipeline", fixOverflow,
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
@@ -238,7 +239,7 @@ func (c *checker) checkReplication(ctx context.Context) bool {
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
 		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
 			noPasswordExpirySQL(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
-			c.server.Role, human.PlainCount(int(left.Hours()), "hour"))
+			c.server.Role, human.PluralizeWithoutCommas(int(left.Hours()), "hour"))
 	}
 	c.Okf("P04", "role %s has the replication privilege", c.server.Role)
 	if isProxied(conn) {

@@ -85,10 +85,10 @@ func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
 // checkpoint.
 const checkpointWait = 2 * time.Second
 
-// checkCheckpoint checks that streaming can resume at the checkpoint, as the pipeline does at
-// startup. A node may be streaming and confirming meanwhile, so the order of reads matters: first
-// the slot, then the checkpoint, which is never behind the slot, then the end of the WAL.
-func (c *checker) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
+// checkPipelineCanResume checks that streaming can resume at the checkpoint, as the pipeline does
+// at startup. A node may be streaming and confirming meanwhile, so the order of reads matters:
+// first the slot, then the checkpoint, which is never behind the slot, then the end of the WAL.
+func (c *checker) checkPipelineCanResume(ctx context.Context, conn *pgx.Conn) {
 	if c.opts.Checkpoint == nil || c.identity.system == "" {
 		// If the server could not be identified, the connection check (P04) has reported why.
 		if c.slot != nil {
@@ -147,8 +147,8 @@ func (c *checker) fetchCheckpoint(ctx context.Context) (walPosition, bool) {
 	return at, true
 }
 
-// withPipelineName replaces the placeholder in a suggested remedy with the pipeline's name.
-func (c *checker) withPipelineName(remedy string) string {
+// fillInPipelineName replaces the placeholder in a suggested remedy with the pipeline's name.
+func (c *checker) fillInPipelineName(remedy string) string {
 	return faults.InsertPipelineName(remedy, c.opts.Pipeline)
 }
 

@@ -53,7 +53,7 @@ func (c *checker) checkDecodingSpill(ctx context.Context, conn *pgx.Conn) {
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
 				quoteName(c.server.Role), quoteName(c.server.Database)),
 			"logical decoding for slot %s spilled %s to the server's disk (%s of %s decoded): logical_decoding_work_mem is only %s",
-			c.slot.Name, human.PlainCount(int(transactions), "transaction"), formatBytes(spilled), formatBytes(total), memory)
+			c.slot.Name, human.PluralizeWithoutCommas(int(transactions), "transaction"), formatBytes(spilled), formatBytes(total), memory)
 	}
 	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, formatBytes(spilled), formatBytes(total))
 }
@@ -75,7 +75,7 @@ func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
 	err := conn.QueryRow(ctx, emitSQL).Scan(&emit)
 	switch {
 	case err == nil:
-		c.ErrorSQLf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
+		c.ErrorWithSQLFixf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
 			faults.SQLFix("GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";", ""),
 			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
@@ -87,19 +87,20 @@ func (c *checker) checkHeartbeatDelivery(ctx context.Context, conn *pgx.Conn) {
 	case c.slot == nil:
 		c.Okf("P26", "role %s can write the heartbeat", c.server.Role)
 	case c.slot.ActivePID != 0 && c.opts.Checkpoint != nil:
-		c.probeHeartbeatViaNode(ctx, conn)
+		c.checkRunningNodeAcksHeartbeat(ctx, conn)
 	case c.slot.ActivePID != 0:
 		c.Okf("P26", "role %s can write the heartbeat; the heartbeat was not tested, "+
 			"because the node that reads the slot is unreachable from here", c.server.Role)
 	case c.slot.Retained > probeMaxLag:
 		c.Okf("P26", "role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
 	default:
-		c.probeHeartbeatViaSlot(ctx, conn)
+		c.checkSlotDeliversHeartbeat(ctx, conn)
 	}
 }
 
-// probeHeartbeatViaNode writes a heartbeat and waits until the running node has confirmed it.
-func (c *checker) probeHeartbeatViaNode(ctx context.Context, conn *pgx.Conn) {
+// checkRunningNodeAcksHeartbeat writes a heartbeat and waits until the running node has confirmed
+// it.
+func (c *checker) checkRunningNodeAcksHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	started := time.Now()
 	at, err := emitLogicalMessage(ctx, conn, "")
 	for err == nil && time.Since(started) < probeWait {
@@ -122,9 +123,9 @@ func (c *checker) probeHeartbeatViaNode(ctx context.Context, conn *pgx.Conn) {
 	c.Warnf("P26", "the node is lagging or blocked", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
 }
 
-// probeHeartbeatViaSlot writes a heartbeat and reads the slot until the heartbeat arrives. It
+// checkSlotDeliversHeartbeat writes a heartbeat and reads the slot until the heartbeat arrives. It
 // confirms nothing, so the slot does not advance.
-func (c *checker) probeHeartbeatViaSlot(ctx context.Context, conn *pgx.Conn) {
+func (c *checker) checkSlotDeliversHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()
 	started := time.Now()

@@ -85,7 +85,7 @@ func TestCheck_HeartbeatDetectsRecreatedPublication(t *testing.T) {
 	}
 }
 
-func TestCheck_VerifiesHeartbeatThroughNodeThatReadsSlot(t *testing.T) {
+func TestCheck_WritesHeartbeatAndWarnsIfRunningPipelineDoesNotConfirmIt(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.options.Checkpoint = func(context.Context) (source.Position, error) {

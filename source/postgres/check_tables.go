@@ -23,7 +23,7 @@ func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 			left = append(left, t.Name)
 		}
 	}
-	unmatched, err := c.source.unmatchedRuleProblems(ctx, conn, c.tables)
+	unmatched, err := c.source.findMissingConfiguredTables(ctx, conn, c.tables)
 	if err != nil {
 		c.reportFailure("T01", err)
 		return
@@ -32,7 +32,7 @@ func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 		c.reportFault(u.id, u.fault)
 	}
 	if len(c.captured) > 0 {
-		c.Okf("T01", "%s captured", human.PlainCount(len(c.captured), "table"))
+		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
 	} else if len(unmatched) == 0 { // which would have the same cause
 		c.reportFailure("T01", c.source.noMatchingTablesFault())
 	}
@@ -50,20 +50,20 @@ func (c *checker) checkTables() {
 	}
 	for i := range c.captured {
 		t := &c.captured[i]
-		for _, found := range append(c.source.tableProblems(p, t), c.source.filterProblems(p, t)...) {
-			c.reportFault(found.id, c.withConsequenceText(t, found.fault))
+		for _, found := range append(c.source.tableProblems(p, t), c.source.findPublicationFilterProblems(p, t)...) {
+			c.reportFault(found.id, c.withImpactOfTableProblem(t, found.fault))
 		}
 		c.checkForeignPartitions(t)
 		c.checkKeyNotNull(t)
-		c.checkFanOutColumns(t)
-		c.checkOldRowForIgnoreList(t)
-		c.checkOldRowForFanOutFilter(t)
+		c.checkWALHasOldParentKeys(t)
+		c.checkIgnoredColumnsHaveOldValues(t)
+		c.checkWatchedColumnsHaveOldValues(t)
 		c.hintAtPartitionKeys(t)
 	}
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
-			c.reportFault("P11", c.withConsequenceText(t, c.source.mustUnpublishTableFault(c.pub, t)))
+			c.reportFault("P11", c.withImpactOfTableProblem(t, c.source.publicationBreaksDMLFault(c.pub, t)))
 		}
 	}
 	c.hintAtPostgres18Upgrade()
@@ -74,9 +74,10 @@ func (c *checker) checkTables() {
 	c.Okf("P14", "the tables are WAL-logged")
 }
 
-// withConsequenceText sets f.Risk, the consequence shown to the operator, according to whether the
-// table is already published. The pipeline still starts as long as it can publish another table.
-func (c *checker) withConsequenceText(t *table, f *kafkasync.Fault) *kafkasync.Fault {
+// withImpactOfTableProblem sets f.Risk, the consequence shown to the operator, according to whether
+// the table is already published. The pipeline still starts as long as it can publish another
+// table.
+func (c *checker) withImpactOfTableProblem(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
 	case c.isInPublication(t) && !t.hasUsableReplicaIdentity():
 		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
@@ -108,7 +109,7 @@ func (c *checker) hintAtPostgres18Upgrade() {
 	for i := range c.tables {
 		t := &c.tables[i]
 		generated := slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated != 0 })
-		whole := slices.ContainsFunc(t.storageRelations(), func(h heap) bool { return h.Identity == 'f' })
+		whole := slices.ContainsFunc(t.storageRelations(), func(h relation) bool { return h.Identity == 'f' })
 		if generated && whole && (c.sel.Captures(t.Name) || c.isInPublication(t)) {
 			names = append(names, t.Name)
 		}
@@ -143,17 +144,17 @@ func attributeNames(columns []attribute) []string {
 	return slicesx.Map(columns, func(a attribute) string { return a.Name })
 }
 
-// checkFanOutColumns checks that the WAL contains the old values of the columns that the touches
-// setting (fan-out) uses to find the related rows to republish.
-func (c *checker) checkFanOutColumns(t *table) {
-	columns := source.ReferenceColumns(c.sel, t.Name)
+// checkWALHasOldParentKeys checks that the WAL contains the old values of the columns that the
+// touches setting (fan-out) uses to find the related rows to republish.
+func (c *checker) checkWALHasOldParentKeys(t *table) {
+	columns := source.ColumnsReferencingParents(c.sel, t.Name)
 	if len(columns) > 0 {
 		c.Okf("P34", "the replica identities include the columns that the touches settings require")
 	}
 	for _, h := range t.storageRelations() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.inReplicaIdentity)
 		if len(missing) > 0 && h.replicaIdentityProblem() == "" {
-			c.ErrorSQLf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
+			c.ErrorWithSQLFixf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
 				h.adviseReplicaIdentity(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
 				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", h.Name, strings.Join(missing, ", "))
@@ -161,9 +162,9 @@ func (c *checker) checkFanOutColumns(t *table) {
 	}
 }
 
-// checkOldRowForIgnoreList checks that the WAL contains the full old row, which the ignore setting
-// needs.
-func (c *checker) checkOldRowForIgnoreList(t *table) {
+// checkIgnoredColumnsHaveOldValues checks that the WAL contains the full old row, which the ignore
+// setting needs.
+func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
 	ignored := source.IgnoredColumns(c.sel, t.Name, t.primaryKey())
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
 		return
@@ -171,16 +172,16 @@ func (c *checker) checkOldRowForIgnoreList(t *table) {
 	c.Okf("P35", "the WAL contains the old row values that the table rules' ignore lists require")
 	for _, h := range t.storageRelations() {
 		if h.Identity != 'f' {
-			c.WarnSQLf("P35", "the rule's ignore list has no effect: "+
+			c.WarnWithSQLFixf("P35", "the rule's ignore list has no effect: "+
 				"updates that change only these columns are still published", h.adviseLoggingFullOldRows("ignore"),
 				"the WAL does not show whether an update of %s changed only the ignored columns (%s)", h.Name, strings.Join(ignored, ", "))
 		}
 	}
 }
 
-// checkOldRowForFanOutFilter checks that the WAL contains the full old row. The touches[].changed
-// setting needs it, to republish related rows only when certain columns change.
-func (c *checker) checkOldRowForFanOutFilter(t *table) {
+// checkWatchedColumnsHaveOldValues checks that the WAL contains the full old row. The
+// touches[].changed setting needs it, to republish related rows only when certain columns change.
+func (c *checker) checkWatchedColumnsHaveOldValues(t *table) {
 	rules, ok := c.sel.(interface{ ColumnsNeedingOldValue(table string) []string })
 	if !ok || len(rules.ColumnsNeedingOldValue(t.Name)) == 0 {
 		return
@@ -188,7 +189,7 @@ func (c *checker) checkOldRowForFanOutFilter(t *table) {
 	c.Okf("P35", "the WAL contains the old row values that the changed settings under touches require")
 	for _, h := range t.storageRelations() {
 		if h.Identity != 'f' {
-			c.WarnSQLf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
+			c.WarnWithSQLFixf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
 				h.adviseLoggingFullOldRows("changed"),
 				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.ColumnsNeedingOldValue(t.Name), ", "))
 		}

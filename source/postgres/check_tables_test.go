@@ -13,7 +13,7 @@ import (
 // database18 is sharedDatabase on a server of version 18.
 func database18(t *testing.T) string {
 	t.Helper()
-	url := devtest.DatabaseOn(t, devtest.PostgresVersion(t, "18"))
+	url := devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, "18"))
 	query(t, url, "ALTER SYSTEM SET max_slot_wal_keep_size = '"+slotLimit+"'")
 	query(t, url, "SELECT pg_reload_conf()")
 	eventually(t, func() bool { return query(t, url, "SHOW max_slot_wal_keep_size") == slotLimit })
@@ -109,7 +109,7 @@ func TestCheck_HintsThatGeneratedColumnsBreakUpdatesOnPostgres18(t *testing.T) {
 }
 
 // All rows of a TimescaleDB hypertable are in inheritance children.
-func TestCheck_WarnsOfRowsOnlyInChildTables(t *testing.T) {
+func TestCheck_WarnsIfAllRowsOfTableAreInUncapturedInheritanceChildren(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE archive (PRIMARY KEY (id)) INHERITS (products);")
 	p.requireNoProblems(t) // nothing is missing yet

@@ -45,17 +45,17 @@ type rules struct {
 
 func (r rules) ColumnsNeedingOldValue(string) []string { return r.compared }
 
-func (r rules) RelatedRowConditions(string) []string { return r.conditions }
+func (r rules) FanOutWhereClauses(string) []string { return r.conditions }
 
-func (r rules) RepublishesRows(table string) bool { return table == r.reread }
+func (r rules) RepublishesUnchangedRows(table string) bool { return table == r.reread }
 
-func (r rules) ReferenceColumns(string) []string { return r.touches }
+func (r rules) ColumnsReferencingParents(string) []string { return r.touches }
 
 func (r rules) IgnoredColumns(string, []string) []string { return r.ignored }
 
 func (r rules) Captures(table string) bool { _, ok := r.payload[table]; return ok }
 
-func (r rules) Columns(table string, columns, primaryKey []string) ([]string, error) {
+func (r rules) WantedColumns(table string, columns, primaryKey []string) ([]string, error) {
 	key := r.Key(table, primaryKey)
 	if len(key) == 0 {
 		return nil, fmt.Errorf("%s has no key", table)

@@ -92,17 +92,17 @@ func TestSettingAdvice_SetsStandbySlotsPerPatroniMember(t *testing.T) {
 }
 
 // This is a unit test because no server that old is available.
-func TestCheck_WarnsOfKeylessParentOnOldServer(t *testing.T) {
+func TestCheck_WarnsOfPartitionedTableWithoutPrimaryKeyOnOldPostgres14(t *testing.T) {
 	key := []index{{Primary: true, Usable: true, Columns: []string{"id"}}}
 	for _, c := range []struct {
 		version int
 		table   table
 		warned  bool
 	}{
-		{140005, table{heap: heap{Kind: 'p', Identity: 'd'}}, true},
-		{140005, table{heap: heap{Kind: 'p', Identity: 'd', Indexes: key}}, false},
-		{140005, table{heap: heap{Kind: 'r', Identity: 'd'}}, false},
-		{140006, table{heap: heap{Kind: 'p', Identity: 'd'}}, false},
+		{140005, table{relation: relation{Kind: 'p', Identity: 'd'}}, true},
+		{140005, table{relation: relation{Kind: 'p', Identity: 'd', Indexes: key}}, false},
+		{140005, table{relation: relation{Kind: 'r', Identity: 'd'}}, false},
+		{140006, table{relation: relation{Kind: 'p', Identity: 'd'}}, false},
 	} {
 		check := checker{server: serverFacts{Version: c.version}}
 		check.hintAtPartitionKeys(&c.table)

@@ -33,7 +33,7 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := peer.DetectDeadPeer(conn); err != nil {
+	if err := peer.SetTCPUserTimeout(conn); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return conn, nil
@@ -46,7 +46,7 @@ func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	conn, reloadErr := reloadCertificates(conn)
 	c, err := retryOnConnReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
 	if err != nil {
-		return nil, withReloadError(classifyError(err, "connecting to the database"), reloadErr)
+		return nil, withCertificateReloadError(classifyError(err, "connecting to the database"), reloadErr)
 	}
 	if err := reapplyParameters(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
 		closeConn(ctx, c)
@@ -95,8 +95,8 @@ func reloadCertificates(conn *pgx.ConnConfig) (current *pgx.ConnConfig, reloadEr
 	return current, nil
 }
 
-// withReloadError adds the error of reloadCertificates, if any, to a connection error.
-func withReloadError(err, reloadErr error) error {
+// withCertificateReloadError adds the error of reloadCertificates, if any, to a connection error.
+func withCertificateReloadError(err, reloadErr error) error {
 	fault := urlFault(reloadErr) // without the URL, and with a class that is not that of err
 	if fault == nil {
 		return err
@@ -141,9 +141,9 @@ func closeConn(ctx context.Context, c interface{ Close(context.Context) error })
 	_ = c.Close(ctx)
 }
 
-// requirePrimary makes a URL with several servers connect to the primary, unless the URL
-// sets target_session_attrs. The publication and the heartbeat cannot be written on a standby.
-func requirePrimary(conn *pgx.ConnConfig) {
+// configureToConnectToPrimary makes a URL with several servers connect to the primary, unless the
+// URL sets target_session_attrs. The publication and the heartbeat cannot be written on a standby.
+func configureToConnectToPrimary(conn *pgx.ConnConfig) {
 	for _, f := range conn.Fallbacks { // with sslmode=prefer also the same server without TLS
 		if conn.ValidateConnect == nil && (f.Host != conn.Host || f.Port != conn.Port) {
 			conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
@@ -210,11 +210,11 @@ func fixedParameters(application string) map[string]string {
 	}
 }
 
-// dropClientParameters removes options from the URL that only libpq understands, if kafkasync does
-// not need them or they request the default behavior. pgx would otherwise send them to the server
-// as settings. Any other such option stays, so that the server rejects it with an error that names
-// the option.
-func dropClientParameters(conn *pgx.ConnConfig) {
+// removeIgnorableLibpqOptions removes options from the URL that only libpq understands, if
+// kafkasync does not need them or they request the default behavior. pgx would otherwise send them
+// to the server as settings. Any other such option stays, so that the server rejects it with an
+// error that names the option.
+func removeIgnorableLibpqOptions(conn *pgx.ConnConfig) {
 	for name, value := range conn.RuntimeParams {
 		switch name {
 		// The watchdog detects a dead connection.
@@ -277,7 +277,7 @@ func parameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 // String formats the settings without the password and without the URL, which may
 // contain one.
 func (c Config) String() string {
-	return fmt.Sprintf("{URL:%s Password:%s Slot:%s Publication:%s}", human.Secret(c.URL), human.Secret(c.Password), c.Slot, c.Publication)
+	return fmt.Sprintf("{URL:%s Password:%s Slot:%s Publication:%s}", human.RedactSecret(c.URL), human.RedactSecret(c.Password), c.Slot, c.Publication)
 }
 
 // GoString is String, so that %#v shows no secret either.

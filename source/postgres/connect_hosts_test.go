@@ -87,7 +87,7 @@ func (db *database) beginPersistently(t *testing.T, selector source.Selector) *s
 	}
 	head, r := p.pos, &reopeningStream{t: t}
 	r.open = func() error {
-		p.memory = p.memory.NextRun()
+		p.memory = p.memory.AfterPipelineRestart()
 		stream, err := s.Open(t.Context(), head, p.memory)
 		if err == nil {
 			t.Cleanup(func() { _ = stream.Close() })
@@ -183,7 +183,7 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 			db.url = strings.Replace(direct, up, c.hosts, 1) + "?" + c.attrs
 			s := db.open(t, wanted)
 			_, headErr := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
-			stream, openErr := s.Open(t.Context(), p.pos, sourcetest.NewResumedState())
+			stream, openErr := s.Open(t.Context(), p.pos, sourcetest.NewStateAfterCrashInSetup())
 			if openErr == nil {
 				_ = stream.Close()
 			}
@@ -198,9 +198,9 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 
 // A database may set timeouts for all sessions. Reading a large transaction may take longer,
 // because it waits for Kafka.
-func TestSession_OverridesTimeoutsForLargeTransaction(t *testing.T) {
+func TestStream_SlowReadOfLargeTransactionSurvivesDatabaseWideTimeouts(t *testing.T) {
 	const limit, rows = 500 * time.Millisecond, 60_000
-	db := connectTo(t, devtest.DatabaseOn(t, devtest.PostgresVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY, pad text)")
+	db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY, pad text)")
 	name := quoted(db.conn.Config().Database)
 	for _, setting := range []string{
 		"transaction_timeout", "idle_session_timeout", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", "tcp_user_timeout",
@@ -268,18 +268,18 @@ func TestUpgrade_ResumesOnCopiedSlot(t *testing.T) {
 	wanted := columns{"public.t": nil}
 	before := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	_, memory, from := before.prepared(t, wanted)
-	db := connectTo(t, devtest.DatabaseOn(t, devtest.PostgresVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY)")
+	db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, _ := db.prepared(t, wanted)
 	db.run(t, "INSERT INTO t VALUES (1)")
 
-	_, err := s.Open(t.Context(), from, memory.NextRun())
+	_, err := s.Open(t.Context(), from, memory.AfterPipelineRestart())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "kafkasync recover shop --adopt-slot") || strings.Contains(err.Error(), "--new-slot") {
 		t.Fatalf("got %v, want a stop that says to adopt the slot, and not to drop it", err)
 	}
-	told := memory.NextRun() // the memory after that command
+	told := memory.AfterPipelineRestart() // the memory after that command
 	at, err := s.PrepareFirstStart(t.Context(), told)
 	if err != nil {
 		t.Fatal(err)
 	}
-	openRecorder(t, s, at, told.NextRun()).wants(t, "public.t c id=1")
+	openRecorder(t, s, at, told.AfterPipelineRestart()).wants(t, "public.t c id=1")
 }

@@ -44,5 +44,5 @@ func iamFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	}
 	return faults.SQLFix("GRANT rds_iam TO "+quoteName(cfg.User)+";", " -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+
 		"allow rds-db:connect in the IAM policy, and check aws_iam_region").
-		WaitFault("the server rejects the IAM token of role " + cfg.User)
+		ToRetryableFault("the server rejects the IAM token of role " + cfg.User)
 }

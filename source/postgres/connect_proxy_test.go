@@ -54,7 +54,7 @@ func TestPooler_PgBouncerIsRejected(t *testing.T) {
 }
 
 // Neon puts such a proxy in front of every server.
-func TestPooler_DedicatedBackendProxyIsAccepted(t *testing.T) {
+func TestConnect_AcceptsProxyThatDoesNotShareServerConnections(t *testing.T) {
 	server := devtest.Postgres(t)
 	db := connectTo(t, sharedDatabase(t), "CREATE TABLE t (id int PRIMARY KEY, day date)",
 		"DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET DateStyle = German', current_database()); END $$")
@@ -109,7 +109,7 @@ func runThrough(t *testing.T, db *database, wanted columns, from source.Position
 		_, err := s.PrepareFirstStart(t.Context(), sourcetest.NewState())
 		return err
 	}
-	stream, err := s.Open(t.Context(), from, sourcetest.NewResumedState())
+	stream, err := s.Open(t.Context(), from, sourcetest.NewStateAfterCrashInSetup())
 	if err == nil {
 		_ = stream.Close()
 	}

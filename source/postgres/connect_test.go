@@ -46,7 +46,7 @@ func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	opened, err := s.Open(t.Context(), head, memory.NextRun())
+	opened, err := s.Open(t.Context(), head, memory.AfterPipelineRestart())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -47,7 +47,7 @@ func (e connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source)
 	if err != nil {
 		return err
 	}
-	stream, err := s.Open(t.Context(), head, sourcetest.NewResumedState())
+	stream, err := s.Open(t.Context(), head, sourcetest.NewStateAfterCrashInSetup())
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func tryEach(t *testing.T, fixtures map[string]*checkFixture, cases []connectCas
 // client certificate, and scram_cdc with a password.
 func tlsServer(t *testing.T) (*devstack.Postgres, map[string]*checkFixture) {
 	t.Helper()
-	devtest.InstallComponents(t, devstack.PostgresVersion(devtest.Version()))
+	devtest.InstallComponents(t, devstack.PostgresComponent(devtest.Version()))
 	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Version:  devtest.Version(),
 		Settings: map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off"},

@@ -28,7 +28,7 @@ const durableSQL = `SELECT set_config(name, CASE reset_val WHEN 'off' THEN 'loca
 func NewConnector(cfg Config, application string, settings map[string]string) (*Connector, error) {
 	conn, err := connConfig(cfg, application)
 	if err != nil {
-		return nil, withStoreConfigKeysInError(err)
+		return nil, rewordErrorForTargetDatabase(err)
 	}
 	maps.Copy(conn.RuntimeParams, settings)
 	conn.AfterConnect = func(ctx context.Context, c *pgconn.PgConn) error { return c.Exec(ctx, durableSQL).Close() }
@@ -38,7 +38,7 @@ func NewConnector(cfg Config, application string, settings map[string]string) (*
 // Connect opens a connection.
 func (c *Connector) Connect(ctx context.Context) (*pgx.Conn, error) {
 	conn, err := connect(ctx, c.conn)
-	return conn, withStoreConfigKeysInError(err)
+	return conn, rewordErrorForTargetDatabase(err)
 }
 
 // SameDatabase reports whether two URLs name the same database, and have a host and port in common.
@@ -62,9 +62,9 @@ func SameDatabase(a, b string) bool {
 	return slices.ContainsFunc(places(a), func(place string) bool { return slices.Contains(others, place) })
 }
 
-// withStoreConfigKeysInError rewrites an error that names config keys of the source database, so
+// rewordErrorForTargetDatabase rewrites an error that names config keys of the source database, so
 // that it names the corresponding keys of a store.
-func withStoreConfigKeysInError(err error) error {
+func rewordErrorForTargetDatabase(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -30,14 +30,14 @@ const (
 	causeInterrupted = "the table was temporarily missing from the publication, or the publication temporarily omitted some operations"
 )
 
-// coverageTracker keeps the list of captured tables, which is stored in Raft, in sync with the
+// captureTracker keeps the list of captured tables, which is stored in Raft, in sync with the
 // database's tables and the publication. It compares them when the stream opens, and every few
 // seconds while streaming.
 //
 // A table enters the list only once all its changes are known to be published, and counts as
 // captured until the tracker finds an interruption. So every missed change is recorded in a
 // source.Gap, even after a crash at any point.
-type coverageTracker struct {
+type captureTracker struct {
 	source *Source
 	memory *lockedPipelineState
 	// origin is where streaming starts. All positions of this run share its server and timeline.
@@ -46,29 +46,29 @@ type coverageTracker struct {
 	last tableInventory // of the last poll
 	// compared holds the database's tables as last compared with the stored list of captured
 	// tables.
-	compared []inventoryEntry
-	shape    string                           // tableInventory.shape of the same comparison
-	joining  map[string]*tableAwaitingCapture // by membership
+	compared        []inventoryEntry
+	schemaHash      string                           // tableInventory.shape of the same comparison
+	awaitingCapture map[string]*tableAwaitingCapture // by membership
 	// problems maps the name of each table whose changes are not all captured to the reason. Each
 	// call to inspectTables starts it afresh.
-	problems    map[string]error
-	uncoverable map[string]bool // tables in the publication that cannot be captured
-	skipped     *skippedTables
-	retryAt     time.Time     // when to try again to publish the remaining tables
-	refreshTook time.Duration // how long the last poll read the catalog
+	problems     map[string]error
+	uncapturable map[string]bool // tables in the publication that cannot be captured
+	skipped      *skippedTables
+	retryAt      time.Time     // when to try again to publish the remaining tables
+	refreshTook  time.Duration // how long the last poll read the catalog
 	// confirmed returns the confirmed LSN, before which no later run reads. It is nil while the
 	// stream is being opened.
 	confirmed func() pglogrepl.LSN
 	rewrites  rewriteState
 }
 
-func (s *Source) newCoverageTracker(memory source.Memory) *coverageTracker {
+func (s *Source) newCaptureTracker(memory source.Memory) *captureTracker {
 	shared := &lockedPipelineState{Memory: memory}
-	return &coverageTracker{
-		source: s, memory: shared, joining: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncoverable: map[string]bool{},
+	return &captureTracker{
+		source: s, memory: shared, awaitingCapture: map[string]*tableAwaitingCapture{}, problems: map[string]error{}, uncapturable: map[string]bool{},
 		skipped: &skippedTables{
-			source: s, memory: shared, catalog: &catalogClient{conn: s.conn}, skipped: map[uint32]bool{}, gaveUp: map[uint32]uint64{},
-			lost: lostRows{tables: map[string]string{}, readable: map[uint32]bool{}},
+			source: s, memory: shared, catalog: &catalogClient{conn: s.conn}, skipped: map[uint32]bool{}, skippedAtVersion: map[uint32]uint64{},
+			lost: undecodableRows{tables: map[string]string{}, readable: map[uint32]bool{}},
 		},
 	}
 }
@@ -78,8 +78,8 @@ func (s *Source) newCoverageTracker(memory source.Memory) *coverageTracker {
 type lockedPipelineState struct {
 	source.Memory
 
-	// mu is held while the list of captured tables is saved, so that addGaps cannot write back an
-	// older list.
+	// mu is held while the list of captured tables is saved, so that recordMissedChanges cannot
+	// write back an older list.
 	mu sync.Mutex
 }
 
@@ -90,18 +90,20 @@ func (r *lockedPipelineState) SaveCapturedTables(ctx context.Context, covered []
 	return r.Memory.SaveCapturedTables(ctx, covered, gaps)
 }
 
-// addGaps stores gaps (ranges of missed changes), and keeps the list of captured tables unchanged.
-func (r *lockedPipelineState) addGaps(ctx context.Context, gaps []source.Gap) error {
+// recordMissedChanges stores gaps (ranges of missed changes), and keeps the list of captured tables
+// unchanged.
+func (r *lockedPipelineState) recordMissedChanges(ctx context.Context, gaps []source.Gap) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.Memory.SaveCapturedTables(ctx, r.CapturedTables(), gaps)
 }
 
-// initialSync runs the first comparison of the tables and the publication. It returns the published
-// tables, or an error if the WAL lacks changes that the pipeline is supposed to capture.
-func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
+// syncPublicationAtStreamStart runs the first comparison of the tables and the publication. It
+// returns the published tables, or an error if the WAL lacks changes that the pipeline is supposed
+// to capture.
+func (ct *captureTracker) syncPublicationAtStreamStart(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
 	ct.origin = at
-	ct.restoreTableRewriteState()
+	ct.reuseRelfilenodesOfLastStream()
 	ct.loadPrimaryKeys()
 	oldest, err := oldestOpenXID(ctx, conn)
 	if err != nil {
@@ -121,7 +123,7 @@ func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at w
 	if err := ct.syncCapturedTables(ctx, conn, &inv); err != nil {
 		return nil, err
 	}
-	compared, shape := inv.entries, inv.shape
+	compared, shape := inv.entries, inv.schemaHash
 	published, err := ct.publishTables(ctx, conn, &inv, found)
 	if err != nil {
 		return nil, err
@@ -131,14 +133,14 @@ func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at w
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasConfiguredTableRules(ct.source.selector)) {
 		return nil, ct.noPublishableTablesError()
 	}
-	ct.last, ct.compared, ct.shape = inv, compared, shape
-	ct.storeCaptureProblems()
+	ct.last, ct.compared, ct.schemaHash = inv, compared, shape
+	ct.saveWhyTablesAreNotCaptured()
 	return published, nil
 }
 
 // publishTables adds the missing tables to the publication. It returns the tables whose
 // changes the server sends from then on.
-func (ct *coverageTracker) publishTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) ([]table, error) {
+func (ct *captureTracker) publishTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) ([]table, error) {
 	if err := ct.storePrimaryKeys(ctx, conn, found); err != nil {
 		return nil, err
 	}
@@ -147,13 +149,13 @@ func (ct *coverageTracker) publishTables(ctx context.Context, conn *pgx.Conn, in
 	}
 	published := slices.DeleteFunc(found, func(t table) bool {
 		e := inv.byName(t.Name)
-		return e == nil || !e.Published || ct.uncoverable[t.Name]
+		return e == nil || !e.Published || ct.uncapturable[t.Name]
 	})
 	return published, ct.source.requireUnfiltered(inv.publication, published)
 }
 
 // noPublishableTablesError returns the error for a pipeline that cannot publish any table.
-func (ct *coverageTracker) noPublishableTablesError() error {
+func (ct *captureTracker) noPublishableTablesError() error {
 	if len(ct.problems) == 0 {
 		return ct.source.noMatchingTablesFault()
 	}
@@ -166,9 +168,9 @@ func (ct *coverageTracker) noPublishableTablesError() error {
 	return errors.Join(errs...)
 }
 
-// refresh rereads the tables and the publication, and stores what has changed. A Fault of class
+// pollCatalog rereads the tables and the publication, and stores what has changed. A Fault of class
 // Wait or Stop must end the stream; any other error is a connection error.
-func (ct *coverageTracker) refresh(ctx context.Context, conn *pgx.Conn) error {
+func (ct *captureTracker) pollCatalog(ctx context.Context, conn *pgx.Conn) error {
 	began := time.Now()
 	oldest, err := oldestOpenXID(ctx, conn)
 	if err != nil {
@@ -179,7 +181,7 @@ func (ct *coverageTracker) refresh(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	if now := time.Now(); ct.inventoryChanged(&inv) || ct.isPublishRetryDue(&inv, now) {
+	if now := time.Now(); ct.tablesOrPublicationChanged(&inv) || ct.shouldRetryAddingToPublication(&inv, now) {
 		ct.retryAt = now.Add(retryEvery)
 		if err := ct.applyCatalogChanges(ctx, conn, &inv); err != nil {
 			return err
@@ -189,15 +191,15 @@ func (ct *coverageTracker) refresh(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	ct.last = inv
-	ct.source.coverageReadAt.Store(&began)
+	ct.source.catalogPolledAt.Store(&began)
 	err = ct.startCapturingNewTables(ctx, conn)
-	ct.storeCaptureProblems()
+	ct.saveWhyTablesAreNotCaptured()
 	return err
 }
 
 // applyCatalogChanges updates the stored list of captured tables, and the publication, after the
 // catalog has changed.
-func (ct *coverageTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
+func (ct *captureTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
 	found, err := ct.inspectTables(ctx, conn, inv)
 	if err != nil {
 		return err
@@ -207,24 +209,24 @@ func (ct *coverageTracker) applyCatalogChanges(ctx context.Context, conn *pgx.Co
 	}
 	// publishTables may reload inv. Remember the version that was compared, so that the next poll
 	// still notices what changed in between.
-	compared, shape := inv.entries, inv.shape
+	compared, shape := inv.entries, inv.schemaHash
 	if _, err := ct.publishTables(ctx, conn, inv, found); err != nil {
 		return err
 	}
-	ct.compared, ct.shape = compared, shape
+	ct.compared, ct.schemaHash = compared, shape
 	return nil
 }
 
-// inventoryChanged reports whether tables or publication differ from the last comparison, or the
-// publication is missing or incomplete.
-func (ct *coverageTracker) inventoryChanged(inv *tableInventory) bool {
-	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.shape != ct.shape || !slices.Equal(inv.entries, ct.compared)
+// tablesOrPublicationChanged reports whether tables or publication differ from the last comparison,
+// or the publication is missing or incomplete.
+func (ct *captureTracker) tablesOrPublicationChanged(inv *tableInventory) bool {
+	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.schemaHash != ct.schemaHash || !slices.Equal(inv.entries, ct.compared)
 }
 
-// isPublishRetryDue reports whether it is time to try again to add the configured tables that are
-// still missing from the publication. The retry runs on a timer, because polling the list of tables
-// does not reveal when the obstacle, such as a missing privilege, is gone.
-func (ct *coverageTracker) isPublishRetryDue(inv *tableInventory, now time.Time) bool {
+// shouldRetryAddingToPublication reports whether it is time to try again to add the configured
+// tables that are still missing from the publication. The retry runs on a timer, because polling
+// the list of tables does not reveal when the obstacle, such as a missing privilege, is gone.
+func (ct *captureTracker) shouldRetryAddingToPublication(inv *tableInventory, now time.Time) bool {
 	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
 		return !e.Published && ct.source.selector.Captures(e.Name)
 	})
@@ -232,16 +234,16 @@ func (ct *coverageTracker) isPublishRetryDue(inv *tableInventory, now time.Time)
 
 // syncCapturedTables compares the stored list of captured tables with the catalog state inv, and
 // stores the differences. It returns a Fault if the publication is missing or omits operations.
-func (ct *coverageTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
+func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) error {
 	if inv.publication == nil {
 		return missingPublicationError(ct.source.cfg.Publication)
 	}
 	incomplete := inv.publication.requireAllOperations()
-	before := ct.restoreOriginalTableNames(inv, ct.memory.CapturedTables())
+	before := ct.undoRenamesIfOldNameReused(inv, ct.memory.CapturedTables())
 	var after []source.Coverage
 	var errs []error
 	for _, c := range before {
-		c, stays, err := ct.updateTableCaptureState(ctx, c, inv, incomplete == nil)
+		c, stays, err := ct.applyCatalogToCapturedTable(ctx, c, inv, incomplete == nil)
 		if err != nil {
 			errs = append(errs, err)
 		}
@@ -261,18 +263,18 @@ func (ct *coverageTracker) syncCapturedTables(ctx context.Context, conn *pgx.Con
 		if err := ct.memory.SaveCapturedTables(ctx, after, gaps); err != nil {
 			return err
 		}
-		ct.skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
+		ct.skipped.makeDecoderRecheckTables() // rows of a table that is no longer captured may have to be skipped
 		ct.unpublishUnneededTables(ctx, conn, before)
 	}
 	return incomplete
 }
 
-// updateTableCaptureState updates c, one entry of the list of captured tables, if the catalog shows
-// that the table was dropped, renamed or not published without interruption. It reports whether to
-// keep the entry.
-func (ct *coverageTracker) updateTableCaptureState(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
-	membership, _ := splitMembershipAndPrimaryKey(c.ID)
-	e := inv.findByMembershipID(membership)
+// applyCatalogToCapturedTable updates c, one entry of the list of captured tables, if the catalog
+// shows that the table was dropped, renamed or not published without interruption. It reports
+// whether to keep the entry.
+func (ct *captureTracker) applyCatalogToCapturedTable(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
+	membership, _ := decodeCapturedTableID(c.ID)
+	e := inv.findIfStillInPublication(membership)
 	if e == nil || c.Until != "" {
 		e = inv.byName(c.Table) // another table may have taken the name of a dropped one
 	}
@@ -288,7 +290,7 @@ func (ct *coverageTracker) updateTableCaptureState(ctx context.Context, c source
 		if known, ok := ct.source.selector.(topicAssigner); ok {
 			known.Release(c.Table)
 		}
-		return c.AsDropped(time.Now(), ct.origin.walStart()), true, nil
+		return c.WithTableDropped(time.Now(), ct.origin.beginningOfSameTimeline()), true, nil
 	case dropped && !ct.source.selector.Captures(e.Name):
 		return c, false, nil
 	case !ct.source.selector.Captures(e.Name):
@@ -310,7 +312,7 @@ func (ct *coverageTracker) updateTableCaptureState(ctx context.Context, c source
 	case c.Until != "": // the interruption lasts until the table is captured again
 		return c, true, nil
 	case e.Membership != membership || !publishesAllOps:
-		c.Until = ct.origin.walStart()
+		c.Until = ct.origin.beginningOfSameTimeline()
 		log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
 			"table", c.Table)
 		return c, true, nil
@@ -327,8 +329,8 @@ func (ct *coverageTracker) updateTableCaptureState(ctx context.Context, c source
 	return c, true, nil
 }
 
-// positionAt returns the position of an LSN on the server and timeline of this run.
-func (ct *coverageTracker) positionAt(lsn pglogrepl.LSN) source.Position {
+// lsnToPosition returns the position of an LSN on the server and timeline of this run.
+func (ct *captureTracker) lsnToPosition(lsn pglogrepl.LSN) source.Position {
 	at := ct.origin
 	at.lsn = lsn
 	return at.position()
@@ -337,7 +339,7 @@ func (ct *coverageTracker) positionAt(lsn pglogrepl.LSN) source.Position {
 // requireConfigRuleForTable returns a Fault if no rule in the config file mentions a captured table
 // any more. Usually the rule was mistyped or deleted by accident, and the table's changes would be
 // lost once the position advances.
-func (ct *coverageTracker) requireConfigRuleForTable(table string) error {
+func (ct *captureTracker) requireConfigRuleForTable(table string) error {
 	book, ok := ct.source.selector.(findings.Rules)
 	if ok && book.AnyRuleMatches(table) {
 		return nil

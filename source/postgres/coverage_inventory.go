@@ -19,10 +19,10 @@ type tableInventory struct {
 	lsn         pglogrepl.LSN
 	publication *publication // nil: there is none
 	entries     []inventoryEntry
-	// shape is a hash of the keys, replica identities, columns and partitions of all tables. These
-	// properties decide whether a table can be added to the publication. An inventoryEntry does not
-	// hold them, so only the hash reveals that one of them has changed.
-	shape string
+	// schemaHash is a hash of the keys, replica identities, columns and partitions of all tables.
+	// These properties decide whether a table can be added to the publication. An inventoryEntry
+	// does not hold them, so only the hash reveals that one of them has changed.
+	schemaHash string
 
 	names, memberships map[string]int // indexes in entries
 }
@@ -79,7 +79,7 @@ func readTableInventory(ctx context.Context, conn *pgx.Conn, publication string)
 		return tableInventory{}, classifyError(err, "listing the tables")
 	}
 	inv := tableInventory{
-		lsn: lsn, publication: p, entries: entries, shape: shape,
+		lsn: lsn, publication: p, entries: entries, schemaHash: shape,
 		names: make(map[string]int, len(entries)), memberships: map[string]int{},
 	}
 	for i, e := range entries {
@@ -137,10 +137,10 @@ func publicationMembershipID(addedAs byte, addedByOID, tableOID uint32, publicat
 	return string(addedAs) + strconv.FormatUint(uint64(addedByOID), 10) + "." + strconv.FormatUint(uint64(tableOID), 10) + "@" + publicationVersion
 }
 
-// parseTableOIDFromEntryID extracts the table's OID from source.Coverage.ID, the ID under which a
-// captured table is stored. For t16411.16385@742["id"], it returns 16385.
-func parseTableOIDFromEntryID(id string) uint32 {
-	// Avoid splitMembershipAndPrimaryKey, which also parses the key: with many tables this is a hot
+// parseOIDFromCapturedTableID extracts the table's OID from source.Coverage.ID, the ID under which
+// a captured table is stored. For t16411.16385@742["id"], it returns 16385.
+func parseOIDFromCapturedTableID(id string) uint32 {
+	// Avoid decodeCapturedTableID, which also parses the key: with many tables this is a hot
 	// path.
 	membership, _, _ := strings.Cut(id, "[")
 	_, digits, _ := strings.Cut(membership, ".")
@@ -152,10 +152,10 @@ func parseTableOIDFromEntryID(id string) uint32 {
 	return uint32(oid)
 }
 
-// findByMembershipID returns the table for which publicationMembershipID gave id. It returns nil if
-// that table has since been dropped or removed from the publication, or the publication's options
-// have changed.
-func (inv *tableInventory) findByMembershipID(id string) *inventoryEntry {
+// findIfStillInPublication returns the table for which publicationMembershipID gave id. It returns
+// nil if that table has since been dropped or removed from the publication, or the publication's
+// options have changed.
+func (inv *tableInventory) findIfStillInPublication(id string) *inventoryEntry {
 	return inv.lookupEntry(inv.memberships, id)
 }
 

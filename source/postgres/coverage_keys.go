@@ -19,9 +19,9 @@ import (
 // last known key is stored with each captured table, as a suffix of source.Coverage.ID:
 // t16411.16385@742["tenant","id"]. The part before the key comes from publicationMembershipID.
 
-// joinMembershipAndPrimaryKey builds the ID under which a captured table is stored, from its
+// encodeCapturedTableID builds the ID under which a captured table is stored, from its
 // publication membership ID and its primary key columns.
-func joinMembershipAndPrimaryKey(membership string, key []string) (string, error) {
+func encodeCapturedTableID(membership string, key []string) (string, error) {
 	if len(key) == 0 {
 		return membership, nil
 	}
@@ -32,11 +32,11 @@ func joinMembershipAndPrimaryKey(membership string, key []string) (string, error
 	return membership + string(order), nil
 }
 
-// splitMembershipAndPrimaryKey splits the stored ID of a captured table, such as
+// decodeCapturedTableID splits the stored ID of a captured table, such as
 // t16411.16385@742["id"], into two parts. The first identifies the table's entry in the
 // publication. The second lists the primary key columns, and is nil if they are missing or
 // malformed.
-func splitMembershipAndPrimaryKey(id string) (membership string, key []string) {
+func decodeCapturedTableID(id string) (membership string, key []string) {
 	at := strings.IndexByte(id, '[')
 	if at < 0 {
 		return id, nil
@@ -73,13 +73,14 @@ func (o *primaryKeyHistory) setNewest(table uint32, key []string) {
 // the same columns. It is for a key that may be outdated, so a known key keeps its place in the
 // history and does not become the newest.
 func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
-	if o.lastKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
+	if o.newestMatchingKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
 		o.setNewest(table, key)
 	}
 }
 
-// lastKey implements pgoutput.Catalog.LastKey. It returns nil on a nil receiver.
-func (o *primaryKeyHistory) lastKey(table uint32, fits func(key []string) bool) []string {
+// newestMatchingKey implements pgoutput.Catalog.NewestMatchingPrimaryKey. It returns nil on a nil
+// receiver.
+func (o *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []string) bool) []string {
 	if o == nil {
 		return nil
 	}
@@ -96,18 +97,18 @@ func (o *primaryKeyHistory) lastKey(table uint32, fits func(key []string) bool) 
 // loadPrimaryKeys loads the primary key definitions that are stored in Raft with the captured
 // tables. It also forgets the keys' cached attribute numbers. They may be outdated, because a key
 // may have changed while another node ran the pipeline.
-func (ct *coverageTracker) loadPrimaryKeys() {
-	ct.source.keys.clearAttnums()
+func (ct *captureTracker) loadPrimaryKeys() {
+	ct.source.keys.forgetKeyColumnNumbers()
 	for _, c := range ct.memory.CapturedTables() {
-		_, key := splitMembershipAndPrimaryKey(c.ID)
-		ct.source.keys.setNewest(parseTableOIDFromEntryID(c.ID), key)
+		_, key := decodeCapturedTableID(c.ID)
+		ct.source.keys.setNewest(parseOIDFromCapturedTableID(c.ID), key)
 	}
 }
 
 // storePrimaryKeys stores the current primary keys of the tables. If a table's Kafka message keys
 // have changed, consumers hold its rows under the old keys. So it records a gap (missed changes,
 // which a backfill repairs) up to the end of the WAL.
-func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
+func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
 	keys, err := queryKeyColumns(ctx, conn, found)
 	if err != nil {
 		return classifyError(err, "checking for changed primary keys")
@@ -125,16 +126,16 @@ func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn,
 	var gaps []source.Gap
 	for i := range after {
 		c := &after[i]
-		t := byOID[parseTableOIDFromEntryID(c.ID)]
+		t := byOID[parseOIDFromCapturedTableID(c.ID)]
 		if t == nil || len(t.primaryKey()) == 0 {
 			continue // the table, or its key, is gone
 		}
-		membership, old := splitMembershipAndPrimaryKey(c.ID)
-		if c.ID, err = joinMembershipAndPrimaryKey(membership, t.primaryKey()); err != nil {
+		membership, old := decodeCapturedTableID(c.ID)
+		if c.ID, err = encodeCapturedTableID(membership, t.primaryKey()); err != nil {
 			return err
 		}
 		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.keyChangeAltersMessages(t, old) {
-			if gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, *c, causeMoved); err != nil {
+			if gaps, err = ct.appendMissedChangesUnlessEmpty(ctx, conn, gaps, *c, causeMoved); err != nil {
 				return err
 			}
 		}
@@ -144,34 +145,34 @@ func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn,
 			return err
 		}
 	}
-	ct.source.keys.setAttnums(keys)
+	ct.source.keys.cacheKeyColumnNumbers(keys)
 	return nil
 }
 
-// appendGapUnlessTableEmpty records in gaps that a captured table must be resent, because DDL has
-// changed its rows or their keys without writing row changes to the WAL. An empty table need not be
-// resent: any rows that it once had were deleted, and the WAL does report that.
-func (ct *coverageTracker) appendGapUnlessTableEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+// appendMissedChangesUnlessEmpty records in gaps that a captured table must be resent, because DDL
+// has changed its rows or their keys without writing row changes to the WAL. An empty table need
+// not be resent: any rows that it once had were deleted, and the WAL does report that.
+func (ct *captureTracker) appendMissedChangesUnlessEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
 	}
-	empty, err := isTableEmpty(ctx, conn, parseTableOIDFromEntryID(c.ID))
+	empty, err := isTableEmpty(ctx, conn, parseOIDFromCapturedTableID(c.ID))
 	if err != nil || empty {
 		return gaps, err
 	}
-	return ct.appendGapUpToEndOfWAL(ctx, conn, gaps, c, cause)
+	return ct.appendMissedChangesUpToNow(ctx, conn, gaps, c, cause)
 }
 
-// appendGapUpToEndOfWAL appends a record that a table's changes were missed up to the end of the
-// WAL.
-func (ct *coverageTracker) appendGapUpToEndOfWAL(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+// appendMissedChangesUpToNow appends a record that a table's changes were missed up to the end of
+// the WAL.
+func (ct *captureTracker) appendMissedChangesUpToNow(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	end, err := endOfWAL(ctx, conn) // after the migration, which is already visible in the catalog
 	if err != nil {
 		return gaps, err
 	}
 	ct.source.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL does not contain the individual row changes; "+
 		"recording a gap (missed changes)", "table", c.Table, "why", cause)
-	return append(gaps, source.Gap{Table: c.Table, To: ct.positionAt(end), Cause: cause}), nil
+	return append(gaps, source.Gap{Table: c.Table, To: ct.lsnToPosition(end), Cause: cause}), nil
 }
 
 // causeMoved tells the user why a table must be resent after its primary key changed.
@@ -208,8 +209,8 @@ func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []table) (map[ui
 }
 
 // keyColumnsChanged reports whether the primary key, previously old, now consists of different
-// columns rather than renamed ones. It compares attribute numbers if setAttnums has stored them,
-// and otherwise falls back to names.
+// columns rather than renamed ones. It compares attribute numbers if cacheKeyColumnNumbers has
+// stored them, and otherwise falls back to names.
 func (o *primaryKeyHistory) keyColumnsChanged(t *table, old []string, now keyColumns) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -219,8 +220,8 @@ func (o *primaryKeyHistory) keyColumnsChanged(t *table, old []string, now keyCol
 	return len(old) > 0 && !sameSet(old, t.primaryKey()) && !sameSet(old, now.Names)
 }
 
-// setAttnums stores the attribute numbers of the keys.
-func (o *primaryKeyHistory) setAttnums(keys map[uint32]keyColumns) {
+// cacheKeyColumnNumbers stores the attribute numbers of the keys.
+func (o *primaryKeyHistory) cacheKeyColumnNumbers(keys map[uint32]keyColumns) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.attnums == nil {
@@ -231,7 +232,7 @@ func (o *primaryKeyHistory) setAttnums(keys map[uint32]keyColumns) {
 	}
 }
 
-func (o *primaryKeyHistory) clearAttnums() {
+func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.attnums = nil
@@ -241,14 +242,14 @@ func (o *primaryKeyHistory) clearAttnums() {
 // columns in the table's messages, or their values.
 func (s *Source) keyChangeAltersMessages(t *table, old []string) bool {
 	columns, now := attributeNames(t.Columns), t.primaryKey()
-	is, err := s.selector.Columns(t.Name, columns, now)
+	is, err := s.selector.WantedColumns(t.Name, columns, now)
 	if err != nil {
 		return false // nothing of the table is published
 	}
 	if sameSet(old, now) { // another column has taken the name
 		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
 	}
-	was, err := s.selector.Columns(t.Name, slices.Concat(columns, old), old)
+	was, err := s.selector.WantedColumns(t.Name, slices.Concat(columns, old), old)
 	return err == nil && !sameSet(was, is)
 }
 

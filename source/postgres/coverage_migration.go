@@ -20,9 +20,9 @@ const causeRenamed = "the table was renamed, and its existing rows were not publ
 // resolveRenames adjusts after, the updated list of captured tables, so that each name has exactly
 // one entry, which describes the table that now has the name. before is the previous list. It also
 // returns the gaps (missed changes) of the renamed tables.
-func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
+func (ct *captureTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
-	gaps, err := ct.gapsForRenamedTables(ctx, conn, before, renamed)
+	gaps, err := ct.missedChangesOfRenamedTables(ctx, conn, before, renamed)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -42,7 +42,7 @@ func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, b
 		}
 		// The table with this name was renamed. Consumers still hold its rows under the old name,
 		// so treat that name as a dropped table.
-		complete = append(complete, source.Coverage{Table: c.Table}.AsDropped(time.Now(), ct.origin.walStart()))
+		complete = append(complete, source.Coverage{Table: c.Table}.WithTableDropped(time.Now(), ct.origin.beginningOfSameTimeline()))
 		registered[c.Table] = true
 	}
 	return complete, gaps, nil
@@ -53,31 +53,31 @@ func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, b
 // rows are skipped from then on. The topic's owner is a table that was already captured, or one
 // that has taken over the old name. For example, an application moves events to archive.events and
 // creates a new events table, which keeps the topic.
-func (ct *coverageTracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
+func (ct *captureTracker) withoutTopicConflicts(inv *tableInventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
 	known, ok := ct.source.selector.(topicAssigner)
 	if !ok || len(renamed) == 0 {
 		return after
 	}
-	first := slices.DeleteFunc(storedTableNames(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
-	refused := known.Refused(append(first, storedTableNames(after, inv.hasTable)...))
+	first := slices.DeleteFunc(namesOfTablesOwningTopics(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
+	refused := known.TablesWithUnusableTopic(append(first, namesOfTablesOwningTopics(after, inv.hasTable)...))
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 
-// restoreOriginalTableNames undoes a recorded rename in the list of captured tables, if a new table
-// has since taken the old name and both tables map to the same Kafka topic. The caller then detects
-// the rename again, this time together with the new table, and gives the topic to the new table.
-// This is needed when one catalog poll sees the rename and a later one the CREATE TABLE.
-func (ct *coverageTracker) restoreOriginalTableNames(inv *tableInventory, covered []source.Coverage) []source.Coverage {
+// undoRenamesIfOldNameReused undoes a recorded rename in the list of captured tables, if a new
+// table has since taken the old name and both tables map to the same Kafka topic. The caller then
+// detects the rename again, this time together with the new table, and gives the topic to the new
+// table. This is needed when one catalog poll sees the rename and a later one the CREATE TABLE.
+func (ct *captureTracker) undoRenamesIfOldNameReused(inv *tableInventory, covered []source.Coverage) []source.Coverage {
 	known, ok := ct.source.selector.(topicAssigner)
 	for i := range covered {
 		c := &covered[i]
-		oid := parseTableOIDFromEntryID(c.ID)
+		oid := parseOIDFromCapturedTableID(c.ID)
 		was := ct.source.originalNames[oid]
 		if !ok || was == "" || c.Until != "" {
 			continue
 		}
-		if e := inv.byName(was); e != nil && e.OID != oid && known.Refused([]string{was, c.Table})[c.Table] != nil {
+		if e := inv.byName(was); e != nil && e.OID != oid && known.TablesWithUnusableTopic([]string{was, c.Table})[c.Table] != nil {
 			c.Table = was
 		}
 	}
@@ -105,14 +105,14 @@ func renamedTables(before, after []source.Coverage) map[string]string {
 	return renamed
 }
 
-// gapsForRenamedTables returns a gap (a record of missed changes) for each renamed table, whose
-// rows were not published under the new name. An empty table needs none, unless another table had
-// its new name before, because consumers still hold that table's rows.
-func (ct *coverageTracker) gapsForRenamedTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
+// missedChangesOfRenamedTables returns a gap (a record of missed changes) for each renamed table,
+// whose rows were not published under the new name. An empty table needs none, unless another table
+// had its new name before, because consumers still hold that table's rows.
+func (ct *captureTracker) missedChangesOfRenamedTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
 	var gaps []source.Gap
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
 		if !slices.ContainsFunc(before, func(c source.Coverage) bool { return c.Table == name }) {
-			empty, err := isTableEmpty(ctx, conn, parseTableOIDFromEntryID(renamed[name]))
+			empty, err := isTableEmpty(ctx, conn, parseOIDFromCapturedTableID(renamed[name]))
 			if err != nil {
 				return nil, err
 			}
@@ -126,7 +126,7 @@ func (ct *coverageTracker) gapsForRenamedTables(ctx context.Context, conn *pgx.C
 		}
 		ct.source.log.WarnContext(ctx, "a table was renamed, and its existing rows have not been published under the new name; "+
 			"recording a gap (missed changes)", "table", name)
-		gaps = append(gaps, source.Gap{Table: name, To: ct.positionAt(end), Cause: causeRenamed})
+		gaps = append(gaps, source.Gap{Table: name, To: ct.lsnToPosition(end), Cause: causeRenamed})
 	}
 	return gaps, nil
 }
@@ -149,10 +149,10 @@ type rewriteState struct {
 	server walPosition
 }
 
-// restoreTableRewriteState continues the detection of table rewrites across a restart of the
+// reuseRelfilenodesOfLastStream continues the detection of table rewrites across a restart of the
 // pipeline, by reusing the relfilenodes that the previous stream saw last. An ALTER TABLE that
 // rewrites a table can itself cause the restart, for example by changing a column's type.
-func (ct *coverageTracker) restoreTableRewriteState() {
+func (ct *captureTracker) reuseRelfilenodesOfLastStream() {
 	// Relfilenodes that were read more than a minute ago are not reused. Over a longer time, a
 	// table may have had both VACUUM FULL and ANALYZE, which together look like a TRUNCATE.
 	const moment = time.Minute
@@ -209,7 +209,7 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 			// distant server.
 			found[root] = true
 		default:
-			if found[root], err = isFirstRowWrittenSinceXID(ctx, conn, name, lastInspection); err != nil {
+			if found[root], err = wereRowsRewrittenSinceXID(ctx, conn, name, lastInspection); err != nil {
 				return nil, err
 			}
 		}
@@ -217,11 +217,11 @@ func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []
 	return found, nil
 }
 
-// isFirstRowWrittenSinceXID reports whether the first row of a table, given as a quoted name, is at
+// wereRowsRewrittenSinceXID reports whether the first row of a table, given as a quoted name, is at
 // least as new as the transaction lastInspection. It returns false for an empty table, and true if
 // the server rejects the query: the table may be locked, or the role may not be allowed to read all
 // rows.
-func isFirstRowWrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string, lastInspection int64) (bool, error) {
+func wereRowsRewrittenSinceXID(ctx context.Context, conn *pgx.Conn, table string, lastInspection int64) (bool, error) {
 	// Statements in one simple query run as one transaction. With row_security off, the server
 	// fails rather than hide rows.
 	const first = "SET LOCAL row_security = off; SET LOCAL lock_timeout = 100; SELECT age(xmin) <= age('%d'::xid) FROM ONLY %s LIMIT 1"
@@ -271,7 +271,7 @@ func collectTableOIDs(rows pgx.Rows) (map[uint32]bool, error) {
 
 // detectTableRewrites records a gap (missed changes) for each captured table that ALTER TABLE
 // rewrote, or that had a partition truncated, since the last call.
-func (ct *coverageTracker) detectTableRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
+func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
 	now := time.Now()
 	files, err := queryRelfilenodes(ctx, conn)
 	if err != nil {
@@ -286,7 +286,7 @@ func (ct *coverageTracker) detectTableRewrites(ctx context.Context, conn *pgx.Co
 	if len(other) > 0 {
 		var covered []uint32
 		for _, c := range ct.memory.CapturedTables() {
-			covered = append(covered, parseTableOIDFromEntryID(c.ID))
+			covered = append(covered, parseOIDFromCapturedTableID(c.ID))
 		}
 		found, err := queryRewrittenTables(ctx, conn, covered, other, ct.rewrites.oldest)
 		if err != nil {
@@ -309,18 +309,18 @@ func (ct *coverageTracker) detectTableRewrites(ctx context.Context, conn *pgx.Co
 	return nil
 }
 
-func (ct *coverageTracker) recordRewriteGaps(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
+func (ct *captureTracker) recordRewriteGaps(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
 	covered := ct.memory.CapturedTables()
 	var gaps []source.Gap
 	for _, c := range covered {
 		var err error
-		switch table := parseTableOIDFromEntryID(c.ID); {
+		switch table := parseOIDFromCapturedTableID(c.ID); {
 		case rewritten[table]:
-			gaps, err = ct.appendGapUnlessTableEmpty(ctx, conn, gaps, c, causeRewritten)
+			gaps, err = ct.appendMissedChangesUnlessEmpty(ctx, conn, gaps, c, causeRewritten)
 		case truncated[table] && c.Until == "":
 			// Record the missed changes even if the table is now empty, because consumers still
 			// hold its rows.
-			gaps, err = ct.appendGapUpToEndOfWAL(ctx, conn, gaps, c, causeTruncated)
+			gaps, err = ct.appendMissedChangesUpToNow(ctx, conn, gaps, c, causeTruncated)
 		}
 		if err != nil {
 			return err

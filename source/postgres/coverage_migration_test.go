@@ -115,7 +115,7 @@ func TestMigration_WALWrittenBeforeSchemaChangeIsFullyRead(t *testing.T) {
 				t.Fatal(err)
 			}
 			db.run(t, c.work)
-			openRecorder(t, db.open(t, selectorFromRules(t, c.after...)), p.pos, p.memory.NextRun()).wants(t, c.want...)
+			openRecorder(t, db.open(t, selectorFromRules(t, c.after...)), p.pos, p.memory.AfterPipelineRestart()).wants(t, c.want...)
 		})
 	}
 }
@@ -130,11 +130,11 @@ func TestMigration_RemembersOldKeyColumnNamesAcrossRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "INSERT INTO whole VALUES (1)", "INSERT INTO pair VALUES (1, 'a')", "ALTER TABLE whole RENAME id TO product_id", "ALTER TABLE pair RENAME line TO number")
-	next := openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, p.memory.NextRun())
+	next := openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, p.memory.AfterPipelineRestart())
 	if err := next.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, next.memory.NextRun()).wants(t, "public.whole c id=1", "public.pair c tenant=a line=1")
+	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, next.memory.AfterPipelineRestart()).wants(t, "public.whole c id=1", "public.pair c tenant=a line=1")
 }
 
 func TestMigration_RecordsRowsAsMissedAfterPrimaryKeyIsDropped(t *testing.T) {
@@ -144,7 +144,7 @@ func TestMigration_RecordsRowsAsMissedAfterPrimaryKeyIsDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey; INSERT INTO t VALUES (1)", "INSERT INTO other VALUES (2)")
-	memory := p.memory.NextRun()
+	memory := p.memory.AfterPipelineRestart()
 	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, memory).wants(t, "public.other c id=2")
 	for _, c := range memory.CapturedTables() {
 		if interrupted := c.Until != ""; interrupted != (c.Table == "public.t") {
@@ -153,7 +153,7 @@ func TestMigration_RecordsRowsAsMissedAfterPrimaryKeyIsDropped(t *testing.T) {
 	}
 }
 
-func TestMigration_PartitionsMayHaveOwnKeys(t *testing.T) {
+func TestStream_CapturesPartitionedTableWithPrimaryKeysOnlyOnPartitions(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int NOT NULL, at int, v int) PARTITION BY RANGE (at)",
 		"CREATE TABLE t1 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (1) TO (2)")
 	p := db.begin(t, selectorFromRules(t, "public.t id id,v"))
@@ -218,7 +218,7 @@ func TestMigration_DetectsPartitionWhoseReplicaIdentityLacksKey(t *testing.T) {
 
 // The error must list the table's current columns. With the columns from the WAL, the corrected
 // config would be wrong again for later changes.
-func TestMigration_RuleMismatchListsCurrentColumns(t *testing.T) {
+func TestRenamedColumn_ErrorAboutOutdatedConfigListsCurrentColumnNames(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, slug text)")
 	p := db.begin(t, selectorFromRules(t, "public.t - id,slug"))
 	db.run(t, "INSERT INTO t VALUES (1, 'a'); ALTER TABLE t RENAME slug TO permalink; INSERT INTO t VALUES (2, 'b')")
@@ -233,7 +233,7 @@ func TestMigration_RuleMismatchListsCurrentColumns(t *testing.T) {
 }
 
 // A deployment drops tables while no stream is open. Their last changes are still in the WAL.
-func TestMigration_DroppedTableIsFullyRead(t *testing.T) {
+func TestDroppedTable_ItsRemainingChangesInWALAreStillDelivered(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))",
 		"CREATE TABLE whole (id int PRIMARY KEY, n int)", "ALTER TABLE whole REPLICA IDENTITY FULL")
@@ -244,7 +244,7 @@ func TestMigration_DroppedTableIsFullyRead(t *testing.T) {
 	want := []string{"public.pair c tenant=a line=1", "public.whole c id=1", "public.t c id=1"}
 	for range 2 {
 		// The first stream confirms nothing, so the second one must still know the dropped tables.
-		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
+		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart())
 		from := p.pos
 		p.wants(t, want...)
 		db.closeRecorder(t, p)
@@ -258,7 +258,7 @@ func TestMigration_DroppedTableIsFullyRead(t *testing.T) {
 	}
 }
 
-func TestMigration_StoresOrderOfPrimaryKeyColumns(t *testing.T) {
+func TestCapturedTableList_RecordsPrimaryKeyColumnOrderAndItsChanges(t *testing.T) {
 	db := newDatabase(t, `CREATE TABLE pair (b int, "a""[b" int, PRIMARY KEY ("a""[b", b))`)
 	p := db.begin(t, columns{"public.pair": nil})
 	order := func(want string) func() bool {
@@ -304,7 +304,7 @@ func TestMigration_RecordsMissedChangesWhenMessageKeysChange(t *testing.T) {
 				}
 				db.run(t, c.work, "CREATE TABLE another (id int PRIMARY KEY)")
 				if down {
-					p = openRecorder(t, db.open(t, selectorFromRules(t, c.rules...)), p.pos, p.memory.NextRun())
+					p = openRecorder(t, db.open(t, selectorFromRules(t, c.rules...)), p.pos, p.memory.AfterPipelineRestart())
 				}
 				// When the new table is covered, the key of public.t has been checked.
 				eventually(t, func() bool { return slices.Contains(covered(p.memory), "public.another") })

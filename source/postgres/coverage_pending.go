@@ -31,16 +31,16 @@ const explainWaitAfter = 5 * time.Second
 
 // startCapturingNewTables records each table that is new in the publication as captured, once the
 // transactions that were open when it was added have ended.
-func (ct *coverageTracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) error {
+func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx.Conn) error {
 	covered := ct.memory.CapturedTables()
 	pending := ct.tablesAwaitingCapture(covered)
 	if len(pending) == 0 {
-		clear(ct.joining)
+		clear(ct.awaitingCapture)
 		return nil
 	}
 	// Allocate a transaction ID only now that the catalog shows the tables in the publication.
 	// Every transaction that wrote to them before they were added then has a lower ID.
-	oldest, own, err := ct.xidsForNewTableWait(ctx, conn, pending)
+	oldest, own, err := ct.oldestXIDAndNewXIDIfTableAdded(ctx, conn, pending)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (ct *coverageTracker) startCapturingNewTables(ctx context.Context, conn *pg
 	empty := map[uint32]bool{} // by table: no rows of it are missing
 	waiting := map[string]*tableAwaitingCapture{}
 	for _, e := range pending {
-		c := ct.joining[e.Membership]
+		c := ct.awaitingCapture[e.Membership]
 		if c == nil {
 			c = &tableAwaitingCapture{barrier: own, since: time.Now()}
 			if c.empty, err = isTableEmpty(ctx, conn, e.OID); err != nil {
@@ -64,14 +64,14 @@ func (ct *coverageTracker) startCapturingNewTables(ctx context.Context, conn *pg
 		waiting[e.Membership] = c
 		ct.logBlockingTransaction(ctx, conn, e, c)
 	}
-	ct.joining = waiting
+	ct.awaitingCapture = waiting
 	if len(ready) == 0 {
 		return nil
 	}
 	ready, later, err := ct.invalidateWalsenderCache(ctx, conn, ready)
 	for _, e := range later {
 		// With no transaction ID to wait for, the table is tried again at the next catalog poll.
-		ct.joining[e.Membership] = &tableAwaitingCapture{since: time.Now(), empty: empty[e.OID]}
+		ct.awaitingCapture[e.Membership] = &tableAwaitingCapture{since: time.Now(), empty: empty[e.OID]}
 	}
 	if err != nil || len(ready) == 0 {
 		return err
@@ -79,23 +79,24 @@ func (ct *coverageTracker) startCapturingNewTables(ctx context.Context, conn *pg
 	for _, e := range ready {
 		empty[e.OID] = !ct.skipped.takeRowsSkippedFlag(e.OID) && empty[e.OID]
 	}
-	ct.skipped.invalidateSkipDecisions()
+	ct.skipped.makeDecoderRecheckTables()
 	// The transactions that were open when the tables were added have now ended. So the server
 	// sends every change of these tables that commits after the current end of the WAL.
 	end, err := endOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
-	if err := ct.storeTablesAsCaptured(ctx, covered, ready, empty, ct.positionAt(end)); err != nil {
+	if err := ct.addToCapturedTableList(ctx, covered, ready, empty, ct.lsnToPosition(end)); err != nil {
 		return err
 	}
-	return ct.recordGapsForSkippedRows(ctx, conn, ready)
+	return ct.recordRowsSkippedAtCaptureStart(ctx, conn, ready)
 }
 
-// recordGapsForSkippedRows records missed changes if the decoder skipped rows of a table just while
-// its capture was starting. That happens if the table loses its primary key at that moment.
-func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
-	ct.skipped.invalidateSkipDecisions()
+// recordRowsSkippedAtCaptureStart records missed changes if the decoder skipped rows of a table
+// just while its capture was starting. That happens if the table loses its primary key at that
+// moment.
+func (ct *captureTracker) recordRowsSkippedAtCaptureStart(ctx context.Context, conn *pgx.Conn, newTables []inventoryEntry) error {
+	ct.skipped.makeDecoderRecheckTables()
 	newTables = slices.DeleteFunc(newTables, func(e inventoryEntry) bool { return !ct.skipped.takeRowsSkippedFlag(e.OID) })
 	if len(newTables) == 0 {
 		return nil
@@ -106,7 +107,7 @@ func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *p
 	}
 	gaps := make([]source.Gap, len(newTables))
 	for i, e := range newTables {
-		gaps[i] = source.Gap{Table: e.Name, To: ct.positionAt(end), Cause: causeInterrupted}
+		gaps[i] = source.Gap{Table: e.Name, To: ct.lsnToPosition(end), Cause: causeInterrupted}
 	}
 	return ct.memory.SaveCapturedTables(ctx, ct.memory.CapturedTables(), gaps)
 }
@@ -125,7 +126,7 @@ func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *p
 // If our role cannot alter the publication, or the publication does not list tables by name, the
 // stream has to reconnect instead, because the cache is per connection. The stream ends once the
 // LSN at which the older transactions had ended is confirmed.
-func (ct *coverageTracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
+func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
 	if !hasWalsenderCacheBug(ct.last.publication.Server) {
 		return ready, nil, nil
 	}
@@ -195,13 +196,13 @@ func hasWalsenderCacheBug(version int) bool {
 	return false
 }
 
-// capturedMembershipIDs returns the IDs of the captured tables' entries in the publication. It
-// omits tables whose capture is interrupted.
-func capturedMembershipIDs(covered []source.Coverage) map[string]bool {
+// publicationEntryIDsOfCaptured returns the IDs of the captured tables' entries in the publication.
+// It omits tables whose capture is interrupted.
+func publicationEntryIDsOfCaptured(covered []source.Coverage) map[string]bool {
 	list := make(map[string]bool, len(covered))
 	for _, c := range covered {
 		if c.Until == "" {
-			membership, _ := splitMembershipAndPrimaryKey(c.ID)
+			membership, _ := decodeCapturedTableID(c.ID)
 			list[membership] = true
 		}
 	}
@@ -210,20 +211,20 @@ func capturedMembershipIDs(covered []source.Coverage) map[string]bool {
 
 // tablesAwaitingCapture returns the tables that are in the Postgres publication and can be
 // captured, but are not yet in the pipeline's list of captured tables.
-func (ct *coverageTracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
-	known := capturedMembershipIDs(covered)
+func (ct *captureTracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
+	known := publicationEntryIDsOfCaptured(covered)
 	var pending []inventoryEntry
 	for _, e := range ct.last.entries {
-		if e.Published && !known[e.Membership] && !ct.uncoverable[e.Name] && ct.source.selector.Captures(e.Name) {
+		if e.Published && !known[e.Membership] && !ct.uncapturable[e.Name] && ct.source.selector.Captures(e.Name) {
 			pending = append(pending, e)
 		}
 	}
 	return pending
 }
 
-// storeTablesAsCaptured adds the ready tables to the list of captured tables, and saves the list.
+// addToCapturedTableList adds the ready tables to the list of captured tables, and saves the list.
 // For each table that may have had earlier changes, it records that those up to since were missed.
-func (ct *coverageTracker) storeTablesAsCaptured(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, since source.Position) error {
+func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, since source.Position) error {
 	// Both maps are keyed by table name; joining holds the OIDs.
 	gaps, joining := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
 	for _, e := range ready {
@@ -239,7 +240,7 @@ func (ct *coverageTracker) storeTablesAsCaptured(ctx context.Context, covered []
 		if joins {
 			// Record missed changes even for an empty table: consumers may still hold deleted rows.
 			cause := causeInterrupted
-			if oid != parseTableOIDFromEntryID(c.ID) {
+			if oid != parseOIDFromCapturedTableID(c.ID) {
 				cause = source.Recreated
 			}
 			gaps[c.Table] = source.Gap{Table: c.Table, To: since, Cause: cause}
@@ -247,7 +248,7 @@ func (ct *coverageTracker) storeTablesAsCaptured(ctx context.Context, covered []
 		return joins
 	})
 	for _, e := range ready {
-		id, err := joinMembershipAndPrimaryKey(e.Membership, ct.source.keys.lastKey(e.OID, nil))
+		id, err := encodeCapturedTableID(e.Membership, ct.source.keys.newestMatchingKey(e.OID, nil))
 		if err != nil {
 			return err
 		}
@@ -275,12 +276,12 @@ func (ct *coverageTracker) storeTablesAsCaptured(ctx context.Context, covered []
 	return nil
 }
 
-// xidsForNewTableWait returns the ID of the oldest open transaction. If a table has just appeared
-// in the publication, it also allocates a new ID: capture of that table must wait for all
+// oldestXIDAndNewXIDIfTableAdded returns the ID of the oldest open transaction. If a table has just
+// appeared in the publication, it also allocates a new ID: capture of that table must wait for all
 // transactions with a lower one. Otherwise newXID is 0.
-func (ct *coverageTracker) xidsForNewTableWait(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
-	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.joining[e.Membership] == nil }) {
-		return oldestAndNewXID(ctx, conn)
+func (ct *captureTracker) oldestXIDAndNewXIDIfTableAdded(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
+	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.awaitingCapture[e.Membership] == nil }) {
+		return readOldestXIDAndAllocateNew(ctx, conn)
 	}
 	oldest, err = oldestOpenXID(ctx, conn)
 	return oldest, 0, err
@@ -293,11 +294,11 @@ func oldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error
 	return oldest, classifyError(err, "checking for open transactions")
 }
 
-// oldestAndNewXID returns the ID of the oldest open transaction, and allocates a new ID, which is
-// higher than all earlier ones. pg_snapshot_xmax is no substitute: it is only one past the newest
-// finished transaction, and may itself be the ID of an open one. Each allocation writes a small WAL
-// record, so call this only when an ID is needed.
-func oldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
+// readOldestXIDAndAllocateNew returns the ID of the oldest open transaction, and allocates a new
+// ID, which is higher than all earlier ones. pg_snapshot_xmax is no substitute: it is only one past
+// the newest finished transaction, and may itself be the ID of an open one. Each allocation writes
+// a small WAL record, so call this only when an ID is needed.
+func readOldestXIDAndAllocateNew(ctx context.Context, conn *pgx.Conn) (oldestOpen, allocated int64, err error) {
 	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldestOpen, &allocated)
 	return oldestOpen, allocated, classifyError(err, "allocating a transaction id")
 }
@@ -327,7 +328,7 @@ func isTableEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool
 }
 
 // logBlockingTransaction logs, once each, the open transactions that delay a new table's capture.
-func (ct *coverageTracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *tableAwaitingCapture) {
+func (ct *captureTracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *tableAwaitingCapture) {
 	if time.Since(c.since) < explainWaitAfter {
 		return
 	}
@@ -371,22 +372,22 @@ func (n *loggedProblems) forgetResolved(problems map[string]error) {
 // CaptureProblems returns, by table, why not all changes of a configured table are captured, as of
 // the last catalog poll. It is empty if there is no such table.
 func (s *Source) CaptureProblems() map[string]error {
-	if why := s.uncovered.Load(); why != nil {
+	if why := s.captureProblems.Load(); why != nil {
 		return maps.Clone(*why)
 	}
 	return nil
 }
 
-// storeCaptureProblems saves, for CaptureProblems, why tables were not captured at the last catalog
-// poll.
-func (ct *coverageTracker) storeCaptureProblems() {
+// saveWhyTablesAreNotCaptured saves, for CaptureProblems, why tables were not captured at the last
+// catalog poll.
+func (ct *captureTracker) saveWhyTablesAreNotCaptured() {
 	why := maps.Clone(ct.problems)
 	for _, e := range ct.last.entries {
-		if c := ct.joining[e.Membership]; c != nil {
+		if c := ct.awaitingCapture[e.Membership]; c != nil {
 			why[e.Name] = errors.New("the table is in the publication, and will be captured once " + c.describeWait())
 		}
 	}
-	ct.source.uncovered.Store(&why)
+	ct.source.captureProblems.Store(&why)
 }
 
 // describeWait describes the transactions that have to end before the table's capture starts.

@@ -10,10 +10,10 @@ import (
 // addToPublication adds new tables to the publication. A table that cannot be added is not
 // captured, and the reason is logged once. It must not block the others, or retained WAL would fill
 // the server's disk.
-func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) error {
-	clear(ct.uncoverable)
+func (ct *captureTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []table) error {
+	clear(ct.uncapturable)
 	registered := ct.memory.CapturedTables()
-	uncoverable, covered := ct.source.uncapturableTables(inv.publication, storedTableNames(registered, inv.hasTable), found), capturedMembershipIDs(registered)
+	uncoverable, covered := ct.source.uncapturableTables(inv.publication, namesOfTablesOwningTopics(registered, inv.hasTable), found), publicationEntryIDsOfCaptured(registered)
 	fit, added := map[uint32]bool{}, false
 	for i := range found {
 		t := &found[i]
@@ -26,7 +26,7 @@ func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn,
 			// other problems.
 			err = ct.source.requirePublishable(inv.publication, t)
 		case e.Published:
-			ct.uncoverable[t.Name], fit[t.OID] = err != nil, err == nil
+			ct.uncapturable[t.Name], fit[t.OID] = err != nil, err == nil
 		case err == nil:
 			err = extendPublication(ctx, conn, inv.publication, []table{*t})
 			fit[t.OID], added = err == nil, added || err == nil
@@ -62,7 +62,7 @@ func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn,
 }
 
 // logProblem records why a table is not captured, and logs the reason unless it was logged before.
-func (ct *coverageTracker) logProblem(ctx context.Context, table string, err error) {
+func (ct *captureTracker) logProblem(ctx context.Context, table string, err error) {
 	ct.problems[table] = err
 	if ct.source.logged.recordIfNew(table, err.Error()) {
 		ct.source.log.WarnContext(ctx, "a table matches a rule, but some of its changes cannot be published", "table", table, "err", err)

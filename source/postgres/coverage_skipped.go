@@ -21,7 +21,7 @@ import (
 // table that a dump restore loads before adding its key. Its rows must not block other tables, and
 // are missing from Kafka until its capture starts.
 //
-// The decoder runs concurrently with the coverageTracker, which starts a table's capture in three
+// The decoder runs concurrently with the captureTracker, which starts a table's capture in three
 // steps. First it makes the decoder discard its cached decisions to skip tables. Then it reads the
 // end of the WAL. Last it saves the table as captured, with all changes up to that position
 // recorded as missed. That record includes the rows skipped before the first step. Rows that are
@@ -30,36 +30,37 @@ type skippedTables struct {
 	source  *Source
 	memory  *lockedPipelineState
 	catalog *catalogClient
-	// generation is incremented when the decoder must decide again which tables to skip, because
-	// the capture of a table may soon start.
-	generation atomic.Uint64
+	// decisionVersion is incremented when the decoder must decide again which tables to skip,
+	// because the capture of a table may soon start.
+	decisionVersion atomic.Uint64
 
 	mu sync.Mutex
-	// coverable holds the published tables that can be captured, as of the last call to
+	// capturable holds the published tables that can be captured, as of the last call to
 	// addToPublication.
-	coverable map[uint32]bool
-	skipped   map[uint32]bool // tables of which rows were skipped
+	capturable map[uint32]bool
+	skipped    map[uint32]bool // tables of which rows were skipped
 
 	// Only the stream's goroutine uses the fields below. capturedNames caches the names of the
 	// captured tables by OID. The cache is valid while capturedNamesVersion equals decisionVersion.
-	covered   map[uint32]string
-	coveredIn uint64
-	// gaveUp remembers the uncaptured tables whose undecodable rows are skipped. Each entry holds
-	// decisionVersion plus 1, so that it expires when that counter changes and 0 means no entry.
-	gaveUp map[uint32]uint64
-	lost   lostRows
+	capturedNames        map[uint32]string
+	capturedNamesVersion uint64
+	// skippedAtVersion remembers the uncaptured tables whose undecodable rows are skipped. Each
+	// entry holds decisionVersion plus 1, so that it expires when that counter changes and 0 means
+	// no entry.
+	skippedAtVersion map[uint32]uint64
+	lost             undecodableRows
 }
 
 // capturedTableName returns a table's name in the list of captured tables, or "" if it is not in
 // the list. The names are cached, because reading the whole list for each table would take
 // quadratic time. The cache is invalidated when a table stops being captured.
 func (o *skippedTables) capturedTableName(oid uint32) string {
-	now := o.generation.Load()
-	if o.coveredIn == now && o.covered[oid] != "" {
-		return o.covered[oid]
+	now := o.decisionVersion.Load()
+	if o.capturedNamesVersion == now && o.capturedNames[oid] != "" {
+		return o.capturedNames[oid]
 	}
-	o.covered, o.coveredIn = o.capturedNamesByOID(), now
-	return o.covered[oid]
+	o.capturedNames, o.capturedNamesVersion = o.capturedNamesByOID(), now
+	return o.capturedNames[oid]
 }
 
 // capturedNamesByOID returns the names in the pipeline's list of captured tables, except for tables
@@ -68,7 +69,7 @@ func (o *skippedTables) capturedNamesByOID() map[uint32]string {
 	all := map[uint32]string{}
 	for _, c := range o.memory.CapturedTables() {
 		if c.Until == "" {
-			all[parseTableOIDFromEntryID(c.ID)] = c.Table
+			all[parseOIDFromCapturedTableID(c.ID)] = c.Table
 		}
 	}
 	return all
@@ -77,8 +78,8 @@ func (o *skippedTables) capturedNamesByOID() map[uint32]string {
 // OnUndecodableRow implements pgoutput.SkipPolicy. A row of a captured table is skipped only if a
 // backfill can resend the table.
 func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
-	now := o.generation.Load() + 1 // never 0
-	if o.gaveUp[oid] == now {
+	now := o.decisionVersion.Load() + 1 // never 0
+	if o.skippedAtVersion[oid] == now {
 		return nil
 	}
 	if covered := o.capturedTableName(oid); covered != "" {
@@ -87,27 +88,27 @@ func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name s
 	if !o.markSkipped(ctx, oid, name, why) { // its capture has just started
 		return o.skipUndecodableRow(ctx, oid, o.capturedNamesByOID()[oid], why)
 	}
-	o.gaveUp[oid] = now
+	o.skippedAtVersion[oid] = now
 	return nil
 }
 
-// SkipsTable reports whether the rows of a captured table are skipped.
-func (o *skippedTables) SkipsTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
+// ShouldSkipRowsOfTable reports whether the rows of a captured table are skipped.
+func (o *skippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
 	registered := o.capturedTableName(oid)
 	if registered == name || registered == "" && o.canBeCaptured(oid) {
 		return false, nil
 	}
 	err = o.catalog.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		skips, err = o.shouldSkipTable(ctx, conn, oid, name, registered)
+		skips, err = o.shouldSkipNewOrRenamedTable(ctx, conn, oid, name, registered)
 		return err
 	})
 	return skips, err
 }
 
-// shouldSkipTable queries the catalog to decide whether the decoder should skip the rows of a table
-// that is new or was just renamed. registered is the table's old name in the list of captured
-// tables, or "" if the table is not in the list.
-func (o *skippedTables) shouldSkipTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
+// shouldSkipNewOrRenamedTable queries the catalog to decide whether the decoder should skip the
+// rows of a table that is new or was just renamed. registered is the table's old name in the list
+// of captured tables, or "" if the table is not in the list.
+func (o *skippedTables) shouldSkipNewOrRenamedTable(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	var others []string // configured tables that may be captured first, and take the same topic
 	exist := map[string]bool{}
 	found, err := listTables(ctx, conn, func(other string) bool {
@@ -127,8 +128,8 @@ func (o *skippedTables) shouldSkipTable(ctx context.Context, conn *pgx.Conn, oid
 	if err != nil {
 		return false, err
 	}
-	p.markGeneratedColumnsSent(found)
-	why := o.source.uncapturableTables(p, append(storedTableNames(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
+	p.acceptPublishedGeneratedKeys(found)
+	why := o.source.uncapturableTables(p, append(namesOfTablesOwningTopics(o.memory.CapturedTables(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
@@ -141,8 +142,8 @@ func (o *skippedTables) requireNoTopicConflict(name string, exist map[string]boo
 		return nil
 	}
 	exists := func(other string) bool { return exist[other] }
-	others := slices.DeleteFunc(storedTableNames(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
-	if why := known.Refused(append(others, name))[name]; why != nil {
+	others := slices.DeleteFunc(namesOfTablesOwningTopics(o.memory.CapturedTables(), exists), func(other string) bool { return !exists(other) })
+	if why := known.TablesWithUnusableTopic(append(others, name))[name]; why != nil {
 		// Use %s and not %w: a wrapped Fault would keep the pipeline from restarting.
 		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
 			"the pipeline restarts and skips the table: %s", name, why.Error())
@@ -154,19 +155,19 @@ func (o *skippedTables) requireNoTopicConflict(name string, exist map[string]boo
 func (o *skippedTables) canBeCaptured(oid uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.coverable[oid]
+	return o.capturable[oid]
 }
 
 func (o *skippedTables) setCapturableTables(fit map[uint32]bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.coverable = fit
+	o.capturable = fit
 }
 
 // markSkipped flags a table as having skipped rows. It returns false if the table's capture has
 // started meanwhile, so that its rows must not be skipped. It sets the flag before it reads the
 // list of captured tables. So if the table is added to the list concurrently, either this function
-// sees the table, or the coverageTracker sees the flag and records the rows as missed.
+// sees the table, or the captureTracker sees the flag and records the rows as missed.
 func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
 	o.mu.Lock()
 	first := !o.skipped[oid]
@@ -185,12 +186,12 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 	return true
 }
 
-// Generation returns a counter that changes whenever the decoder must decide again which tables to
-// skip. It implements pgoutput.SkipPolicy.
-func (o *skippedTables) Generation() uint64 { return o.generation.Load() }
+// DecisionVersion returns a counter that changes whenever the decoder must decide again which
+// tables to skip. It implements pgoutput.SkipPolicy.
+func (o *skippedTables) DecisionVersion() uint64 { return o.decisionVersion.Load() }
 
-// invalidateSkipDecisions makes the decoder decide again about the tables that it skips.
-func (o *skippedTables) invalidateSkipDecisions() { o.generation.Add(1) }
+// makeDecoderRecheckTables makes the decoder decide again about the tables that it skips.
+func (o *skippedTables) makeDecoderRecheckTables() { o.decisionVersion.Add(1) }
 
 // takeRowsSkippedFlag reports whether rows of a table were skipped, and clears the record.
 func (o *skippedTables) takeRowsSkippedFlag(oid uint32) bool {
@@ -205,13 +206,13 @@ func (o *skippedTables) takeRowsSkippedFlag(oid uint32) bool {
 // undecodable rows. Each write is a Raft command that lists all captured tables.
 const minGapInterval = time.Second
 
-// lostRows tracks rows of captured tables that were skipped because they cannot be decoded. The
-// stream's position does not pass such a row until the loss is saved in Raft, so that a backfill is
-// certain to resend the table.
-type lostRows struct {
-	tables       map[string]string // table name to decoding error, for losses not yet saved
-	readable     map[uint32]bool   // tables that a backfill can read
-	registeredAt time.Time
+// undecodableRows tracks rows of captured tables that were skipped because they cannot be decoded.
+// The stream's position does not pass such a row until the loss is saved in Raft, so that a
+// backfill is certain to resend the table.
+type undecodableRows struct {
+	tables   map[string]string // table name to decoding error, for losses not yet saved
+	readable map[uint32]bool   // tables that a backfill can read
+	savedAt  time.Time
 }
 
 // skipUndecodableRow skips a row of a captured table. If no backfill could resend the row, it
@@ -264,19 +265,19 @@ func (s *Source) probeTableRead(ctx context.Context, table string) error {
 	return err
 }
 
-// nextSaveTime returns the earliest time at which the tables with undecodable rows may be saved as
-// having missed changes. Saves are rate-limited, because each is a Raft write. It returns the zero
-// time if there is nothing to save.
-func (l *lostRows) nextSaveTime() time.Time {
+// nextRaftWriteTime returns the earliest time at which the tables with undecodable rows may be
+// saved as having missed changes. Saves are rate-limited, because each is a Raft write. It returns
+// the zero time if there is nothing to save.
+func (l *undecodableRows) nextRaftWriteTime() time.Time {
 	if len(l.tables) == 0 {
 		return time.Time{}
 	}
-	return l.registeredAt.Add(minGapInterval)
+	return l.savedAt.Add(minGapInterval)
 }
 
-// register records missed changes for each table with rows skipped since the last call. upTo is the
-// end of the last transaction read.
-func (o *skippedTables) register(ctx context.Context, upTo source.Position) error {
+// saveSkippedRowsAsMissed records missed changes for each table with rows skipped since the last
+// call. upTo is the end of the last transaction read.
+func (o *skippedTables) saveSkippedRowsAsMissed(ctx context.Context, upTo source.Position) error {
 	if len(o.lost.tables) == 0 {
 		return nil
 	}
@@ -284,10 +285,10 @@ func (o *skippedTables) register(ctx context.Context, upTo source.Position) erro
 	for _, table := range slices.Sorted(maps.Keys(o.lost.tables)) {
 		gaps = append(gaps, source.Gap{Table: table, To: upTo, Cause: o.lost.tables[table]})
 	}
-	if err := o.memory.addGaps(ctx, gaps); err != nil {
+	if err := o.memory.recordMissedChanges(ctx, gaps); err != nil {
 		return err
 	}
 	clear(o.lost.tables)
-	o.lost.registeredAt = time.Now()
+	o.lost.savedAt = time.Now()
 	return nil
 }

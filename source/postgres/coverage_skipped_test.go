@@ -60,7 +60,7 @@ func TestSkipped_UnpublishableTableDoesNotBlockOthers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := openRecorder(t, s, head, memory.NextRun())
+			p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 			db.run(t, append(c.later, "INSERT INTO t VALUES (1)")...)
 			p.wants(t, "public.t c id=1")
 			eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.CaptureProblems()["public.odd"]), c.why) })
@@ -82,12 +82,12 @@ type keyed []string
 
 func (k keyed) Captures(table string) bool { return slices.Contains(k, table) }
 
-func (k keyed) Columns(table string, all, primary []string) ([]string, error) {
+func (k keyed) WantedColumns(table string, all, primary []string) ([]string, error) {
 	rules, err := route.New("shop", []route.Rule{{Match: "*.*"}}, route.Encoding{})
 	if err != nil {
 		return nil, err
 	}
-	return rules.Columns(table, all, primary)
+	return rules.WantedColumns(table, all, primary)
 }
 
 func (keyed) Key(_ string, primary []string) []string { return primary }
@@ -102,7 +102,7 @@ func TestSkipped_DroppedKeylessTableDoesNotBlockOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "CREATE TABLE scratch AS SELECT 1 AS n", "INSERT INTO scratch VALUES (2)", "DROP TABLE scratch", "INSERT INTO t VALUES (1)")
-	openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun()).wants(t, "public.t c id=1")
+	openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart()).wants(t, "public.t c id=1")
 }
 
 // openAll opens a source for all tables, with topics named after the unqualified table names, and
@@ -123,7 +123,7 @@ func (db *database) openAll(t *testing.T) (*postgres.Source, *sourcetest.FakeSta
 
 // A topic belongs to the covered table, or else to the older one. A table of the same name in
 // another schema does not block it.
-func TestSkipped_TopicConflictDoesNotBlockOthers(t *testing.T) {
+func TestTopicConflict_SecondTableIsSkippedAndFirstIsStillPublished(t *testing.T) {
 	schema := []string{"CREATE SCHEMA archive", "CREATE TABLE archive.products (id int PRIMARY KEY)"}
 	for _, first := range []bool{true, false} {
 		before, after := []string{"CREATE TABLE products (id int PRIMARY KEY)"}, schema
@@ -133,7 +133,7 @@ func TestSkipped_TopicConflictDoesNotBlockOthers(t *testing.T) {
 		db := newDatabase(t, before...)
 		s, memory, head := db.openAll(t)
 		db.run(t, after...)
-		p := openRecorder(t, s, head, memory.NextRun())
+		p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 		db.run(t, "INSERT INTO archive.products VALUES (1)", "INSERT INTO products VALUES (2)")
 		p.wants(t, "public.products c id=2")
 		if why := fmt.Sprint(s.CaptureProblems()["archive.products"]); !strings.Contains(why, "topic products would be shared by") {
@@ -145,10 +145,10 @@ func TestSkipped_TopicConflictDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
-func TestSkipped_NewTableWithNameOfRenamedTableIsPublished(t *testing.T) {
+func TestTopicConflict_NewTableTakesOverTopicOfTableMovedToAnotherSchema(t *testing.T) {
 	db := newDatabase(t, "CREATE SCHEMA archive", "CREATE TABLE events (id int PRIMARY KEY)")
 	s, memory, head := db.openAll(t)
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO events VALUES (1)", "BEGIN; ALTER TABLE events SET SCHEMA archive; CREATE TABLE events (id int PRIMARY KEY); COMMIT")
 	p.wants(t, "public.events c id=1")
 	eventually(t, func() bool {
@@ -156,13 +156,13 @@ func TestSkipped_NewTableWithNameOfRenamedTableIsPublished(t *testing.T) {
 	})
 	db.run(t, "INSERT INTO archive.events VALUES (2)", "INSERT INTO events VALUES (3)")
 	p.wants(t, "public.events c id=1", "public.events c id=3")
-	if err := s.UnpublishUnwritableTables(t.Context(), p.pos); err != nil || s.CaptureProblems()["public.events"] != nil || s.CaptureProblems()["archive.events"] == nil {
+	if err := s.UnpublishTablesWithFailingDML(t.Context(), p.pos); err != nil || s.CaptureProblems()["public.events"] != nil || s.CaptureProblems()["archive.events"] == nil {
 		t.Errorf("got %v and %q left out during a pause, want the archive alone", err, s.CaptureProblems())
 	}
 }
 
 // After the last changes of a dropped table were read, another table can get its topic.
-func TestSkipped_DroppedTableFreesTopic(t *testing.T) {
+func TestTopicConflict_DroppingATableFreesItsTopicForAnotherTable(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY)")
 	rules, err := route.New("shop", []route.Rule{{Match: "*.*"}}, route.Encoding{})
 	if err != nil {
@@ -184,7 +184,7 @@ func TestSkipped_DroppedTableFreesTopic(t *testing.T) {
 }
 
 // A waiting pipeline is reopened every few seconds, and must not log the same problem each time.
-func TestSkipped_RetriesDoNotRepeatWarnings(t *testing.T) {
+func TestUncapturableTable_IsLoggedOnlyOnceAcrossStreamRestarts(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE odd (id int)")
 	s, log := sourceWithLog(t, db.url, db.conn.Config().Database, columns{"public.t": nil, "public.odd": {"id"}})
 	memory := sourcetest.NewState()
@@ -193,7 +193,7 @@ func TestSkipped_RetriesDoNotRepeatWarnings(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 3 {
-		p := openRecorder(t, s, head, memory.NextRun())
+		p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 		if err := p.stream.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -219,7 +219,7 @@ func streamWithUnreadableRows(t *testing.T, db *database, url string, skips bool
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "ALTER TABLE t REPLICA IDENTITY DEFAULT")
 	return p
 }
@@ -229,7 +229,7 @@ func tablesWithUnreadableRows(t *testing.T) *database {
 }
 
 // The second change comes within minGapInterval of the first, so storing its gap is delayed.
-func TestSkipped_GapIsStoredBeforePositionAdvances(t *testing.T) {
+func TestUndecodableRow_IsRecordedAsMissedBeforePositionMovesPastIt(t *testing.T) {
 	db := tablesWithUnreadableRows(t)
 	p := streamWithUnreadableRows(t, db, db.url, true)
 	// Unlike query and lsnOf, these two open no connection, which may take most of that second.
@@ -272,7 +272,7 @@ func TestSkipped_GapIsStoredBeforePositionAdvances(t *testing.T) {
 }
 
 func TestSuite_DetectsPlantedBugThatForgetsSkippedRows(t *testing.T) {
-	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestSkipped_GapIsStoredBeforePositionAdvances")
+	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestUndecodableRow_IsRecordedAsMissedBeforePositionMovesPastIt")
 }
 
 func TestSkipped_UnreadableRowStopsStreamIfBackfillCannotResend(t *testing.T) {

@@ -118,7 +118,7 @@ func olderTransaction(t *testing.T, read bool) {
 		t.Fatal(err)
 	}
 	wanted["public.late"] = nil
-	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
+	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart())
 	if read {
 		db.run(t, "INSERT INTO late VALUES (1)")
 		p.wants(t, "public.late c id=1") // published although the table is not covered yet
@@ -148,7 +148,7 @@ func olderTransaction(t *testing.T, read bool) {
 
 // On an idle server, the end of a snapshot (pg_snapshot_xmax) is the id of the open transaction
 // itself, not a higher one. So this test needs a server of its own.
-func TestCapture_NewTableWaitsForOpenTransactionWithNewestXID(t *testing.T) {
+func TestNewTable_CaptureWaitsForOpenTransactionOnOtherwiseIdleServer(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, map[string]string{"autovacuum": "off"})
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {
@@ -165,7 +165,7 @@ func TestCapture_NewTableWaitsForOpenTransactionWithNewestXID(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)")
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	open := connectTo(t, db.url)
 	db.run(t, "BEGIN", "ALTER PUBLICATION shop ADD TABLE late")
 	open.run(t, "BEGIN", "INSERT INTO late VALUES (1)") // the server does not send this row
@@ -219,7 +219,7 @@ func TestCapture_RecordsMissedChangesAfterTableIsRecreated(t *testing.T) {
 	db.run(t, "DROP TABLE u")
 	eventually(t, func() bool { return slices.Equal(covered(p.memory), []string{"public.t"}) })
 	db.closeRecorder(t, p)
-	p = openRecorder(t, db.open(t, columns{"public.t": nil, "public.u": nil}), p.pos, p.memory.NextRun())
+	p = openRecorder(t, db.open(t, columns{"public.t": nil, "public.u": nil}), p.pos, p.memory.AfterPipelineRestart())
 	db.run(t, "CREATE TABLE u (id int PRIMARY KEY)")
 	if gap := gapOf(t, p.memory, "public.u"); gap.Cause != source.Recreated || gap.To == "" {
 		t.Errorf("got the gap %+v, want one because of %q", gap, source.Recreated)
@@ -246,11 +246,11 @@ func TestCapture_RecordsMissedChangesIfPublicationOmitsOperations(t *testing.T) 
 	}
 	db.run(t, "INSERT INTO t VALUES (1)", "DELETE FROM t")
 	s := db.open(t, wanted)
-	if _, err := s.Open(t.Context(), p.pos, p.memory.NextRun()); kafkasync.ClassOf(err) != kafkasync.Wait {
+	if _, err := s.Open(t.Context(), p.pos, p.memory.AfterPipelineRestart()); kafkasync.ClassOf(err) != kafkasync.Wait {
 		t.Errorf("got %v, want to wait for the publication again", err)
 	}
 	db.run(t, "ALTER PUBLICATION "+publication+" SET (publish = 'insert, update, delete, truncate')")
-	p = openRecorder(t, s, p.pos, p.memory.NextRun())
+	p = openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart())
 	for _, table := range []string{"public.t", "public.u"} {
 		gapOf(t, p.memory, table)
 	}
@@ -279,7 +279,7 @@ func TestCapture_RecordsMissedChangesIfPublicationBrieflyOmitsOperations(t *test
 			missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
 			db.run(t, "ALTER PUBLICATION "+publication+" SET (publish = 'insert, update, delete, truncate')", "COMMIT")
 			if !reading {
-				p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
+				p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart())
 			}
 			db.gapHolds(t, p.memory, missing)
 		})
@@ -330,7 +330,7 @@ func TestCapture_RecordsMissedChangesIfTableIsUnpublishedBetweenRuns(t *testing.
 	db.closeRecorder(t, p)
 	db.run(t, "ALTER PUBLICATION "+publication+" DROP TABLE t", "INSERT INTO t VALUES (3)", "ALTER PUBLICATION "+publication+" ADD TABLE t")
 	missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
-	db.gapHolds(t, openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun()).memory, missing)
+	db.gapHolds(t, openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart()).memory, missing)
 }
 
 // gapHolds waits until public.t has a gap, and checks that the gap contains the LSN at.

@@ -14,15 +14,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// trackerFixture is a coverageTracker without a stream, so that the test decides when it refreshes.
+// trackerFixture is a captureTracker without a stream, so that the test decides when it refreshes.
 type trackerFixture struct {
 	*dualFormatReader
-	*coverageTracker
+	*captureTracker
 
 	notes *sourcetest.FakeState
 }
 
-// newTrackerFixture opens a coverageTracker for a new pipeline.
+// newTrackerFixture opens a captureTracker for a new pipeline.
 func newTrackerFixture(t *testing.T, r *dualFormatReader, selector source.Selector) *trackerFixture {
 	t.Helper()
 	s, notes := r.source(t, selector), sourcetest.NewState()
@@ -34,8 +34,8 @@ func newTrackerFixture(t *testing.T, r *dualFormatReader, selector source.Select
 	if err != nil {
 		t.Fatal(err)
 	}
-	ct := &trackerFixture{dualFormatReader: r, coverageTracker: s.newCoverageTracker(notes), notes: notes}
-	if _, err := ct.initialSync(t.Context(), r.conn, at); err != nil {
+	ct := &trackerFixture{dualFormatReader: r, captureTracker: s.newCaptureTracker(notes), notes: notes}
+	if _, err := ct.syncPublicationAtStreamStart(t.Context(), r.conn, at); err != nil {
 		t.Fatal(err)
 	}
 	return ct
@@ -51,7 +51,7 @@ func newSharedTrackerFixture(t *testing.T, selector source.Selector, schema ...s
 
 func (ct *trackerFixture) refreshOnce(t *testing.T) {
 	t.Helper()
-	if err := ct.refresh(t.Context(), ct.conn); err != nil {
+	if err := ct.pollCatalog(t.Context(), ct.conn); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -118,7 +118,7 @@ func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 	}
 	ct.refreshOnce(t)
 	ct.run(t, update)
-	if why := fmt.Sprint(ct.coverageTracker.source.CaptureProblems()["public.t"]); ct.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
+	if why := fmt.Sprint(ct.captureTracker.source.CaptureProblems()["public.t"]); ct.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
 		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", ct.last.entries, why)
 	}
 	ct.run(t, "ALTER TABLE b ADD PRIMARY KEY (id)")
@@ -207,19 +207,19 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 				if err := ct.conn.QueryRow(t.Context(), "SELECT coalesce(to_regclass('archive.events')::oid, 0)").Scan(&moved); err != nil {
 					t.Fatal(err)
 				}
-				if skips, err := ct.skipped.SkipsTable(t.Context(), moved, "archive.events"); i == 0 && (skips || (err != nil) != c.early) {
+				if skips, err := ct.skipped.ShouldSkipRowsOfTable(t.Context(), moved, "archive.events"); i == 0 && (skips || (err != nil) != c.early) {
 					t.Errorf("got %t, %v for its first row, want an error: %t", skips, err, c.early)
 				}
 				ct.refreshOnce(t)
 			}
 			ct.refreshUntil(t, func() bool { return ct.covers(c.covered...) })
-			if _, err := ct.initialSync(t.Context(), ct.conn, ct.origin); err != nil || !ct.covers(c.covered...) {
+			if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.origin); err != nil || !ct.covers(c.covered...) {
 				t.Errorf("got %v and %+v covered in the next run, want %q", err, ct.notes.CapturedTables(), c.covered)
 			}
-			if skips, err := ct.skipped.SkipsTable(t.Context(), moved, "archive.events"); err != nil || !skips {
+			if skips, err := ct.skipped.ShouldSkipRowsOfTable(t.Context(), moved, "archive.events"); err != nil || !skips {
 				t.Errorf("got %t, %v for its rows, want them skipped", skips, err)
 			}
-			if why := fmt.Sprint(ct.coverageTracker.source.CaptureProblems()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
+			if why := fmt.Sprint(ct.captureTracker.source.CaptureProblems()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
 				t.Errorf("got the reason %q, want the topic", why)
 			}
 		})
@@ -239,11 +239,11 @@ func TestCoverageTracker_RenamedEmptyTableHasNoMissedChanges(t *testing.T) {
 // its gap could never end.
 func TestCoverageTracker_ForgetsDroppedTableWhoseNameWasReused(t *testing.T) {
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.origin.walStart()}}, ct.notes.CapturedTables()...)
+	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.origin.beginningOfSameTimeline()}}, ct.notes.CapturedTables()...)
 	if err := ct.notes.SaveCapturedTables(t.Context(), stored, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ct.initialSync(t.Context(), ct.conn, ct.origin); err != nil {
+	if _, err := ct.syncPublicationAtStreamStart(t.Context(), ct.conn, ct.origin); err != nil {
 		t.Fatal(err)
 	}
 	if gaps := ct.notes.Gaps(); !ct.covers("public.t") || len(gaps) != 1 || gaps[0].To == "" {
@@ -268,7 +268,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterTableRewrite(t *testing.T) {
 		// This policy fails outside the application.
 		"CREATE POLICY of_one_tenant ON guarded USING (current_setting('app.tenant_id')::int = id)",
 		"CREATE TABLE hidden (id int PRIMARY KEY, v int)", "INSERT INTO hidden VALUES (1, 1)", "ALTER TABLE hidden ENABLE ROW LEVEL SECURITY")
-	_, own, err := oldestAndNewXID(t.Context(), ct.conn)
+	_, own, err := readOldestXIDAndAllocateNew(t.Context(), ct.conn)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -329,7 +329,7 @@ func TestCoverageTracker_RecordsMissedChangesAfterPartitionTruncate(t *testing.T
 }
 
 // Each statement locks the tables that it names, and the shared lock table is limited.
-func TestPublication_CreatedAndDroppedInBatches(t *testing.T) {
+func TestPublication_AddsAndRemovesManyTablesInSeveralTransactions(t *testing.T) {
 	const many = tablesPerStatement + 1
 	r := &dualFormatReader{conn: catalogConn(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))}
 	found, err := listTables(t.Context(), r.conn, all)

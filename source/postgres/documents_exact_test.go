@@ -20,7 +20,7 @@ func TestLoader_CopiesEveryTypeExactlyToTable(t *testing.T) {
 	loader := s.NewLoader(func() source.Position { return "" })
 	defer loader.Close(t.Context())
 	for _, table := range tables {
-		pgtabletest.Copy(t, loader, router, table, conn, func(rejected map[string]error) {
+		pgtabletest.CopyTableToTargetAndVerify(t, loader, router, table, conn, func(rejected map[string]error) {
 			// The text of a row contains the text of each column.
 			query, copied := "SELECT r::text FROM "+table+" r", "SELECT r::text FROM "+strings.Replace(table, "public", "copy", 1)+" r"
 			var differing []string

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// readReplicaCallbacks returns the callbacks that connect to the read replica and compare its WAL
-// position with the primary's, or nil if Config.ReadURL is not set.
-func (s *Source) readReplicaCallbacks() *documents.Replica[*documentConn] {
+// newReadReplicaCallbacks returns the callbacks that connect to the read replica and compare its
+// WAL position with the primary's, or nil if Config.ReadURL is not set.
+func (s *Source) newReadReplicaCallbacks() *documents.Replica[*documentConn] {
 	if s.cfg.ReadURL == "" {
 		return nil
 	}
@@ -27,7 +27,7 @@ func (s *Source) readReplicaCallbacks() *documents.Replica[*documentConn] {
 			reader, err := s.openDocumentReader(ctx, conn.Copy())
 			return &documentConn{pageReader: reader}, err
 		},
-		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).replicaPosition, Contains: (*documentConn).containsPosition,
+		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).hasReplayedUpTo, Contains: (*documentConn).containsPosition,
 		DivergedFix: "point read_url at the same database on a physical standby of the primary; after a failover, " +
 			"wait for the standby's next restartpoint, or grant pg_read_all_stats to the role",
 	}
@@ -83,9 +83,9 @@ func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, er
 	return at.position(), classifyError(err, "flushing the WAL")
 }
 
-// replicaPosition implements documents.Replica.Replayed. It returns how far the replica has
+// hasReplayedUpTo implements documents.Replica.Replayed. It returns how far the replica has
 // replayed the WAL, and whether that includes the position target.
-func (c *documentConn) replicaPosition(ctx context.Context, target source.Position) (source.Position, bool, error) {
+func (c *documentConn) hasReplayedUpTo(ctx context.Context, target source.Position) (source.Position, bool, error) {
 	wanted, err := parsePosition(target)
 	if err != nil {
 		return "", false, err

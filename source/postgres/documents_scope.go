@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// Scope implements documents.Statement.
-func (s *documentStatement) Scope() documents.Scope { return s.scope }
+// MainTableFilter implements documents.Statement.
+func (s *documentStatement) MainTableFilter() documents.MainTableFilter { return s.scope }
 
 const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inherits WHERE inhparent = $1
 		UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)

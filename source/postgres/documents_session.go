@@ -15,8 +15,8 @@ import (
 
 // overridableSettings lists the loader's session settings that can change a query's result. The
 // values are left empty.
-func overridableSettings() []documents.Override {
-	return []documents.Override{
+func overridableSettings() []documents.OverriddenSetting {
+	return []documents.OverriddenSetting{
 		{
 			Name: "TimeZone", Trials: []string{"UTC-13", "UTC+12"}, Formats: []source.Base{source.TypeTimestamp},
 			Fix: "name the time zone in the query, as in (created_at AT TIME ZONE 'Europe/Berlin')::date",
@@ -35,7 +35,7 @@ func overridableSettings() []documents.Override {
 // OverriddenSettings implements documents.Conn. Connection parameters replace the defaults of the
 // server, the database and the role, even in pg_settings.reset_val. So the defaults are read over a
 // second connection, which has none of these parameters.
-func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Override, error) {
+func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.OverriddenSetting, error) {
 	const doing = "reading the default session settings"
 	settings := c.source.conn.Copy()
 	for _, o := range overridableSettings() {
@@ -46,7 +46,7 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 		return nil, err
 	}
 	defer closeConn(ctx, client)
-	var differing []documents.Override
+	var differing []documents.OverriddenSetting
 	for _, o := range overridableSettings() {
 		// UTC has many names, so a time zone is compared by its offsets.
 		sql := fmt.Sprintf(`SELECT current_setting('%s'), extract(timezone FROM now()) = 0 AND extract(timezone FROM now() + '6 months') = 0`, o.Name)
@@ -74,8 +74,8 @@ func (c *documentConn) Set(ctx context.Context, name, value string) error {
 // Columns implements documents.Statement.
 func (s *documentStatement) Columns() []source.ResultColumn { return s.columns }
 
-// resultType returns the source.ResultColumn.Type of a result column.
-func resultType(f pgconn.FieldDescription, t columnType) source.Base {
+// dataTypeOfResultColumn returns the source.ResultColumn.Type of a result column.
+func dataTypeOfResultColumn(f pgconn.FieldDescription, t columnType) source.Base {
 	const header, scaleBits = 4, 0x7ff // of the type modifier of a numeric
 	switch oid := cmp.Or(t.Element, f.DataTypeOID); {
 	case t.Nested && t.Element == 0, oid == pgtype.JSONOID, oid == pgtype.JSONBOID:

@@ -24,11 +24,11 @@ import (
 type documentStatement struct {
 	c     *documentConn
 	spec  source.Query
-	text  documents.Text
+	text  documents.QueryTemplate
 	query string   // as its author wrote it
 	key   []string // the columns of the key of a message
 	kinds []source.Kind
-	scope documents.Scope
+	scope documents.MainTableFilter
 
 	// sql selects the key's 1-based ordinal, the key columns and the document fields. It takes one
 	// text[] parameter per key column, and is prepared as name.
@@ -56,12 +56,12 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 		return nil, err
 	}
 	s := &documentStatement{c: c, spec: q, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
-	if s.key, err = c.source.selector.Columns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
+	if s.key, err = c.source.selector.WantedColumns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 	from := t.quotedName()
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM "+from)
-	if s.text, err = documents.Parse(q, documents.Postgres); err != nil {
+	if s.text, err = documents.ParseQueryTemplate(q, documents.Postgres); err != nil {
 		return nil, err
 	}
 	s.query = s.text.SQL
@@ -204,7 +204,7 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 	for i, f := range columns {
 		column, field := "d."+quoteName(f.Name), source.Field{Name: f.Name}
 		decoder := pgoutput.TextDecoder(f.DataTypeOID)
-		result := source.ResultColumn{Name: f.Name, Type: resultType(f, types[i]), Key: slices.Contains(keyIndexes, i)}
+		result := source.ResultColumn{Name: f.Name, Type: dataTypeOfResultColumn(f, types[i]), Key: slices.Contains(keyIndexes, i)}
 		switch {
 		case s.spec.Exact:
 			decoder, result.SQLType, result.KeyOrder = pgoutput.TextDecoder(pgtype.TextOID), types[i].SQLType, slices.Index(keyIndexes, i)+1
@@ -222,7 +222,7 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 	// subqueries and aggregates. OFFSET 0 stops it from flattening the subquery into a join, which
 	// would scan those tables.
 	s.sql = fmt.Sprintf("SELECT kafkasync_keys.n, %s FROM unnest(%s) WITH ORDINALITY kafkasync_keys (%s, n) CROSS JOIN LATERAL (SELECT * FROM (%s) q WHERE %s OFFSET 0) d",
-		strings.Join(list, ", "), strings.Join(arrays, ", "), strings.Join(parts, ", "), s.text.WithIDs("("+strings.Join(asked, ", ")+")"), strings.Join(same, " AND "))
+		strings.Join(list, ", "), strings.Join(arrays, ", "), strings.Join(parts, ", "), s.text.SubstituteIDs("("+strings.Join(asked, ", ")+")"), strings.Join(same, " AND "))
 }
 
 // KeyKinds implements documents.Statement.

@@ -33,7 +33,7 @@ type failoverReader struct {
 
 func newFailoverReader(t *testing.T) *failoverReader {
 	t.Helper()
-	devtest.InstallComponents(t, devstack.PostgresVersion(newest))
+	devtest.InstallComponents(t, devstack.PostgresComponent(newest))
 	primary, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Version: newest, Settings: map[string]string{"fsync": "off", "max_slot_wal_keep_size": slotLimit},
 	})
@@ -78,7 +78,7 @@ func (f *failoverReader) follow(t *testing.T, id string) {
 	var b source.Batch
 	for behind := false; !f.seen[id] || !behind; {
 		if f.stream == nil {
-			f.memory = f.memory.NextRun()
+			f.memory = f.memory.AfterPipelineRestart()
 			stream, err := f.source.Open(ctx, f.at, f.memory)
 			if kafkasync.ClassOf(err) == kafkasync.Stop || ctx.Err() != nil {
 				t.Fatalf("Open at %s, waiting for row %s: %v", f.at, id, err)
@@ -205,14 +205,14 @@ func (f *failoverReader) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 	query(t, f.primary.URL("shop"), "CREATE PUBLICATION plain FOR TABLE t WITH (publish_via_partition_root = true)")
 	query(t, f.primary.URL("shop"), "SELECT pg_create_logical_replication_slot('plain', 'pgoutput')")
 	s, _ := sourceWithLog(t, f.url(), "plain", columns{"public.t": nil})
-	memory := sourcetest.NewResumedState()
+	memory := sourcetest.NewStateAfterCrashInSetup()
 	at, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return func(t *testing.T) {
 		t.Helper()
-		_, err := s.Open(t.Context(), at, memory.NextRun())
+		_, err := s.Open(t.Context(), at, memory.AfterPipelineRestart())
 		for _, want := range []string{"plain does not exist on this server", "(server on timeline 2, checkpoint on timeline 1)", "kafkasync recover shop --new-slot"} {
 			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 				t.Errorf("without a failover slot: got %v, want a stop with %q", err, want)
@@ -221,7 +221,7 @@ func (f *failoverReader) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 	}
 }
 
-func TestFailover_SkipsNothingOnDivergedTimeline(t *testing.T) {
+func TestFailover_LosesNoNewChangesIfPromotedStandbyIsBehindCheckpoint(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel() // it waits for the standby
 	f := newFailoverReader(t)

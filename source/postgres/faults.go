@@ -31,8 +31,11 @@ const (
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
 
-// withPipelineName puts the pipeline's name into the suggested remedy of a Fault. It returns err.
-func (s *Source) withPipelineName(err error) error { return faults.WithPipelineName(err, s.pipeline) }
+// fillPipelineNameInRemedy puts the pipeline's name into the suggested remedy of a Fault. It
+// returns err.
+func (s *Source) fillPipelineNameInRemedy(err error) error {
+	return faults.WithPipelineName(err, s.pipeline)
+}
 
 // firstFault returns the first non-nil Fault as an error. If there is none, it returns an untyped
 // nil rather than an error that holds a nil pointer.
@@ -49,14 +52,14 @@ func firstFault(found ...*kafkasync.Fault) error {
 // (see faults.Classify). An error about missing WAL becomes a source.LostError.
 func classifyError(err error, doing string) error {
 	gone := lostWALFault(err) != nil && !source.IsLostLog(err)
-	if err = faults.Classify(err, doing, faultOf); gone {
+	if err = faults.Classify(err, doing, diagnoseKnownError); gone {
 		return source.WrapAsLostLog(err)
 	}
 	return err
 }
 
 // oneLineError formats an error on one line; pgx puts each connection attempt on its own.
-// Uninformative attempts are omitted (see relevantAttempts).
+// Uninformative attempts are omitted (see distinctConnectErrorTexts).
 type oneLineError struct{ err error }
 
 func (e oneLineError) Error() string {
@@ -67,7 +70,7 @@ func (e oneLineError) Error() string {
 		Unwrap() []error
 	}
 	if errors.As(e.err, &connect) && errors.As(connect.Unwrap(), &attempts) {
-		text = strings.Replace(text, joinLines(attempts.Error()), strings.Join(relevantAttempts(attempts.Unwrap()), " "), 1)
+		text = strings.Replace(text, joinLines(attempts.Error()), strings.Join(distinctConnectErrorTexts(attempts.Unwrap()), " "), 1)
 	}
 	return text
 }
@@ -76,8 +79,8 @@ func (e oneLineError) Unwrap() error { return e.err }
 
 func joinLines(text string) string { return strings.Join(strings.Fields(text), " ") }
 
-// faultOf returns the Fault for a known error, or nil, and the error to print with it.
-func faultOf(err error) (*kafkasync.Fault, error) {
+// diagnoseKnownError returns the Fault for a known error, or nil, and the error to print with it.
+func diagnoseKnownError(err error) (*kafkasync.Fault, error) {
 	if fault := urlFault(err); fault != nil {
 		return fault, nil
 	}
@@ -146,7 +149,7 @@ func lostWALFault(err error) *kafkasync.Fault {
 		return lost(what)
 	case "42704":
 		if matchesError(pg, "publication", "get_publication_oid") {
-			return predatesPublicationFault()
+			return walOlderThanPublicationFault()
 		}
 		if matchesError(pg, "slot", "ReplicationSlotAcquire") {
 			return lost("the replication slot does not exist")
@@ -172,23 +175,23 @@ func matchesError(pg *pgconn.PgError, words, function string) bool {
 	return pg.Routine == function || strings.Contains(pg.Message, words)
 }
 
-// unsendableReason returns why the server can never send a row, as a phrase that follows "a row".
-// It returns "" for any other error.
-func unsendableReason(pg *pgconn.PgError) string {
+// whyServerCannotSendRow returns why the server can never send a row, as a phrase that follows "a
+// row". It returns "" for any other error.
+func whyServerCannotSendRow(pg *pgconn.PgError) string {
 	switch {
 	case pg.Code == "22021" || pg.Code == "22P05":
 		return "contains text that the server cannot convert to UTF-8"
 	// Before Postgres 18 the message of 54000 says "out of memory", but a server that is really
 	// short of memory sends 53200.
-	case pg.Code == "54000" || isAllocOverflow(pg):
+	case pg.Code == "54000" || isAllocationOver1GBError(pg):
 		return "is larger than the server's limit of 1 GB per message"
 	}
 	return ""
 }
 
-// isAllocOverflow reports whether the server tried to allocate more than 1 GB at once. Internal
-// error messages are never translated.
-func isAllocOverflow(pg *pgconn.PgError) bool {
+// isAllocationOver1GBError reports whether the server tried to allocate more than 1 GB at once.
+// Internal error messages are never translated.
+func isAllocationOver1GBError(pg *pgconn.PgError) bool {
 	return strings.HasPrefix(pg.Message, "invalid memory alloc request size")
 }
 
@@ -267,9 +270,9 @@ func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's state does not allow this operation", Fix: fixCheck}
 }
 
-// predatesPublicationFault returns the Fault for WAL written before the publication existed.
+// walOlderThanPublicationFault returns the Fault for WAL written before the publication existed.
 // Decoding reads the catalog as of each change, so recreating the publication does not help.
-func predatesPublicationFault() *kafkasync.Fault {
+func walOlderThanPublicationFault() *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server cannot decode a change in the WAL, because the publication did not exist when the change was written",
 		Risk: "changes written while the publication did not exist are not published", Fix: fixNewSlot,

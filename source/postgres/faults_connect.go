@@ -68,9 +68,9 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	case "42501":
 		if strings.Contains(pg.Detail, "CONNECT") {
 			return faults.SQLFix(fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role), "").
-				WaitFault(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database))
+				ToRetryableFault(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database))
 		}
-		return providerForHost(cfg.Host).grantReplicationFix(cfg.User).WaitFault(fmt.Sprintf("role %s lacks the replication privilege", cfg.User))
+		return providerForHost(cfg.Host).grantReplicationFix(cfg.User).ToRetryableFault(fmt.Sprintf("role %s lacks the replication privilege", cfg.User))
 	}
 	return nil
 }
@@ -202,10 +202,10 @@ func networkFault(err error) *kafkasync.Fault {
 // this.
 const refusedTLS = "server refused TLS connection"
 
-// relevantAttempts returns the distinct errors of the connection attempts. With sslmode=prefer or
-// allow, pgx tries each address with and without TLS. A refusal of TLS is omitted if the address
-// was also tried without TLS, because the refusal is then not the cause.
-func relevantAttempts(attempts []error) []string {
+// distinctConnectErrorTexts returns the distinct errors of the connection attempts. With
+// sslmode=prefer or allow, pgx tries each address with and without TLS. A refusal of TLS is omitted
+// if the address was also tried without TLS, because the refusal is then not the cause.
+func distinctConnectErrorTexts(attempts []error) []string {
 	var texts []string
 	plain := map[string]bool{} // addresses that were tried without TLS, or whose server has it
 	for _, attempt := range attempts {

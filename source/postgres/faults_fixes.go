@@ -11,7 +11,7 @@ import (
 
 // adviseReplicaIdentityRepair returns the cheapest statement that makes UPDATE and DELETE work
 // while the table or partition is in publication p.
-func (h *heap) adviseReplicaIdentityRepair(p *publication) faults.Fix {
+func (h *relation) adviseReplicaIdentityRepair(p *publication) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
 		return faults.Fix{Text: publishGeneratedColumnsSQL(p.Name) + otherPublicationsNote}
 	}
@@ -28,7 +28,7 @@ func publishGeneratedColumnsSQL(publication string) string {
 
 // adviseReplicaIdentity returns the cheapest statement that adds the columns to the replica
 // identity of the table or partition. If columns is empty, any usable replica identity will do.
-func (h *heap) adviseReplicaIdentity(columns []string) faults.Fix {
+func (h *relation) adviseReplicaIdentity(columns []string) faults.Fix {
 	if fix := h.adviseReplicaIdentityIndex(columns); fix.SQL != "" {
 		return fix
 	}
@@ -50,13 +50,13 @@ func (h *heap) adviseReplicaIdentity(columns []string) faults.Fix {
 const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
 	"omits a generated column"
 
-func (h *heap) adviseReplicaIdentityFull() faults.Fix {
+func (h *relation) adviseReplicaIdentityFull() faults.Fix {
 	return faults.SQLFix("ALTER TABLE "+h.quotedName()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
 }
 
 // adviseReplicaIdentityIndex returns the statement that makes an existing index with these columns
 // the replica identity, or the zero Fix if no index fits.
-func (h *heap) adviseReplicaIdentityIndex(columns []string) faults.Fix {
+func (h *relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 	alter := "ALTER TABLE " + h.quotedName() + " REPLICA IDENTITY "
 	fits := func(x index) bool {
 		return x.Usable && containsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
@@ -80,7 +80,7 @@ func (h *heap) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 
 // adviseLoggingFullOldRows returns the advice for a table whose WAL lacks the full old rows that
 // the config setting named key needs.
-func (h *heap) adviseLoggingFullOldRows(key string) faults.Fix {
+func (h *relation) adviseLoggingFullOldRows(key string) faults.Fix {
 	or := "remove " + key + " from the rule"
 	if h.UnsentIfFull {
 		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
@@ -96,8 +96,8 @@ func adviseMissingPrimaryKey(sel source.Selector, t *table) string {
 	if len(t.primaryKey()) > 0 || len(all) == 0 {
 		return ""
 	}
-	_, without := sel.Columns(t.Name, all, nil)
-	if _, with := sel.Columns(t.Name, all, all[:1]); with != nil || without == nil {
+	_, without := sel.WantedColumns(t.Name, all, nil)
+	if _, with := sel.WantedColumns(t.Name, all, all[:1]); with != nil || without == nil {
 		return ""
 	}
 	return addPrimaryKeyFix(t, all)

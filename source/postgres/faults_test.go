@@ -21,7 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
-func TestClassify_ServerErrors(t *testing.T) {
+func TestClassifyError_MapsServerErrorsToRetryWaitOrStop(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		err   pgconn.PgError
@@ -100,7 +100,7 @@ func TestClassify_ServerErrors(t *testing.T) {
 	}
 }
 
-func TestUnsendableTxFault_SuggestsPositionAfterTransaction(t *testing.T) {
+func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.T) {
 	large := pgconn.PgError{Code: "54000", Message: "out of memory", Detail: "Cannot enlarge string buffer containing 629145636 bytes by 629145600 more bytes."}
 	// A value that is too large in text format causes the same error.
 	overflow := pgconn.PgError{Code: "XX000", Message: "invalid memory alloc request size 1258291203"}
@@ -141,13 +141,13 @@ func TestSkippedChangesError_RecognizesTranslatedWarning(t *testing.T) {
 func TestCheck_WarnsOfDecodingOverflowBug(t *testing.T) {
 	for version, want := range map[int]bool{150012: false, 150013: true, 150014: false, 170005: true, 180000: false} {
 		c := &checker{server: serverFacts{Version: version, VersionText: "PostgreSQL"}}
-		if !c.checkServer() || c.HasProblem("P01") != want {
+		if !c.checkIsSupportedPrimary() || c.HasProblem("P01") != want {
 			t.Errorf("%d: got %+v, want a warning: %t", version, c.All(), want)
 		}
 	}
 }
 
-func TestClassify_NetworkErrors(t *testing.T) {
+func TestClassifyError_MapsNetworkAndTLSErrorsToRetryOrWaitWithReason(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		err   error
@@ -209,7 +209,7 @@ func TestOneLineError_ShowsOnlyRelevantConnectAttempts(t *testing.T) {
 		for _, text := range test.attempts {
 			attempts = append(attempts, errors.New(text))
 		}
-		if got := relevantAttempts(attempts); !slices.Equal(got, test.want) {
+		if got := distinctConnectErrorTexts(attempts); !slices.Equal(got, test.want) {
 			t.Errorf("%q: got %q, want %q", test.attempts, got, test.want)
 		}
 	}

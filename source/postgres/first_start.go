@@ -22,7 +22,7 @@ import (
 // the slot waits for all open transactions; check P27 lists them.
 func (s *Source) PrepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
 	at, err := s.prepareFirstStart(ctx, memory)
-	return at, s.withPipelineName(err)
+	return at, s.fillPipelineNameInRemedy(err)
 }
 
 func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (source.Position, error) {
@@ -46,7 +46,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	if err := firstFault(facts.requireFreeSlotAndSender(slot)); err != nil {
 		return "", err
 	}
-	if slot != nil && !memory.SetupStarted() {
+	if slot != nil && !memory.ServerSetupStarted() {
 		if err := s.requireCompatibleSlot(slot); err != nil {
 			return "", err
 		}
@@ -56,8 +56,8 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	if err != nil {
 		return "", err
 	}
-	if !memory.SetupStarted() {
-		if err := memory.MarkSetupStarted(ctx); err != nil {
+	if !memory.ServerSetupStarted() {
+		if err := memory.MarkServerSetupStarted(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -73,7 +73,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	if err != nil {
 		return "", err
 	}
-	if err := s.ensurePublication(ctx, conn, tablesRequiredForNewSlot(found, memory.CapturedTables())); err != nil {
+	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlotCreation(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
 	// Store the list of captured tables before creating the slot. If the next run finds the slot
@@ -86,14 +86,15 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 	return server.position(), err
 }
 
-// tablesRequiredForNewSlot returns the tables that must be in the publication before a new slot is
-// created: those already captured, or all tables if none is. The others are added once streaming
-// has started. Otherwise a missing privilege on a new table would block the creation of the slot.
-func tablesRequiredForNewSlot(configured []table, alreadyCaptured []source.Coverage) []table {
+// tablesToPublishBeforeSlotCreation returns the tables that must be in the publication before a new
+// slot is created: those already captured, or all tables if none is. The others are added once
+// streaming has started. Otherwise a missing privilege on a new table would block the creation of
+// the slot.
+func tablesToPublishBeforeSlotCreation(configured []table, alreadyCaptured []source.Coverage) []table {
 	covered := make(map[uint32]bool, len(alreadyCaptured))
 	for _, c := range alreadyCaptured {
 		if c.Until == "" {
-			covered[parseTableOIDFromEntryID(c.ID)] = true
+			covered[parseOIDFromCapturedTableID(c.ID)] = true
 		}
 	}
 	if known := slices.DeleteFunc(slices.Clone(configured), func(t table) bool { return !covered[t.OID] }); len(known) > 0 {
@@ -126,7 +127,7 @@ func (s *Source) storeInitialCapturedTables(ctx context.Context, conn *pgx.Conn,
 	}
 	for _, c := range before {
 		if !registered[c.Table] {
-			covered = append(covered, c.AsDropped(time.Now(), server.walStart()))
+			covered = append(covered, c.WithTableDropped(time.Now(), server.beginningOfSameTimeline()))
 		}
 	}
 	return memory.SaveCapturedTables(ctx, covered, nil)
@@ -143,7 +144,7 @@ func (s *Source) buildCapturedTableList(ctx context.Context, conn *pgx.Conn, bef
 	of := make(map[uint32]source.Coverage, len(before)) // by table
 	for _, c := range before {
 		if _, dropped := c.DroppedAt(); !dropped {
-			of[parseTableOIDFromEntryID(c.ID)] = c
+			of[parseOIDFromCapturedTableID(c.ID)] = c
 		}
 	}
 	for _, e := range inv.entries {
@@ -192,7 +193,7 @@ func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []so
 	found := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return !s.selector.Captures(t.Name) })
 	var errs []error
 	if len(covered) == 0 {
-		unmatched, err := s.unmatchedRuleProblems(ctx, conn, all)
+		unmatched, err := s.findMissingConfiguredTables(ctx, conn, all)
 		if err != nil {
 			return nil, err
 		}
@@ -207,9 +208,9 @@ func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []so
 	if err != nil {
 		return nil, err
 	}
-	p.markGeneratedColumnsSent(found)
+	p.acceptPublishedGeneratedKeys(found)
 	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
-	uncoverable := s.uncapturableTables(p, storedTableNames(covered, exists), found)
+	uncoverable := s.uncapturableTables(p, namesOfTablesOwningTopics(covered, exists), found)
 	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
 	if len(fit) == 0 {
 		for i := range found {
@@ -224,9 +225,9 @@ func (s *Source) noMatchingTablesFault() error {
 		"correct pipelines[].tables[].match, or create the table")
 }
 
-// unmatchedRuleProblems returns a problem for each rule without wildcards that matches none of the
-// database's tables, given as all.
-func (s *Source) unmatchedRuleProblems(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
+// findMissingConfiguredTables returns a problem for each rule without wildcards that matches none
+// of the database's tables, given as all.
+func (s *Source) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
 	rules, ok := s.selector.(findings.Rules)
 	if !ok {
 		return nil, nil
@@ -234,7 +235,7 @@ func (s *Source) unmatchedRuleProblems(ctx context.Context, conn *pgx.Conn, all 
 	names := tableNames(all)
 	for _, name := range rules.MissingNamedTables(names) {
 		partition := slices.IndexFunc(all, func(t table) bool {
-			return slices.ContainsFunc(t.Leaves, func(h heap) bool { return h.Name == name })
+			return slices.ContainsFunc(t.Leaves, func(h relation) bool { return h.Name == name })
 		})
 		kind, err := relationKind(ctx, conn, name)
 		switch {
@@ -319,7 +320,7 @@ func (s *Source) storeTablesAsNotYetCaptured(ctx context.Context, conn *pgx.Conn
 		return err
 	}
 	for i := range covered {
-		covered[i].Until = at.walStart()
+		covered[i].Until = at.beginningOfSameTimeline()
 	}
 	return memory.SaveCapturedTables(ctx, covered, nil)
 }

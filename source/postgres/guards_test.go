@@ -70,7 +70,7 @@ func TestStream_StopsWhenReplicaIdentityLosesNeededColumns(t *testing.T) {
 	}
 }
 
-func TestFirstStart_DoesNotAdoptUnfinishedSlot(t *testing.T) {
+func TestFirstStart_WaitsForSlotThatIsStillBeingCreated(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	open, err := pgx.Connect(t.Context(), db.url)
 	if err != nil {
@@ -97,7 +97,7 @@ func TestFirstStart_DoesNotAdoptUnfinishedSlot(t *testing.T) {
 	eventually(t, func() bool {
 		return query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()") == "1"
 	})
-	head, err := s.PrepareFirstStart(t.Context(), sourcetest.NewResumedState())
+	head, err := s.PrepareFirstStart(t.Context(), sourcetest.NewStateAfterCrashInSetup())
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "still being created") {
 		t.Fatalf("got %q %v, want to wait for the slot", head, err)
 	}
@@ -108,18 +108,18 @@ func TestFirstStart_DoesNotAdoptUnfinishedSlot(t *testing.T) {
 	if first.err != nil {
 		t.Fatal(first.err)
 	}
-	if head, err = s.PrepareFirstStart(t.Context(), sourcetest.NewResumedState()); err != nil || head != first.head {
+	if head, err = s.PrepareFirstStart(t.Context(), sourcetest.NewStateAfterCrashInSetup()); err != nil || head != first.head {
 		t.Errorf("got %q %v, want %q", head, err, first.head)
 	}
 }
 
-func TestCoverage_UnaddableTableDoesNotBlockOthers(t *testing.T) {
+func TestPublication_TableThatCannotBeAddedDoesNotBlockOtherTables(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	limited, _ := db.withLimitedRole(t, "FOR TABLE t")
 	s, memory, head := limited.prepared(t, columns{"public.t": nil, "public.keyless": {"n"}, "public.unlogged": nil, "public.foreign": nil})
 	db.run(t, "CREATE TABLE keyless (n int)", "CREATE UNLOGGED TABLE unlogged (id int PRIMARY KEY)", `CREATE TABLE "foreign" (id int PRIMARY KEY)`,
 		"INSERT INTO keyless VALUES (1)", "UPDATE keyless SET n = 2", "INSERT INTO t VALUES (1)")
-	openRecorder(t, s, head, memory.NextRun()).wants(t, "public.t c id=1")
+	openRecorder(t, s, head, memory.AfterPipelineRestart()).wants(t, "public.t c id=1")
 	if got, want := s.Tables(), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got the covered tables %q, want %q", got, want)
 	}
@@ -176,7 +176,7 @@ func TestCapture_RejectsCapturedTableRemovedFromConfigFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = db.open(t, rulesSelector{columns{"public.u": nil}}).Open(t.Context(), head, memory.NextRun())
+	_, err = db.open(t, rulesSelector{columns{"public.u": nil}}).Open(t.Context(), head, memory.AfterPipelineRestart())
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "public.t") || strings.Contains(err.Error(), "public.skipped") {
 		t.Errorf("got %v, want to wait for the rule of public.t, and not for the one that is skipped", err)
 	}
@@ -190,7 +190,7 @@ func TestStream_StopsWhenPublicationIsDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "DROP PUBLICATION "+pgx.Identifier{db.conn.Config().Database}.Sanitize())
-	if _, err = s.Open(t.Context(), head, memory.NextRun()); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if _, err = s.Open(t.Context(), head, memory.AfterPipelineRestart()); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
 }

@@ -61,7 +61,7 @@ func newFakeWalsender(t *testing.T) *fakeWalsender {
 	// Bypasses the reader that pgx puts in between, which is needed only for pgx's own writes.
 	w.r = client
 	s := &Source{conn: parsed, selector: allTablesSelector{}, log: slog.New(slog.DiscardHandler)}
-	st := s.newStream(conn, s.newCoverageTracker(nil), walPosition{system: "1", timeline: 1, lsn: 0x1000})
+	st := s.newStream(conn, s.newCaptureTracker(nil), walPosition{system: "1", timeline: 1, lsn: 0x1000})
 	st.wire, st.decoder.Catalog, st.decoder.Skipped = w, nil, nil
 	close(st.monitor.done) // there is no server to ask or to watch
 	close(st.watchdog.done)
@@ -117,7 +117,7 @@ func keepaliveMessage(at pglogrepl.LSN) []byte {
 
 // The protocol allows a keepalive's LSN to be past rows that are still to come. A stream reopened
 // at that LSN would lose them.
-func TestKeepalive_DoesNotAdvanceInsideTransaction(t *testing.T) {
+func TestKeepalive_DoesNotAdvanceStreamPositionInsideTransaction(t *testing.T) {
 	s := newFakeWalsender(t)
 	described := pgoutputtest.Message('R', uint32(7), "public", "products", 'd', uint16(1), byte(1), "id", uint32(pgtype.Int8OID), uint32(0))
 	row := pgoutputtest.Message('I', uint32(7), 'N', pgoutputtest.Tuple("1"))
@@ -135,7 +135,7 @@ func TestKeepalive_DoesNotAdvanceInsideTransaction(t *testing.T) {
 
 // Some Postgres releases cannot decode every in-progress transaction: they fail to find the table
 // for rows between two schema changes.
-func TestStreaming_RereadsTransactionAfterCommitOnServerError(t *testing.T) {
+func TestStreaming_ServerErrorInUncommittedTransactionRetriesWithoutStreaming(t *testing.T) {
 	s := newFakeWalsender(t)
 	const end = 0x2000
 	// What the server has written so far may belong to the transaction.
@@ -156,7 +156,7 @@ func TestStreaming_RereadsTransactionAfterCommitOnServerError(t *testing.T) {
 }
 
 // A server that is decoding a huge transaction is silent. Reconnecting would make it start over.
-func TestStream_AbandonsSilentServerUnlessDecoding(t *testing.T) {
+func TestStream_DisconnectsFromSilentServerUnlessWalsenderIsBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFakeWalsender(t)
 		asked := 0
@@ -215,7 +215,7 @@ func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 // nothing.
 func TestSuite_DetectsPlantedBugThatAdvancesEarlyOnKeepalive(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	out := patch.AssertTestsFail(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestKeepalive_DoesNotAdvanceInsideTransaction")
+	out := patch.AssertTestsFail(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestKeepalive_DoesNotAdvanceStreamPositionInsideTransaction")
 	if !strings.Contains(out, `the position "1:1:0/5000"`) {
 		t.Errorf("got\n%s\nwant a position inside the transaction", out)
 	}

@@ -44,7 +44,7 @@ func TestRecoverFromLogLoss_ResumesAfterWALLoss(t *testing.T) {
 			db.run(t, c.cause(pgx.Identifier{db.conn.Config().Database}.Sanitize())...)
 			db.run(t, "INSERT INTO t VALUES (4)")
 
-			memory = p.memory.NextRun()
+			memory = p.memory.AfterPipelineRestart()
 			stream, err := s.Open(t.Context(), p.pos, memory)
 			for b := new(source.Batch); err == nil; {
 				if err = stream.Next(t.Context(), b); err != nil {
@@ -64,7 +64,7 @@ func TestRecoverFromLogLoss_ResumesAfterWALLoss(t *testing.T) {
 			if c.keeps {
 				want = []string{"public.t c id=4", "public.t c id=5"}
 			}
-			openRecorder(t, s, to, memory.NextRun()).wants(t, want...)
+			openRecorder(t, s, to, memory.AfterPipelineRestart()).wants(t, want...)
 		})
 	}
 }
@@ -88,12 +88,12 @@ func TestRecoverFromLogLoss_RejectsOtherServer(t *testing.T) {
 	}
 }
 
-func TestEvictWalsender_ReportsSlotReaderRunningOnCopyOfOurDataDir(t *testing.T) {
+func TestOpen_StopsIfSlotIsInUseByInstanceClonedFromOurDataDir(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "SELECT pg_replication_slot_advance(current_database(), pg_current_wal_lsn())")
 	pid := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
-	_, err := s.Open(t.Context(), head, memory.NextRun())
+	_, err := s.Open(t.Context(), head, memory.AfterPipelineRestart())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLostLog(err) || !strings.Contains(err.Error(), "copy of this instance's data_dir") || !strings.Contains(err.Error(), "5eed5eed.1") {
 		t.Errorf("got %v, want a stop that names the reader", err)
 	}
@@ -106,7 +106,7 @@ func TestEvictWalsender_ReportsSlotReaderRunningOnCopyOfOurDataDir(t *testing.T)
 // resumes.
 func requireWALLoss(t *testing.T, db *database, p *streamRecorder, earlier source.Position, what string) *streamRecorder {
 	t.Helper()
-	s, memory := db.open(t, columns{"public.t": nil}), p.memory.NextRun()
+	s, memory := db.open(t, columns{"public.t": nil}), p.memory.AfterPipelineRestart()
 	stream, err := s.Open(t.Context(), p.pos, memory)
 	for b := new(source.Batch); err == nil; {
 		if err = stream.Next(t.Context(), b); err != nil {
@@ -121,7 +121,7 @@ func requireWALLoss(t *testing.T, db *database, p *streamRecorder, earlier sourc
 	if err != nil {
 		t.Fatal(err)
 	}
-	return openRecorder(t, s, to, memory.NextRun())
+	return openRecorder(t, s, to, memory.AfterPipelineRestart())
 }
 
 func TestRecoverFromLogLoss_ResumesAfterServerLosesFiles(t *testing.T) {
@@ -164,7 +164,7 @@ func TestRecoverFromLogLoss_ResumesAfterServerLosesFiles(t *testing.T) {
 	copied(t, dir, dir+".before")
 	server.start(t)
 	db = connectTo(t, db.url)
-	p = openRecorder(t, db.open(t, columns{"public.t": nil}), p.pos, p.memory.NextRun())
+	p = openRecorder(t, db.open(t, columns{"public.t": nil}), p.pos, p.memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t SELECT generate_series(10, 9999)")
 	p.read(t, 9990)
 	db.closeRecorder(t, p)
@@ -199,12 +199,12 @@ func TestOpen_ChangedSlotNameReportsNoWALLossWhileOldSlotExists(t *testing.T) {
 	}
 	// This slot belongs to another program that is not running.
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_other', 'pgoutput')")
-	_, err = renamed.Open(t.Context(), p.pos, p.memory.NextRun())
+	_, err = renamed.Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
 	if want := "restore its previous value to resume without data loss (inactive slots: " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLostLog(err) || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a stop with %q", err, want)
 	}
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
-	if _, err = renamed.Open(t.Context(), p.pos, p.memory.NextRun()); !source.IsLostLog(err) {
+	if _, err = renamed.Open(t.Context(), p.pos, p.memory.AfterPipelineRestart()); !source.IsLostLog(err) {
 		t.Errorf("got %v without the former slot, want a loss of log", err)
 	}
 	db.run(t, "SELECT pg_drop_replication_slot(current_database() || '_other')")

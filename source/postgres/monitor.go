@@ -35,7 +35,7 @@ type monitor struct {
 	// WAL. That never happens while Kafka is unavailable, and our feedback stops the server from
 	// dropping the connection, so we have to disconnect.
 	abort            func(error)
-	tracker          *coverageTracker
+	tracker          *captureTracker
 	slot             *slotWatch
 	withoutStreaming bool // the stream was opened without the option streaming
 	head             atomic.Uint64
@@ -47,8 +47,8 @@ type monitor struct {
 	done       chan struct{}
 }
 
-// wait returns when run has ended.
-func (m *monitor) wait() { <-m.done }
+// waitUntilStopped returns when run has ended.
+func (m *monitor) waitUntilStopped() { <-m.done }
 
 // lagBytes returns how many bytes of WAL are known to follow lsn.
 func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
@@ -67,8 +67,9 @@ func (m *monitor) updateCaughtUpTime(at pglogrepl.LSN) {
 	}
 }
 
-// run watches the server until ctx ends. streamLSN returns the LSN that the stream has reached.
-func (m *monitor) run(ctx context.Context, streamLSN func() pglogrepl.LSN) {
+// pollServerUntilCanceled watches the server until ctx ends. streamLSN returns the LSN that the
+// stream has reached.
+func (m *monitor) pollServerUntilCanceled(ctx context.Context, streamLSN func() pglogrepl.LSN) {
 	defer close(m.done)
 	logged := ""
 	for ctx.Err() == nil {
@@ -146,7 +147,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 func (m *monitor) refreshCapturedTables(ctx context.Context, conn *pgx.Conn) error {
 	limited, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()
-	err := m.tracker.refresh(limited, conn)
+	err := m.tracker.pollCatalog(limited, conn)
 	if errors.Is(err, errStaleCache) {
 		m.abort(err)
 		return err
@@ -216,8 +217,8 @@ type watchdog struct {
 	done    chan struct{}
 }
 
-// wait returns when run has ended.
-func (w *watchdog) wait() { <-w.done }
+// waitUntilStopped returns when run has ended.
+func (w *watchdog) waitUntilStopped() { <-w.done }
 
 // run watches the server until ctx ends.
 func (w *watchdog) run(ctx context.Context) {

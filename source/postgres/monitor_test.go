@@ -66,7 +66,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	eventually(t, func() bool { return s.RetainedBytes() > 0 })
 	if text := j.String(); text != "" {
 		t.Errorf("a healthy slot: got the log %s", text)
@@ -87,7 +87,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	if err != nil || kept.Bytes < 60e6 || kept.Danger == "" || !strings.Contains(kept.Risk(), " MB of WAL") {
 		t.Errorf("got %+v, %v; want what the server keeps, and the danger", kept, err)
 	}
-	p = openRecorder(t, s, p.pos, p.memory.NextRun()) // a new stream checks the slot at once
+	p = openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart()) // a new stream checks the slot at once
 	want := fmt.Sprintf("an open transaction: process %d (", blocker.conn.PgConn().PID())
 	eventually(t, func() bool { return strings.Contains(j.String(), want) })
 	if got := s.RetainedBytes(); got < 60e6 {
@@ -104,7 +104,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 		err = p.stream.Next(t.Context(), &b)
 	}
 	eventually(t, func() bool {
-		_, err = s.Open(t.Context(), p.pos, p.memory.NextRun())
+		_, err = s.Open(t.Context(), p.pos, p.memory.AfterPipelineRestart())
 		return kafkasync.ClassOf(err) == kafkasync.Stop
 	})
 	if !strings.Contains(err.Error(), "was invalidated") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
@@ -125,7 +125,7 @@ func TestMonitor_CountsUnreadWAL(t *testing.T) {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	stream, ok := p.stream.(source.LagReporter)
 	if !ok {
 		t.Fatal("got a stream that does not tell what nobody has read")
@@ -254,7 +254,7 @@ func streamThroughProxy(t *testing.T) (*stallingProxy, *database, *postgres.Sour
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "public.t c id=1")
 	return n, db, s, p
@@ -289,12 +289,12 @@ func TestWatchdog_AbortsOnUnreachableServer(t *testing.T) {
 	}
 	n.lose(0)
 	db.run(t, "INSERT INTO t VALUES (2)")
-	openRecorder(t, s, p.pos, p.memory.NextRun()).wants(t, "public.t c id=2")
+	openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart()).wants(t, "public.t c id=2")
 }
 
 // A walsender that decodes a huge transaction is silent for minutes, but its server accepts new
 // connections.
-func TestWatchdog_KeepsStreamIfServerAcceptsConnections(t *testing.T) {
+func TestWatchdog_KeepsSilentStreamOpenWhileServerAcceptsNewConnections(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	n, db, _, p := streamThroughProxy(t)

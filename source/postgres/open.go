@@ -21,11 +21,11 @@ import (
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
 	at, err := parseCheckpoint(from)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.fillPipelineNameInRemedy(err)
 	}
 	st, err := s.open(ctx, at, memory)
 	if err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.fillPipelineNameInRemedy(err)
 	}
 	return st, nil
 }
@@ -54,7 +54,7 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Memory)
 		return nil, err
 	}
 	w := new(messageReader)
-	replication, err := s.connectReplication(ctx, w, applicationName(s.application, memory.Cluster(), memory.Epoch()))
+	replication, err := s.connectReplication(ctx, w, applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch()))
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Memory)
 		return nil, err
 	}
 	st.wire = w
-	memory.SetSourceState(source.Position(s.cfg.Slot))
+	memory.SetSourceSpecificState(source.Position(s.cfg.Slot))
 	s.startGoroutines(ctx, st)
 	return st, nil
 }
@@ -83,8 +83,8 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
-	ct := s.newCoverageTracker(memory)
-	published, err := ct.initialSync(ctx, conn, start)
+	ct := s.newCaptureTracker(memory)
+	published, err := ct.syncPublicationAtStreamStart(ctx, conn, start)
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosit
 }
 
 // newStream returns a stream that starts at the position at.
-func (s *Source) newStream(conn *pgconn.PgConn, ct *coverageTracker, at walPosition) *stream {
+func (s *Source) newStream(conn *pgconn.PgConn, ct *captureTracker, at walPosition) *stream {
 	now, sameServer := time.Now(), pinToServer(s.conn, at)
 	catalog := &catalogClient{conn: sameServer, keys: &s.keys}
 	ct.skipped.catalog = catalog
@@ -184,7 +184,7 @@ func (s *Source) startGoroutines(ctx context.Context, st *stream) {
 	go st.run(ctx)
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
 	st.monitor.tracker.confirmed = st.confirmedLSN
-	go st.monitor.run(ctx, reached)
+	go st.monitor.pollServerUntilCanceled(ctx, reached)
 	st.watchdog.abort = st.monitor.abort
 	go st.watchdog.run(ctx)
 }

@@ -57,7 +57,7 @@ func (s *Source) canUseBinary(ctx context.Context, conn *pgx.Conn, published []t
 // wantedColumnTypes returns the types of the columns that the rules ask for.
 func (s *Source) wantedColumnTypes(t *table) []uint32 {
 	// The error can be ignored here: the decoder reports a config rule that does not fit the table.
-	wanted, err := s.selector.Columns(t.Name, attributeNames(t.Columns), t.primaryKey())
+	wanted, err := s.selector.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
 	if err != nil {
 		return nil
 	}
@@ -199,11 +199,11 @@ func (s *stream) retryWithoutStreaming(err error) error {
 // skips this transaction and sends all that commit later. Other errors are returned unchanged.
 func (s *stream) unsendableTxFault(err error) error {
 	var pg *pgconn.PgError
-	if !errors.As(err, &pg) || unsendableReason(pg) == "" {
+	if !errors.As(err, &pg) || whyServerCannotSendRow(pg) == "" {
 		return err
 	}
 	const doing = "reading the WAL: "
-	if hasInvalidationOverflowBug(s.serverVersion) && isAllocOverflow(pg) {
+	if hasConcurrentDDLDecodingBug(s.serverVersion) && isAllocationOver1GBError(pg) {
 		// Stop instead of retrying: each attempt is expensive for the server, and fails until
 		// Postgres is upgraded to a release without this bug.
 		return &kafkasync.Fault{
@@ -213,7 +213,7 @@ func (s *stream) unsendableTxFault(err error) error {
 				"a schema change while other transactions are open",
 		}
 	}
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + unsendableReason(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLineError{pg}}
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + whyServerCannotSendRow(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLineError{pg}}
 	if !s.decoder.Open {
 		return source.WrapAsLostLog(fault)
 	}
@@ -225,9 +225,9 @@ func (s *stream) unsendableTxFault(err error) error {
 
 const fixOverflow = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
 
-// hasInvalidationOverflowBug reports whether a server_version_num can fail with isAllocOverflow
-// although no row is large. In these four releases, schema changes during open transactions
-// accumulate invalidation messages until they reach 1 GB.
-func hasInvalidationOverflowBug(version int) bool {
+// hasConcurrentDDLDecodingBug reports whether a server_version_num can fail with
+// isAllocationOver1GBError although no row is large. In these four releases, schema changes during
+// open transactions accumulate invalidation messages until they reach 1 GB.
+func hasConcurrentDDLDecodingBug(version int) bool {
 	return slices.Contains([]int{140018, 150013, 160009, 170005}, version)
 }

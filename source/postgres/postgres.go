@@ -80,10 +80,10 @@ type Source struct {
 	// reconnectAt lists the new tables that the walsender may have wrongly cached as unpublished,
 	// and for which only a new connection can clear that cache (see invalidateWalsenderCache). The
 	// key identifies the table's entry in the publication. The value is the LSN that must be
-	// confirmed before reconnecting. Only the coverageTracker of the running stream uses the map.
+	// confirmed before reconnecting. Only the captureTracker of the running stream uses the map.
 	reconnectAt map[string]pglogrepl.LSN
 	// originalNames holds, by OID, the names under which renamed tables were first captured. Only
-	// the coverageTracker of the running stream uses it.
+	// the captureTracker of the running stream uses it.
 	originalNames map[uint32]string
 	published     atomic.Pointer[[]string]
 	retained      atomic.Int64
@@ -96,13 +96,13 @@ type Source struct {
 	unstreamed  atomic.Uint64                // see plugin.go
 	streamStart atomic.Pointer[walPosition]  // where the last stream began; nil: none was opened
 	rewrites    atomic.Pointer[rewriteState] // state of the last run
-	// released is whether the slot existed at the last attempt to drop it.
-	released  atomic.Bool
-	keys      primaryKeyHistory
-	uncovered atomic.Pointer[map[string]error]
-	logged    loggedProblems
+	// slotExistedAtLastDrop is whether the slot existed at the last attempt to drop it.
+	slotExistedAtLastDrop atomic.Bool
+	keys                  primaryKeyHistory
+	captureProblems       atomic.Pointer[map[string]error]
+	logged                loggedProblems
 
-	coverageReadAt atomic.Pointer[time.Time]
+	catalogPolledAt atomic.Pointer[time.Time]
 }
 
 // New validates the settings. It does not connect.
@@ -147,10 +147,10 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 		}
 	}
 	conn.DialFunc = dial
-	requirePrimary(conn)
+	configureToConnectToPrimary(conn)
 	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
 	splitTimeoutAmongHosts(conn, connectTimeout)
-	dropClientParameters(conn)
+	removeIgnorableLibpqOptions(conn)
 	maps.Copy(conn.RuntimeParams, fixedParameters(application))
 	// Poolers in transaction mode cannot keep prepared statements.
 	conn.DefaultQueryExecMode = pgx.QueryExecModeExec

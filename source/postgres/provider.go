@@ -61,9 +61,9 @@ func providers() []provider {
 	}
 }
 
-// providerRoles returns the names of the database roles by which a hosting provider can be
-// recognized, such as rds_superuser for Amazon RDS.
-func providerRoles() (roles []string) {
+// hostingProviderRoleNames returns the names of the database roles by which a hosting provider can
+// be recognized, such as rds_superuser for Amazon RDS.
+func hostingProviderRoleNames() (roles []string) {
 	for _, p := range providers() {
 		roles = append(roles, p.role)
 	}

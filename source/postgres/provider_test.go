@@ -86,7 +86,7 @@ func TestCheck_DetectsStandbyMissingFromURL(t *testing.T) {
 	}
 }
 
-func TestCheck_ReportsPasswordBeforeAndAfterExpiry(t *testing.T) {
+func TestCheck_WarnsOfExpiringPasswordAndFailsOnExpiredOne(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil, "host all postgres_cdc 127.0.0.1/32 scram-sha-256")
 	p := newCheckFixture(t, s.url("postgres"))
@@ -105,7 +105,7 @@ func TestCheck_ReportsPasswordBeforeAndAfterExpiry(t *testing.T) {
 	p.requireNoProblems(t)
 }
 
-func TestCheck_HintsAtOwnershipForFutureTables(t *testing.T) {
+func TestCheck_SuggestsGrantsThatLetRoleAddNewTablesToPublication(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	app := p.database + "_app"
 	p.do(t, fmt.Sprintf(`CREATE ROLE %[1]s; GRANT CREATE ON SCHEMA public TO %[1]s; REVOKE CREATE ON DATABASE %[2]s FROM %[3]s;

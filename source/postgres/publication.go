@@ -182,10 +182,10 @@ func (s *Source) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn,
 func (s *Source) requireCreatePrivilege(creates bool, found []table) *kafkasync.Fault {
 	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", s.cfg.Publication, s.conn.User)
 	if foreign := tablesNotOwned(found); len(foreign) > 0 {
-		return faults.SQLFix(joinStatements(createPublicationSQL(s.cfg.Publication, found)), runAsOwnerNote).WaitFault(what + "the role does not own " + findings.JoinNames(tableNames(foreign)))
+		return faults.SQLFix(joinStatements(createPublicationSQL(s.cfg.Publication, found)), runAsOwnerNote).ToRetryableFault(what + "the role does not own " + findings.JoinNames(tableNames(foreign)))
 	}
 	if !creates {
-		return faults.SQLFix(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)), "").WaitFault(what + "the role lacks CREATE on the database")
+		return faults.SQLFix(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)), "").ToRetryableFault(what + "the role lacks CREATE on the database")
 	}
 	return nil
 }
@@ -220,7 +220,7 @@ func (p *publication) requireCanAddTables(missing []table) *kafkasync.Fault {
 	if p.canAddTables(missing) {
 		return nil
 	}
-	return faults.SQLFix(joinStatements(addTablesSQL(p.Name, missing)), runAsOwnerNote).WaitFault(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
+	return faults.SQLFix(joinStatements(addTablesSQL(p.Name, missing)), runAsOwnerNote).ToRetryableFault(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
 		"the role must own both the publication and the tables",
 		p.Name, findings.JoinNames(tableNames(missing))))
 }

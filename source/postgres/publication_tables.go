@@ -25,8 +25,9 @@ type problem struct {
 
 // topicAssigner is implemented by a selector that assigns topics to tables.
 type topicAssigner interface {
-	// Refused returns an error for each table whose topic belongs to a table before it in the list.
-	Refused(tables []string) map[string]error
+	// TablesWithUnusableTopic returns an error for each table whose topic belongs to a table before
+	// it in the list.
+	TablesWithUnusableTopic(tables []string) map[string]error
 	// Release frees the topic of a dropped table for other tables.
 	Release(table string)
 }
@@ -39,7 +40,7 @@ func (s *Source) uncapturableTables(p *publication, before []string, found []tab
 	fit, why := s.splitPublishable(p, found)
 	if known, ok := s.selector.(topicAssigner); ok {
 		slices.SortFunc(fit, func(a, b table) int { return cmp.Compare(a.OID, b.OID) })
-		maps.Copy(why, known.Refused(slices.Concat(before, tableNames(fit))))
+		maps.Copy(why, known.TablesWithUnusableTopic(slices.Concat(before, tableNames(fit))))
 	}
 	return why
 }
@@ -67,9 +68,9 @@ func (s *Source) splitPublishable(p *publication, found []table) (fit []table, w
 	return fit, why
 }
 
-// storedTableNames returns the names of the captured tables, which have first claim to their Kafka
-// topics. A dropped table is omitted, unless a table with its name exists again.
-func storedTableNames(captured []source.Coverage, tableExists func(name string) bool) []string {
+// namesOfTablesOwningTopics returns the names of the captured tables, which have first claim to
+// their Kafka topics. A dropped table is omitted, unless a table with its name exists again.
+func namesOfTablesOwningTopics(captured []source.Coverage, tableExists func(name string) bool) []string {
 	names := make([]string, 0, len(captured))
 	for _, c := range captured {
 		if _, dropped := c.DroppedAt(); !dropped || tableExists(c.Table) {
@@ -92,7 +93,7 @@ func (s *Source) requirePublishable(p *publication, t *table) error {
 func (s *Source) requireUnfiltered(p *publication, found []table) error {
 	var errs []error
 	for i := range found {
-		for _, hidden := range s.filterProblems(p, &found[i]) {
+		for _, hidden := range s.findPublicationFilterProblems(p, &found[i]) {
 			errs = append(errs, hidden.fault)
 		}
 	}
@@ -102,12 +103,12 @@ func (s *Source) requireUnfiltered(p *publication, found []table) error {
 // tableProblems returns why a table's changes cannot be published, regardless of the filters of
 // publication p.
 func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
-	add := func(id string, h *heap, why string, fix faults.Fix) {
+	add := func(id string, h *relation, why string, fix faults.Fix) {
 		what := t.Name + " cannot be published"
 		if h.OID != t.OID {
 			what += " because of its partition " + h.Name
 		}
-		found = append(found, problem{id, fix.WaitFault(what + ": " + why)})
+		found = append(found, problem{id, fix.ToRetryableFault(what + ": " + why)})
 	}
 	keyFix := adviseMissingPrimaryKey(s.selector, t)
 	heaps := t.storageRelations()
@@ -124,11 +125,11 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 		}
 	}
 	primary := t.primaryKey()
-	wanted, err := s.selector.Columns(t.Name, attributeNames(t.Columns), primary)
+	wanted, err := s.selector.WantedColumns(t.Name, attributeNames(t.Columns), primary)
 	if err != nil {
 		return append(found, problem{"T03", ruleMismatchFault(t, err, keyFix)})
 	}
-	identifying := pgoutput.IdentifyingColumns(s.selector.Key(t.Name, primary), primary, wanted)
+	identifying := pgoutput.ColumnsNeededFromOldRow(s.selector.Key(t.Name, primary), primary, wanted)
 	for i := range heaps {
 		h := &heaps[i]
 		missing := slices.DeleteFunc(slices.Clone(identifying), h.inReplicaIdentity)
@@ -158,9 +159,9 @@ func ruleMismatchFault(t *table, err error, keyFix string) *kafkasync.Fault {
 	return fault
 }
 
-// filterProblems reports rows and columns that the table's rule needs but the publication filters
-// out.
-func (s *Source) filterProblems(p *publication, t *table) (found []problem) {
+// findPublicationFilterProblems reports rows and columns that the table's rule needs but the
+// publication filters out.
+func (s *Source) findPublicationFilterProblems(p *publication, t *table) (found []problem) {
 	m, unfilter := p.member(t.OID), removePublicationFiltersSQL(p.Name, t)
 	if m != nil && m.Filter != "" {
 		found = append(found, problem{"P09", &kafkasync.Fault{
@@ -193,7 +194,7 @@ func (s *Source) filterProblems(p *publication, t *table) (found []problem) {
 // those of the replica identity, without which UPDATE and DELETE fail for the application.
 // Generated columns of the replica identity are left out: replicaIdentityProblem reports them.
 func (t *table) requiredColumns(sel source.Selector) []string {
-	columns, err := sel.Columns(t.Name, attributeNames(t.Columns), t.primaryKey())
+	columns, err := sel.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
 	if err != nil {
 		columns = nil // reported by problems
 	}
@@ -222,19 +223,19 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 	return hidden
 }
 
-// markGeneratedColumnsSent clears the Unsent flag of each table and partition if the publication
-// does send the generated columns of its replica identity. p may be nil.
-func (p *publication) markGeneratedColumnsSent(found []table) {
+// acceptPublishedGeneratedKeys clears the Unsent flag of each table and partition if the
+// publication does send the generated columns of its replica identity. p may be nil.
+func (p *publication) acceptPublishedGeneratedKeys(found []table) {
 	for i := range found {
 		t := &found[i]
-		p.clearUnsentGeneratedFlag(t.OID, &t.heap)
+		p.acceptGeneratedKeyIfPublished(t.OID, &t.relation)
 		for j := range t.Leaves {
-			p.clearUnsentGeneratedFlag(t.OID, &t.Leaves[j])
+			p.acceptGeneratedKeyIfPublished(t.OID, &t.Leaves[j])
 		}
 	}
 }
 
-func (p *publication) clearUnsentGeneratedFlag(rootTableOID uint32, h *heap) {
+func (p *publication) acceptGeneratedKeyIfPublished(rootTableOID uint32, h *relation) {
 	if p == nil {
 		return
 	}
@@ -263,7 +264,7 @@ func dropFromPublicationSQL(publication, quoted string) string {
 // inspectTables reads the definitions of the captured and the published tables, and returns the
 // captured ones. It removes a table from the publication if being in it makes UPDATE and DELETE
 // fail.
-func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
+func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]table, error) {
 	captures := ct.source.selector.Captures
 	all, err := listTables(ctx, conn, func(name string) bool {
 		e := inv.byName(name)
@@ -274,9 +275,9 @@ func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, in
 	}
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
-		p.markGeneratedColumnsSent(all)
+		p.acceptPublishedGeneratedKeys(all)
 		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
-			if err := ct.unpublishUnwritableTables(ctx, conn, inv, failing); err != nil {
+			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
 				return nil, err
 			}
 		}
@@ -284,11 +285,11 @@ func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, in
 	return slices.DeleteFunc(all, func(t table) bool { return !captures(t.Name) }), nil
 }
 
-// UnpublishUnwritableTables removes tables from the publication if the application's UPDATE and
+// UnpublishTablesWithFailingDML removes tables from the publication if the application's UPDATE and
 // DELETE fail on them, and reports them in CaptureProblems. An open stream does this continuously.
 // Nothing is changed if the checkpoint was read from a different server, because the publication on
 // this server may then belong to someone else.
-func (s *Source) UnpublishUnwritableTables(ctx context.Context, checkpoint source.Position) error {
+func (s *Source) UnpublishTablesWithFailingDML(ctx context.Context, checkpoint source.Position) error {
 	if checkpoint == "" {
 		return nil
 	}
@@ -311,7 +312,7 @@ func (s *Source) UnpublishUnwritableTables(ctx context.Context, checkpoint sourc
 	if err != nil || inv.publication == nil {
 		return err
 	}
-	ct := s.newCoverageTracker(nil)
+	ct := s.newCaptureTracker(nil)
 	found, err := ct.inspectTables(ctx, conn, &inv)
 	if err != nil {
 		return err
@@ -324,18 +325,18 @@ func (s *Source) UnpublishUnwritableTables(ctx context.Context, checkpoint sourc
 	_, uncoverable := s.splitPublishable(inv.publication, found)
 	maps.Copy(why, uncoverable)
 	maps.Copy(why, ct.problems)
-	s.uncovered.Store(&why)
+	s.captureProblems.Store(&why)
 	return nil
 }
 
-// unpublishUnwritableTables takes tables out of the publication whose UPDATE and DELETE fail: a
+// unpublishTablesWithFailingDML takes tables out of the publication whose UPDATE and DELETE fail: a
 // table that lost its primary key while it was published, or one that inherits from a published
 // table and was added to the publication along with it.
-func (ct *coverageTracker) unpublishUnwritableTables(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []table) error {
+func (ct *captureTracker) unpublishTablesWithFailingDML(ctx context.Context, conn *pgx.Conn, inv *tableInventory, failing []table) error {
 	withdrawn, again := false, false
 	for i := range failing {
 		t := &failing[i]
-		err := ct.source.unpublishUnwritableTable(ctx, conn, inv.publication, t)
+		err := ct.source.unpublishTableWithFailingDML(ctx, conn, inv.publication, t)
 		if ctx.Err() != nil {
 			return err
 		}
@@ -357,32 +358,32 @@ func (ct *coverageTracker) unpublishUnwritableTables(ctx context.Context, conn *
 		*inv = now
 	}
 	if withdrawn || again {
-		inv.shape = "" // so that the next poll examines all tables again
+		inv.schemaHash = "" // so that the next poll examines all tables again
 	}
 	return nil
 }
 
-// unpublishUnwritableTable takes a table out of the publication, or returns a Fault with the
+// unpublishTableWithFailingDML takes a table out of the publication, or returns a Fault with the
 // statement that an operator has to run.
-func (s *Source) unpublishUnwritableTable(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
+func (s *Source) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
 	// Leave it to the operator if the table is not listed by name, if our role may not alter the
 	// publication, or if another role owns the publication and we do not capture the table. In the
 	// last case, the table may be there for another subscriber.
 	if !p.includesTableOnlyByName(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
-		return s.mustUnpublishTableFault(p, t)
+		return s.publicationBreaksDMLFault(p, t)
 	}
 	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
 }
 
-// mustUnpublishTableFault returns the Fault for a table whose UPDATE and DELETE fail because it is
-// published.
-func (s *Source) mustUnpublishTableFault(p *publication, t *table) *kafkasync.Fault {
+// publicationBreaksDMLFault returns the Fault for a table whose UPDATE and DELETE fail because it
+// is published.
+func (s *Source) publicationBreaksDMLFault(p *publication, t *table) *kafkasync.Fault {
 	h := t.relationWithBadIdentity()
 	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.includesTableOnlyByName(t) {
 		fix = h.adviseReplicaIdentityRepair(p)
 	}
-	return fix.WaitFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
+	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
 		h.Name, p.Name, h.replicaIdentityProblem()))
 }
 

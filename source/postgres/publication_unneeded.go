@@ -21,7 +21,7 @@ type tableReleaser interface {
 // no store needs them. The user never asked to publish them, and so would not remove them. A table
 // stays if another program may use the publication, or if the statement fails; the only cost
 // is that the server decodes its rows.
-func (ct *coverageTracker) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage) {
+func (ct *captureTracker) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage) {
 	rules, ok := ct.source.selector.(tableReleaser)
 	if !ok {
 		return

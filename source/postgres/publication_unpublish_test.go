@@ -81,7 +81,7 @@ func TestPublication_ChildTableStaysUpdatable(t *testing.T) {
 		if _, err := db.conn.Exec(t.Context(), update); err == nil {
 			t.Fatal("the application's update passes, want it to fail before the repair")
 		}
-		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
+		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart())
 		db.run(t, update, "INSERT INTO events VALUES (2, 0)")
 		p.wants(t, "public.events c id=2")
 		if gaps := p.memory.Gaps(); len(gaps) != 0 {
@@ -99,7 +99,7 @@ func TestUnpublish_TableStaysUnpublishedUntilItHasKeyAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1, 0)", "INSERT INTO u VALUES (1)")
 	p.wants(t, "public.t c id=1", "public.u c id=1")
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
@@ -125,10 +125,10 @@ func TestUnpublish_RemovesKeylessTableWhileNotStreaming(t *testing.T) {
 	s := db.open(t, wanted)
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 	elsewhere := "1" + p.pos // on another server, whose publication may not be ours
-	if err := s.UnpublishUnwritableTables(t.Context(), elsewhere); err != nil || db.published(t) != "t,u" {
+	if err := s.UnpublishTablesWithFailingDML(t.Context(), elsewhere); err != nil || db.published(t) != "t,u" {
 		t.Errorf("got %s published and error %v, want t,u and nil", db.published(t), err)
 	}
-	if err := s.UnpublishUnwritableTables(t.Context(), p.pos); err != nil {
+	if err := s.UnpublishTablesWithFailingDML(t.Context(), p.pos); err != nil {
 		t.Fatal(err)
 	}
 	db.execUntilSuccess(t, "UPDATE t SET v = 1")
@@ -139,7 +139,7 @@ func TestUnpublish_RemovesKeylessTableWhileNotStreaming(t *testing.T) {
 		t.Errorf("got %q as the reason why t is not published, want that it lacks a primary key", why)
 	}
 	db.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
-	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
+	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.AfterPipelineRestart())
 	if gap := gapOf(t, p.memory, "public.t"); gap.To == "" {
 		t.Errorf("got the gap %+v, want one that ends", gap)
 	}
@@ -157,7 +157,7 @@ func TestUnpublish_SuggestsSQLIfTableCannotBeRemovedFromPublication(t *testing.T
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)")
 			limited, _ := db.withLimitedRole(t, c.publication)
 			s, memory, head := limited.prepared(t, columns{"public.t": nil, "public.u": nil})
-			p := openRecorder(t, s, head, memory.NextRun())
+			p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 			db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 			var why string
 			eventually(t, func() bool { err := s.CaptureProblems()["public.t"]; why = fmt.Sprint(err); return err != nil })
@@ -177,7 +177,7 @@ func TestUnpublish_SuggestsSQLIfTableCannotBeRemovedFromPublication(t *testing.T
 }
 
 // A publication of another role may be shared, and its tables may be there for other subscribers.
-func TestUnpublish_KeepsUncapturedTableInForeignPublication(t *testing.T) {
+func TestUnpublish_LeavesUncapturedTableInPublicationOwnedByAnotherRole(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE theirs (n int)")
 	name := quoted(db.conn.Config().Database)
 	other := quoted(db.conn.Config().Database + "_other")
@@ -189,7 +189,7 @@ func TestUnpublish_KeepsUncapturedTableInForeignPublication(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	openRecorder(t, s, head, memory.NextRun())
+	openRecorder(t, s, head, memory.AfterPipelineRestart())
 	if why := fmt.Sprint(s.CaptureProblems()["public.theirs"]); !strings.Contains(why, `DROP TABLE ONLY "public"."theirs";`) {
 		t.Errorf("got %q, want the statement that takes it out", why)
 	}
@@ -227,11 +227,11 @@ func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
 	s := db.open(t, wanted)
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
-	stream, err := s.Open(ctx, p.pos, p.memory.NextRun())
+	stream, err := s.Open(ctx, p.pos, p.memory.AfterPipelineRestart())
 	if err != nil {
 		t.Fatalf("got %v, want the other table to be read", err)
 	}
-	p = &streamRecorder{stream: stream, memory: p.memory.NextRun(), pos: p.pos}
+	p = &streamRecorder{stream: stream, memory: p.memory.AfterPipelineRestart(), pos: p.pos}
 	defer func() { _ = stream.Close() }()
 	db.run(t, "CREATE TABLE b (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 	p.wants(t, "public.t c id=1")
@@ -257,7 +257,7 @@ func TestCoverage_CapturesTablePublishedByAdministrator(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	reader, role := db.withLimitedRole(t, "FOR TABLE t")
 	s, memory, head := reader.prepared(t, columns{"public.t": nil, "public.late": nil})
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)", "ALTER PUBLICATION "+role+" ADD TABLE late")
 	// follow reads like a node: it confirms each position, and opens a new stream after an error.
 	follow := func() {
@@ -275,7 +275,7 @@ func TestCoverage_CapturesTablePublishedByAdministrator(t *testing.T) {
 		if err != nil && ctx.Err() == nil {
 			t.Logf("the stream has ended: %v", err)
 			_ = p.stream.Close()
-			p = openRecorder(t, s, p.pos, p.memory.NextRun())
+			p = openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart())
 		}
 	}
 	deadline := time.Now().Add(time.Minute)

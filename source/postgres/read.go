@@ -77,7 +77,7 @@ func (p *pageReader) Close() error {
 // have higher IDs.
 func (p *pageReader) AwaitOpenTransactions(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
-	oldest, own, err := oldestAndNewXID(ctx, p.conn)
+	oldest, own, err := readOldestXIDAndAllocateNew(ctx, p.conn)
 	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)
@@ -138,8 +138,8 @@ func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.B
 	return progress, err
 }
 
-// PlaceholderRow implements source.Reader.
-func (p *pageReader) PlaceholderRow(ctx context.Context, table string, b *source.Batch) error {
+// BuildRowWithZeroKey implements source.Reader.
+func (p *pageReader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
 	b.Reset()
 	plan, err := p.cachedPlan(ctx, table)
 	if err != nil {
@@ -229,14 +229,14 @@ func (q *pagePlan) classifyReadError(err error, page source.Page, role string) e
 		return q.permissionDeniedFault(refused, page, role)
 	// An encoding error is blamed on a row only if page.Where is ASCII. Otherwise the server may
 	// have failed to convert the text of page.Where to the database's encoding.
-	case unsendableReason(refused) != "" && isASCII(page.Where):
+	case whyServerCannotSendRow(refused) != "" && isASCII(page.Where):
 		after := "in key order"
 		if page.After != "" {
 			after = "after key " + page.After
 		}
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Fix: "correct the offending value in the database, or remove its column from the table rule's payload", Err: refused,
-			What: fmt.Sprintf("a row of %s %s; the row is among the first %d rows %s", page.Table, unsendableReason(refused), page.Limit, after),
+			What: fmt.Sprintf("a row of %s %s; the row is among the first %d rows %s", page.Table, whyServerCannotSendRow(refused), page.Limit, after),
 		}
 	case page.Where != "" && (strings.HasPrefix(refused.Code, syntaxOrAccess) || strings.HasPrefix(refused.Code, dataException)):
 		return &kafkasync.Fault{

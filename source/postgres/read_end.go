@@ -10,9 +10,9 @@ import (
 
 var _ source.EndReader = (*pageReader)(nil)
 
-// UpToLastRowCondition implements source.EndReader. It returns a WHERE condition that excludes rows
-// after the table's current last key.
-func (p *pageReader) UpToLastRowCondition(ctx context.Context, table string) (where, shape string, err error) {
+// WhereUpToCurrentLastRow implements source.EndReader. It returns a WHERE condition that excludes
+// rows after the table's current last key.
+func (p *pageReader) WhereUpToCurrentLastRow(ctx context.Context, table string) (where, shape string, err error) {
 	plan, err := p.cachedPlan(ctx, table)
 	if err != nil {
 		return "", "", err

@@ -6,14 +6,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestReader_EndConditionExcludesOnlyRowsAfterLastKey(t *testing.T) {
+func TestReader_UpperBoundExcludesRowsLaterInsertedBeyondHighestKey(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`, "CREATE TABLE empty (id int PRIMARY KEY)",
 		`INSERT INTO lines VALUES ('a', 'B', 9), ('c', 'a''\', 2), ('b', 'a''\', 1)`)
 	reader := openPages(t, r.source(t, columnsOf{"public.lines": {"label"}, "public.empty": {"id"}}))
-	if where, _, err := reader.(source.EndReader).UpToLastRowCondition(t.Context(), "public.empty"); where != "" || err != nil {
+	if where, _, err := reader.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), "public.empty"); where != "" || err != nil {
 		t.Errorf("got %q and %v of an empty table, want neither", where, err)
 	}
-	where, shape, err := reader.(source.EndReader).UpToLastRowCondition(t.Context(), "public.lines")
+	where, shape, err := reader.(source.EndReader).WhereUpToCurrentLastRow(t.Context(), "public.lines")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ func (t *table) paginationColumns(key []string) []string {
 	if primary := t.primaryKey(); primary != nil {
 		return primary
 	}
-	if order := t.uniqueIndexOn(key); order != nil || t.Kind != 'p' || len(key) == 0 {
+	if order := t.columnOrderOfUniqueIndex(key); order != nil || t.Kind != 'p' || len(key) == 0 {
 		return order
 	}
 	return t.sharedPartitionIndex(key)
@@ -34,16 +34,16 @@ func (t *table) sharedPartitionIndex(key []string) []string {
 		return key
 	}
 	for _, x := range heaps[0].Indexes {
-		if containsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h heap) bool { return h.uniqueIndexOn(x.Columns) == nil }) {
+		if containsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h relation) bool { return h.columnOrderOfUniqueIndex(x.Columns) == nil }) {
 			return x.Columns
 		}
 	}
 	return nil
 }
 
-// uniqueIndexOn finds a non-partial unique index on exactly these NOT NULL columns, and returns
-// them in index order, or nil.
-func (h *heap) uniqueIndexOn(columns []string) []string {
+// columnOrderOfUniqueIndex finds a non-partial unique index on exactly these NOT NULL columns, and
+// returns them in index order, or nil.
+func (h *relation) columnOrderOfUniqueIndex(columns []string) []string {
 	for _, x := range h.Indexes {
 		if (x.Usable || x.Deferrable) && x.NotNull && sameSet(x.Columns, columns) {
 			return x.Columns
@@ -71,7 +71,7 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	}
 	// Index each partition separately: Postgres rejects a unique index on the parent unless it
 	// includes the partition key.
-	unindexed := slices.DeleteFunc(t.storageRelations(), func(h heap) bool {
+	unindexed := slices.DeleteFunc(t.storageRelations(), func(h relation) bool {
 		return slices.ContainsFunc(h.Indexes, func(x index) bool { return (x.Usable || x.Deferrable) && sameSet(x.Columns, key) })
 	})
 	for _, h := range unindexed[:min(len(unindexed), maxTablesInFix)] {

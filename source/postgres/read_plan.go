@@ -49,12 +49,12 @@ func (p *pageReader) cachedPlan(ctx context.Context, name string) (*pagePlan, er
 		return nil, err
 	}
 	primary := t.primaryKey()
-	wanted, err := p.source.selector.Columns(name, attributeNames(t.Columns), primary)
+	wanted, err := p.source.selector.WantedColumns(name, attributeNames(t.Columns), primary)
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
 	key := p.source.selector.Key(name, primary)
-	if t.Kind == 'p' && primary == nil && t.uniqueIndexOn(key) == nil {
+	if t.Kind == 'p' && primary == nil && t.columnOrderOfUniqueIndex(key) == nil {
 		// Load the partitions only when needed, because there may be thousands.
 		if err := t.loadPartitions(ctx, p.conn); err != nil {
 			return nil, err
@@ -94,7 +94,7 @@ func (p *pageReader) cachedPlan(ctx context.Context, name string) (*pagePlan, er
 	return plan, nil
 }
 
-const findTableSQL = `SELECT c.oid, ` + heapColumns + `
+const findTableSQL = `SELECT c.oid, ` + relationColumnsSQL + `
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTables + `
 	  AND n.nspname = $1 AND c.relname = $2`
 
@@ -114,14 +114,14 @@ const fixDroppedTable = "no action is needed if the table was dropped: its backf
 func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*table, int64, error) {
 	doing := "inspecting table " + name
 	schema, rel := source.SplitName(name)
-	heaps, err := queryHeaps(ctx, conn, findTableSQL, schema, rel)
+	heaps, err := queryTablesOrPartitions(ctx, conn, findTableSQL, schema, rel)
 	if err != nil {
 		return nil, 0, classifyError(err, doing)
 	}
 	if len(heaps) == 0 {
 		return nil, 0, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: fixIfMissing}
 	}
-	t := &table{heap: heaps[0].heap}
+	t := &table{relation: heaps[0].relation}
 	if err := t.loadColumnsAndIndexes(ctx, conn); err != nil {
 		return nil, 0, err
 	}
@@ -183,9 +183,10 @@ func (q *pagePlan) encodeCursor(last [][]byte) (string, error) {
 	return string(key), nil
 }
 
-// blankTypesSQL describes column types, so that a dummy value can be built for each. It resolves a
-// domain to its base type, because a dummy value need not satisfy the domain's constraints.
-const blankTypesSQL = `WITH RECURSIVE base (n, oid) AS (
+// dummyValueTypesSQL describes column types, so that a dummy value can be built for each. It
+// resolves a domain to its base type, because a dummy value need not satisfy the domain's
+// constraints.
+const dummyValueTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 		SELECT n, oid FROM unnest($1::oid[]) WITH ORDINALITY made (oid, n)
 		UNION ALL
 		SELECT b.n, t.typbasetype FROM base b JOIN pg_type t ON t.oid = b.oid WHERE t.typtype = 'd')
@@ -197,14 +198,14 @@ const blankTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 // sampleRowSQL returns a statement that selects a row of placeholder values, with the same columns
 // as a page query. Columns outside key (the message key) and the primary key are NULL.
 func (q *pagePlan) sampleRowSQL(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
-	rows, err := conn.Query(ctx, blankTypesSQL, q.types)
+	rows, err := conn.Query(ctx, dummyValueTypesSQL, q.types)
 	if err != nil {
 		return "", classifyError(err, "reading the column types")
 	}
 	columns := []string{"true"}
 	var category, name, format, own string
 	_, err = pgx.ForEachRow(rows, []any{&category, &name, &format, &own}, func() error {
-		value := sampleValueText(category, name, own)
+		value := dummyLiteralForType(category, name, own)
 		if value == "" && category != "S" && name != "bytea" {
 			// No valid dummy value is known for this type, which may come from an extension. Use an
 			// empty text instead: values of such a type are decoded from the WAL as text anyway.
@@ -227,10 +228,10 @@ func (q *pagePlan) sampleRowSQL(ctx context.Context, conn *pgx.Conn, key []strin
 	return "SELECT " + strings.Join(columns, ", "), nil
 }
 
-// sampleValueText returns a dummy value that a Postgres type accepts as input, or "" if none is
+// dummyLiteralForType returns a dummy value that a Postgres type accepts as input, or "" if none is
 // known. typeCategory is pg_type.typcategory, such as N for numbers. An enum or a composite type
 // has no generic value, so the caller supplies one in enumOrRowValue.
-func sampleValueText(typeCategory, typeName, enumOrRowValue string) string {
+func dummyLiteralForType(typeCategory, typeName, enumOrRowValue string) string {
 	switch typeCategory {
 	case "N", "T", "V":
 		return "0"

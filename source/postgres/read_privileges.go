@@ -62,7 +62,7 @@ func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selec
 		t := &all[i]
 		key := sel.Key(t.Name, t.primaryKey())
 		keys := slices.Concat(key, t.paginationColumns(key))
-		wanted, err := sel.Columns(t.Name, attributeNames(t.Columns), t.primaryKey())
+		wanted, err := sel.WantedColumns(t.Name, attributeNames(t.Columns), t.primaryKey())
 		if err != nil {
 			wanted = nil // reported by problems
 		}
@@ -119,7 +119,7 @@ func privilegesFault(role string, all []table, found []missingPrivilege) *kafkas
 	if bypass {
 		add("row-level security hides rows from the role", fixBypass)
 	}
-	return faults.Fix{Text: strings.Join(fixes, " "), SQL: grants}.WaitFault(fmt.Sprintf("role %s is not allowed to read %s: %s",
+	return faults.Fix{Text: strings.Join(fixes, " "), SQL: grants}.ToRetryableFault(fmt.Sprintf("role %s is not allowed to read %s: %s",
 		role, findings.JoinNames(names), strings.Join(lacks, ", and ")))
 }
 

@@ -172,7 +172,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	}
 }
 
-func TestDescribe_ReportsSameFormatOnlyForColumnsThatPrintValuesAlike(t *testing.T) {
+func TestDescribe_ReportsPrimaryKeyAndTextFormatOfEachColumn(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 		CREATE TABLE t (id bigint, small smallint, name varchar(9), folded text COLLATE folds, padded char(9), price numeric(10,2), free numeric, ref uuid, PRIMARY KEY (small, id))`)
 	described, err := r.source(t, columnsOf{"public.t": {"id"}}).Describe(t.Context(), []string{"public.t", "public.none"})
@@ -185,7 +185,7 @@ func TestDescribe_ReportsSameFormatOnlyForColumnsThatPrintValuesAlike(t *testing
 	if got := strings.Join(described["public.t"].Padded, " "); got != "padded" {
 		t.Errorf("got the padded columns %q, want padded", got)
 	}
-	for column, want := range map[string]source.Form{
+	for column, want := range map[string]source.TextFormat{
 		"id": source.FormBigInt, "small": source.FormInt, "name": "text", "folded": source.FormUnknown, "padded": "character(9)",
 		"price": "numeric 2", "free": source.FormUnknown, "ref": "uuid",
 	} {
@@ -195,7 +195,7 @@ func TestDescribe_ReportsSameFormatOnlyForColumnsThatPrintValuesAlike(t *testing
 	}
 }
 
-func TestReader_PlaceholderRowSupportsEveryType(t *testing.T) {
+func TestReader_BuildsDummyRowForEmptyTableWithKeyOfAnyType(t *testing.T) {
 	var schema []string
 	selector := columnsOf{}
 	for i, k := range typeCases() {
@@ -213,7 +213,7 @@ func TestReader_PlaceholderRowSupportsEveryType(t *testing.T) {
 	reader := openPages(t, r.source(t, selector))
 	for table := range selector {
 		var b source.Batch
-		if err := reader.PlaceholderRow(t.Context(), table, &b); err != nil {
+		if err := reader.BuildRowWithZeroKey(t.Context(), table, &b); err != nil {
 			t.Errorf("%s: %v", table, err)
 		} else if len(b.Changes) != 1 || b.Changes[0].New[0].Kind == source.Null {
 			t.Errorf("%s: got %+v, want one row with a value", table, b.Changes)
@@ -257,7 +257,7 @@ func TestReader_ErrorForUnreadableTableSuggestsRemedy(t *testing.T) {
 }
 
 // Servers may translate their messages.
-func TestReader_DetectsRowSecurityInAnyLanguage(t *testing.T) {
+func TestReader_RecognizesRowLevelSecurityErrorWithLocalizedMessage(t *testing.T) {
 	refused := &pgconn.PgError{
 		Code: "42501", Message: "Policy für Sicherheit auf Zeilenebene für Tabelle »t« würde Auswirkung auf die Anfrage haben", Routine: "check_enable_rls",
 	}
@@ -339,7 +339,7 @@ func TestReader_ReadsAllKeysOfExtensionType(t *testing.T) {
 
 // A backfill restarts when the table's shape changes, so it must get the new shape even if its last
 // key is no longer valid.
-func TestReader_OutdatedCursorReturnsNewSchemaFingerprint(t *testing.T) {
+func TestReader_ReportsSchemaChangeIfPrimaryKeyIsAlteredBetweenPages(t *testing.T) {
 	for name, change := range map[string]string{
 		"another type":        "ALTER TABLE items ALTER id TYPE uuid USING gen_random_uuid()",
 		"one more column":     "ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (shop, id)",
@@ -371,7 +371,7 @@ func TestReader_OutdatedCursorReturnsNewSchemaFingerprint(t *testing.T) {
 
 // A different collation changes the row order, so the rows after the last key are no longer the
 // unread ones.
-func TestReader_CollationChangesSchemaFingerprint(t *testing.T) {
+func TestReader_ReportsSchemaChangeIfKeyColumnGetsAnotherCollation(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (name text PRIMARY KEY)`)
 	s := r.source(t, columnsOf{"public.items": {"name"}})
 	shape := func() string {

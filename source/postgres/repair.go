@@ -27,7 +27,7 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 	}
 	server, slot, err := s.inspectServerAndSlot(ctx)
 	if err != nil {
-		return false, s.withPipelineName(err)
+		return false, s.fillPipelineNameInRemedy(err)
 	}
 	refuse := func(what string, args ...any) (bool, error) {
 		return false, &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf("position %s: ", to) + fmt.Sprintf(what, args...)}
@@ -67,19 +67,19 @@ func (s *Source) inspectServerAndSlot(ctx context.Context) (walPosition, *slotSt
 	return server, slot, err
 }
 
-// Release implements source.Repairable: it drops the slot.
-func (s *Source) Release(ctx context.Context) error {
+// DropSlot implements source.Repairable: it drops the slot.
+func (s *Source) DropSlot(ctx context.Context) error {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return err
 	}
 	defer closeConn(ctx, conn)
-	return s.withPipelineName(s.dropSlot(ctx, conn))
+	return s.fillPipelineNameInRemedy(s.dropSlot(ctx, conn))
 }
 
 func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
-	s.released.Store(slot != nil)
+	s.slotExistedAtLastDrop.Store(slot != nil)
 	if err != nil || slot == nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (s *Source) DropServerObjects(ctx context.Context) (left []string, err erro
 	}
 	defer closeConn(ctx, conn)
 	if err := s.dropSlot(ctx, conn); err != nil {
-		return nil, s.withPipelineName(err)
+		return nil, s.fillPipelineNameInRemedy(err)
 	}
 	statement := "DROP PUBLICATION IF EXISTS " + quoteName(s.cfg.Publication) + ";"
 	var foreign bool
@@ -151,11 +151,11 @@ func CleanupStatements(pipeline string, at source.Position) []string {
 	}
 }
 
-// UsesSlotOfPipeline reports whether this pipeline uses the slot of a removed pipeline, as after a
-// rename that kept the slot. Equal slot names are not enough, because the pipelines may read
-// different servers, so it also compares the system identifiers in their positions. If this
+// UsesSlotOfRemovedPipeline reports whether this pipeline uses the slot of a removed pipeline, as
+// after a rename that kept the slot. Equal slot names are not enough, because the pipelines may
+// read different servers, so it also compares the system identifiers in their positions. If this
 // pipeline has no position yet, it is assumed to read the same server.
-func (s *Source) UsesSlotOfPipeline(removedPipeline string, removedPos, ownPos source.Position) bool {
+func (s *Source) UsesSlotOfRemovedPipeline(removedPipeline string, removedPos, ownPos source.Position) bool {
 	was, err := parsePosition(removedPos)
 	if err != nil || s.cfg.Slot != defaultSlotName(removedPipeline) {
 		return false
@@ -216,8 +216,8 @@ func (s *Source) publicationHasAnyTable(ctx context.Context, covered []source.Co
 		return false, err
 	}
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool {
-		membership, _ := splitMembershipAndPrimaryKey(c.ID)
-		return inv.findByMembershipID(membership) != nil
+		membership, _ := decodeCapturedTableID(c.ID)
+		return inv.findIfStillInPublication(membership) != nil
 	}), nil
 }
 
@@ -235,7 +235,7 @@ func inactiveSlots(ctx context.Context, conn *pgx.Conn, own string, others []str
 // statement is commented out. DropOldSlotsSQL returns nothing if Release or DropServerObjects has
 // just found the configured slot, because then the name has not changed.
 func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err error) {
-	if s.released.Load() {
+	if s.slotExistedAtLastDrop.Load() {
 		return nil, nil
 	}
 	conn, err := s.connectPrimary(ctx)
@@ -265,7 +265,7 @@ func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
 	defer closeConn(ctx, conn)
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil || slot == nil {
-		return s.withPipelineName(err)
+		return s.fillPipelineNameInRemedy(err)
 	}
 	var system string
 	var timeline int32

@@ -27,10 +27,10 @@ func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.
 	return s, memory, head
 }
 
-func TestSeek_ValidatesPositionAndReportsSkip(t *testing.T) {
+func TestValidateSeek_RejectsUnreadablePositionAndReportsIfChangesAreSkipped(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.read(t, 1)
 	parts := strings.Split(string(head), ":")
@@ -60,18 +60,18 @@ func TestSeek_ValidatesPositionAndReportsSkip(t *testing.T) {
 	}
 }
 
-func TestRelease_DropsInactiveSlot(t *testing.T) {
+func TestDropSlot_SucceedsOnlyOnceNoStreamReadsTheSlot(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
-	p := openRecorder(t, s, head, memory.NextRun())
-	if err := s.Release(t.Context()); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "is being read by process") {
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
+	if err := s.DropSlot(t.Context()); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "is being read by process") {
 		t.Errorf("got %v, want to wait for the reader", err)
 	}
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 { // the second time there is nothing to release
-		if err := s.Release(t.Context()); err != nil {
+		if err := s.DropSlot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -79,13 +79,13 @@ func TestRelease_DropsInactiveSlot(t *testing.T) {
 		t.Errorf("got %s slots, want none", n)
 	}
 	// After that PrepareFirstStart creates a new slot, and the registered tables stay covered.
-	again := memory.NextRun()
+	again := memory.AfterPipelineRestart()
 	head, err := s.PrepareFirstStart(t.Context(), again)
 	if err != nil {
 		t.Fatal(err)
 	}
 	db.run(t, "INSERT INTO t VALUES (1)")
-	openRecorder(t, s, head, again.NextRun()).wants(t, "public.t c id=1")
+	openRecorder(t, s, head, again.AfterPipelineRestart()).wants(t, "public.t c id=1")
 	if got, want := covered(again), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered, want %q", got, want)
 	}
@@ -115,10 +115,10 @@ func TestRequireOwnSlot_RejectsCheckpointOfOtherServer(t *testing.T) {
 	}
 }
 
-func TestRelease_KeepsForeignSlot(t *testing.T) {
+func TestDropSlot_RefusesSlotCreatedByAnotherProgram(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database(), 'test_decoding')")
-	if err := db.open(t, columns{"public.t": nil}).Release(t.Context()); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := db.open(t, columns{"public.t": nil}).DropSlot(t.Context()); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want it refused", err)
 	}
 	if n := query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()"); n != "1" {
@@ -151,12 +151,12 @@ func TestFirstStart_AdoptsExistingSlotOnlyAfterInterruptedSetup(t *testing.T) {
 		t.Errorf("got %v, want a stop that names the way out", err)
 	}
 	db.run(t, "INSERT INTO t VALUES (1)")
-	told := sourcetest.NewResumedState()
+	told := sourcetest.NewStateAfterCrashInSetup()
 	at, err := s.PrepareFirstStart(t.Context(), told)
 	if err != nil || at != head {
 		t.Fatalf("got %q %v, want the slot where it stands, at %q", at, err, head)
 	}
-	p := openRecorder(t, s, at, told.NextRun())
+	p := openRecorder(t, s, at, told.AfterPipelineRestart())
 	p.wants(t, "public.t c id=1")
 	gapOf(t, p.memory, "public.t")
 	if got, want := covered(told), []string{"public.t"}; !slices.Equal(got, want) {
@@ -166,19 +166,19 @@ func TestFirstStart_AdoptsExistingSlotOnlyAfterInterruptedSetup(t *testing.T) {
 
 // A table may have been added to the publication after the slot's confirmed position. Decoding
 // leaves out the changes that were written before that.
-func TestFirstStart_AdoptedSlotRecordsChangesBeforePublicationAsMissed(t *testing.T) {
+func TestFirstStart_OnExistingSlotRecordsMissedChangesOfTablePublishedLater(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO late VALUES (1)")
 	missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
 	db.run(t, "ALTER PUBLICATION "+pgx.Identifier{db.conn.Config().Database}.Sanitize()+" ADD TABLE late")
 	s := db.open(t, columns{"public.t": nil, "public.late": nil})
-	told := sourcetest.NewResumedState()
+	told := sourcetest.NewStateAfterCrashInSetup()
 	at, err := s.PrepareFirstStart(t.Context(), told)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, at, told.NextRun())
+	p := openRecorder(t, s, at, told.AfterPipelineRestart())
 	gap := gapOf(t, p.memory, "public.late")
 	if gap.From != "" || lsnOf(t, db.url, string(gap.To)) < lsnOf(t, db.url, missing) {
 		t.Errorf("got the gap %+v, want it to hold all up to %s", gap, missing)
@@ -227,13 +227,13 @@ func TestDropServerObjects_ReportsWhatRoleCannotDrop(t *testing.T) {
 
 // After the loss of a slot, the gap of a covered table begins where reading ended. A table that was
 // never covered has a gap from its beginning.
-func TestRecover_AddsUncapturedTableLaterWithWholeHistoryMissed(t *testing.T) {
+func TestSlotLoss_NewlyConfiguredTableHasAllEarlierChangesRecordedAsMissed(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	_, memory, _ := db.prepared(t, wanted)
 	db.run(t, "INSERT INTO late VALUES (1)", "SELECT pg_drop_replication_slot(current_database())")
 	wanted["public.late"] = nil
-	s, again := db.open(t, wanted), memory.NextRun()
+	s, again := db.open(t, wanted), memory.AfterPipelineRestart()
 	head, err := s.PrepareFirstStart(t.Context(), again)
 	if err != nil {
 		t.Fatal(err)
@@ -241,7 +241,7 @@ func TestRecover_AddsUncapturedTableLaterWithWholeHistoryMissed(t *testing.T) {
 	if got, want := covered(again), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered by the recovery, want %q", got, want)
 	}
-	p := openRecorder(t, s, head, again.NextRun())
+	p := openRecorder(t, s, head, again.AfterPipelineRestart())
 	if gap := gapOf(t, p.memory, "public.late"); gap.From != "" {
 		t.Errorf("got the gap %+v, want it to hold the table's beginning", gap)
 	}
@@ -262,7 +262,7 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 	db.awaitUnread(t)
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 
-	s, memory := limited.open(t, wanted), p.memory.NextRun()
+	s, memory := limited.open(t, wanted), p.memory.AfterPipelineRestart()
 	head, err := s.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
@@ -270,7 +270,7 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 	if got := covered(memory); !slices.Equal(got, before) {
 		t.Errorf("got %q covered by the recovery, want %q", got, before)
 	}
-	again := openRecorder(t, s, head, memory.NextRun())
+	again := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	again.wants(t, "public.t c id=1")
 	for _, table := range []string{"removed", "late", "keyless"} {
@@ -281,10 +281,10 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 }
 
 // `recover --new-slot` leaves the coverage of the earlier MySQL source, and no position.
-func TestRecover_RestartsFromMySQLPosition(t *testing.T) {
+func TestSwitchFromMySQLToPostgres_StreamsAndRecordsMissedChangesOfAllTables(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 	const before = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
-	memory := sourcetest.NewResumedState()
+	memory := sourcetest.NewStateAfterCrashInSetup()
 	err := memory.SaveCapturedTables(t.Context(), []source.Coverage{{Table: "public.t", ID: "binlog/public.t", Since: before}, {Table: "public.u", ID: "binlog/public.u", Until: before}}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -294,7 +294,7 @@ func TestRecover_RestartsFromMySQLPosition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (2)", "INSERT INTO u VALUES (2)")
 	p.wants(t, "public.t c id=2", "public.u c id=2")
 	eventually(t, func() bool {
@@ -322,7 +322,7 @@ func TestDropObjectsOfPipeline_DropsOnlyOwnObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The first stream adds the primary keys to the registered coverage.
-	if err := openRecorder(t, s, at, memory.NextRun()).stream.Close(); err != nil {
+	if err := openRecorder(t, s, at, memory.AfterPipelineRestart()).stream.Close(); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, func() (free bool) {
@@ -349,7 +349,7 @@ func TestDropObjectsOfPipeline_DropsOnlyOwnObjects(t *testing.T) {
 	}
 
 	heir := db.open(t, wanted) // with another slot, which does not exist yet
-	if stream, err := heir.Open(t.Context(), at, memory.NextRun()); err == nil {
+	if stream, err := heir.Open(t.Context(), at, memory.AfterPipelineRestart()); err == nil {
 		_ = stream.Close()
 		t.Error("got a stream without a slot")
 	} else if want := "restore its previous value to resume without data loss (inactive slots: " + removed + "); otherwise run: kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
@@ -358,10 +358,10 @@ func TestDropObjectsOfPipeline_DropsOnlyOwnObjects(t *testing.T) {
 	if left, err := heir.DropOldSlotsSQL(t.Context()); err != nil || len(left) != 1 || !strings.HasPrefix(left[0], "-- if ") || !strings.HasSuffix(left[0], ": SELECT pg_drop_replication_slot('"+removed+"');") {
 		t.Errorf("got %q, %v, want the statement for the earlier slot, and when to run it", left, err)
 	}
-	if !s.UsesSlotOfPipeline(name, at, at) || !s.UsesSlotOfPipeline(name, at, "") || s.UsesSlotOfPipeline(name, "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", at) || heir.UsesSlotOfPipeline(name, at, at) {
+	if !s.UsesSlotOfRemovedPipeline(name, at, at) || !s.UsesSlotOfRemovedPipeline(name, at, "") || s.UsesSlotOfRemovedPipeline(name, "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", at) || heir.UsesSlotOfRemovedPipeline(name, at, at) {
 		t.Error("the slot of a removed pipeline belongs to the pipeline that is set to read it, and to no other")
 	}
-	if s.UsesSlotOfPipeline(name, "1"+at, at) {
+	if s.UsesSlotOfRemovedPipeline(name, "1"+at, at) {
 		t.Error("a slot of the same name on another server is not that of the removed pipeline")
 	}
 	slots := func() (n int) {
@@ -400,7 +400,7 @@ func TestDropObjectsOfPipeline_DropsOnlyOwnObjects(t *testing.T) {
 	// The slot named in the config file exists, so the pipeline had no other slot.
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')")
 	for _, want := range []int{0, 1} {
-		if err := heir.Release(t.Context()); err != nil {
+		if err := heir.DropSlot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if left, err := heir.DropOldSlotsSQL(t.Context()); err != nil || len(left) != want {

@@ -217,7 +217,7 @@ func TestBinaryFormat_ChoiceIgnoresTypesOfUnselectedColumns(t *testing.T) {
 type columnsOf map[string][]string
 
 func (c columnsOf) Captures(table string) bool { _, ok := c[table]; return ok }
-func (c columnsOf) Columns(table string, _, _ []string) ([]string, error) {
+func (c columnsOf) WantedColumns(table string, _, _ []string) ([]string, error) {
 	return c[table], nil
 }
 func (columnsOf) Key(_ string, primary []string) []string { return primary }
@@ -367,7 +367,7 @@ func identical(t *testing.T, text, binary []source.Change) {
 	}
 }
 
-func TestIgnoredColumns_UpdateIsSkippedIfWALHasFullOldRow(t *testing.T) {
+func TestStream_SkipsUpdateOfOnlyIgnoredColumnsIfReplicaIdentityIsFull(t *testing.T) {
 	const columns = " (id int PRIMARY KEY, name text, body text, updated_at timestamptz, seen int)"
 	r := newDualFormatReader(t,
 		"CREATE TABLE items"+columns, "ALTER TABLE items ALTER body SET STORAGE EXTERNAL, REPLICA IDENTITY FULL",

@@ -210,9 +210,9 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 }
 
 // lastSlotName returns the name of the slot that the pipeline last read, or "" if unknown. The name
-// is stored in Register.SourceState, where earlier releases stored a position.
+// is stored in Register.SourceSpecificState, where earlier releases stored a position.
 func lastSlotName(memory source.Register) string {
-	if noted := string(memory.SourceState()); !strings.Contains(noted, ":") {
+	if noted := string(memory.SourceSpecificState()); !strings.Contains(noted, ":") {
 		return noted
 	}
 	return ""

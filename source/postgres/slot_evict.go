@@ -89,8 +89,8 @@ func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *
 	if slot.ActivePID == 0 {
 		return nil
 	}
-	if !isEarlierRunOfPipeline(slot.Application, applicationName(s.application, memory.Cluster(), memory.Epoch())) {
-		return slot.slotInUseFault(memory.Cluster())
+	if !isEarlierRunOfPipeline(slot.Application, applicationName(s.application, memory.ClusterID(), memory.LeaseEpoch())) {
+		return slot.slotInUseFault(memory.ClusterID())
 	}
 	if slot.ConfirmedFlush > at.lsn {
 		return stopFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
@@ -98,7 +98,7 @@ func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *
 				"the reader is another kafkasync instance that runs with a copy of this instance's data_dir",
 			slot.Name, slot.describeReader())
 	}
-	if err := memory.Verify(ctx); err != nil {
+	if err := memory.VerifyLease(ctx); err != nil {
 		return fmt.Errorf("verifying that this node is still the leader, before terminating an old reader of slot %s: %w", slot.Name, err)
 	}
 	if err := s.terminateWalsender(ctx, conn, slot); err != nil {

@@ -72,7 +72,7 @@ func TestEvict_TerminatesFrozenWalsenderOfEarlierRun(t *testing.T) {
 	old := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
 	// This does not fit into the connection's buffers, so the walsender blocks while it writes.
 	db.run(t, "ALTER TABLE t ALTER x SET STORAGE PLAIN", "INSERT INTO t SELECT n, repeat('x', 7000) FROM generate_series(1, 3000) n")
-	again := memory.NextRun()
+	again := memory.AfterPipelineRestart()
 	var stream source.Stream
 	eventually(t, func() bool { // a busy walsender may need more time to end than Open allows
 		var err error
@@ -96,7 +96,7 @@ func TestEvict_TerminatesLiveWalsenderOfEarlierRun(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	first := openRecorder(t, s, head, memory)
-	second := openRecorder(t, s, head, memory.NextRun())
+	second := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	var b source.Batch
 	var err error
 	for err == nil {
@@ -121,7 +121,7 @@ func TestEvict_KeepsSlotReaderThatMayHoldTheLease(t *testing.T) {
 		"psql", "", "kafkasync test", "kafkasync test 0ddc1a5b.1", "kafkasync other 5eed5eed.1", "kafkasync test 5eed5eed.2", "kafkasync test 5eed5eed.3",
 	} {
 		pid := db.holdSlot(t, "postgres", application)
-		_, err := s.Open(t.Context(), head, memory.NextRun()) // epoch 2
+		_, err := s.Open(t.Context(), head, memory.AfterPipelineRestart()) // epoch 2
 		for _, want := range []string{fmt.Sprintf("process %d (", pid), application, "127.0.0.1", fmt.Sprintf("pg_terminate_backend(%d)", pid)} {
 			if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) {
 				t.Errorf("%q: got %v, want to wait, and to read of %q", application, err, want)
@@ -138,7 +138,7 @@ func TestEvictWalsender_DoesNothingAfterLeaseLoss(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	pid := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
-	deposed := memory.NextRun()
+	deposed := memory.AfterPipelineRestart()
 	deposed.Lost = errors.New("another lease was granted")
 	if _, err := s.Open(t.Context(), head, deposed); !errors.Is(err, deposed.Lost) {
 		t.Errorf("got %v, want %v", err, deposed.Lost)
@@ -160,7 +160,7 @@ func TestEvictWalsender_NeedsGrantToTerminateWalsenderOfOtherRole(t *testing.T) 
 	t.Cleanup(func() { db.runAtEnd(t, "DROP OWNED BY "+roles, "DROP ROLE "+roles) })
 	pid := db.holdSlot(t, before, "kafkasync test 5eed5eed.1")
 	s := db.openAs(t, after, columns{"public.t": nil})
-	_, err := s.Open(t.Context(), head, memory.NextRun())
+	_, err := s.Open(t.Context(), head, memory.AfterPipelineRestart())
 	grant := "GRANT pg_signal_backend TO " + pgx.Identifier{after}.Sanitize() + ";"
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), grant) {
 		t.Fatalf("got %v, want to wait for %s", err, grant)
@@ -169,5 +169,5 @@ func TestEvictWalsender_NeedsGrantToTerminateWalsenderOfOtherRole(t *testing.T) 
 		t.Errorf("the slot is read by process %d, want %d still", now, pid)
 	}
 	db.run(t, grant, "INSERT INTO t VALUES (1)")
-	openRecorder(t, s, head, memory.NextRun()).wants(t, "public.t c id=1")
+	openRecorder(t, s, head, memory.AfterPipelineRestart()).wants(t, "public.t c id=1")
 }

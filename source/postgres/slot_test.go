@@ -8,7 +8,7 @@ import (
 
 const someCluster = "1f3c9a2e-5b7d-4c1a-9e00-3d2f1a0b9c8d"
 
-func TestApplicationName_KeepsClusterAndEpoch(t *testing.T) {
+func TestApplicationName_TruncationPreservesClusterIDAndLeaseNumber(t *testing.T) {
 	for _, c := range []struct {
 		base, cluster string
 		epoch         uint64
@@ -36,7 +36,7 @@ func TestApplicationName_KeepsClusterAndEpoch(t *testing.T) {
 	}
 }
 
-func TestIsEarlierRun_MatchesOnlySamePipeline(t *testing.T) {
+func TestSlotReader_CountsAsStaleOnlyIfSamePipelineWithOlderLease(t *testing.T) {
 	long := "kafkasync " + strings.Repeat("x", 60)
 	ours := applicationName("kafkasync shop/orders", someCluster, 10)
 	for _, c := range []struct {

@@ -180,7 +180,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	}
 	at, err := parseCheckpoint(from)
 	if err != nil {
-		return source.RetainedLog{}, s.withPipelineName(err)
+		return source.RetainedLog{}, s.fillPipelineNameInRemedy(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout+queryTimeout)
 	defer cancel()
@@ -191,7 +191,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, _ t
 	defer closeConn(ctx, conn)
 	slot, err := s.findUsableSlot(ctx, conn, at, "")
 	if err != nil {
-		return source.RetainedLog{}, s.withPipelineName(err)
+		return source.RetainedLog{}, s.fillPipelineNameInRemedy(err)
 	}
 	keep, err := maxSlotWALKeepSize(ctx, conn)
 	if err != nil {

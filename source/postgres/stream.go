@@ -147,12 +147,12 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if errors.Is(err, errStopped) {
 		return context.Cause(ctx)
 	}
-	return s.source.withPipelineName(err)
+	return s.source.fillPipelineNameInRemedy(err)
 }
 
 func (s *stream) terminationError() error {
 	if s.err != nil {
-		return s.source.withPipelineName(s.err)
+		return s.source.fillPipelineNameInRemedy(s.err)
 	}
 	return errClosed
 }
@@ -170,7 +170,7 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 		return s.pendingErr
 	}
 	// No one read the connection between two calls to Next, so restart the server's idle timer.
-	s.markReceived()
+	s.resetServerSilenceTimer()
 	defer s.received.Store(-1)
 	var g source.BatchLinger
 	for {
@@ -182,9 +182,9 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 		}
 		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.lsn {
-			until = s.skipped.lost.nextSaveTime()
+			until = s.skipped.lost.nextRaftWriteTime()
 		}
-		err := s.receive(ctx, r.stop, until)
+		err := s.receiveIntoBuffer(ctx, r.stop, until)
 		if errors.Is(err, errStopped) && g.IsWaiting() {
 			return nil // the server does not send the changes in the batch again
 		}
@@ -194,14 +194,14 @@ func (s *stream) fillBatch(ctx context.Context, r request) error {
 	}
 }
 
-// receive waits for more bytes from the server, and sends feedback when it is due. If the argument
-// until is not zero, the wait ends at that time.
+// receiveIntoBuffer waits for more bytes from the server, and sends feedback when it is due. If the
+// argument until is not zero, the wait ends at that time.
 //
 // A server that is busy decoding does not read from the connection. Hours of regular feedback would
 // fill the socket buffers, and the connection would time out (see package peer). So after two
 // unanswered keepalive requests, only new positions are sent. One request is not enough: the server
 // may have read it without flushing its answer, and considers us dead if it later finds no message.
-func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.Time) error {
+func (s *stream) receiveIntoBuffer(ctx context.Context, stop <-chan struct{}, until time.Time) error {
 	if s.reported != s.confirmedLSN() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
 		if err := s.sendFeedback(); err != nil {
 			return err
@@ -233,7 +233,7 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 	err := s.wire.fillBuffer()
 	switch {
 	case err == nil:
-		s.markReceived()
+		s.resetServerSilenceTimer()
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 		return classifyError(err, "reading the WAL")
 	case min(time.Since(s.receivedAt), time.Since(s.busyAt)) > silenceTimeout:
@@ -249,8 +249,8 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 	return nil
 }
 
-// markReceived records that the server has sent something.
-func (s *stream) markReceived() {
+// resetServerSilenceTimer records that the server has sent something.
+func (s *stream) resetServerSilenceTimer() {
 	s.receivedAt, s.unanswered = time.Now(), 0
 	s.received.Store(int64(s.receivedAt.Sub(s.opened)))
 }
@@ -270,8 +270,8 @@ func (s *stream) decodeBuffered(ctx context.Context, b *source.Batch) error {
 	var failed error
 	for failed == nil && len(b.Changes) < source.MaxBatchChanges && b.Size() < source.MaxBatchBytes {
 		whole := len(b.Changes)
-		if s.decoder.Replaying() {
-			failed = s.decoder.Replay(ctx, b)
+		if s.decoder.IsDecodingBufferedTx() {
+			failed = s.decoder.DecodeNextBufferedMessage(ctx, b)
 		} else {
 			kind, body, ok, err := s.wire.nextMessage()
 			if err != nil {
@@ -286,9 +286,9 @@ func (s *stream) decodeBuffered(ctx context.Context, b *source.Batch) error {
 			b.Changes = b.Changes[:whole]
 		}
 	}
-	if due := s.skipped.lost.nextSaveTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
+	if due := s.skipped.lost.nextRaftWriteTime(); s.decoder.End > s.at.lsn && (failed != nil || !time.Now().Before(due)) {
 		s.at.lsn = s.decoder.End
-		if err := s.skipped.register(ctx, s.at.position()); err != nil {
+		if err := s.skipped.saveSkippedRowsAsMissed(ctx, s.at.position()); err != nil {
 			return err
 		}
 		s.reached.Store(uint64(s.at.lsn))
@@ -376,8 +376,8 @@ func (s *stream) Close() error {
 	s.cancel(errClosed)
 	s.interruptRead()
 	<-s.ended
-	s.monitor.wait()
-	s.watchdog.wait()
+	s.monitor.waitUntilStopped()
+	s.watchdog.waitUntilStopped()
 	// Close the socket directly. pgx would first send Terminate, but the walsender has already
 	// ended replication.
 	defer func() { _ = s.conn.Conn().Close() }()

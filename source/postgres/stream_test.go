@@ -22,7 +22,7 @@ type columns map[string][]string
 
 func (c columns) Captures(table string) bool { _, ok := c[table]; return ok }
 
-func (c columns) Columns(table string, _, primaryKey []string) ([]string, error) {
+func (c columns) WantedColumns(table string, _, primaryKey []string) ([]string, error) {
 	if wanted := c[table]; wanted != nil {
 		return wanted, nil
 	}
@@ -55,7 +55,7 @@ func (db *database) begin(t *testing.T, selector source.Selector) *streamRecorde
 	if err != nil {
 		t.Fatalf("Head: %v", err)
 	}
-	return openRecorder(t, s, head, memory.NextRun())
+	return openRecorder(t, s, head, memory.AfterPipelineRestart())
 }
 
 func openRecorder(t *testing.T, s source.Source, from source.Position, memory *sourcetest.FakeState) *streamRecorder {
@@ -177,7 +177,7 @@ func TestStream_DeliversEveryType(t *testing.T) {
 	)
 }
 
-func TestStream_HandlesEveryTableShape(t *testing.T) {
+func TestStream_DecodesTablesWithVariousNamesKeysAndReplicaIdentities(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		schema []string
@@ -333,7 +333,7 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			stream, err := s.Open(t.Context(), c.cause(t, db, head), memory.NextRun())
+			stream, err := s.Open(t.Context(), c.cause(t, db, head), memory.AfterPipelineRestart())
 			if err == nil {
 				_ = stream.Close()
 			}
@@ -356,7 +356,7 @@ func TestOpen_RecordsMissedChangesIfWALEndsBeforeCheckpoint(t *testing.T) {
 	}
 	beyond := head[:strings.LastIndex(string(head), ":")] + ":FFFF/0"
 	for range 2 { // a run that waits finds it again and again
-		if _, err := s.Open(t.Context(), beyond, memory.NextRun()); !source.IsLostLog(err) {
+		if _, err := s.Open(t.Context(), beyond, memory.AfterPipelineRestart()); !source.IsLostLog(err) {
 			t.Fatalf("got %v, want a loss of log", err)
 		}
 	}
@@ -373,7 +373,7 @@ func TestCoverage_NewKeylessTableDoesNotBlockOthers(t *testing.T) {
 	db.closeRecorder(t, p)
 	db.run(t, "CREATE TABLE keyless (n int)", "CREATE TABLE late (id int PRIMARY KEY)")
 	s := db.open(t, wanted)
-	p = openRecorder(t, s, p.pos, p.memory.NextRun())
+	p = openRecorder(t, s, p.pos, p.memory.AfterPipelineRestart())
 	if why := fmt.Sprint(s.CaptureProblems()["public.keyless"]); !strings.Contains(why, "no primary key") {
 		t.Errorf("got %q about the table that cannot be covered, want the reason", why)
 	}

@@ -42,7 +42,7 @@ func TestStreaming_InProgressTransactionYieldsSameChangesAsAfterCommit(t *testin
 	}{{devtest.Version(), streamEarly, true}, {newest, streamAtOnce, false}} {
 		version, setting := c.version, c.setting
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
-			db := connectTo(t, devtest.DatabaseOn(t, devtest.PostgresVersion(t, version)), workSchema()...)
+			db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, version)), workSchema()...)
 			ordinary, streamed := db.follow(t, "ordinary", "logical_decoding_work_mem=1GB"), db.follow(t, "streamed", setting)
 			seed := rand.Uint64()
 			t.Logf("the seed is %d", seed)
@@ -114,7 +114,7 @@ func (f *slotReader) read(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for at := f.head; ; f.restarted++ {
-		f.memory = f.memory.NextRun()
+		f.memory = f.memory.AfterPipelineRestart()
 		stream, err := f.source.Open(ctx, at, f.memory)
 		if kafkasync.ClassOf(err) == kafkasync.Wait && ctx.Err() == nil {
 			// The server has not released the slot yet.
@@ -174,7 +174,7 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 
 // The server has to spill a large value to disk before the row is complete. It streams the
 // savepoint from there, and then fails to report its rollback.
-func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
+func TestStreaming_DetectsSavepointRollbackThatServerFailsToReport(t *testing.T) {
 	db := connectTo(t, devtest.Database(t)+"?"+streamEarly, "CREATE TABLE t (id int PRIMARY KEY, filler text)", "ALTER TABLE t ALTER filler SET STORAGE EXTERNAL",
 		"INSERT INTO t VALUES (1)")
 	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
@@ -182,7 +182,7 @@ func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.NextRun())
+	p := openRecorder(t, s, head, memory.AfterPipelineRestart())
 	var got []string
 	ended := make(chan error, 1)
 	go func() {
@@ -207,7 +207,7 @@ func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 			t.Fatalf("got %q, %v, want another attempt because of the savepoint", got, err)
 		}
 		_ = p.stream.Close()
-		got = openRecorder(t, s, head, memory.NextRun()).read(t, 2)
+		got = openRecorder(t, s, head, memory.AfterPipelineRestart()).read(t, 2)
 	}
 	if want := []string{"public.t c id=2", "public.t c id=4"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -227,7 +227,7 @@ func TestStreaming_SpoolsLargeTransactionToFileOrReadsItAfterCommit(t *testing.T
 	const rows = 80_000
 	db.run(t, fmt.Sprintf("INSERT INTO t SELECT i, repeat('x', 1000) FROM generate_series(1, %d) i", rows))
 	count := func(s *postgres.Source) (n int, err error) {
-		memory = memory.NextRun()
+		memory = memory.AfterPipelineRestart()
 		stream, err := s.Open(t.Context(), head, memory)
 		if err != nil {
 			t.Fatal(err)
@@ -251,7 +251,7 @@ func TestStreaming_SpoolsLargeTransactionToFileOrReadsItAfterCommit(t *testing.T
 		t.Errorf("without a folder, the second time: got %d changes, %v, want %d", n, err, rows)
 	}
 	// Streaming is enabled again once the transactions that could not be streamed have ended.
-	p := openRecorder(t, missing, head, memory.NextRun())
+	p := openRecorder(t, missing, head, memory.AfterPipelineRestart())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for b := (source.Batch{}); err == nil; {
@@ -387,7 +387,7 @@ func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, reader, head, memory.NextRun())
+	p := openRecorder(t, reader, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1, '10.0.0.1')")
 	p.wants(t, "public.t c id=1 v=10.0.0.1")
 	db.run(t, "ALTER TABLE t ALTER v TYPE inet USING v::inet", "UPDATE t SET v = '10.0.0.2'", "ALTER TABLE t ALTER v TYPE text", "UPDATE t SET v = 'b'")
@@ -403,7 +403,7 @@ func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	after := memory.NextRun()
+	after := memory.AfterPipelineRestart()
 	openRecorder(t, reader, p.pos, after).wants(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
 	if gaps := after.Gaps(); len(gaps) == 0 || !strings.Contains(gaps[0].Cause, "rewrote the table's rows") {
 		t.Errorf("got the gaps %+v, want one: ALTER TABLE has ended the run before that could notice it", gaps)
@@ -411,14 +411,14 @@ func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
 }
 
 // The server sends all columns of a row, also those that no rule asks for.
-func TestStreaming_RetriesAsTextWithoutBinaryOutput(t *testing.T) {
+func TestStreaming_FallsBackToTextIfColumnTypeHasNoBinaryFormat(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, rights aclitem[])")
 	reader, memory := db.open(t, columns{"public.t": {"id"}}), sourcetest.NewState()
 	head, err := reader.PrepareFirstStart(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, reader, head, memory.NextRun())
+	p := openRecorder(t, reader, head, memory.AfterPipelineRestart())
 	db.run(t, "INSERT INTO t VALUES (1, '{=r/postgres}')")
 	var b source.Batch
 	for err == nil {
@@ -430,10 +430,10 @@ func TestStreaming_RetriesAsTextWithoutBinaryOutput(t *testing.T) {
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	openRecorder(t, reader, p.pos, memory.NextRun()).wants(t, "public.t c id=1")
+	openRecorder(t, reader, p.pos, memory.AfterPipelineRestart()).wants(t, "public.t c id=1")
 }
 
-func TestStreaming_ResumingAtSuggestedPositionSkipsUnsendableTransaction(t *testing.T) {
+func TestRowThatServerCannotSend_PositionInErrorSkipsOnlyItsTransaction(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	for _, c := range []struct {
@@ -463,7 +463,7 @@ func TestStreaming_ResumingAtSuggestedPositionSkipsUnsendableTransaction(t *test
 			db.run(t, "INSERT INTO t VALUES (1)", c.row, "INSERT INTO t VALUES (3)")
 
 			reader := db.open(t, wanted)
-			p = openRecorder(t, reader, p.pos, p.memory.NextRun())
+			p = openRecorder(t, reader, p.pos, p.memory.AfterPipelineRestart())
 			if got := p.read(t, 1); len(got) != 1 {
 				t.Errorf("got %q, want the row before it", got)
 			}
@@ -479,7 +479,7 @@ func TestStreaming_ResumingAtSuggestedPositionSkipsUnsendableTransaction(t *test
 					t.Errorf("got %v, want another attempt that waits for the end of the transaction", err)
 				}
 				_ = p.stream.Close()
-				p = openRecorder(t, reader, p.pos, p.memory.NextRun())
+				p = openRecorder(t, reader, p.pos, p.memory.AfterPipelineRestart())
 				err = untilItEnds()
 			}
 			named := regexp.MustCompile(`recover shop --skip-to (\S+) --accept-gap`).FindStringSubmatch(err.Error())
@@ -494,7 +494,7 @@ func TestStreaming_ResumingAtSuggestedPositionSkipsUnsendableTransaction(t *test
 			if skips, err := db.open(t, wanted).ValidateSeek(t.Context(), p.pos, behind); err != nil || !skips {
 				t.Fatalf("got skips %t, %v from the position, want that it is taken", skips, err)
 			}
-			if got := openRecorder(t, db.open(t, wanted), behind, p.memory.NextRun()).read(t, 1); len(got) != 1 || !strings.Contains(got[0], "id=3") {
+			if got := openRecorder(t, db.open(t, wanted), behind, p.memory.AfterPipelineRestart()).read(t, 1); len(got) != 1 || !strings.Contains(got[0], "id=3") {
 				t.Errorf("got %q, want the row behind it", got)
 			}
 		})

@@ -201,8 +201,8 @@ func (p walPosition) position() source.Position {
 	return source.Position(p.system + ":" + strconv.Itoa(int(p.timeline)) + ":" + p.lsn.String())
 }
 
-// walStart returns the position at the beginning of the same WAL.
-func (p walPosition) walStart() source.Position {
+// beginningOfSameTimeline returns the position at the beginning of the same WAL.
+func (p walPosition) beginningOfSameTimeline() source.Position {
 	p.lsn = 1
 	return p.position()
 }
@@ -232,7 +232,7 @@ func parsePosition(p source.Position) (walPosition, error) {
 // be created again, the next run detects that by comparing it with that list.
 func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
 	at, err := s.recoverFromLogLoss(ctx, from, earlier, memory)
-	return at, s.withPipelineName(err)
+	return at, s.fillPipelineNameInRemedy(err)
 }
 
 func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
@@ -271,7 +271,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, from, earlier source.Po
 	if err != nil {
 		return "", err
 	}
-	if err := s.ensurePublication(ctx, conn, tablesRequiredForNewSlot(found, memory.CapturedTables())); err != nil {
+	if err := s.ensurePublication(ctx, conn, tablesToPublishBeforeSlotCreation(found, memory.CapturedTables())); err != nil {
 		return "", err
 	}
 	if slot != nil && slot.lostReason() == "" {

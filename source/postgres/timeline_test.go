@@ -121,7 +121,7 @@ func TestParseCheckpoint_StopsOnOtherDatabaseKind(t *testing.T) {
 		t.Fatal(err)
 	}
 	const at = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
-	_, opened := s.Open(t.Context(), at, sourcetest.NewResumedState())
+	_, opened := s.Open(t.Context(), at, sourcetest.NewStateAfterCrashInSetup())
 	_, guarded := s.CheckLogRetained(t.Context(), at, time.Now())
 	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
 		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now postgres, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {

@@ -20,11 +20,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// Trace implements source.Tracer. It analyzes which tables a SQL query depends on.
-func (s *Source) Trace(ctx context.Context, q source.Query) (*source.Trace, error) {
+// AnalyzeDependencies implements source.Tracer. It analyzes which tables a SQL query depends on.
+func (s *Source) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
 	session := s.NewTraceSession()
 	defer session.Close(ctx)
-	return session.Trace(ctx, q)
+	return session.AnalyzeDependencies(ctx, q)
 }
 
 // NewTraceSession implements source.SessionTracer.
@@ -40,7 +40,7 @@ type traceSession struct {
 	source *Source
 }
 
-func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
+func (s traceSession) AnalyzeDependencies(ctx context.Context, q source.Query) (t *source.Trace, err error) {
 	err = s.WithConn(ctx, func(ctx context.Context, c *documentConn) error {
 		if !c.prefersIndexes {
 			if _, err := c.conn.Exec(ctx, preferIndexesSQL); err != nil {
@@ -53,7 +53,7 @@ func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trac
 		if err != nil {
 			return s.source.explainPrepareError(ctx, catalog, q, err)
 		}
-		if t, err = catalog.analyze(ctx, statement); err != nil {
+		if t, err = catalog.analyzeQueryDependencies(ctx, statement); err != nil {
 			return statement.classifyError(err)
 		}
 		return nil
@@ -88,7 +88,7 @@ func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog,
 // lacks a suitable index, whatever its statistics say.
 const preferIndexesSQL = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
 
-func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*source.Trace, error) {
+func (c *traceCatalog) analyzeQueryDependencies(ctx context.Context, s *documentStatement) (*source.Trace, error) {
 	plan, err := c.explainTableAccesses(ctx, s.executeWithEmptyKeysSQL())
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.A
 	// Plan the query with empty arrays in place of the changed rows' values. The subquery keeps the
 	// planner from seeing that they are empty and optimizing the table accesses away.
 	plan, err := c.explainTableAccesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
-	return plan, classifyLookupError(err)
+	return plan, classifyAffectedDocsQueryError(err)
 }
 
 // planStep is a node of EXPLAIN (VERBOSE, FORMAT JSON).
@@ -207,8 +207,9 @@ func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) (al
 	return all, nil
 }
 
-// NewFinder implements source.Tracer. The Finder looks up the documents that a changed row affects.
-func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
+// NewAffectedDocumentFinder implements source.Tracer. The Finder looks up the documents that a
+// changed row affects.
+func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder {
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
@@ -229,12 +230,12 @@ func lookupSQL(l *source.Lookup, array func(input int) string, count int, after 
 	// might scan a table although an index is best for a single row.
 	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) LIMIT %d",
 		strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "), count)
-	return trace.WithClause(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, after, trace.PageKeys)
+	return trace.ChangedRowsCTE(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, after, trace.PageKeys)
 }
 
-// Find returns one page of the keys of the documents that the changed rows in page affect, and the
-// cursor for the next page. It implements trace.Conn.
-func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, cursor string, err error) {
+// FindAffectedDocumentKeys returns one page of the keys of the documents that the changed rows in
+// page affect, and the cursor for the next page. It implements trace.Conn.
+func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.Page) (keys [][]source.Value, cursor string, err error) {
 	var params [][]byte
 	for i := range page.Lookup.Types {
 		params = append(params, encodeNullableTextArray(page.Rows, i))
@@ -243,7 +244,7 @@ func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]sour
 	sql := lookupSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
 	result := c.conn.PgConn().ExecParams(ctx, sql, params, nil, nil, nil).Read()
 	if result.Err != nil {
-		if err = classifyLookupError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
+		if err = classifyAffectedDocsQueryError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
 			err = classifyError(err, "looking up documents of "+page.Table)
 		}
 		return nil, "", err
@@ -284,10 +285,10 @@ func encodeNullableTextArray(rows [][]source.Value, column int) []byte {
 	return append(array, '}')
 }
 
-// classifyLookupError classifies an error of the query for the affected documents. It returns a
-// *trace.LookupError if that query itself is at fault. An error caused by the connection, a lock or
-// the server's state is returned unchanged.
-func classifyLookupError(err error) error {
+// classifyAffectedDocsQueryError classifies an error of the query for the affected documents. It
+// returns a *trace.LookupError if that query itself is at fault. An error caused by the connection,
+// a lock or the server's state is returned unchanged.
+func classifyAffectedDocsQueryError(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" || refused.Code == lockNotAvailable || strings.HasPrefix(refused.Code, "40") {
 		return err

@@ -57,7 +57,7 @@ func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Rel
 	if r.Columns, err = c.loadColumns(ctx, oid, len(children) > 0); err != nil {
 		return nil, err
 	}
-	if err := c.markOverriddenGeneratedCols(ctx, r, oid); err != nil {
+	if err := c.markColumnsRedefinedByChildren(ctx, r, oid); err != nil {
 		return nil, err
 	}
 	for _, oid := range children {
@@ -80,7 +80,7 @@ const overriddenSQL = `WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT
 	JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
 	GROUP BY a.attname HAVING count(DISTINCT pg_get_expr(d.adbin, d.adrelid)) > 1`
 
-func (c *traceCatalog) markOverriddenGeneratedCols(ctx context.Context, r *trace.Relation, oid uint32) error {
+func (c *traceCatalog) markColumnsRedefinedByChildren(ctx context.Context, r *trace.Relation, oid uint32) error {
 	if !slices.ContainsFunc(r.Columns, func(column trace.Column) bool { return column.Generated != "" }) {
 		return nil
 	}
@@ -95,26 +95,26 @@ func (c *traceCatalog) markOverriddenGeneratedCols(ctx context.Context, r *trace
 // loadReplicaIdentity sets the fields of r that describe what the WAL contains for the table's
 // rows.
 func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relation, schema, name string) error {
-	heaps, err := queryHeaps(ctx, c.conn, findTableSQL, schema, name)
+	heaps, err := queryTablesOrPartitions(ctx, c.conn, findTableSQL, schema, name)
 	if err != nil || len(heaps) == 0 {
 		r.Unlogged = "a system table"
 		return err
 	}
-	t := &table{heap: heaps[0].heap}
+	t := &table{relation: heaps[0].relation}
 	if err = t.loadColumnsAndIndexes(ctx, c.conn); err == nil && t.Kind == 'p' {
 		err = t.loadPartitions(ctx, c.conn)
 	}
 	switch {
 	case t.isUnlogged():
 		r.Unlogged = "an unlogged table"
-	case slices.ContainsFunc(t.Leaves, func(h heap) bool { return h.Kind == 'f' }):
+	case slices.ContainsFunc(t.Leaves, func(h relation) bool { return h.Kind == 'f' }):
 		r.Unlogged = "a table with a foreign partition"
 	}
-	partial := slices.DeleteFunc(t.storageRelations(), func(h heap) bool { return h.Identity == 'f' })
+	partial := slices.DeleteFunc(t.storageRelations(), func(h relation) bool { return h.Identity == 'f' })
 	r.Identity, r.WholeRow = t.identityColumns(), len(partial) == 0
 	// Do not advise REPLICA IDENTITY FULL if a publication may omit some of the table's columns.
 	// Postgres would then reject the application's UPDATE and DELETE.
-	if !slices.ContainsFunc(partial, func(h heap) bool { return h.UnsentIfFull }) {
+	if !slices.ContainsFunc(partial, func(h relation) bool { return h.UnsentIfFull }) {
 		for _, h := range partial {
 			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.adviseReplicaIdentityFull().Text)
 			r.IdentitySQL += h.adviseReplicaIdentityFull().SQL

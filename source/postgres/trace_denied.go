@@ -21,19 +21,19 @@ import (
 // the catalog, so the query can still be analyzed. The Fault therefore lists all missing grants at
 // once, and carries other advice for the query's tables, such as missing indexes.
 func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
-	c := &unprivilegedCatalog{traceCatalog: catalog}
+	c := &catalogForDeniedQuery{traceCatalog: catalog}
 	in, err := s.analysisInputWithoutPlan(ctx, catalog.conn, q)
 	if err != nil {
 		return err
 	}
 	denied := &source.DeniedError{Err: serverMessage{refused}}
-	if denied.Trace, err = c.analyze(ctx, in); err != nil {
+	if denied.Trace, err = c.analyzeQueryDependencies(ctx, in); err != nil {
 		return classifyError(err, "analyzing the query's dependencies")
 	}
 	for i := range denied.Trace.Tables {
 		denied.Tables = append(denied.Tables, denied.Trace.Tables[i].Table)
 	}
-	fault := c.adviseMissingGrants(s.conn.User).WaitFault("role " + s.conn.User + " is not allowed to run the query")
+	fault := c.adviseMissingGrants(s.conn.User).ToRetryableFault("role " + s.conn.User + " is not allowed to run the query")
 	fault.Err = denied
 	return fault
 }
@@ -46,26 +46,26 @@ func (s *Source) analysisInputWithoutPlan(ctx context.Context, conn *pgx.Conn, q
 	if err != nil {
 		return in, err
 	}
-	if in.Key, err = s.selector.Columns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
+	if in.Key, err = s.selector.WantedColumns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 	q.SQL = cmp.Or(q.SQL, "SELECT * FROM ONLY "+t.quotedName())
-	text, err := documents.Parse(q, documents.Postgres)
+	text, err := documents.ParseQueryTemplate(q, documents.Postgres)
 	in.SQL = text.SQL
 	return in, err
 }
 
-// unprivilegedCatalog is a trace.Catalog that needs no privileges. It records what the role lacks
+// catalogForDeniedQuery is a trace.Catalog that needs no privileges. It records what the role lacks
 // on each relation that is asked for. In place of a plan, it assumes that every table is scanned,
 // so that the analysis names each missing index on a large table.
-type unprivilegedCatalog struct {
+type catalogForDeniedQuery struct {
 	*traceCatalog
 
 	plan            []trace.Access
 	schemas, tables []string // quoted; the role lacks USAGE or SELECT on them
 }
 
-func (c *unprivilegedCatalog) analyze(ctx context.Context, in trace.Input) (*source.Trace, error) {
+func (c *catalogForDeniedQuery) analyzeQueryDependencies(ctx context.Context, in trace.Input) (*source.Trace, error) {
 	// The analysis finds the tables behind views, but stops at SQL that it does not understand.
 	tokens, _ := sqltree.Lex(in.SQL, sqltree.Syntax{})
 	for _, path := range sqltree.TableNames(tokens) {
@@ -92,7 +92,7 @@ const relationPrivilegesSQL = `SELECT n.nspname, has_schema_privilege(n.oid, 'US
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = (` + namedRelationSQL + `)`
 
 // Relation implements trace.Catalog.
-func (c *unprivilegedCatalog) Relation(ctx context.Context, path []string) (*trace.Relation, error) {
+func (c *catalogForDeniedQuery) Relation(ctx context.Context, path []string) (*trace.Relation, error) {
 	r, err := c.traceCatalog.Relation(ctx, path)
 	if r == nil || err != nil {
 		return nil, err
@@ -118,12 +118,12 @@ func (c *unprivilegedCatalog) Relation(ctx context.Context, path []string) (*tra
 }
 
 // Explain implements trace.Catalog.
-func (c *unprivilegedCatalog) Explain(context.Context, *source.Lookup) ([]trace.Access, error) {
+func (c *catalogForDeniedQuery) Explain(context.Context, *source.Lookup) ([]trace.Access, error) {
 	return c.plan, nil
 }
 
 // adviseMissingGrants returns the fix that lets a role read the relations.
-func (c *unprivilegedCatalog) adviseMissingGrants(role string) faults.Fix {
+func (c *catalogForDeniedQuery) adviseMissingGrants(role string) faults.Fix {
 	var fixes []string
 	add := func(privilege string, objects []string) {
 		if objects = slices.Compact(slices.Sorted(slices.Values(objects))); len(objects) > 0 {

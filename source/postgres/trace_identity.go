@@ -56,7 +56,7 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	// ForEachRow returns the error.
 	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions)
 	_, err := pgx.ForEachRow(rows, []any{&relation, &isEmpty}, func() error {
-		if sum.addOrRemove(relation); isEmpty {
+		if sum.toggleMember(relation); isEmpty {
 			empty = append(empty, relation)
 		}
 		return nil
@@ -66,7 +66,7 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 	}
 	t.Identity = sum.String()
 	for _, partition := range empty {
-		sum.addOrRemove(partition)
+		sum.toggleMember(partition)
 		t.Earlier = append(t.Earlier, sum.String())
 	}
 	return nil
@@ -76,8 +76,8 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) err
 // again.
 type relationSetHash [8]byte
 
-// addOrRemove adds a relation to the set, or removes a relation that the set has.
-func (s *relationSetHash) addOrRemove(relation string) {
+// toggleMember adds a relation to the set, or removes a relation that the set has.
+func (s *relationSetHash) toggleMember(relation string) {
 	hash := sha256.Sum256([]byte(relation))
 	for i := range s {
 		s[i] ^= hash[i]

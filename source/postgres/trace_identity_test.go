@@ -16,7 +16,7 @@ func TestTrace_SchemaFingerprintChangesUnlessDDLIsHarmless(t *testing.T) {
 	s := r.source(t, columnsOf{"public.things": {"id"}})
 	derive := func() *source.Trace {
 		t.Helper()
-		made, err := s.Trace(t.Context(), source.Query{
+		made, err := s.AnalyzeDependencies(t.Context(), source.Query{
 			Table: "public.things",
 			SQL:   `SELECT t.id, b.name FROM things t JOIN "Brands" b ON b.id = t.brand JOIN stock s ON s.id = t.id`,
 		})

@@ -18,7 +18,7 @@ const newest = "18"
 
 // Here the server also streams every change at once, before its transaction ends.
 func TestSource_ConformanceOnNewestPostgres(t *testing.T) {
-	runConformance(t, devtest.PostgresVersion(t, newest), "?"+streamAtOnce)
+	runConformance(t, devtest.SharedPostgresOfVersion(t, newest), "?"+streamAtOnce)
 }
 
 // Postgres 17 and earlier return an error if the publication did not exist when a change was
@@ -26,7 +26,7 @@ func TestSource_ConformanceOnNewestPostgres(t *testing.T) {
 func TestStream_StopsAtChangeOlderThanPublication(t *testing.T) {
 	for _, version := range []string{devtest.Version(), newest} {
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
-			db := connectTo(t, devtest.DatabaseOn(t, devtest.PostgresVersion(t, version)), "CREATE TABLE t (id int PRIMARY KEY)")
+			db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, version)), "CREATE TABLE t (id int PRIMARY KEY)")
 			// The warning must arrive even if client_min_messages is set for the database.
 			db.run(t, "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET client_min_messages = error', current_database()); END $$")
 			wanted := columns{"public.t": nil}
@@ -49,7 +49,7 @@ func TestStream_StopsAtChangeOlderThanPublication(t *testing.T) {
 // that.
 func followUntilItEnds(t *testing.T, s source.Source, from source.Position) error {
 	t.Helper()
-	stream, err := s.Open(t.Context(), from, sourcetest.NewResumedState())
+	stream, err := s.Open(t.Context(), from, sourcetest.NewStateAfterCrashInSetup())
 	if err != nil {
 		return err
 	}

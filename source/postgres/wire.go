@@ -154,7 +154,7 @@ func skippedChangesError(m *pgproto3.NoticeResponse) error {
 		// in another language.
 		return nil
 	}
-	fault := predatesPublicationFault()
+	fault := walOlderThanPublicationFault()
 	fault.What, fault.Err = "reading the WAL: "+fault.What, fmt.Errorf("%s: %s", m.Severity, m.Message)
 	return source.WrapAsLostLog(fault)
 }
@@ -290,8 +290,8 @@ func (s *stream) updateUnreadBytes() {
 	case s.decoder.InStream(): // it has not committed, so nothing of it is to be published yet
 		s.streamedLSN = max(s.streamedLSN, s.changeLSN)
 		end = s.streamedLSN
-	case s.decoder.Replaying(): // its WAL is already read, so count the buffered changes
-		end, rest = s.decoder.CommitLSN, pglogrepl.LSN(s.decoder.Left())
+	case s.decoder.IsDecodingBufferedTx(): // its WAL is already read, so count the buffered changes
+		end, rest = s.decoder.CommitLSN, pglogrepl.LSN(s.decoder.BufferedBytesLeft())
 	case s.decoder.Open && s.changeLSN < s.decoder.CommitLSN:
 		end, rest = s.decoder.CommitLSN, s.decoder.CommitLSN-s.changeLSN
 	}

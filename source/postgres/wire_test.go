@@ -21,7 +21,7 @@ func frames() (stream []byte, bodies [][]byte) {
 	return stream, bodies
 }
 
-func TestLogLargeMessage_WarnsBeforeReading(t *testing.T) {
+func TestStream_LogsSizeOfHugeRowBeforeReadingItIntoMemory(t *testing.T) {
 	var log strings.Builder
 	s := &stream{source: &Source{log: slog.New(slog.NewTextHandler(&log, nil))}, wire: &messageReader{buf: make([]byte, wireSize)}, at: walPosition{system: "1", timeline: 2, lsn: 3}}
 	s.wire.to = copy(s.wire.buf, pgoutputtest.Message('d', uint32(200<<20)))

@@ -9,24 +9,24 @@ import (
 func testChangesInCommitOrder(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
-		{{Kind: Insert, Row: Item(1, "apple")}},
+		{{Kind: Insert, Row: ItemRow(1, "apple")}},
 		{
-			{Kind: Insert, Row: Item(2, "pear")},
-			{Kind: Insert, Row: Line(7, 1, "first")},
-			{Kind: Insert, Row: Line(7, 2, "second")},
-			{Kind: Update, Row: Item(2, "plum")},
-			{Kind: Update, Row: Line(7, 1, "changed")},
+			{Kind: Insert, Row: ItemRow(2, "pear")},
+			{Kind: Insert, Row: OrderLineRow(7, 1, "first")},
+			{Kind: Insert, Row: OrderLineRow(7, 2, "second")},
+			{Kind: Update, Row: ItemRow(2, "plum")},
+			{Kind: Update, Row: OrderLineRow(7, 1, "changed")},
 		},
-		{{Kind: Delete, Row: Item(1, "")}, {Kind: Delete, Row: Line(7, 2, "")}},
-		{{Kind: Insert, Row: Item(1, "again")}},
-		{{Kind: Insert, Row: Item(-9223372036854775808, "least")}, {Kind: Insert, Row: Item(9223372036854775807, "most")}},
+		{{Kind: Delete, Row: ItemRow(1, "")}, {Kind: Delete, Row: OrderLineRow(7, 2, "")}},
+		{{Kind: Insert, Row: ItemRow(1, "again")}},
+		{{Kind: Insert, Row: ItemRow(-9223372036854775808, "least")}, {Kind: Insert, Row: ItemRow(9223372036854775807, "most")}},
 	}
 	w.commitTransactions(t, txs...)
 	f := w.openStream(t, w.head)
 	f.expectChanges(t, txs...)
 
 	// The stream must also return a transaction that is committed while it waits.
-	live := Tx{{Kind: Update, Row: Item(2, "live")}}
+	live := Tx{{Kind: Update, Row: ItemRow(2, "live")}}
 	w.commitTransactions(t, live)
 	f.expectChanges(t, live)
 	f.close(t)
@@ -62,10 +62,10 @@ func checkOnePositionPerTransaction(t *testing.T, w fixture, txs []Tx) {
 
 func testRollbackIsNotDelivered(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	before := Tx{{Kind: Insert, Row: Item(1, "kept")}}
-	after := Tx{{Kind: Insert, Row: Item(3, "kept")}}
+	before := Tx{{Kind: Insert, Row: ItemRow(1, "kept")}}
+	after := Tx{{Kind: Insert, Row: ItemRow(3, "kept")}}
 	w.commitTransactions(t, before)
-	w.db.Rollback(t, Tx{{Kind: Insert, Row: Item(2, "dropped")}, {Kind: Update, Row: Item(1, "dropped")}})
+	w.db.Rollback(t, Tx{{Kind: Insert, Row: ItemRow(2, "dropped")}, {Kind: Update, Row: ItemRow(1, "dropped")}})
 	w.commitTransactions(t, after)
 	w.openStream(t, w.head).expectChanges(t, before, after)
 }
@@ -73,10 +73,10 @@ func testRollbackIsNotDelivered(t *testing.T, h Harness) {
 func testKeyChangeHasOldKey(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
-		{{Kind: Insert, Row: Item(1, "one")}, {Kind: Insert, Row: Line(7, 1, "line")}},
-		{{Kind: Rekey, From: []int64{1}, Row: Item(10, "ten")}},
-		{{Kind: Rekey, From: []int64{7, 1}, Row: Line(7, 5, "moved")}},
-		{{Kind: Delete, Row: Item(10, "")}},
+		{{Kind: Insert, Row: ItemRow(1, "one")}, {Kind: Insert, Row: OrderLineRow(7, 1, "line")}},
+		{{Kind: Rekey, From: []int64{1}, Row: ItemRow(10, "ten")}},
+		{{Kind: Rekey, From: []int64{7, 1}, Row: OrderLineRow(7, 5, "moved")}},
+		{{Kind: Delete, Row: ItemRow(10, "")}},
 	}
 	w.commitTransactions(t, txs...)
 	w.openStream(t, w.head).expectChanges(t, txs...)
@@ -85,9 +85,9 @@ func testKeyChangeHasOldKey(t *testing.T, h Harness) {
 func testTruncateIsDelivered(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
-		{{Kind: Insert, Row: Item(1, "one")}, {Kind: Insert, Row: Line(7, 1, "stays")}},
+		{{Kind: Insert, Row: ItemRow(1, "one")}, {Kind: Insert, Row: OrderLineRow(7, 1, "stays")}},
 		{{Kind: Truncate, Row: Row{Table: Items}}},
-		{{Kind: Insert, Row: Item(1, "new")}},
+		{{Kind: Insert, Row: ItemRow(1, "new")}},
 	}
 	w.commitTransactions(t, txs...)
 	w.openStream(t, w.head).expectChanges(t, txs...)
@@ -98,9 +98,9 @@ func testTruncateIsDelivered(t *testing.T, h Harness) {
 func testChangeHasColumnsAsWritten(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
-		{{Kind: Insert, Row: Item(1, "narrow")}},
+		{{Kind: Insert, Row: ItemRow(1, "narrow")}},
 		{{Kind: AddColumn, Row: Row{Table: Items}}},
-		{{Kind: Insert, Row: Item(2, "wide")}, {Kind: Update, Row: Item(1, "wider")}},
+		{{Kind: Insert, Row: ItemRow(2, "wide")}, {Kind: Update, Row: ItemRow(1, "wider")}},
 	}
 	w.commitTransactions(t, txs...)
 	f := w.openStream(t, w.head)
@@ -122,9 +122,9 @@ func testChangeHasColumnsAsWritten(t *testing.T, h Harness) {
 
 func testLargeTransaction(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	small := Tx{{Kind: Insert, Row: Item(-1, "before")}}
-	large := Tx{{Kind: Fill, Row: Item(0, "large"), Count: 2*h.MaxChanges + h.MaxChanges/2 + 1}}
-	after := Tx{{Kind: Insert, Row: Item(-2, "after")}}
+	small := Tx{{Kind: Insert, Row: ItemRow(-1, "before")}}
+	large := Tx{{Kind: Fill, Row: ItemRow(0, "large"), Count: 2*h.MaxChanges + h.MaxChanges/2 + 1}}
+	after := Tx{{Kind: Insert, Row: ItemRow(-2, "after")}}
 	w.commitTransactions(t, small, large, after)
 
 	f := w.openStream(t, w.head)
@@ -158,8 +158,8 @@ func testLargeTransaction(t *testing.T, h Harness) {
 
 func testNextClearsReusedBatch(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	first := Tx{{Kind: Insert, Row: Item(1, "first")}, {Kind: Insert, Row: Line(1, 1, "first")}}
-	second := Tx{{Kind: Delete, Row: Item(1, "")}}
+	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}, {Kind: Insert, Row: OrderLineRow(1, 1, "first")}}
+	second := Tx{{Kind: Delete, Row: ItemRow(1, "")}}
 	f := w.openStream(t, w.head)
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)

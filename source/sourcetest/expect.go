@@ -97,9 +97,9 @@ func formatRowChange(c *source.Change, table string) (changeText, error) {
 	case old != "" && old != key:
 		key = old + "->" + key
 	}
-	at := slices.Index(c.Table.Columns, textColumnOf(table))
+	at := slices.Index(c.Table.Columns, textColumnName(table))
 	if at < 0 || c.New[at].Kind != source.Text {
-		return "", fmt.Errorf("%s: got columns %q with %v, want a text in %s", table, c.Table.Columns, c.New, textColumnOf(table))
+		return "", fmt.Errorf("%s: got columns %q with %v, want a text in %s", table, c.Table.Columns, c.New, textColumnName(table))
 	}
 	return formatChange(table, c.Op, key, string(c.New[at].Bytes)), nil
 }

@@ -14,53 +14,54 @@ type FakeState struct {
 	// Lost is the error that VerifyLease returns. Set it to simulate losing the lease.
 	Lost error
 
-	epoch  uint64
-	before bool // declared by an earlier run
-	state  *clusterState
+	epoch               uint64
+	setupStartedEarlier bool // declared by an earlier run
+	state               *clusterState
 }
 
 // clusterState is the state that the runs of one cluster share.
 type clusterState struct {
-	mu       sync.Mutex
-	declared bool
-	covered  []source.Coverage
-	intact   source.Position
-	earlier  source.Position
-	gaps     []source.Gap
+	mu           sync.Mutex
+	setupStarted bool
+	covered      []source.Coverage
+	sourceState  source.Position
+	earlier      source.Position
+	gaps         []source.Gap
 }
 
 // NewState returns the state of a new cluster, which has not started to set up the database.
 func NewState() *FakeState { return &FakeState{epoch: 1, state: &clusterState{}} }
 
-// NewResumedState returns the state after a crash during the first start. The crashed run had
-// recorded that it was about to create its slot and other server objects, and had saved nothing
+// NewStateAfterCrashInSetup returns the state after a crash during the first start. The crashed run
+// had recorded that it was about to create its slot and other server objects, and had saved nothing
 // else.
-func NewResumedState() *FakeState {
-	return &FakeState{epoch: 1, before: true, state: &clusterState{declared: true}}
+func NewStateAfterCrashInSetup() *FakeState {
+	return &FakeState{epoch: 1, setupStartedEarlier: true, state: &clusterState{setupStarted: true}}
 }
 
-// NextRun simulates a restart of the pipeline: the result has the same shared state and the next
-// epoch.
-func (n *FakeState) NextRun() *FakeState {
-	return &FakeState{epoch: n.epoch + 1, before: n.WasSetupEverStarted(), state: n.state}
+// AfterPipelineRestart simulates a restart of the pipeline: the result has the same shared state
+// and the next epoch.
+func (n *FakeState) AfterPipelineRestart() *FakeState {
+	return &FakeState{epoch: n.epoch + 1, setupStartedEarlier: n.WasServerSetupEverStarted(), state: n.state}
 }
 
-// SetupStarted implements source.SetupRecord.
-func (n *FakeState) SetupStarted() bool { return n.before }
+// ServerSetupStarted implements source.SetupRecord.
+func (n *FakeState) ServerSetupStarted() bool { return n.setupStartedEarlier }
 
-// MarkSetupStarted implements source.SetupRecord.
-func (n *FakeState) MarkSetupStarted(context.Context) error {
+// MarkServerSetupStarted implements source.SetupRecord.
+func (n *FakeState) MarkServerSetupStarted(context.Context) error {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
-	n.state.declared = true
+	n.state.setupStarted = true
 	return nil
 }
 
-// WasSetupEverStarted reports whether this run or an earlier one has called MarkSetupStarted.
-func (n *FakeState) WasSetupEverStarted() bool {
+// WasServerSetupEverStarted reports whether this run or an earlier one has called
+// MarkServerSetupStarted.
+func (n *FakeState) WasServerSetupEverStarted() bool {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
-	return n.state.declared
+	return n.state.setupStarted
 }
 
 // CapturedTables implements source.Register.
@@ -79,33 +80,33 @@ func (n *FakeState) SaveCapturedTables(_ context.Context, covered []source.Cover
 	return nil
 }
 
-// SourceState implements source.Register.
-func (n *FakeState) SourceState() source.Position {
+// SourceSpecificState implements source.Register.
+func (n *FakeState) SourceSpecificState() source.Position {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
-	return n.state.intact
+	return n.state.sourceState
 }
 
-// EarlierPosition implements source.Register.
-func (n *FakeState) EarlierPosition() source.Position {
+// PositionMinutesAgo implements source.Register.
+func (n *FakeState) PositionMinutesAgo() source.Position {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return n.state.earlier
 }
 
-// SetEarlierPosition sets the position that the pipeline supposedly had a few minutes ago.
-func (n *FakeState) SetEarlierPosition(p source.Position) {
+// SetPositionMinutesAgo sets the position that the pipeline supposedly had a few minutes ago.
+func (n *FakeState) SetPositionMinutesAgo(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.earlier = p
 }
 
-// SetSourceState implements source.Register. The real implementation persists the value only with
-// the next checkpoint, but in this fake it survives a restart of the pipeline at once.
-func (n *FakeState) SetSourceState(p source.Position) {
+// SetSourceSpecificState implements source.Register. The real implementation persists the value
+// only with the next checkpoint, but in this fake it survives a restart of the pipeline at once.
+func (n *FakeState) SetSourceSpecificState(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
-	n.state.intact = p
+	n.state.sourceState = p
 }
 
 // Gaps returns the records of missed changes that were passed to SaveCapturedTables.
@@ -115,11 +116,11 @@ func (n *FakeState) Gaps() []source.Gap {
 	return slices.Clone(n.state.gaps)
 }
 
-// Cluster implements source.Lease.
-func (n *FakeState) Cluster() string { return "5eed5eed-0000-4000-8000-000000000000" }
+// ClusterID implements source.Lease.
+func (n *FakeState) ClusterID() string { return "5eed5eed-0000-4000-8000-000000000000" }
 
-// Epoch implements source.Lease.
-func (n *FakeState) Epoch() uint64 { return n.epoch }
+// LeaseEpoch implements source.Lease.
+func (n *FakeState) LeaseEpoch() uint64 { return n.epoch }
 
-// Verify implements source.Lease.
-func (n *FakeState) Verify(context.Context) error { return n.Lost }
+// VerifyLease implements source.Lease.
+func (n *FakeState) VerifyLease(context.Context) error { return n.Lost }

@@ -44,7 +44,7 @@ func (w *fixture) prepareFirstStart(t *testing.T, memory *FakeState) source.Posi
 	if head == "" {
 		t.Fatal("Head: got no position")
 	}
-	if !memory.WasSetupEverStarted() {
+	if !memory.WasServerSetupEverStarted() {
 		t.Fatal("Head: the server was prepared under an intent that nobody had declared")
 	}
 	return head
@@ -74,7 +74,7 @@ func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 	defer cancel()
 	again := time.NewTicker(20 * time.Millisecond)
 	defer again.Stop()
-	w.memory = w.memory.NextRun()
+	w.memory = w.memory.AfterPipelineRestart()
 	for {
 		stream, err := w.db.Source(t).Open(ctx, from, w.memory)
 		if err == nil {

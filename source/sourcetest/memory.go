@@ -36,13 +36,13 @@ type Memory struct {
 	hook   func(HookPoint) error
 	prefix string // the schema prefix of table names
 
-	mu        sync.Mutex
-	log       []*transaction // numbered from 1; a stream cannot be opened before the confirmed one
-	tables    map[string]*source.Table
-	prepared  bool
-	confirmed int // number of the last confirmed transaction
-	stream    *memoryStream
-	moved     chan struct{} // closed and replaced when the log grows or the stream is disconnected
+	mu         sync.Mutex
+	log        []*transaction // numbered from 1; a stream cannot be opened before the confirmed one
+	tables     map[string]*source.Table
+	slotExists bool
+	confirmed  int // number of the last confirmed transaction
+	stream     *memoryStream
+	moved      chan struct{} // closed and replaced when the log grows or the stream is disconnected
 }
 
 // transaction is a committed transaction in the log.
@@ -72,9 +72,9 @@ func NewMemory(limit int, hook func(HookPoint) error) *Memory {
 	return m
 }
 
-// InSchema prefixes the table names with a schema, as the table rules of a config file expect. It
-// has to be called before any other method.
-func (m *Memory) InSchema(schema string) *Memory {
+// WithSchemaPrefix prefixes the table names with a schema, as the table rules of a config file
+// expect. It has to be called before any other method.
+func (m *Memory) WithSchemaPrefix(schema string) *Memory {
 	m.prefix = schema + "."
 	for name, table := range m.tables {
 		table.Name = m.prefix + name
@@ -145,14 +145,14 @@ func (m *Memory) EndPosition() source.Position {
 func (m *Memory) ConfirmedPosition() source.Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.prepared {
+	if !m.slotExists {
 		return ""
 	}
 	return memoryPosition(m.confirmed)
 }
 
-// Changes returns the number of changes before p.
-func (m *Memory) Changes(p source.Position) (int, error) {
+// CountChangesBefore returns the number of changes before p.
+func (m *Memory) CountChangesBefore(p source.Position) (int, error) {
 	number, err := parseMemoryPosition(p)
 	if err != nil {
 		return 0, err
@@ -174,11 +174,11 @@ func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.Memory) (s
 	if err := m.hook(BeforeHead); err != nil {
 		return "", err
 	}
-	if !memory.SetupStarted() {
+	if !memory.ServerSetupStarted() {
 		if m.hasSlot() {
 			return "", &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot exists already", Risk: "what it was read by"}
 		}
-		if err := memory.MarkSetupStarted(ctx); err != nil {
+		if err := memory.MarkServerSetupStarted(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -195,15 +195,15 @@ func (m *Memory) PrepareFirstStart(ctx context.Context, memory source.Memory) (s
 func (m *Memory) hasSlot() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.prepared
+	return m.slotExists
 }
 
 // ensureSlot creates the slot if there is none, and returns its confirmed position.
 func (m *Memory) ensureSlot() source.Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.prepared {
-		m.prepared, m.confirmed = true, len(m.log)
+	if !m.slotExists {
+		m.slotExists, m.confirmed = true, len(m.log)
 	}
 	return memoryPosition(m.confirmed)
 }
@@ -232,7 +232,7 @@ func (m *Memory) attachStream(from source.Position) (*memoryStream, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
-	case !m.prepared:
+	case !m.slotExists:
 		return nil, source.WrapAsLostLog(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"})
 	case m.stream != nil:
 		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: "the slot is in use"}

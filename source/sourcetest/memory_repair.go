@@ -18,7 +18,7 @@ func (m *Memory) ValidateSeek(_ context.Context, from, to source.Position) (skip
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.prepared || number < m.confirmed || number > len(m.log) {
+	if !m.slotExists || number < m.confirmed || number > len(m.log) {
 		return false, &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf("position %d is not in the log, which holds %d to %d", number, m.confirmed, len(m.log))}
 	}
 	if from == "" {
@@ -28,26 +28,26 @@ func (m *Memory) ValidateSeek(_ context.Context, from, to source.Position) (skip
 	return was < number, err
 }
 
-// Release implements source.Repairable: it drops the slot.
-func (m *Memory) Release(context.Context) error {
+// DropSlot implements source.Repairable: it drops the slot.
+func (m *Memory) DropSlot(context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stream != nil {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the slot is in use"}
 	}
-	m.prepared = false
+	m.slotExists = false
 	return nil
 }
 
 // DropServerObjects implements source.Repairable. There is nothing to remove but the slot.
 func (m *Memory) DropServerObjects(ctx context.Context) (left []string, err error) {
-	return nil, m.Release(ctx)
+	return nil, m.DropSlot(ctx)
 }
 
 // RecoverFromLogLoss implements source.Repairable: it moves the slot to the end of the log.
 func (m *Memory) RecoverFromLogLoss(context.Context, source.Position, source.Position, source.Memory) (source.Position, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.prepared, m.confirmed = true, len(m.log)
+	m.slotExists, m.confirmed = true, len(m.log)
 	return memoryPosition(m.confirmed), nil
 }

@@ -38,8 +38,8 @@ func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(1, "one")}})
-	stream, err := m.Open(t.Context(), head, sourcetest.NewResumedState())
+	m.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.ItemRow(1, "one")}})
+	stream, err := m.Open(t.Context(), head, sourcetest.NewStateAfterCrashInSetup())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 	if err := stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.Open(t.Context(), head, sourcetest.NewResumedState()); err == nil {
+	if _, err := m.Open(t.Context(), head, sourcetest.NewStateAfterCrashInSetup()); err == nil {
 		t.Errorf("Open(%q) behind the confirmed %q: got a stream, want an error", head, m.ConfirmedPosition())
 	}
 }

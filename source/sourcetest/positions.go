@@ -12,31 +12,31 @@ import (
 
 func testFirstStartIsAtLogEnd(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
-	w.commitTransactions(t, Tx{{Kind: Insert, Row: Item(1, "before")}})
+	w.commitTransactions(t, Tx{{Kind: Insert, Row: ItemRow(1, "before")}})
 	w.head = w.prepareFirstStart(t, NewState())
-	after := Tx{{Kind: Insert, Row: Item(2, "after")}}
+	after := Tx{{Kind: Insert, Row: ItemRow(2, "after")}}
 	w.commitTransactions(t, after)
 	w.openStream(t, w.head).expectChanges(t, after)
 }
 
 // If a run is cut short between PrepareFirstStart and the first checkpoint, the next one must adopt
 // the objects that PrepareFirstStart has created, and not lose changes that were committed since.
-func testResumedSetupAdoptsSlot(t *testing.T, h Harness) {
+func testInterruptedFirstStartReusesSlot(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
-	w.head = w.prepareFirstStart(t, NewResumedState()) // the earlier run was cut short before it had created anything
+	w.head = w.prepareFirstStart(t, NewStateAfterCrashInSetup()) // the earlier run was cut short before it had created anything
 	if !h.Prepares {
 		return
 	}
-	after := Tx{{Kind: Insert, Row: Item(1, "after")}}
+	after := Tx{{Kind: Insert, Row: ItemRow(1, "after")}}
 	w.commitTransactions(t, after)
 
 	fresh := NewState()
 	_, err := w.db.Source(t).PrepareFirstStart(t.Context(), fresh)
 	assertErrorClass(t, err, kafkasync.Stop)
-	if fresh.WasSetupEverStarted() {
+	if fresh.WasServerSetupEverStarted() {
 		t.Fatal("Head: an intent was declared over what belongs to somebody else: the next run would adopt it")
 	}
-	adopted := w.prepareFirstStart(t, NewResumedState())
+	adopted := w.prepareFirstStart(t, NewStateAfterCrashInSetup())
 	w.openStream(t, adopted).expectChanges(t, after)
 }
 
@@ -66,10 +66,10 @@ func testFirstStartRegistersTables(t *testing.T, h Harness) {
 func testReopenAtEveryPosition(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
-		{{Kind: Insert, Row: Item(1, "a")}},
-		{{Kind: Insert, Row: Item(2, "b")}, {Kind: Insert, Row: Line(1, 1, "b")}, {Kind: Update, Row: Item(1, "b")}},
-		{{Kind: Delete, Row: Item(1, "")}, {Kind: Insert, Row: Item(1, "c")}},
-		{{Kind: Rekey, From: []int64{2}, Row: Item(3, "d")}},
+		{{Kind: Insert, Row: ItemRow(1, "a")}},
+		{{Kind: Insert, Row: ItemRow(2, "b")}, {Kind: Insert, Row: OrderLineRow(1, 1, "b")}, {Kind: Update, Row: ItemRow(1, "b")}},
+		{{Kind: Delete, Row: ItemRow(1, "")}, {Kind: Insert, Row: ItemRow(1, "c")}},
+		{{Kind: Rekey, From: []int64{2}, Row: ItemRow(3, "d")}},
 	}
 	at := []source.Position{w.head}
 	f := w.openStream(t, w.head)
@@ -87,15 +87,15 @@ func testReopenAtEveryPosition(t *testing.T, h Harness) {
 	}
 	// At the last position, nothing follows until the next commit.
 	end := w.openStream(t, at[len(txs)])
-	last := Tx{{Kind: Insert, Row: Item(4, "e")}}
+	last := Tx{{Kind: Insert, Row: ItemRow(4, "e")}}
 	w.commitTransactions(t, last)
 	end.expectChanges(t, last)
 }
 
 func testUnconfirmedIsResent(t *testing.T, h Harness) {
 	w := newFixture(t, h)
-	confirmed := Tx{{Kind: Insert, Row: Item(1, "confirmed")}}
-	read := Tx{{Kind: Insert, Row: Item(2, "only read")}, {Kind: Insert, Row: Item(3, "only read")}}
+	confirmed := Tx{{Kind: Insert, Row: ItemRow(1, "confirmed")}}
+	read := Tx{{Kind: Insert, Row: ItemRow(2, "only read")}, {Kind: Insert, Row: ItemRow(3, "only read")}}
 	f := w.openStream(t, w.head)
 	w.commitTransactions(t, confirmed)
 	f.expectChanges(t, confirmed)
@@ -114,7 +114,7 @@ func testResumeAfterConfirm(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	at := w.head
 	for id := range int64(3) {
-		tx := Tx{{Kind: Insert, Row: Item(id, fmt.Sprint("run ", id))}}
+		tx := Tx{{Kind: Insert, Row: ItemRow(id, fmt.Sprint("run ", id))}}
 		w.commitTransactions(t, tx)
 		f := w.openStream(t, at)
 		f.expectChanges(t, tx)
@@ -130,7 +130,7 @@ func testResumeAfterConfirm(t *testing.T, h Harness) {
 func testConfirmDuringNext(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.head)
-	first := Tx{{Kind: Insert, Row: Item(1, "first")}}
+	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 
@@ -147,7 +147,7 @@ func testConfirmDuringNext(t *testing.T, h Harness) {
 		}
 		confirmed <- err
 	}()
-	second := Tx{{Kind: Insert, Row: Item(2, "second")}}
+	second := Tx{{Kind: Insert, Row: ItemRow(2, "second")}}
 	w.commitTransactions(t, second)
 	f.expectChanges(t, second)
 	if err := <-confirmed; err != nil {
@@ -158,7 +158,7 @@ func testConfirmDuringNext(t *testing.T, h Harness) {
 func testInvalidPositionRejected(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	for _, from := range []source.Position{"", "nonsense", w.head + "x"} {
-		if stream, err := w.db.Source(t).Open(t.Context(), from, w.memory.NextRun()); err == nil {
+		if stream, err := w.db.Source(t).Open(t.Context(), from, w.memory.AfterPipelineRestart()); err == nil {
 			_ = stream.Close() // the test has failed already
 			t.Errorf("Open(%q): got a stream, want an error", from)
 		}
@@ -170,7 +170,7 @@ func testInvalidPositionRejected(t *testing.T, h Harness) {
 func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.head)
-	first := Tx{{Kind: Insert, Row: Item(1, "first")}}
+	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 	if h.IdleWithin > 0 {
@@ -195,7 +195,7 @@ func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
 	} else {
 		w.commitTransactions(t, Tx{{Kind: Other, Row: Row{Key: []int64{1}}}})
 	}
-	second := Tx{{Kind: Insert, Row: Item(2, "second")}}
+	second := Tx{{Kind: Insert, Row: ItemRow(2, "second")}}
 	w.commitTransactions(t, second)
 	f.expectChanges(t, second)
 }

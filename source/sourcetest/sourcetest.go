@@ -47,7 +47,7 @@ func Run(t *testing.T, h Harness) {
 		run  func(*testing.T, Harness)
 	}{
 		{"HeadIsNow", testFirstStartIsAtLogEnd},
-		{"HeadResumedAdoptsAndFreshRefuses", testResumedSetupAdoptsSlot},
+		{"HeadResumedAdoptsAndFreshRefuses", testInterruptedFirstStartReusesSlot},
 		{"HeadRegistersWhatItCovers", testFirstStartRegistersTables},
 		{"ChangesArriveInCommitOrder", testChangesInCommitOrder},
 		{"RolledBackDoesNotArrive", testRollbackIsNotDelivered},
@@ -83,5 +83,5 @@ func (s Selector) Captures(table string) bool {
 // Key implements source.Selector.
 func (s Selector) Key(_ string, primaryKey []string) []string { return primaryKey }
 
-// Columns implements source.Selector.
-func (s Selector) Columns(_ string, all, _ []string) ([]string, error) { return all, nil }
+// WantedColumns implements source.Selector.
+func (s Selector) WantedColumns(_ string, all, _ []string) ([]string, error) { return all, nil }

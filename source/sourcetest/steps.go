@@ -13,8 +13,8 @@ const (
 	Others = "others"
 )
 
-// Schema returns the statements that create the tables, in any SQL database.
-func Schema() []string {
+// CreateTableStatements returns the statements that create the tables, in any SQL database.
+func CreateTableStatements() []string {
 	return []string{
 		"CREATE TABLE items (id bigint PRIMARY KEY, name text)",
 		"CREATE TABLE order_lines (order_id bigint, line int, note text, PRIMARY KEY (order_id, line))",
@@ -29,11 +29,11 @@ type Row struct {
 	Text  string // name or note; contains no character that must be escaped in SQL
 }
 
-// Item returns a row of the test table items.
-func Item(id int64, name string) Row { return Row{Items, []int64{id}, name} }
+// ItemRow returns a row of the test table items.
+func ItemRow(id int64, name string) Row { return Row{Items, []int64{id}, name} }
 
-// Line returns a row of the test table order_lines.
-func Line(order, line int64, note string) Row { return Row{Lines, []int64{order, line}, note} }
+// OrderLineRow returns a row of the test table order_lines.
+func OrderLineRow(order, line int64, note string) Row { return Row{Lines, []int64{order, line}, note} }
 
 // Kind is the kind of a Step.
 type Kind int
@@ -69,13 +69,13 @@ func (s Step) SQL() string {
 		return fmt.Sprintf("INSERT INTO %s (%s) VALUES (%s, '%s')", s.Row.Table,
 			strings.Join(columnsOf(s.Row.Table), ", "), strings.Join(keyStrings(s.Row.Key), ", "), s.Row.Text)
 	case Update:
-		return fmt.Sprintf("UPDATE %s SET %s = '%s' WHERE %s", s.Row.Table, textColumnOf(s.Row.Table), s.Row.Text,
+		return fmt.Sprintf("UPDATE %s SET %s = '%s' WHERE %s", s.Row.Table, textColumnName(s.Row.Table), s.Row.Text,
 			keyEqualsSQL(s.Row.Table, s.Row.Key, " AND "))
 	case Delete:
 		return fmt.Sprintf("DELETE FROM %s WHERE %s", s.Row.Table, keyEqualsSQL(s.Row.Table, s.Row.Key, " AND "))
 	case Rekey:
 		return fmt.Sprintf("UPDATE %s SET %s, %s = '%s' WHERE %s", s.Row.Table, keyEqualsSQL(s.Row.Table, s.Row.Key, ", "),
-			textColumnOf(s.Row.Table), s.Row.Text, keyEqualsSQL(s.Row.Table, s.From, " AND "))
+			textColumnName(s.Row.Table), s.Row.Text, keyEqualsSQL(s.Row.Table, s.From, " AND "))
 	case Fill:
 		return s.bulkInsertSQL()
 	case Truncate:
@@ -109,14 +109,14 @@ func keyColumnsOf(table string) []string {
 	return []string{"id"}
 }
 
-func textColumnOf(table string) string {
+func textColumnName(table string) string {
 	if table == Lines {
 		return "note"
 	}
 	return "name"
 }
 
-func columnsOf(table string) []string { return append(keyColumnsOf(table), textColumnOf(table)) }
+func columnsOf(table string) []string { return append(keyColumnsOf(table), textColumnName(table)) }
 
 func keyStrings(key []int64) []string {
 	var all []string

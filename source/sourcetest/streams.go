@@ -17,7 +17,7 @@ var errEnded = errors.New("the test has ended the context")
 func testNextHonorsCancel(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.head)
-	first := Tx{{Kind: Insert, Row: Item(1, "first")}}
+	first := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
 	w.commitTransactions(t, first)
 	f.expectChanges(t, first)
 
@@ -47,7 +47,7 @@ func testNextHonorsCancel(t *testing.T, h Harness) {
 	// The last checkpoint is confirmed after reading has ended.
 	f.confirm(t, f.pos)
 	f.close(t)
-	second := Tx{{Kind: Insert, Row: Item(2, "second")}}
+	second := Tx{{Kind: Insert, Row: ItemRow(2, "second")}}
 	w.commitTransactions(t, second)
 	w.openStream(t, f.pos).expectChanges(t, second)
 }
@@ -57,14 +57,14 @@ func testNextHonorsCancel(t *testing.T, h Harness) {
 func testStreamOutlivesContext(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	ctx, cancel := context.WithCancel(t.Context())
-	stream, err := w.db.Source(t).Open(ctx, w.head, w.memory.NextRun())
+	stream, err := w.db.Source(t).Open(ctx, w.head, w.memory.AfterPipelineRestart())
 	if err != nil {
 		cancel()
 		t.Fatalf("Open: %v", err)
 	}
 	cancel()
 	f := &streamReader{stream: stream, prefix: h.Prefix}
-	tx := Tx{{Kind: Insert, Row: Item(1, "after")}}
+	tx := Tx{{Kind: Insert, Row: ItemRow(1, "after")}}
 	w.commitTransactions(t, tx)
 	f.expectChanges(t, tx)
 	f.confirm(t, f.pos)
@@ -74,7 +74,7 @@ func testStreamOutlivesContext(t *testing.T, h Harness) {
 func testStreamCanBeClosedTwice(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	f := w.openStream(t, w.head)
-	tx := Tx{{Kind: Insert, Row: Item(1, "first")}}
+	tx := Tx{{Kind: Insert, Row: ItemRow(1, "first")}}
 	w.commitTransactions(t, tx)
 	f.expectChanges(t, tx)
 	f.close(t)

@@ -125,7 +125,7 @@ var parseCases = []struct {
 	{mysql, "SELECT 1 FROM t FOR SYSTEM_TIME ALL", `unsupported syntax at "FOR"`},
 }
 
-func TestParse_ReturnsTreeOrError(t *testing.T) {
+func TestParse_SplitsSelectIntoClausesAndRejectsUnsupportedSyntax(t *testing.T) {
 	for _, c := range parseCases {
 		tokens, err := sqltree.Lex(c.sql, c.syntax)
 		if err != nil {

@@ -10,7 +10,7 @@ import (
 // largeTable is the row count above which a full table scan deserves an index.
 const largeTable = 1000
 
-func addAdvice(d *source.Dependency, advice source.Advice) {
+func appendAdviceUnlessDuplicate(d *source.Dependency, advice source.Advice) {
 	if !slices.ContainsFunc(d.Advice, func(known source.Advice) bool { return known == advice || known.Fix != "" && known.Fix == advice.Fix }) {
 		d.Advice = append(d.Advice, advice)
 	}
@@ -21,7 +21,7 @@ func addAdvice(d *source.Dependency, advice source.Advice) {
 func (a *analysis) adviseIndexesForDocumentQuery(d *source.Dependency, it *fromItem) {
 	fixes, _ := a.missingIndexes(it, it.guards, expr.asColumnRef, isJoinedToDocumentKey)
 	for _, fix := range fixes {
-		addAdvice(d, source.Advice{Kind: source.AdviceIndex, What: "to load a document, the query scans all of " + d.Table, Fix: fix, SQL: fix})
+		appendAdviceUnlessDuplicate(d, source.Advice{Kind: source.AdviceIndex, What: "to load a document, the query scans all of " + d.Table, Fix: fix, SQL: fix})
 	}
 }
 
@@ -47,7 +47,7 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 			}
 			for _, fix := range fixes {
 				l.Scans = true
-				addAdvice(d, source.Advice{
+				appendAdviceUnlessDuplicate(d, source.Advice{
 					Kind: source.AdviceIndex, Fix: fix, SQL: fix,
 					What: it.relation.Name + " lacks an index for finding the documents that are affected by a change to " + d.Table,
 				})
@@ -61,7 +61,7 @@ func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []A
 // branch of an OR needs its own index. indexed is set if all indexes exist.
 func (a *analysis) missingIndexes(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (fixes []string, indexed bool) {
 	if constants, links := equalityColumns(it, conditions, resolve, isEarlier); len(links) > 0 {
-		if hasIndex(it.relation, constants, links) {
+		if hasIndexForJoin(it.relation, constants, links) {
 			return nil, true
 		}
 		return []string{a.btreeIndexSQL(it.relation, links)}, false
@@ -107,9 +107,9 @@ func equalityColumns(it *fromItem, conditions []expr, resolve func(expr) (column
 	return constantColumns, joinColumns
 }
 
-// hasIndex reports whether an index can serve a join: it begins with one of the join columns, after
-// any number of columns that are compared with constants.
-func hasIndex(r *Relation, constantColumns, joinColumns []string) bool {
+// hasIndexForJoin reports whether an index can serve a join: it begins with one of the join
+// columns, after any number of columns that are compared with constants.
+func hasIndexForJoin(r *Relation, constantColumns, joinColumns []string) bool {
 	return slices.ContainsFunc(r.Indexes, func(index []string) bool {
 		at := slices.IndexFunc(index, func(name string) bool { return !slices.Contains(constantColumns, name) })
 		return at >= 0 && slices.Contains(joinColumns, index[at])
@@ -129,7 +129,7 @@ func (a *analysis) btreeIndexSQL(r *Relation, columns []string) string {
 func (a *analysis) ginIndexSQL(it *fromItem, p *joinPath) string {
 	for _, term := range p.where {
 		if array, _, ok := p.asArrayMembership(term); ok && array.item == it {
-			if name := it.relation.Columns[array.column].Name; !hasIndex(it.relation, nil, []string{name}) {
+			if name := it.relation.Columns[array.column].Name; !hasIndexForJoin(it.relation, nil, []string{name}) {
 				return a.createIndexSQL(it.relation, "USING gin ("+a.Quote(name)+")")
 			}
 		}
@@ -147,18 +147,18 @@ func (a *analysis) createIndexSQL(r *Relation, columns string) string {
 	return "CREATE INDEX CONCURRENTLY ON " + r.SQL + " " + columns + ";"
 }
 
-// misplacedIDFilterWarnings returns a warning for each /*ids*/ filter that changes the query's
+// warnIfKeyFilterDropsNeededRows returns a warning for each /*ids*/ filter that changes the query's
 // result. Such a filter, `x IN (42 /*ids*/)`, restricts a table to the keys of the documents being
 // loaded. It is wrong if a document also depends on rows with other values of x, as when it
 // contains a rank among all rows.
-func (a *analysis) misplacedIDFilterWarnings() (warnings []source.Advice) {
+func (a *analysis) warnIfKeyFilterDropsNeededRows() (warnings []source.Advice) {
 	for _, holder := range a.items {
 		if holder.query == nil || holder.inCopy {
 			continue
 		}
 		for _, b := range holder.query.blocks() {
 			for _, restricted := range b.ids {
-				if it := a.tableWithUnsafeIDFilter(restricted.rowFields()); it != nil {
+				if it := a.tableLosingRowsToKeyFilter(restricted.splitRowConstructor()); it != nil {
 					warning := source.Advice{
 						Kind: source.AdviceIDs, Fix: "remove the condition that contains /*ids*/ from the query",
 						What: "the /*ids*/ filter on " + it.alias + " can change the query's result: a document also depends on rows of " +
@@ -174,10 +174,10 @@ func (a *analysis) misplacedIDFilterWarnings() (warnings []source.Advice) {
 	return warnings
 }
 
-// tableWithUnsafeIDFilter takes the columns on the left of `IN (42 /*ids*/)`. The filter is safe if
-// a row affects only the document whose key is in these columns, and the result is then nil.
+// tableLosingRowsToKeyFilter takes the columns on the left of `IN (42 /*ids*/)`. The filter is safe
+// if a row affects only the document whose key is in these columns, and the result is then nil.
 // Otherwise the result is the table of the columns.
-func (a *analysis) tableWithUnsafeIDFilter(columns []expr) *fromItem {
+func (a *analysis) tableLosingRowsToKeyFilter(columns []expr) *fromItem {
 	for i, e := range columns {
 		r, ok := e.asColumnRef()
 		if !ok || r.item.relation == nil || len(columns) != len(a.keys) {

@@ -71,14 +71,14 @@ func (b *binder) bindSQL(sql string) *query {
 
 func (b *binder) bindQuery(s *scope, parsed *sqltree.Query) *query {
 	q := &query{}
-	b.bindQueryInto(q, s, parsed)
+	b.resolveNamesInQuery(q, s, parsed)
 	return q
 }
 
-// bindQueryInto resolves the names in a query and stores the result in q. It sets the output names
-// right after the first operand of a UNION, because in a recursive CTE the next operand refers to
-// them.
-func (b *binder) bindQueryInto(q *query, s *scope, parsed *sqltree.Query) {
+// resolveNamesInQuery resolves the names in a query and stores the result in q. It sets the output
+// names right after the first operand of a UNION, because in a recursive CTE the next operand
+// refers to them.
+func (b *binder) resolveNamesInQuery(q *query, s *scope, parsed *sqltree.Query) {
 	s = scopeWithCTEs(s, parsed)
 	if parsed.Select != nil {
 		q.block, q.names = b.bindSelect(s, parsed)
@@ -100,13 +100,13 @@ func (b *binder) bindQueryInto(q *query, s *scope, parsed *sqltree.Query) {
 	}
 	var order []expr
 	for _, entry := range parsed.OrderBy {
-		e := uncopyableExpr(b.bindExpr(s, entry))
-		if at := b.outputIndex(q.names, nil, entry); at >= 0 {
+		e := opaquePlaceholderFor(b.bindExpr(s, entry))
+		if at := b.findSelectListPosition(q.names, nil, entry); at >= 0 {
 			e = asOrdinalReference(at, entry)
 		}
 		order = append(order, e)
 	}
-	q.tail = slices.Concat(clauseWithKeyword("order by", order...), b.bindExpr(s, parsed.Limit))
+	q.tail = slices.Concat(buildClauseUnlessEmpty("order by", order...), b.bindExpr(s, parsed.Limit))
 }
 
 func scopeWithCTEs(s *scope, parsed *sqltree.Query) *scope {
@@ -123,7 +123,7 @@ func scopeWithCTEs(s *scope, parsed *sqltree.Query) *scope {
 	return s
 }
 
-func clauseWithKeyword(word string, list ...expr) expr {
+func buildClauseUnlessEmpty(word string, list ...expr) expr {
 	if e := joinExprs(list, ","); len(e) > 0 {
 		return append(expr{keywordNode(word)}, e...)
 	}
@@ -152,7 +152,7 @@ func (b *binder) bindSelect(outer *scope, parsed *sqltree.Query) (*selectBlock, 
 		all = all.concat(b.bindFrom(blk, outer, all, f))
 	}
 	s := outer.withNamespace(all)
-	blk.where = append(blk.where, b.bindCondition(blk, s, sel.Where)...)
+	blk.where = append(blk.where, b.resolveAndSplitCondition(blk, s, sel.Where)...)
 	bb := &blockBinder{binder: b, block: blk, scope: &scope{parent: outer, namespace: all}}
 	for _, output := range sel.Outputs {
 		if b.MySQL && output.Alias != "" && !b.aliasEqualsColumnName(output) {
@@ -178,9 +178,9 @@ func (b *binder) aliasEqualsColumnName(output sqltree.Output) bool {
 	return len(output.Expr) == 1 && len(path) > 0 && b.sameColumn(path[len(path)-1], output.Alias)
 }
 
-// bindCondition resolves the names in a WHERE or ON clause and splits it at AND. It omits the
-// conditions marked with /*ids*/, which only select the documents to load.
-func (b *binder) bindCondition(blk *selectBlock, s *scope, tokens []sqltree.Token) []expr {
+// resolveAndSplitCondition resolves the names in a WHERE or ON clause and splits it at AND. It
+// omits the conditions marked with /*ids*/, which only select the documents to load.
+func (b *binder) resolveAndSplitCondition(blk *selectBlock, s *scope, tokens []sqltree.Token) []expr {
 	return slices.DeleteFunc(b.bindExpr(s, tokens).splitConjuncts(), func(term expr) bool {
 		n := len(term)
 		marked := n > 2 && term[n-1].IDs && term[n-2].Is("in") && term[:n-2].isComparisonOperand() && !term.hasSubquery()
@@ -206,7 +206,7 @@ func (b *blockBinder) addSelectListEntry(s *scope, output sqltree.Output) {
 	if slices.ContainsFunc(output.Expr, containsSubquery) {
 		s = b.scope
 	}
-	e := b.bindTokens(s, output.Expr, nil)
+	e := b.resolveNamesInTokens(s, output.Expr, nil)
 	if _, bare := e.asColumnRef(); !bare {
 		e.markColumnsRead()
 	}
@@ -242,14 +242,14 @@ func (b *blockBinder) expandSelectStar(s *scope, star *sqltree.Token) {
 	}
 }
 
-// outputIndex returns the index of the output that an entry of GROUP BY, ORDER BY or DISTINCT ON
-// refers to, or -1. The columns in inputs take precedence over outputs.
-func (b *binder) outputIndex(names []string, inputs []field, entry []sqltree.Token) int {
+// findSelectListPosition returns the index of the output that an entry of GROUP BY, ORDER BY or
+// DISTINCT ON refers to, or -1. The columns in inputs take precedence over outputs.
+func (b *binder) findSelectListPosition(names []string, inputs []field, entry []sqltree.Token) int {
 	first, next := tokenAt(entry, 0), tokenAt(entry, 1)
 	switch {
 	case len(entry) > 1 && !next.Is("asc", "desc", "nulls", "using"):
 	case first.IsParenGroup():
-		return b.outputIndex(names, inputs, first.Inner)
+		return b.findSelectListPosition(names, inputs, first.Inner)
 	case first.Kind == sqltree.Number:
 		if n, err := strconv.Atoi(first.Text); err == nil && n <= len(names) {
 			return n - 1
@@ -272,14 +272,14 @@ func asOrdinalReference(output int, entry []sqltree.Token) expr {
 // the two forms are 1 and a + b.
 func (b *blockBinder) bindExprList(entries [][]sqltree.Token, inputs []field) (written, values []expr) {
 	for _, entry := range entries {
-		if at := b.outputIndex(b.names, inputs, entry); at >= 0 {
+		if at := b.findSelectListPosition(b.names, inputs, entry); at >= 0 {
 			b.block.outputs[at].markColumnsRead()
 			written, values = append(written, asOrdinalReference(at, entry)), append(values, b.block.outputs[at])
 			continue
 		}
 		e := b.bindExpr(b.scope, entry)
 		if len(entry) == 1 && len(entry[0].Path) == 1 && inputs == nil && slices.Contains(b.names, "") {
-			e = uncopyableExpr(e) // may be the name that the server generated for an output
+			e = opaquePlaceholderFor(e) // may be the name that the server generated for an output
 		}
 		written, values = append(written, e), append(values, e)
 	}
@@ -298,12 +298,12 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	groupBy, groups := b.bindExprList(sel.GroupBy, b.scope.fields)
 	orderBy, _ := b.bindExprList(parsed.OrderBy, nil)
 	windows := b.bindExpr(b.scope, sel.Windows)
-	blk.tail = clauseWithKeyword("group by", groupBy...)
+	blk.tail = buildClauseUnlessEmpty("group by", groupBy...)
 	if sel.WithRollup {
 		blk.tail = append(blk.tail, keywordNode("with rollup"))
 	}
-	blk.tail = slices.Concat(blk.tail, clauseWithKeyword("having", b.bindExpr(b.scope, sel.Having)), clauseWithKeyword("window", windows), clauseWithKeyword("order by", orderBy...),
-		withLeadingSpace(b.bindExpr(b.scope.parent, parsed.Limit)))
+	blk.tail = slices.Concat(blk.tail, buildClauseUnlessEmpty("having", b.bindExpr(b.scope, sel.Having)), buildClauseUnlessEmpty("window", windows), buildClauseUnlessEmpty("order by", orderBy...),
+		markSpaceBeforeFirstToken(b.bindExpr(b.scope.parent, parsed.Limit)))
 	computed := slices.Concat(joinExprs(blk.outputs, ","), blk.head, blk.tail)
 	blk.rollup = sel.WithRollup || slices.ContainsFunc(groupBy, isGroupingSet)
 	blk.synthetic = blk.rollup || len(groups) == 0 && (len(sel.Having) > 0 && !b.MySQL || computed.hasAggregate())
@@ -319,7 +319,7 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	blk.partitions = append(blk.partitions, computed.windowPartitions(windows.split(","))...)
 }
 
-func withLeadingSpace(e expr) expr {
+func markSpaceBeforeFirstToken(e expr) expr {
 	if len(e) > 0 {
 		e[0].Space = true
 	}

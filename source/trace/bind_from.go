@@ -121,7 +121,7 @@ func (b *binder) expandCTE(it *fromItem, c *cte) []field {
 	}
 	it.query = &query{}
 	c.binding = it.query
-	b.bindQueryInto(it.query, c.scope, c.Query)
+	b.resolveNamesInQuery(it.query, c.scope, c.Query)
 	if c.binding = nil; it.query.recursion != nil {
 		it.query.markAllOutputsRead()
 	}
@@ -137,13 +137,13 @@ func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *
 	blk.ids = slices.Concat(blk.ids, lefts.ids, rights.ids)
 	lefts.ids, rights.ids = nil, nil
 	if j.Kind == sqltree.Right || j.Kind == sqltree.Full {
-		lefts, left = b.collapseNullableSide(lefts, left)
+		lefts, left = b.nullableJoinSideAsOneFromItem(lefts, left)
 	}
 	if j.Kind == sqltree.Left || j.Kind == sqltree.Full {
-		rights, right = b.collapseNullableSide(rights, right)
+		rights, right = b.nullableJoinSideAsOneFromItem(rights, right)
 	}
 	all, on := b.bindUsing(j, left, right)
-	on = append(on, b.bindCondition(blk, outer.withNamespace(all), j.On)...)
+	on = append(on, b.resolveAndSplitCondition(blk, outer.withNamespace(all), j.On)...)
 	if j.Kind == sqltree.Right {
 		lefts, rights = rights, lefts
 	}
@@ -160,8 +160,8 @@ func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *
 	return all
 }
 
-// collapseNullableSide turns the nullable side of an outer join into a single FROM item.
-func (b *binder) collapseNullableSide(side *selectBlock, n namespace) (*selectBlock, namespace) {
+// nullableJoinSideAsOneFromItem turns the nullable side of an outer join into a single FROM item.
+func (b *binder) nullableJoinSideAsOneFromItem(side *selectBlock, n namespace) (*selectBlock, namespace) {
 	if len(side.items) != 1 || len(side.where) > 0 {
 		side, n = b.wrapInDerivedTable(side, n)
 	}

@@ -7,8 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// annotateCall annotates a function name or an operator with its properties from the catalog.
-func (b *binder) annotateCall(n *node) {
+// setFunctionFlagsFromCatalog annotates a function name or an operator with its properties from the
+// catalog.
+func (b *binder) setFunctionFlagsFromCatalog(n *node) {
 	f := b.describeFunction(&n.Token)
 	n.aggregate, n.expands = n.aggregate || f.Aggregate, f.SetReturning
 	n.opaque = b.checkVolatileCall(&n.Token) || n.opaque
@@ -79,7 +80,7 @@ func (b *binder) isImpureBody(tokens []sqltree.Token, called *sqltree.Token) boo
 		switch {
 		case t.Is("from"):
 			found = found || !before.Is("distinct") && !called.Is("extract", "substring", "trim", "overlay")
-		case t.Is("table", "execute", "call", "fetch", "show"), b.describeVolatileToken(t, after) != "":
+		case t.Is("table", "execute", "call", "fetch", "show"), b.describeIfNondeterministic(t, after) != "":
 			found = true
 		case t.IsParenGroup() && before.Is("operator") && !b.MySQL:
 			found = b.describeFunction(qualifiedOperator(t)).Volatile || found
@@ -97,16 +98,16 @@ func (b *binder) isImpureBody(tokens []sqltree.Token, called *sqltree.Token) boo
 // checkVolatileToken reports whether a token's value can change without a change to a table. If so,
 // it marks the query as volatile.
 func (b *binder) checkVolatileToken(t, after *sqltree.Token) bool {
-	what := b.describeVolatileToken(t, after)
+	what := b.describeIfNondeterministic(t, after)
 	if what != "" {
 		b.noteVolatile("the query uses " + what)
 	}
 	return what != ""
 }
 
-// describeVolatileToken returns a description of a token that stands for the current time, a random
-// value or a variable, or "" for any other token.
-func (b *binder) describeVolatileToken(t, after *sqltree.Token) string {
+// describeIfNondeterministic returns a description of a token that stands for the current time, a
+// random value or a variable, or "" for any other token.
+func (b *binder) describeIfNondeterministic(t, after *sqltree.Token) string {
 	name := ""
 	if t.Kind == sqltree.Name && after.IsParenGroup() {
 		name = strings.ToLower(t.Path[len(t.Path)-1])

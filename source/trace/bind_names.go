@@ -116,7 +116,7 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 		}
 		if value := b.findField(s.fields, name); value != nil {
 			if aliased || len(open) > 0 {
-				return uncopyableExpr(value)
+				return opaquePlaceholderFor(value)
 			}
 			return value
 		}
@@ -137,7 +137,7 @@ func (b *binder) resolveUnqualified(from *scope, name string) expr {
 	case len(open) == 1 && !aliased && open[0].item != nil && open[0].item.call != nil:
 		return columnExpr(columnRef{item: open[0].item, name: name})
 	case len(open) > 0 || aliased:
-		return uncopyableExpr(nil)
+		return opaquePlaceholderFor(nil)
 	}
 	return nil
 }
@@ -154,9 +154,9 @@ func (b *binder) isKnownColumn(s *scope, name string) bool {
 	return s != nil && (b.findField(s.fields, name) != nil || b.isKnownColumn(s.parent, name))
 }
 
-// uncopyableExpr returns a placeholder for value that is never copied into generated SQL. The
+// opaquePlaceholderFor returns a placeholder for value that is never copied into generated SQL. The
 // columns in value still count as read by the query.
-func uncopyableExpr(value expr) expr {
+func opaquePlaceholderFor(value expr) expr {
 	n := parenthesize(value)
 	n.opaque = true
 	return expr{n, keywordNode("?")} // the second node stops stripParens from removing the first
@@ -173,24 +173,24 @@ func wholeRowExpr(table *tableName) expr {
 	for _, f := range table.fields {
 		values = append(values, f.value...)
 	}
-	return uncopyableExpr(values)
+	return opaquePlaceholderFor(values)
 }
 
 // bindExpr resolves the names and subqueries of an expression, and marks its columns as read.
 func (b *binder) bindExpr(s *scope, tokens []sqltree.Token) expr {
-	e := b.bindTokens(s, tokens, nil)
+	e := b.resolveNamesInTokens(s, tokens, nil)
 	e.markColumnsRead()
 	return e
 }
 
-// bindTokens resolves the column names and subqueries in an expression, but does not mark the
-// columns as read. If the tokens are in parentheses, enclosingCall is the token before the opening
-// parenthesis, usually a function name.
+// resolveNamesInTokens resolves the column names and subqueries in an expression, but does not mark
+// the columns as read. If the tokens are in parentheses, enclosingCall is the token before the
+// opening parenthesis, usually a function name.
 //
 // Expressions are not parsed, so a word can be misclassified in two ways, and both are safe. A
 // keyword that is mistaken for a column produces generated SQL that the server rejects. A column
 // that is mistaken for a keyword still counts as read.
-func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, enclosingCall *sqltree.Token) expr {
+func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosingCall *sqltree.Token) expr {
 	e := make(expr, 0, len(tokens))
 	for i := range tokens {
 		t, before, after := &tokens[i], tokenAt(tokens, i-1), tokenAt(tokens, i+1)
@@ -206,17 +206,17 @@ func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, enclosingCall *sql
 		case t.Kind == sqltree.Group && before.Is("operator"):
 			n.inner, n.opaque = unresolvedExpr(t.Inner), b.checkVolatileCall(qualifiedOperator(t))
 		case t.Kind == sqltree.Group:
-			n.inner = b.bindTokens(s, t.Inner, before)
-			n.opaque = t.IDs || before.Is("isnull") && n.inner.zeroDateMatchesIsNull()
+			n.inner = b.resolveNamesInTokens(s, t.Inner, before)
+			n.opaque = t.IDs || before.Is("isnull") && n.inner.isColumnWhereZeroDateCountsAsNull()
 		case t.Kind == sqltree.Operator:
 			n = b.bindOperator(n)
 		case t.Kind != sqltree.Name:
 		case after.IsParenGroup():
-			b.annotateCall(&n)
+			b.setFunctionFlagsFromCatalog(&n)
 		case before.Is(".") && !b.MySQL: // (p).f is a field, or a call of f(p)
 			n.opaque = !b.tableHasColumn(s, tokenAt(tokens, i-2), t) && b.checkVolatileCall(t)
 		case t.Is("null") && before.Is("is", "<=>") && i > 1:
-			n.opaque = e[i-2 : i-1].zeroDateMatchesIsNull()
+			n.opaque = e[i-2 : i-1].isColumnWhereZeroDateCountsAsNull()
 		default:
 			keyword := before.Is("::", "as", "collate", "over", "using", ".", "@") || after.Is("=>") || after.Kind == sqltree.String && !b.MySQL ||
 				i == 0 && enclosingCall != nil && enclosingCall.Is("extract", "timestampdiff", "timestampadd") || endsOperand(e)
@@ -240,10 +240,10 @@ func (b *binder) tableHasColumn(s *scope, row, name *sqltree.Token) bool {
 	return table != nil && b.findField(table.fields, name.Path[0]) != nil
 }
 
-// zeroDateMatchesIsNull reports whether MySQL's IS NULL may be true for the date 0000-00-00 in an
-// expression. The result depends on the column's constraint and on the clause, so such an IS NULL
-// must not be copied into generated SQL.
-func (e expr) zeroDateMatchesIsNull() bool {
+// isColumnWhereZeroDateCountsAsNull reports whether MySQL's IS NULL may be true for the date
+// 0000-00-00 in an expression. The result depends on the column's constraint and on the clause, so
+// such an IS NULL must not be copied into generated SQL.
+func (e expr) isColumnWhereZeroDateCountsAsNull() bool {
 	c := e.columnInfo()
 	return c != nil && c.ZeroIsNull
 }
@@ -309,7 +309,7 @@ func (b *binder) resolveName(s *scope, n node, noColumnAllowed bool, previousTok
 	if value == nil {
 		return n
 	}
-	return asOperand(value)
+	return parenthesizeUnlessColumn(value)
 }
 
 // bindOperator normalizes MySQL's && and || to AND and OR, and checks the volatility of an operator
@@ -324,7 +324,7 @@ func (b *binder) bindOperator(n node) node {
 		// The lexer joins the parts of a name only if no white space surrounds the dot.
 		b.markUnsupported(errors.New("unsupported white space beside the dot of a qualified name"))
 	case b.isOverloadable(&n.Token):
-		b.annotateCall(&n)
+		b.setFunctionFlagsFromCatalog(&n)
 	}
 	return n
 }

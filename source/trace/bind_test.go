@@ -81,7 +81,7 @@ func TestLookup_FindsZeroDateMatchedByIsNull(t *testing.T) {
 	})
 }
 
-func TestLookup_NaturalJoinOmitsInvisibleColumns(t *testing.T) {
+func TestAffectedDocuments_NaturalJoinIgnoresInvisibleColumns(t *testing.T) {
 	onMySQLs(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int, note int);INSERT INTO r VALUES (1, 7, 1);"+
 			"CREATE TABLE p (x int PRIMARY KEY, note int INVISIBLE);INSERT INTO p (x, note) VALUES (7, 2)")
@@ -119,7 +119,7 @@ func TestLookup_TellsTablesApartBySchema(t *testing.T) {
 	})
 }
 
-func TestTrace_ReadsAllInputsOfGeneratedColumnOverriddenInChild(t *testing.T) {
+func TestTrace_QueryDependsOnAllColumnsIfPartitionRedefinesGeneratedColumn(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, shopTables+";CREATE TABLE sums (id int, net int, tax int, total int GENERATED ALWAYS AS (net) STORED) "+
@@ -142,7 +142,7 @@ func TestTrace_ReadsAllInputsOfGeneratedColumnOverriddenInChild(t *testing.T) {
 	}
 }
 
-func TestAnalyze_BuildsNoLookupsIfQueryReadsPostgresSystemColumn(t *testing.T) {
+func TestAnalyze_CannotMapRowsToDocumentsIfQueryReadsPostgresSystemColumn(t *testing.T) {
 	t.Parallel()
 	const aliased = " FROM (SELECT id, x AS xmin FROM r) j"
 	cases := map[string]string{

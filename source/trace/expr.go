@@ -37,17 +37,21 @@ func parenthesize(e expr) node {
 	return node{Token: sqltree.Token{Kind: sqltree.Group, Text: "(", Space: true}, inner: e}
 }
 
-// asOperand returns an expression as one node.
-func asOperand(e expr) node {
+// parenthesizeUnlessColumn returns an expression as one node.
+func parenthesizeUnlessColumn(e expr) node {
 	if len(e) == 1 && e[0].ref.item != nil {
 		return e[0]
 	}
 	return parenthesize(e)
 }
 
-func equalsExpr(a, b expr) expr { return expr{asOperand(a), keywordNode("="), asOperand(b)} }
+func equalsExpr(a, b expr) expr {
+	return expr{parenthesizeUnlessColumn(a), keywordNode("="), parenthesizeUnlessColumn(b)}
+}
 
-func isNullExpr(e expr) expr { return expr{asOperand(e), keywordNode("is"), keywordNode("null")} }
+func buildIsNullCondition(e expr) expr {
+	return expr{parenthesizeUnlessColumn(e), keywordNode("is"), keywordNode("null")}
+}
 
 // joinExprs returns expressions with a keyword or a comma between them.
 func joinExprs(parts []expr, separator string) (e expr) {
@@ -75,23 +79,23 @@ func (e expr) forEachNode(do func(*node)) { e.anyNode(func(n *node) bool { do(n)
 
 func (e expr) hasSubquery() bool { return e.anyNode(func(n *node) bool { return n.sub != nil }) }
 
-// isUnsafeToCopy reports whether an expression or one of its subqueries must not be copied into
-// generated SQL, where it might have a different value, as now() would.
-func (e expr) isUnsafeToCopy() bool {
+// isUnsafeInGeneratedSQL reports whether an expression or one of its subqueries must not be copied
+// into generated SQL, where it might have a different value, as now() would.
+func (e expr) isUnsafeInGeneratedSQL() bool {
 	return e.anyNode(func(n *node) bool {
-		return n.opaque || n.sub != nil && slices.ContainsFunc(n.sub.query.exprs(), expr.isUnsafeToCopy)
+		return n.opaque || n.sub != nil && slices.ContainsFunc(n.sub.query.exprs(), expr.isUnsafeInGeneratedSQL)
 	})
 }
 
 // isScalar reports whether generated SQL can evaluate an expression for a single row: it is safe to
 // copy, and calls no aggregate, window or set-returning function.
 func (e expr) isScalar() bool {
-	return !e.isUnsafeToCopy() && !e.anyNode(func(n *node) bool { return n.aggregate || n.expands })
+	return !e.isUnsafeInGeneratedSQL() && !e.anyNode(func(n *node) bool { return n.aggregate || n.expands })
 }
 
-// isSubstitutable reports whether a subquery's output expression can be inlined where the outer
-// query references that output.
-func (e expr) isSubstitutable() bool { return !e.hasSubquery() && e.isScalar() }
+// canInlineIntoOuterQuery reports whether a subquery's output expression can be inlined where the
+// outer query references that output.
+func (e expr) canInlineIntoOuterQuery() bool { return !e.hasSubquery() && e.isScalar() }
 
 // columnRefs returns the columns that an expression references, except those that are local to its
 // subqueries.
@@ -139,8 +143,9 @@ func (e expr) stripParens() expr {
 	return e
 }
 
-// rowFields returns the fields of a row constructor. Any other expression is a row with one field.
-func (e expr) rowFields() []expr {
+// splitRowConstructor returns the fields of a row constructor. Any other expression is a row with
+// one field.
+func (e expr) splitRowConstructor() []expr {
 	if e = e.stripParens(); len(e) == 2 && e[0].Is("row") {
 		e = e[1:]
 	}
@@ -175,7 +180,7 @@ func (e expr) columnInfo() *Column {
 	return nil
 }
 
-func (e expr) isNotNullColumn() bool {
+func (e expr) isNonNullableColumn() bool {
 	c := e.columnInfo()
 	return c != nil && c.NotNull
 }
@@ -217,7 +222,7 @@ func (e expr) splitConjuncts() (all []expr) {
 		return all
 	}
 	if left, right, ok := e.asEquality(); ok {
-		if as, bs := left.rowFields(), right.rowFields(); len(as) > 1 && len(as) == len(bs) {
+		if as, bs := left.splitRowConstructor(), right.splitRowConstructor(); len(as) > 1 && len(as) == len(bs) {
 			for i := range as {
 				all = append(all, equalsExpr(as[i], bs[i]))
 			}
@@ -289,7 +294,7 @@ func (e expr) leftOperandOfIn(subqueryAt int) (left expr, isWholeExpr bool) {
 	for from > 0 && !e[from-1].Is(",", "and", "or", "not", "when", "then", "else") {
 		from--
 	}
-	if left = e[from:end]; !left.isComparisonOperand() || !left.isSubstitutable() || len(left.rowFields()) != len(e[subqueryAt].sub.query.names) {
+	if left = e[from:end]; !left.isComparisonOperand() || !left.canInlineIntoOuterQuery() || len(left.splitRowConstructor()) != len(e[subqueryAt].sub.query.names) {
 		return nil, false
 	}
 	return left, !negated && from == 0 && subqueryAt == len(e)-1
@@ -305,34 +310,34 @@ func (e expr) asSemiJoin() (sub *fromItem, equals []expr) {
 	}
 	if last > 0 && e[last].sub != nil {
 		if left, whole := e.leftOperandOfIn(last); whole {
-			return e[last].sub, left.rowFields()
+			return e[last].sub, left.splitRowConstructor()
 		}
 	}
 	e.forEqualitySides(func(side, other expr) {
-		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.isSubstitutable() && len(side[0].sub.query.names) == len(other.rowFields()) {
+		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.canInlineIntoOuterQuery() && len(side[0].sub.query.names) == len(other.splitRowConstructor()) {
 			if _, quantified := other.argumentOfSQLAny(); !quantified {
-				sub, equals = side[0].sub, other.rowFields()
+				sub, equals = side[0].sub, other.splitRowConstructor()
 			}
 		}
 	})
 	return sub, equals
 }
 
-// substituteOutputs replaces the references to a derived table's columns with the expressions that
-// compute them. It fails if such an expression cannot be inlined, or if a subquery in e references
-// the derived table.
-func (e expr) substituteOutputs(it *fromItem, outputs []expr) (expr, bool) {
+// inlineDerivedTableColumns replaces the references to a derived table's columns with the
+// expressions that compute them. It fails if such an expression cannot be inlined, or if a subquery
+// in e references the derived table.
+func (e expr) inlineDerivedTableColumns(it *fromItem, outputs []expr) (expr, bool) {
 	result := slices.Clone(e)
 	for i := range result {
 		var ok bool
 		switch n := &result[i]; {
 		case n.ref.item == it:
 			output := outputs[n.ref.column]
-			*n, ok = asOperand(output), output.isSubstitutable()
+			*n, ok = parenthesizeUnlessColumn(output), output.canInlineIntoOuterQuery()
 		case n.sub != nil:
 			ok = !e[i : i+1].referencesItem(it)
 		default:
-			n.inner, ok = n.inner.substituteOutputs(it, outputs)
+			n.inner, ok = n.inner.inlineDerivedTableColumns(it, outputs)
 		}
 		if !ok {
 			return nil, false

@@ -29,10 +29,10 @@ type Page struct {
 // Conn is a connection that runs lookups.
 type Conn interface {
 	documents.Conn
-	// Find returns up to PageKeys distinct keys in cursor order, and the cursor of the last key. If
-	// the server rejects the statement or cancels it after a timeout, Find returns a *LookupError,
-	// and the connection remains usable.
-	Find(ctx context.Context, page Page) (keys [][]source.Value, last string, err error)
+	// FindAffectedDocumentKeys returns up to PageKeys distinct keys in cursor order, and the cursor
+	// of the last key. If the server rejects the statement or cancels it after a timeout, Find
+	// returns a *LookupError, and the connection remains usable.
+	FindAffectedDocumentKeys(ctx context.Context, page Page) (keys [][]source.Value, last string, err error)
 }
 
 // LookupError is a server error that was caused by the lookup or by one of its input rows.
@@ -81,7 +81,7 @@ func (f Finder[C]) findAllPages(ctx context.Context, page Page, found func([][]s
 		var last string
 		var failure *LookupError
 		err := f.WithConn(ctx, func(ctx context.Context, c C) (err error) {
-			if keys, last, err = c.Find(ctx, page); errors.As(err, &failure) {
+			if keys, last, err = c.FindAffectedDocumentKeys(ctx, page); errors.As(err, &failure) {
 				return nil // on an error, the loader would retry on a new connection
 			}
 			return err

@@ -17,9 +17,9 @@ type lookup struct {
 	paths []*joinPath
 }
 
-// generationExpr returns the expression of a generated column that is missing from the WAL or
+// generatedColumnExpr returns the expression of a generated column that is missing from the WAL or
 // binlog, or nil for any other column.
-func (a *analysis) generationExpr(it *fromItem, column int) expr {
+func (a *analysis) generatedColumnExpr(it *fromItem, column int) expr {
 	text := it.relation.Columns[column].Generated
 	if text == "" {
 		return nil
@@ -27,15 +27,15 @@ func (a *analysis) generationExpr(it *fromItem, column int) expr {
 	tokens, err := sqltree.Lex(text, a.Syntax)
 	if err != nil || it.relation.Columns[column].Overridden {
 		it.readsAll = true
-		return uncopyableExpr(nil)
+		return opaquePlaceholderFor(nil)
 	}
-	return a.bindTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
+	return a.resolveNamesInTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
 
-// loggedInputColumns returns the columns in the WAL or binlog that determine a column's value: the
-// column itself, or the inputs of its generation expression.
-func (a *analysis) loggedInputColumns(it *fromItem, column int) []int {
-	e := a.generationExpr(it, column)
+// baseColumnsInChangeLog returns the columns in the WAL or binlog that determine a column's value:
+// the column itself, or the inputs of its generation expression.
+func (a *analysis) baseColumnsInChangeLog(it *fromItem, column int) []int {
+	e := a.generatedColumnExpr(it, column)
 	if e == nil {
 		return []int{column}
 	}
@@ -53,7 +53,7 @@ func (a *analysis) columnsRead(it *fromItem) source.Reads {
 	}
 	var names []string
 	for _, read := range slices.Collect(maps.Keys(it.reads)) {
-		for _, column := range a.loggedInputColumns(it, read) {
+		for _, column := range a.baseColumnsInChangeLog(it, read) {
 			names = append(names, it.relation.Columns[column].Name)
 		}
 	}
@@ -67,13 +67,13 @@ func unionColumnsRead(a, b source.Reads) source.Reads {
 	return source.Reads{Columns: slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Columns, b.Columns))))}
 }
 
-// joinPaths returns the joins that lead from a table's changed rows to the document key. They use
-// only those columns of the changed rows for which canUseColumn returns true.
-func (a *analysis) joinPaths(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
+// findJoinsToDocumentKey returns the joins that lead from a table's changed rows to the document
+// key. They use only those columns of the changed rows for which canUseColumn returns true.
+func (a *analysis) findJoinsToDocumentKey(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
 	return findJoinPathsToKey(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
-		return columns[column].Type != "" && !a.generationExpr(it, column).isUnsafeToCopy() && (!columns[column].Enum || comparesText(term)) &&
-			!slices.ContainsFunc(a.loggedInputColumns(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
+		return columns[column].Type != "" && !a.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL() && (!columns[column].Enum || comparesText(term)) &&
+			!slices.ContainsFunc(a.baseColumnsInChangeLog(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
 	})
 }
 
@@ -90,7 +90,7 @@ func comparesText(term expr) bool {
 // buildLookupForTable builds the query that finds the documents affected by changes to table, which
 // is the FROM item's own table or inherits from it. It returns nil if no such query can be built.
 func (a *analysis) buildLookupForTable(it *fromItem, table *Relation) *lookup {
-	whole := a.buildLookupFromColumns(it, func(string) bool { return true })
+	whole := a.buildAffectedDocumentsQuery(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
 	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {
 		return whole
@@ -101,7 +101,7 @@ func (a *analysis) buildLookupForTable(it *fromItem, table *Relation) *lookup {
 	//   - the changed row itself holds the document key, or
 	//   - the query uses the row's whole primary key or replica identity, or
 	//   - no join condition was dropped.
-	if reduced := a.buildLookupFromColumns(it, hasOld); reduced != nil {
+	if reduced := a.buildAffectedDocumentsQuery(it, hasOld); reduced != nil {
 		identifies := !slices.ContainsFunc(table.Identity, func(name string) bool { return !slices.Contains(reduced.Inputs, name) })
 		if reduced.Direct || identifies || reduced.countJoinConditions() == whole.countJoinConditions() {
 			return reduced
@@ -123,22 +123,22 @@ func (l *lookup) countJoinConditions() (n int) {
 	return n
 }
 
-func (a *analysis) buildLookupFromColumns(it *fromItem, canUseColumn func(name string) bool) *lookup {
-	l := &lookup{paths: a.joinPaths(it, canUseColumn)}
+func (a *analysis) buildAffectedDocumentsQuery(it *fromItem, canUseColumn func(name string) bool) *lookup {
+	l := &lookup{paths: a.findJoinsToDocumentKey(it, canUseColumn)}
 	if l.paths == nil {
 		return nil
 	}
-	if inputs := a.columnsEqualToKey(l.paths, formatsLikeKey); inputs != nil && it.walk == nil {
+	if inputs := a.columnsEqualToDocumentKey(l.paths, hasSameTextFormatAsKey); inputs != nil && it.walk == nil {
 		direct := l.paths[0].newPath()
 		for i, input := range inputs {
 			direct.addWhereCondition(equalsExpr(columnExpr(columnRef{item: it, column: input}), a.keys[i]))
 		}
 		l.paths, l.Direct = []*joinPath{direct}, len(slices.Compact(slices.Sorted(slices.Values(inputs)))) == len(inputs)
 	}
-	p := &sqlPrinter{Dialect: a.Dialect, generated: a.generationExpr}
+	p := &sqlPrinter{Dialect: a.Dialect, generated: a.generatedColumnExpr}
 	var selects []string
 	for _, p.path = range l.paths {
-		selects = append(selects, p.printSelects(a.keys, maxPaths/len(l.paths))...)
+		selects = append(selects, p.printOneSelectPerOrBranch(a.keys, maxPaths/len(l.paths))...)
 	}
 	if len(p.inputs) == 0 {
 		return nil
@@ -150,7 +150,7 @@ func (a *analysis) buildLookupFromColumns(it *fromItem, canUseColumn func(name s
 		}
 		l.Step = p.printRecursiveStep(it)
 	} else if len(l.paths) == 1 {
-		l.Equals = a.rootColumnsEqualToInputs(l.paths[0], p.inputs)
+		l.Equals = a.mainTableColumnsIfPlainEquijoin(l.paths[0], p.inputs)
 	}
 	for _, input := range p.inputs {
 		c := &it.relation.Columns[input]
@@ -159,11 +159,11 @@ func (a *analysis) buildLookupFromColumns(it *fromItem, canUseColumn func(name s
 	return l
 }
 
-// rootColumnsEqualToInputs recognizes a plain equality join between the changed rows and the
+// mainTableColumnsIfPlainEquijoin recognizes a plain equality join between the changed rows and the
 // store's main table, such as `products.brand_id = brands.id`. For each of changedColumns (here
 // id), it returns the main table's column that must equal it (here brand_id). It returns nil if the
 // join has any other condition.
-func (a *analysis) rootColumnsEqualToInputs(p *joinPath, changedColumns []int) (names []string) {
+func (a *analysis) mainTableColumnsIfPlainEquijoin(p *joinPath, changedColumns []int) (names []string) {
 	root, others := a.key, 0
 	if len(p.items) == 3 && sameTable(p.items[1], a.key) {
 		// The store's main table is joined twice: items[1] is its occurrence in the query, and
@@ -187,17 +187,17 @@ func (a *analysis) rootColumnsEqualToInputs(p *joinPath, changedColumns []int) (
 	return names
 }
 
-// formatsLikeKey reports whether each value of column c is a valid key value, formatted exactly as
-// in the key column.
-func formatsLikeKey(c, key *Column) bool {
+// hasSameTextFormatAsKey reports whether each value of column c is a valid key value, formatted
+// exactly as in the key column.
+func hasSameTextFormatAsKey(c, key *Column) bool {
 	return c.Exact && key.Exact && c.Generated == "" && c.Bits <= key.Bits
 }
 
-// columnsEqualToKey finds the columns of the changed rows that hold the document key, as
+// columnsEqualToDocumentKey finds the columns of the changed rows that hold the document key, as
 // reviews.product_id does in `reviews.product_id = products.id`. It returns one column for each key
 // column. Every one of the joins in paths must equate the two, and isCompatible must accept them.
 // The result is nil if a key column has no such match.
-func (a *analysis) columnsEqualToKey(paths []*joinPath, isCompatible func(c, key *Column) bool) []int {
+func (a *analysis) columnsEqualToDocumentKey(paths []*joinPath, isCompatible func(c, key *Column) bool) []int {
 	var columns []int
 	for _, key := range a.keys {
 		own, _ := key.asColumnRef()
@@ -240,5 +240,5 @@ func (a *analysis) affectsOnlyOwnDocument(it *fromItem, table *Relation) bool {
 		return false
 	}
 	paths := findJoinPathsToKey(it, a.key, func(expr, int) bool { return true })
-	return paths != nil && a.columnsEqualToKey(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
+	return paths != nil && a.columnsEqualToDocumentKey(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
 }

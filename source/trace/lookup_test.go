@@ -164,7 +164,7 @@ func numbers(from, to int) (rows [][]source.Value) {
 	return rows
 }
 
-func TestFind_UsesTheIndexForOneRowOnPostgres(t *testing.T) {
+func TestAffectedDocuments_PostgresUsesIndexScanIfOneRowChanged(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
@@ -213,14 +213,14 @@ type slowConn struct {
 
 func (*slowConn) Close() error { return nil }
 
-func (c *slowConn) Find(_ context.Context, page trace.Page) ([][]source.Value, string, error) {
+func (c *slowConn) FindAffectedDocumentKeys(_ context.Context, page trace.Page) ([][]source.Value, string, error) {
 	if c.batchSizes = append(c.batchSizes, len(page.Rows)); len(page.Rows) > c.maxRows {
 		return nil, "", &trace.LookupError{Slow: true, Err: errors.New("timeout")}
 	}
 	return page.Rows, "", nil
 }
 
-func TestFind_ShrinksTheBatchOnceAfterTimeout(t *testing.T) {
+func TestAffectedDocuments_TimeoutRetriesWithFewerRowsAndSecondTimeoutFails(t *testing.T) {
 	t.Parallel()
 	for maxRows, want := range map[int]string{2: "33 keys, failed: false, 18 statements", 1: "0 keys, failed: true, 2 statements"} {
 		conn, keys := &slowConn{maxRows: maxRows}, 0
@@ -266,7 +266,7 @@ func TestFind_ReturnsErrLookupFailedForBadInputOrSQLButNotForLockedTable(t *test
 	})
 }
 
-func TestLookup_NeedsNoQueryOnlyIfChangedRowHoldsDocumentKey(t *testing.T) {
+func TestAffectedDocuments_AreQueriedUnlessChangedRowHoldsDocumentKey(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE TABLE c (id int PRIMARY KEY, small smallint, big bigint, n decimal(9,2))")
 		for on, want := range map[string]string{

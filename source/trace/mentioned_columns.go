@@ -14,15 +14,15 @@ func identifiersIn(tokens []sqltree.Token) (names []string) {
 	return names
 }
 
-// addMentionedColumns lists in Dependency.Mentioned every column whose name appears anywhere in the
-// query. Updates of these columns are never skipped, even if name resolution has made a mistake. It
-// also records the generated columns that use the current time.
-func (a *analysis) addMentionedColumns() {
+// recordColumnsNamedInQuery lists in Dependency.Mentioned every column whose name appears anywhere
+// in the query. Updates of these columns are never skipped, even if name resolution has made a
+// mistake. It also records the generated columns that use the current time.
+func (a *analysis) recordColumnsNamedInQuery() {
 	for _, it := range a.tableReferences() {
 		a.checkVolatileGeneratedColumns(it)
 		for _, table := range it.tables() {
 			d := a.getOrCreateDependency(table.Name)
-			for _, c := range a.columnsWithGenerationInputs(table, a.mentioned) {
+			for _, c := range a.columnsAndTheirBaseColumns(table, a.mentioned) {
 				if c.Generated == "" { // otherwise only the column's inputs are logged
 					d.Mentioned = append(d.Mentioned, c.Name)
 				}
@@ -41,7 +41,7 @@ func (a *analysis) checkVolatileGeneratedColumns(it *fromItem) {
 			read = append(read, it.relation.Columns[i].Name)
 		}
 	}
-	for _, c := range a.columnsWithGenerationInputs(it.relation, read) {
+	for _, c := range a.columnsAndTheirBaseColumns(it.relation, read) {
 		tokens, _ := sqltree.Lex(c.Computed, a.Syntax) // on an error, use the tokens before it
 		if what := a.firstVolatileToken(tokens); what != "" {
 			a.noteVolatile("the query reads the generated column " + c.Name + " of " + it.relation.Name +
@@ -52,7 +52,7 @@ func (a *analysis) checkVolatileGeneratedColumns(it *fromItem) {
 
 func (a *analysis) firstVolatileToken(tokens []sqltree.Token) string {
 	for i := range tokens {
-		if what := a.describeVolatileToken(&tokens[i], tokenAt(tokens, i+1)); what != "" {
+		if what := a.describeIfNondeterministic(&tokens[i], tokenAt(tokens, i+1)); what != "" {
 			return what
 		}
 		if what := a.firstVolatileToken(tokens[i].Inner); what != "" {
@@ -62,9 +62,9 @@ func (a *analysis) firstVolatileToken(tokens []sqltree.Token) string {
 	return ""
 }
 
-// columnsWithGenerationInputs returns the columns of a table that have one of the names, and the
+// columnsAndTheirBaseColumns returns the columns of a table that have one of the names, and the
 // columns whose names occur in their generation expressions, at any depth.
-func (a *analysis) columnsWithGenerationInputs(table *Relation, names []string) (found []*Column) {
+func (a *analysis) columnsAndTheirBaseColumns(table *Relation, names []string) (found []*Column) {
 	add := func(is func(name string) bool) {
 		for i := range table.Columns {
 			if c := &table.Columns[i]; is(c.Name) && !slices.Contains(found, c) {

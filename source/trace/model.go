@@ -111,15 +111,15 @@ func (q *query) exprs() []expr {
 	if b := q.block; b != nil {
 		all = slices.Concat(all, b.where, b.outputs, []expr{b.head, b.tail})
 		for _, it := range b.items {
-			all = append(append(all, it.on...), it.subqueryOrCall())
+			all = append(append(all, it.on...), it.subqueryOrFunctionExpr())
 		}
 	}
 	return all
 }
 
-// subqueryOrCall returns the expression that a derived table or a function evaluates, or nil for a
-// table.
-func (it *fromItem) subqueryOrCall() expr {
+// subqueryOrFunctionExpr returns the expression that a derived table or a function evaluates, or
+// nil for a table.
+func (it *fromItem) subqueryOrFunctionExpr() expr {
 	if it.query != nil {
 		return expr{{Token: sqltree.Token{Kind: sqltree.Group}, sub: it}}
 	}

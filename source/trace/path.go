@@ -58,7 +58,7 @@ func findJoinPathsToKey(changed, key *fromItem, available func(expr, int) bool) 
 	}
 	var all []*joinPath
 	for choices := []int{}; choices != nil; {
-		p := f.buildPath(choices)
+		p := f.buildJoinToDocumentKey(choices)
 		if p.retry { // terminates, because each retry adds an item to banned or verbatim
 			all, choices = nil, []int{}
 			continue
@@ -66,14 +66,14 @@ func findJoinPathsToKey(changed, key *fromItem, available func(expr, int) bool) 
 		if all = append(all, p); !slices.Contains(p.items, key) || len(all) > maxPaths {
 			return nil
 		}
-		choices = p.nextOperandCombination()
+		choices = p.nextUnionBranchCombination()
 	}
 	return all
 }
 
-// nextOperandCombination returns the next way to choose one operand from each flattened set
+// nextUnionBranchCombination returns the next way to choose one operand from each flattened set
 // operation, such as UNION, or nil after the last one.
-func (p *joinPath) nextOperandCombination() []int {
+func (p *joinPath) nextUnionBranchCombination() []int {
 	for i, options := range slices.Backward(p.options) {
 		if p.choices[i]+1 < options {
 			return append(slices.Clone(p.choices[:i]), p.choices[i]+1)
@@ -89,7 +89,7 @@ func (f *pathFinder) newPath() *joinPath {
 	}
 }
 
-func (f *pathFinder) buildPath(unionBranches []int) *joinPath {
+func (f *pathFinder) buildJoinToDocumentKey(unionBranches []int) *joinPath {
 	p := f.newPath()
 	p.choices = unionBranches
 	p.addWhereConditions(f.changed.guards)
@@ -129,7 +129,7 @@ func (p *joinPath) addWhereCondition(term expr) {
 	}
 	if term.isScalar() && (sub != nil || !term.hasSubquery()) && p.canEvaluate(term) && !slices.ContainsFunc(p.where, term.equals) {
 		p.where = append(p.where, term)
-		p.addReferencedItems(term)
+		p.addTablesReferencedBy(term)
 	}
 }
 
@@ -138,8 +138,8 @@ func (p *joinPath) canEvaluate(e expr) bool {
 	return !slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
 }
 
-// addReferencedItems adds to the join the FROM items that an expression references.
-func (p *joinPath) addReferencedItems(e expr) {
+// addTablesReferencedBy adds to the join the FROM items that an expression references.
+func (p *joinPath) addTablesReferencedBy(e expr) {
 	for _, r := range e.columnRefs() {
 		p.used[r] = true
 		outputs, inlined := p.inlined[r.item]
@@ -147,7 +147,7 @@ func (p *joinPath) addReferencedItems(e expr) {
 		case inlined && (outputs[r.column] == nil || !p.canEvaluate(outputs[r.column])):
 			p.verbatim[r.item], p.retry = true, true
 		case inlined:
-			p.addReferencedItems(outputs[r.column])
+			p.addTablesReferencedBy(outputs[r.column])
 		case !p.hasItem(r.item):
 			p.items, p.pending = append(p.items, r.item), append(p.pending, r.item)
 		}
@@ -178,17 +178,17 @@ func (p *joinPath) joinItem(it *fromItem) {
 			outer = outer && r.item != it
 		})
 	}
-	copied := it.subqueryOrCall()
+	copied := it.subqueryOrFunctionExpr()
 	if outer {
 		p.outer[it], copied = true, slices.Concat(copied, joinExprs(it.on, "and"))
 	} else if p.addWhereConditions(conditions); p.inlineDerivedTable(it) {
 		return
 	}
-	if recursion := it.relation == nil && it.subqueryOrCall() == nil; recursion || copied.isUnsafeToCopy() || !p.canEvaluate(copied) {
+	if recursion := it.relation == nil && it.subqueryOrFunctionExpr() == nil; recursion || copied.isUnsafeInGeneratedSQL() || !p.canEvaluate(copied) {
 		p.banned[it], p.retry = true, true
 		return
 	}
-	p.addReferencedItems(copied)
+	p.addTablesReferencedBy(copied)
 }
 
 // inlineDerivedTable replaces a derived table with the tables in its FROM clause, so that the
@@ -204,13 +204,13 @@ func (p *joinPath) inlineDerivedTable(it *fromItem) bool {
 			used = append(used, i)
 		}
 	}
-	outputs := p.inlineSetOperand(it.query, used, false)
+	outputs := p.flattenSubqueryIntoJoin(it.query, used, false)
 	if outputs == nil {
 		return false
 	}
 	p.inlined[it] = outputs
 	for _, i := range used {
-		p.addReferencedItems(columnExpr(columnRef{item: it, column: i}))
+		p.addTablesReferencedBy(columnExpr(columnRef{item: it, column: i}))
 	}
 	return true
 }
@@ -224,7 +224,7 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 	for i := range used {
 		used[i] = i
 	}
-	outputs := p.inlineSetOperand(sub.query, used, len(equals) > 0)
+	outputs := p.flattenSubqueryIntoJoin(sub.query, used, len(equals) > 0)
 	if outputs == nil {
 		return false
 	}
@@ -235,14 +235,14 @@ func (p *joinPath) inlineSubquery(sub *fromItem, equals []expr) bool {
 	return true
 }
 
-// inlineSetOperand flattens a subquery, or one operand of its set operation, into the join: it adds
-// the SELECT's conditions and returns its outputs. It returns nil if the subquery must be copied
-// unchanged.
-func (p *joinPath) inlineSetOperand(q *query, usedColumns []int, outerRejectsNull bool) []expr {
+// flattenSubqueryIntoJoin flattens a subquery, or one operand of its set operation, into the join:
+// it adds the SELECT's conditions and returns its outputs. It returns nil if the subquery must be
+// copied unchanged.
+func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRejectsNull bool) []expr {
 	blocks := q.blocks()
 	if q.recursion != nil || len(blocks) > maxInlined ||
 		len(blocks) > 1 && slices.ContainsFunc(usedColumns, func(i int) bool { return q.outputColumnInfo(i) == nil }) ||
-		slices.ContainsFunc(blocks, func(b *selectBlock) bool { return b.outputsFromOneInputRow(usedColumns, outerRejectsNull) == nil }) {
+		slices.ContainsFunc(blocks, func(b *selectBlock) bool { return b.selectListWithoutAggregates(usedColumns, outerRejectsNull) == nil }) {
 		return nil
 	}
 	if len(p.choices) == len(p.options) {
@@ -254,14 +254,14 @@ func (p *joinPath) inlineSetOperand(q *query, usedColumns []int, outerRejectsNul
 		p.borrowed[it] = true
 	}
 	p.optional = append(p.optional, b.where...)
-	return b.outputsFromOneInputRow(usedColumns, outerRejectsNull)
+	return b.selectListWithoutAggregates(usedColumns, outerRejectsNull)
 }
 
-// outputsFromOneInputRow rewrites the given columns of a SELECT list so that they no longer need
-// grouping. Every result row must still be produced by some single input row. For example, min(y)
-// becomes y, because some input row holds the minimum. It returns nil if there is no such rewrite,
-// as for sum(y).
-func (b *selectBlock) outputsFromOneInputRow(usedColumns []int, outerRejectsNull bool) []expr {
+// selectListWithoutAggregates rewrites the given columns of a SELECT list so that they no longer
+// need grouping. Every result row must still be produced by some single input row. For example,
+// min(y) becomes y, because some input row holds the minimum. It returns nil if there is no such
+// rewrite, as for sum(y).
+func (b *selectBlock) selectListWithoutAggregates(usedColumns []int, outerRejectsNull bool) []expr {
 	if b.full || b.rollup {
 		return nil
 	}
@@ -269,7 +269,7 @@ func (b *selectBlock) outputsFromOneInputRow(usedColumns []int, outerRejectsNull
 	extremes := 0
 	for _, i := range usedColumns {
 		switch e := b.outputs[i].stripParens(); {
-		case e.isSubstitutable():
+		case e.canInlineIntoOuterQuery():
 			outputs[i] = e
 		case len(e) == 2 && e[0].Is("min", "max") && e[1].inner.columnInfo() != nil:
 			outputs[i], extremes = e[1].inner, extremes+1
@@ -286,7 +286,7 @@ func (b *selectBlock) outputsFromOneInputRow(usedColumns []int, outerRejectsNull
 		// column whose equal values are identical.
 		for _, i := range usedColumns {
 			c := b.outputs[i].columnInfo()
-			if b.outputs[i].isSubstitutable() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].equals)) {
+			if b.outputs[i].canInlineIntoOuterQuery() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].equals)) {
 				return nil
 			}
 		}

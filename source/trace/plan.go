@@ -15,13 +15,13 @@ type placement struct {
 	guards     []expr // conditions that a row must satisfy to affect a document
 	linked     bool   // a chain of guards connects the item to the key
 	reduced    bool   // the item's outer join can be treated as an inner join
-	visibility visibility
+	visibility conditionScope
 	walk       *recursiveWalk
 }
 
-// visibility says which tables and subqueries the conditions in one clause of the query may
+// conditionScope says which tables and subqueries the conditions in one clause of the query may
 // reference, and whether left-joined tables can be null-extended in that clause.
-type visibility struct {
+type conditionScope struct {
 	// hidden lists the tables and subqueries that conditions must not reference. Either they come
 	// later in the join order, or their columns have other values in this clause, as after ROLLUP.
 	hidden []*fromItem
@@ -30,17 +30,17 @@ type visibility struct {
 	matching []*fromItem
 }
 
-func (v visibility) withHiddenItems(items ...*fromItem) visibility {
-	return visibility{slices.Concat(v.hidden, items), v.matching}
+func (v conditionScope) excludingItems(items ...*fromItem) conditionScope {
+	return conditionScope{slices.Concat(v.hidden, items), v.matching}
 }
 
-func (v visibility) isHidden(it *fromItem) bool { return slices.Contains(v.hidden, it) }
+func (v conditionScope) excludesItem(it *fromItem) bool { return slices.Contains(v.hidden, it) }
 
 // term is one of the conditions that AND combines.
 type term struct {
 	expr
 
-	settled bool // it has no subqueries, or they are already placed
+	subqueriesPlanned bool // it has no subqueries, or they are already placed
 }
 
 // planner chooses a join order for a query's tables, for the analysis only. It assigns each table
@@ -51,32 +51,32 @@ type planner struct {
 
 func isJoinedToDocumentKey(it *fromItem) bool { return it.linked }
 
-// appendToReadOrder appends a FROM item to the join order. The item counts as joined to the
+// appendToJoinOrder appends a FROM item to the join order. The item counts as joined to the
 // document key if its conditions or its subquery reference an item that is. Otherwise its changed
 // rows cannot be mapped to documents, as with table a in this query:
 //
 //	SELECT r.id, (SELECT max(x) FROM a) AS top FROM r
-func (p *planner) appendToReadOrder(it *fromItem, conditions []expr, v visibility) {
+func (p *planner) appendToJoinOrder(it *fromItem, conditions []expr, v conditionScope) {
 	p.placed = append(p.placed, it)
 	it.seq, it.guards, it.visibility = len(p.placed), conditions, v
-	it.linked = it.linked || it.subqueryOrCall().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(conditions, func(g expr) bool { return g.referencesAny(isJoinedToDocumentKey) })
+	it.linked = it.linked || it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(conditions, func(g expr) bool { return g.referencesAny(isJoinedToDocumentKey) })
 }
 
-// addItemToReadOrder appends to the join order first the tables in a FROM item's subqueries, and
-// then the item itself.
-func (p *planner) addItemToReadOrder(it *fromItem, conditions []expr, v visibility) {
-	p.planSubqueries(it.call, false, v)
+// appendSubqueriesThenItem appends to the join order first the tables in a FROM item's subqueries,
+// and then the item itself.
+func (p *planner) appendSubqueriesThenItem(it *fromItem, conditions []expr, v conditionScope) {
+	p.addSubqueriesToJoinOrder(it.call, false, v)
 	if it.query != nil {
-		p.planQuery(it.query, it, conditions, v)
+		p.addQueryToJoinOrder(it.query, it, conditions, v)
 	}
-	p.appendToReadOrder(it, conditions, v)
+	p.appendToJoinOrder(it, conditions, v)
 }
 
 // selectPlanner chooses the order in which the FROM items of one SELECT are read.
 type selectPlanner struct {
 	*planner
 
-	visibility visibility
+	visibility conditionScope
 	pool       []*term // the terms of WHERE and of the ON clauses of inner joins
 	on         map[*fromItem][]*term
 	unplaced   []*fromItem
@@ -96,14 +96,14 @@ type selectPlanner struct {
 //
 //	SELECT r.id, (SELECT sum(a.z) FROM a LEFT JOIN b ON b.y = a.id WHERE b.x = r.id) AS s
 //	FROM r
-func (p *planner) planFromClause(b *selectBlock, pushed []expr, v visibility) {
+func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope) {
 	if b.full {
 		for _, it := range b.items {
 			// Mark each side as an inner join: a subquery in ON sees its real rows, never NULLs.
 			it.reduced = true
-			p.addItemToReadOrder(it, nil, v)
+			p.appendSubqueriesThenItem(it, nil, v)
 		}
-		p.planSubqueries(joinExprs(b.items[1].on, "and"), false, v)
+		p.addSubqueriesToJoinOrder(joinExprs(b.items[1].on, "and"), false, v)
 		return
 	}
 	bp := &selectPlanner{planner: p, visibility: v, pool: newConjuncts(b.where, false), on: map[*fromItem][]*term{}, unplaced: slices.Clone(b.items)}
@@ -145,11 +145,11 @@ func (e expr) rejectsNull(it *fromItem) (rejects bool) {
 func (it *fromItem) staysOuterJoined() bool { return it.outer && !it.reduced }
 
 // planConditionSubqueries adds the tables of the conditions' subqueries to the join order.
-func (p *selectPlanner) planConditionSubqueries(terms []*term, v visibility) {
+func (p *selectPlanner) planConditionSubqueries(terms []*term, v conditionScope) {
 	for _, t := range terms {
-		if !t.settled {
-			p.planSubqueries(t.expr, true, v)
-			t.settled = true
+		if !t.subqueriesPlanned {
+			p.addSubqueriesToJoinOrder(t.expr, true, v)
+			t.subqueriesPlanned = true
 		}
 	}
 }
@@ -178,7 +178,7 @@ func (p *selectPlanner) applicableConditions(it *fromItem) (terms []*term) {
 		all = p.on[it]
 	}
 	for _, t := range all {
-		if t.referencesItem(it) && !p.referencesUnplannedItem(it, t.expr) && !t.referencesAny(p.visibility.isHidden) && t.isScalar() {
+		if t.referencesItem(it) && !p.referencesUnplannedItem(it, t.expr) && !t.referencesAny(p.visibility.excludesItem) && t.isScalar() {
 			terms = append(terms, t)
 		}
 	}
@@ -202,26 +202,27 @@ const (
 	rankWaiting
 )
 
-// rankAsNextRead rates a FROM item as the next one in the join order; lower is better. Items with
-// an equality join that leads to the document key come first, whatever the order in FROM. Below,
-// the join order is r, a, b, c, so a changed row of c finds its documents through b and then a:
+// rankAsNextInJoinOrder rates a FROM item as the next one in the join order; lower is better. Items
+// with an equality join that leads to the document key come first, whatever the order in FROM.
+// Below, the join order is r, a, b, c, so a changed row of c finds its documents through b and then
+// a:
 //
 //	SELECT r.id, c.z FROM c, b, a, r WHERE a.x = r.id AND b.id = a.y AND c.id = b.y
-func (p *selectPlanner) rankAsNextRead(it *fromItem) int {
-	if p.referencesUnplannedItem(it, it.subqueryOrCall()) || it.staysOuterJoined() && p.referencesUnplannedItem(it, joinExprs(it.on, "and")) {
+func (p *selectPlanner) rankAsNextInJoinOrder(it *fromItem) int {
+	if p.referencesUnplannedItem(it, it.subqueryOrFunctionExpr()) || it.staysOuterJoined() && p.referencesUnplannedItem(it, joinExprs(it.on, "and")) {
 		return rankWaiting
 	}
 	rank := rankUnlinked
-	if it.subqueryOrCall().referencesAny(isJoinedToDocumentKey) {
+	if it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) {
 		rank = rankEquality
 	}
 	for _, t := range p.applicableConditions(it) {
 		_, _, equality := t.asEquality()
 		switch sub, _ := t.asSemiJoin(); {
 		case !t.referencesAny(isJoinedToDocumentKey):
-		case t.settled && equality:
+		case t.subqueriesPlanned && equality:
 			rank = rankEquality
-		case t.settled:
+		case t.subqueriesPlanned:
 			rank = min(rank, rankCondition)
 		case sub != nil:
 			rank = min(rank, rankSubquery)
@@ -261,28 +262,28 @@ func (p *selectPlanner) rankAsNextRead(it *fromItem) int {
 //	SELECT r.id, a.z FROM r LEFT JOIN a
 //	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))
 func (p *selectPlanner) planNextFromItem() {
-	it := slices.MinFunc(p.unplaced, func(a, b *fromItem) int { return p.rankAsNextRead(a) - p.rankAsNextRead(b) })
+	it := slices.MinFunc(p.unplaced, func(a, b *fromItem) int { return p.rankAsNextInJoinOrder(a) - p.rankAsNextInJoinOrder(b) })
 	terms := p.applicableConditions(it)
-	linked := it.subqueryOrCall().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(terms, func(t *term) bool { return t.settled && t.referencesAny(isJoinedToDocumentKey) })
+	linked := it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(terms, func(t *term) bool { return t.subqueriesPlanned && t.referencesAny(isJoinedToDocumentKey) })
 	var guards []expr
 	for _, t := range terms {
-		if sub, _ := t.asSemiJoin(); !linked && !t.settled && sub != nil && t.referencesAny(isJoinedToDocumentKey) {
-			p.planConditionSubqueries([]*term{t}, p.visibility.withHiddenItems(it))
+		if sub, _ := t.asSemiJoin(); !linked && !t.subqueriesPlanned && sub != nil && t.referencesAny(isJoinedToDocumentKey) {
+			p.planConditionSubqueries([]*term{t}, p.visibility.excludingItems(it))
 			linked = true
 		}
-		if t.settled {
+		if t.subqueriesPlanned {
 			guards = append(guards, t.expr)
 		}
 	}
 	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *fromItem) bool { return other == it })
-	p.addItemToReadOrder(it, guards, p.visibility)
-	p.planConditionSubqueries(p.on[it], visibility{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
+	p.appendSubqueriesThenItem(it, guards, p.visibility)
+	p.planConditionSubqueries(p.on[it], conditionScope{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
 	if !it.linked && it.relation != nil && !it.staysOuterJoined() {
-		p.joinThroughTableFunction(it)
+		p.joinViaUnnestOrJSONTable(it)
 	}
 }
 
-// joinThroughTableFunction joins a table to the document key through a function that expands a list
+// joinViaUnnestOrJSONTable joins a table to the document key through a function that expands a list
 // of ids in each row, such as JSON_TABLE or unnest. The function reads nothing but that row, so its
 // join conditions apply to the table too. Below, `j.n = r.id` maps rows of table a to documents:
 //
@@ -294,43 +295,44 @@ func (p *selectPlanner) planNextFromItem() {
 //
 //	SELECT r.id, (SELECT count(*) FROM a LEFT JOIN unnest(ARRAY[a.x]) j (n) ON j.n = r.id) AS s
 //	FROM r
-func (p *selectPlanner) joinThroughTableFunction(table *fromItem) {
+func (p *selectPlanner) joinViaUnnestOrJSONTable(table *fromItem) {
 	for i, f := range p.unplaced {
 		if !f.call.referencesItem(table) || f.call.hasSubquery() || f.staysOuterJoined() || p.referencesUnplannedItem(f, f.call) {
 			continue
 		}
 		var guards []expr
 		for _, t := range p.applicableConditions(f) {
-			if t.settled {
+			if t.subqueriesPlanned {
 				guards = append(guards, t.expr)
 			}
 		}
 		if joinExprs(guards, "and").referencesAny(isJoinedToDocumentKey) {
 			p.unplaced = slices.Delete(p.unplaced, i, i+1)
-			p.addItemToReadOrder(f, guards, p.visibility)
+			p.appendSubqueriesThenItem(f, guards, p.visibility)
 			table.guards, table.linked = slices.Concat(table.guards, guards), true
 			return
 		}
 	}
 }
 
-// planSubqueries adds the tables of an expression's subqueries to the join order. isConjunct is set
-// if the expression is a whole condition of WHERE or ON, where false and NULL have the same effect.
-func (p *planner) planSubqueries(e expr, isConjunct bool, v visibility) {
+// addSubqueriesToJoinOrder adds the tables of an expression's subqueries to the join order.
+// isConjunct is set if the expression is a whole condition of WHERE or ON, where false and NULL
+// have the same effect.
+func (p *planner) addSubqueriesToJoinOrder(e expr, isConjunct bool, v conditionScope) {
 	for i := range e {
 		sub := e[i].sub
 		if sub == nil {
-			p.planSubqueries(e[i].inner, false, v)
+			p.addSubqueriesToJoinOrder(e[i].inner, false, v)
 			continue
 		}
 		left, whole := e.leftOperandOfIn(i)
 		var guards []expr
 		if left != nil {
-			for n, value := range left.rowFields() {
+			for n, value := range left.splitRowConstructor() {
 				guards = append(guards, conditionForInSubquery(columnExpr(columnRef{item: sub, column: n}), value, isConjunct && whole))
 			}
 		}
-		p.planQuery(sub.query, sub, guards, v)
+		p.addQueryToJoinOrder(sub.query, sub, guards, v)
 	}
 }
 
@@ -348,8 +350,8 @@ func (p *planner) planSubqueries(e expr, isConjunct bool, v visibility) {
 func conditionForInSubquery(output, value expr, onlyTrue bool) expr {
 	cases := []expr{equalsExpr(output, value)}
 	for _, side := range []expr{output, value} {
-		if !onlyTrue && !side.isNotNullColumn() {
-			cases = append(cases, isNullExpr(side))
+		if !onlyTrue && !side.isNonNullableColumn() {
+			cases = append(cases, buildIsNullCondition(side))
 		}
 	}
 	return joinExprs(cases, "or")
@@ -365,9 +367,9 @@ func conditionForInSubquery(output, value expr, onlyTrue bool) expr {
 //	SELECT r.id, g.n FROM r, LATERAL (
 //	  SELECT (SELECT count(*) FROM b WHERE b.x = coalesce(a.y, 7)) AS n
 //	  FROM a WHERE a.x = r.id GROUP BY ROLLUP (y)) g
-func (p *planner) planSelectListSubqueries(b *selectBlock, e expr, v visibility) {
+func (p *planner) planSelectListSubqueries(b *selectBlock, e expr, v conditionScope) {
 	if !b.synthetic {
-		p.planSubqueries(e, false, v)
+		p.addSubqueriesToJoinOrder(e, false, v)
 		return
 	}
 	// A subquery inside an aggregate's arguments is evaluated for each input row, so it can be
@@ -375,9 +377,9 @@ func (p *planner) planSelectListSubqueries(b *selectBlock, e expr, v visibility)
 	for i := range e {
 		switch {
 		case i > 0 && e[i-1].aggregate && !b.rollup && !e[i:].anyNode(func(n *node) bool { return n.Is("over") }):
-			p.planSubqueries(e[i:i+1], false, v)
+			p.addSubqueriesToJoinOrder(e[i:i+1], false, v)
 		case e[i].sub != nil:
-			p.planSubqueries(e[i:i+1], false, v.withHiddenItems(b.items...))
+			p.addSubqueriesToJoinOrder(e[i:i+1], false, v.excludingItems(b.items...))
 		default:
 			p.planSelectListSubqueries(b, e[i].inner, v)
 		}

@@ -2,9 +2,10 @@ package trace
 
 import "slices"
 
-// planQuery adds the tables of a derived table or a subquery to the join order. outerConditions
-// filter the result of q, which they reference as the FROM item subquery. A condition is pushed
-// down into q if filtering the input rows has the same effect as filtering the result.
+// addQueryToJoinOrder adds the tables of a derived table or a subquery to the join order.
+// outerConditions filter the result of q, which they reference as the FROM item subquery. A
+// condition is pushed down into q if filtering the input rows has the same effect as filtering the
+// result.
 //
 // The store's whole query is treated as such a derived table, with the outer condition that its id
 // equals the document key r.id. For this query, the pushed-down condition is `a.x = r.id`:
@@ -15,12 +16,12 @@ import "slices"
 // `a.x = r.id`, and table b gets `b.y = r.id`:
 //
 //	SELECT r.id, u.z FROM r JOIN (SELECT x, z FROM a UNION SELECT y, z FROM b) u ON u.x = r.id
-func (p *planner) planQuery(q *query, subquery *fromItem, outerConditions []expr, v visibility) {
+func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditions []expr, v conditionScope) {
 	if q.limited {
 		outerConditions = nil
 	}
 	if q.block != nil {
-		p.planSelect(q.block, subquery, outerConditions, v)
+		p.addSelectToJoinOrder(q.block, subquery, outerConditions, v)
 		return
 	}
 	if len(q.operands) > 1 {
@@ -28,7 +29,7 @@ func (p *planner) planQuery(q *query, subquery *fromItem, outerConditions []expr
 		// equal values, such as 1 and 1.0, it may keep either one. Do not push down a condition
 		// that could have a different result before and after such a change.
 		outerConditions = slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
-			return !g.usesColumnsOwnEquality(subquery) && g.referencesColumn(subquery, func(output int) bool {
+			return !g.comparesColumnLikeGroupBy(subquery) && g.referencesColumn(subquery, func(output int) bool {
 				c := q.outputColumnInfo(output)
 				return c == nil || q.removesDuplicates() && !c.Exact
 			})
@@ -39,9 +40,9 @@ func (p *planner) planQuery(q *query, subquery *fromItem, outerConditions []expr
 		return
 	}
 	for _, operand := range q.operands {
-		p.planQuery(operand, subquery, outerConditions, v)
+		p.addQueryToJoinOrder(operand, subquery, outerConditions, v)
 	}
-	p.planSubqueries(q.tail, false, v)
+	p.addSubqueriesToJoinOrder(q.tail, false, v)
 }
 
 // referencesColumn reports whether an expression references certain columns of a FROM item: those
@@ -50,7 +51,7 @@ func (e expr) referencesColumn(it *fromItem, matches func(column int) bool) bool
 	return slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return r.item == it && matches(r.column) })
 }
 
-// usesColumnsOwnEquality reports whether a condition is `subquery.column = other column`, and
+// comparesColumnLikeGroupBy reports whether a condition is `subquery.column = other column`, and
 // compares values in the same way as a GROUP BY on the subquery's column. Such a condition has the
 // same result for all rows of a group. A cast, or a text column with another collation, could tell
 // these rows apart. Below, v is a numeric. The values 1 and 1.0 are in one group but differ as
@@ -58,7 +59,7 @@ func (e expr) referencesColumn(it *fromItem, matches func(column int) bool) bool
 //
 //	SELECT r.id, g.n FROM r
 //	JOIN (SELECT v, count(*) AS n FROM a GROUP BY v) g ON g.v::text = r.v::text
-func (e expr) usesColumnsOwnEquality(subquery *fromItem) (alike bool) {
+func (e expr) comparesColumnLikeGroupBy(subquery *fromItem) (alike bool) {
 	e.forEqualitySides(func(side, other expr) {
 		if r, ok := side.asColumnRef(); ok && r.item == subquery && !other.referencesItem(subquery) {
 			own, theirs := r.columnInfo(), other.columnInfo()
@@ -68,16 +69,16 @@ func (e expr) usesColumnsOwnEquality(subquery *fromItem) (alike bool) {
 	return alike
 }
 
-// planSelect adds the tables of one SELECT to the join order, and pushes the outer query's
-// conditions down into the SELECT. Below, `g.x = r.x` becomes `a.x = r.x`. The condition
+// addSelectToJoinOrder adds the tables of one SELECT to the join order, and pushes the outer
+// query's conditions down into the SELECT. Below, `g.x = r.x` becomes `a.x = r.x`. The condition
 // `g.y = r.y` is not pushed down, because g.y is an aggregate:
 //
 //	SELECT r.id, g.x FROM r
 //	JOIN (SELECT x, sum(y) AS y FROM a GROUP BY x) g ON g.x = r.x AND g.y = r.y
-func (p *planner) planSelect(b *selectBlock, subquery *fromItem, outerConditions []expr, v visibility) {
+func (p *planner) addSelectToJoinOrder(b *selectBlock, subquery *fromItem, outerConditions []expr, v conditionScope) {
 	var passed []expr
 	for _, g := range outerConditions {
-		if inner, ok := g.substituteOutputs(subquery, b.outputs); ok && b.canPushDown(g, subquery) {
+		if inner, ok := g.inlineDerivedTableColumns(subquery, b.outputs); ok && b.canPushDown(g, subquery) {
 			passed = append(passed, inner.splitConjuncts()...)
 		}
 	}
@@ -107,7 +108,7 @@ func (p *planner) planSelect(b *selectBlock, subquery *fromItem, outerConditions
 //	SELECT r.id, g.n FROM r JOIN (SELECT x, count(*) AS n FROM a GROUP BY ROLLUP (x)) g
 //	  ON g.x IS NOT DISTINCT FROM r.x
 func (b *selectBlock) canPushDown(g expr, subquery *fromItem) bool {
-	alike := g.usesColumnsOwnEquality(subquery)
+	alike := g.comparesColumnLikeGroupBy(subquery)
 	return !g.referencesColumn(subquery, func(at int) bool {
 		output := b.outputs[at]
 		c := output.columnInfo()
@@ -134,7 +135,7 @@ func (b *selectBlock) commonGroupingExprs() []expr {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(b.partitions[0]), func(e expr) bool {
-		return !e.isSubstitutable() || len(e.rowFields()) > 1 || !e.referencesAny(func(it *fromItem) bool { return slices.Contains(b.items, it) }) ||
+		return !e.canInlineIntoOuterQuery() || len(e.splitRowConstructor()) > 1 || !e.referencesAny(func(it *fromItem) bool { return slices.Contains(b.items, it) }) ||
 			slices.ContainsFunc(b.partitions, func(list []expr) bool { return !slices.ContainsFunc(list, e.equals) })
 	})
 }
@@ -156,10 +157,10 @@ func (b *selectBlock) commonGroupingExprs() []expr {
 //	SELECT r.id, l.n FROM r JOIN (
 //	  SELECT y, rank() OVER w AS n FROM a WINDOW w AS (PARTITION BY x ORDER BY id)
 //	) l ON l.y = r.id
-func (p *planner) joinOnGroupingColumns(b *selectBlock, subquery *fromItem, outerConditions []expr, v visibility) (terms []expr) {
+func (p *planner) joinOnGroupingColumns(b *selectBlock, subquery *fromItem, outerConditions []expr, v conditionScope) (terms []expr) {
 	common := b.commonGroupingExprs()
 	if len(common) == 0 || !slices.ContainsFunc(outerConditions, func(g expr) bool {
-		_, ok := g.substituteOutputs(subquery, b.outputs)
+		_, ok := g.inlineDerivedTableColumns(subquery, b.outputs)
 		return ok && g.referencesAny(isJoinedToDocumentKey)
 	}) {
 		return nil
@@ -174,7 +175,7 @@ func (p *planner) joinOnGroupingColumns(b *selectBlock, subquery *fromItem, oute
 	first.partitions = nil
 	var pushed []expr
 	for _, g := range outerConditions {
-		if inner, ok := g.substituteOutputs(subquery, first.outputs); ok && first.canPushDown(g, subquery) {
+		if inner, ok := g.inlineDerivedTableColumns(subquery, first.outputs); ok && first.canPushDown(g, subquery) {
 			inner.markColumnsRead()
 			pushed = append(pushed, inner.splitConjuncts()...)
 		}
@@ -182,8 +183,8 @@ func (p *planner) joinOnGroupingColumns(b *selectBlock, subquery *fromItem, oute
 	p.planFromClause(first, pushed, v)
 	for i, e := range common {
 		same := equalsExpr(e, theirs[i])
-		if !e.isNotNullColumn() {
-			same = joinExprs([]expr{same, joinExprs([]expr{isNullExpr(e), isNullExpr(theirs[i])}, "and")}, "or")
+		if !e.isNonNullableColumn() {
+			same = joinExprs([]expr{same, joinExprs([]expr{buildIsNullCondition(e), buildIsNullCondition(theirs[i])}, "and")}, "or")
 		}
 		terms = append(terms, same)
 	}

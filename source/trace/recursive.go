@@ -29,7 +29,7 @@ type recursiveStep struct {
 // planRecursiveCTE adds the tables of a recursive CTE to the join order. The SELECT after the CTE's
 // UNION must join one table to the previous iteration by an equality. Otherwise nothing is added,
 // and changes to the CTE's tables cannot be mapped to documents.
-func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions []expr, v visibility) {
+func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions []expr, v conditionScope) {
 	s, ok := findRecursiveStep(q)
 	if !ok {
 		return
@@ -47,10 +47,10 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 	if slices.ContainsFunc(carried, linked) || slices.ContainsFunc(anchor.where, linked) {
 		// The recursion starts at rows that are joined to the document key. To find the documents
 		// of a changed row, run the recursion backward, from that row to a starting row.
-		if start.isSubstitutable() && !anchor.synthetic {
-			p.planSelect(anchor, subquery, carried, v)
+		if start.canInlineIntoOuterQuery() && !anchor.synthetic {
+			p.addSelectToJoinOrder(anchor, subquery, carried, v)
 			s.table.walk = &recursiveWalk{of: s.table, from: s.joined, to: s.passed}
-			p.appendToReadOrder(s.table, []expr{equalsExpr(columnExpr(columnRef{item: s.table, column: s.joined}), start)}, v)
+			p.appendToJoinOrder(s.table, []expr{equalsExpr(columnExpr(columnRef{item: s.table, column: s.joined}), start)}, v)
 		}
 		return
 	}
@@ -58,15 +58,15 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 	// the document to a row that the recursion reaches. A changed row affects every row that is
 	// reached through it, so run the recursion forward from the changed row.
 	r, bare := start.asColumnRef()
-	if !bare || !isSimpleBlock(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
+	if !bare || !onlyJoinsAndFilters(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
 		return
 	}
-	p.planSelect(anchor, subquery, outerConditions, v)
-	p.planSelect(recursive, subquery, outerConditions, v.withHiddenItems(q.recursion))
+	p.addSelectToJoinOrder(anchor, subquery, outerConditions, v)
+	p.addSelectToJoinOrder(recursive, subquery, outerConditions, v.excludingItems(q.recursion))
 	for _, of := range []*fromItem{r.item, s.table} {
 		earlier := &fromItem{id: -1 - of.id, relation: of.relation, only: of.only}
 		earlier.walk = &recursiveWalk{of: of, from: s.passed, to: s.joined}
-		p.appendToReadOrder(earlier, []expr{equalsExpr(columnExpr(columnRef{item: earlier, column: s.passed}), columnExpr(columnRef{item: s.table, column: s.joined}))}, v)
+		p.appendToJoinOrder(earlier, []expr{equalsExpr(columnExpr(columnRef{item: earlier, column: s.passed}), columnExpr(columnRef{item: s.table, column: s.joined}))}, v)
 	}
 }
 
@@ -74,9 +74,9 @@ func sameTable(a, b *fromItem) bool {
 	return a.relation != nil && a.relation.SQL == b.relation.SQL && a.only == b.only
 }
 
-// isSimpleBlock reports whether a SELECT has the given number of FROM items, and only joins and
-// filters them.
-func isSimpleBlock(b *selectBlock, fromItemCount int) bool {
+// onlyJoinsAndFilters reports whether a SELECT has the given number of FROM items, and only joins
+// and filters them.
+func onlyJoinsAndFilters(b *selectBlock, fromItemCount int) bool {
 	return len(b.items) == fromItemCount && len(b.partitions) == 0 && !b.tail.hasSubquery() &&
 		!slices.ContainsFunc(b.items, func(it *fromItem) bool { return it.outer }) &&
 		!slices.ContainsFunc(slices.Concat(b.where, b.outputs), expr.hasSubquery)
@@ -88,7 +88,7 @@ func findRecursiveStep(q *query) (s recursiveStep, found bool) {
 	}
 	b := q.operands[1].block
 	at := slices.Index(b.items, q.recursion)
-	if at < 0 || !isSimpleBlock(b, 2) || b.items[1-at].relation == nil {
+	if at < 0 || !onlyJoinsAndFilters(b, 2) || b.items[1-at].relation == nil {
 		return s, false
 	}
 	table := b.items[1-at]

@@ -14,9 +14,9 @@ import (
 // so on, one for each input.
 const changedRows = "kafkasync_rows"
 
-// WithClause returns the SQL WITH clause that supplies the changed rows to l, the query that finds
-// the affected documents. changedRowsSQL is a SELECT of these rows.
-func WithClause(l *source.Lookup, changedRowsSQL string) string {
+// ChangedRowsCTE returns the SQL WITH clause that supplies the changed rows to l, the query that
+// finds the affected documents. changedRowsSQL is a SELECT of these rows.
+func ChangedRowsCTE(l *source.Lookup, changedRowsSQL string) string {
 	if l.Step == "" {
 		return "WITH " + changedRows + " AS (" + changedRowsSQL + ") "
 	}
@@ -72,7 +72,7 @@ func (p *sqlPrinter) printExpr(e expr) string {
 func (p *sqlPrinter) printColumnRef(r columnRef) string {
 	it := r.item
 	if outputs, inlined := p.path.inlined[it]; inlined {
-		return p.printExpr(expr{asOperand(outputs[r.column])})
+		return p.printExpr(expr{parenthesizeUnlessColumn(outputs[r.column])})
 	}
 	switch {
 	case it == p.path.changed:
@@ -130,11 +130,12 @@ func (p *sqlPrinter) printQuery(q *query) string {
 			b.WriteString("(" + p.printQuery(operand) + ")")
 		}
 	}
-	return b.String() + p.printWithPrefix(" ", q.tail)
+	return b.String() + p.printPrefixAndExprUnlessEmpty(" ", q.tail)
 }
 
-// printWithPrefix prints a prefix and an expression, or nothing if the expression is empty.
-func (p *sqlPrinter) printWithPrefix(prefix string, e expr) string {
+// printPrefixAndExprUnlessEmpty prints a prefix and an expression, or nothing if the expression is
+// empty.
+func (p *sqlPrinter) printPrefixAndExprUnlessEmpty(prefix string, e expr) string {
 	if len(e) == 0 {
 		return ""
 	}
@@ -157,7 +158,7 @@ func (p *sqlPrinter) printSelect(b *selectBlock) string {
 			from[i] = p.printJoin(it, it.outer)
 		}
 	}
-	return "SELECT" + p.printWithPrefix(" ", b.head) + " " + strings.Join(outputs, ", ") + strings.Join(from, "") + p.printWhere(b.where) + p.printWithPrefix(" ", b.tail)
+	return "SELECT" + p.printPrefixAndExprUnlessEmpty(" ", b.head) + " " + strings.Join(outputs, ", ") + strings.Join(from, "") + p.printWhere(b.where) + p.printPrefixAndExprUnlessEmpty(" ", b.tail)
 }
 
 func (p *sqlPrinter) printWhere(terms []expr) string {
@@ -216,7 +217,7 @@ func (p *sqlPrinter) printFrom() string {
 	var emit func(r columnRef)
 	emit = func(r columnRef) {
 		it := r.item
-		needs := it.subqueryOrCall()
+		needs := it.subqueryOrFunctionExpr()
 		outputs, inlined := p.path.inlined[it]
 		switch {
 		case inlined:
@@ -242,9 +243,9 @@ func (p *sqlPrinter) printFrom() string {
 	return sql
 }
 
-// printSelects prints the join from the changed rows to the document key. A join condition with OR
-// becomes one SELECT per branch, because each branch needs a different index.
-func (p *sqlPrinter) printSelects(documentKey []expr, maxSelects int) (all []string) {
+// printOneSelectPerOrBranch prints the join from the changed rows to the document key. A join
+// condition with OR becomes one SELECT per branch, because each branch needs a different index.
+func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects int) (all []string) {
 	outputs := make([]string, len(documentKey))
 	for i, e := range documentKey {
 		outputs[i] = p.printExpr(e) + " AS " + numberedName("k", i)
@@ -259,7 +260,7 @@ func (p *sqlPrinter) printSelects(documentKey []expr, maxSelects int) (all []str
 		var next [][]expr
 		for _, variant := range variants {
 			for _, alternative := range alternatives {
-				next = append(next, slices.Concat(variant, []expr{alternative}, p.impliedArrayContainment(alternative)))
+				next = append(next, slices.Concat(variant, []expr{alternative}, p.arrayContainsFormForGINIndex(alternative)))
 			}
 		}
 		variants = next
@@ -271,12 +272,12 @@ func (p *sqlPrinter) printSelects(documentKey []expr, maxSelects int) (all []str
 	return all
 }
 
-// impliedArrayContainment returns `array @> ARRAY[element]` for a term that implies it. Only that
-// form can use a GIN index.
-func (p *sqlPrinter) impliedArrayContainment(term expr) (implied []expr) {
+// arrayContainsFormForGINIndex returns `array @> ARRAY[element]` for a term that implies it. Only
+// that form can use a GIN index.
+func (p *sqlPrinter) arrayContainsFormForGINIndex(term expr) (implied []expr) {
 	if array, element, ok := p.path.asArrayMembership(term); ok {
 		list := node{Token: sqltree.Token{Kind: sqltree.Group, Text: "["}, inner: element}
-		implied = append(implied, expr{asOperand(columnExpr(array)), keywordNode("@>"), keywordNode("ARRAY"), list})
+		implied = append(implied, expr{parenthesizeUnlessColumn(columnExpr(array)), keywordNode("@>"), keywordNode("ARRAY"), list})
 	}
 	return implied
 }

@@ -14,12 +14,12 @@ func (a *analysis) readsChildTable(it *fromItem) bool {
 	})
 }
 
-// addChildTableLookups handles the tables that inherit from the store's main table. A row of such a
-// child table has its own document, but its changes are not published on the main table's topic. So
-// each child table that the query reads gets a source.Lookup that takes the document key from the
-// changed row itself, which also works for a deleted row. The result is whether the query reads any
-// child table.
-func (a *analysis) addChildTableLookups(key []string) bool {
+// mapInheritingTablesToDocuments handles the tables that inherit from the store's main table. A row
+// of such a child table has its own document, but its changes are not published on the main table's
+// topic. So each child table that the query reads gets a source.Lookup that takes the document key
+// from the changed row itself, which also works for a deleted row. The result is whether the query
+// reads any child table.
+func (a *analysis) mapInheritingTablesToDocuments(key []string) bool {
 	root := a.key.relation
 	if root == nil || !slices.ContainsFunc(root.Children, func(child *Relation) bool { return a.tables[child.Name] != nil }) {
 		return false
@@ -39,22 +39,22 @@ func (a *analysis) addChildTableLookups(key []string) bool {
 	return true
 }
 
-// keyOrigin describes which tables supply the document keys in a query's result. They should all
-// come from the store's main table.
-type keyOrigin struct {
+// documentKeySource describes which tables supply the document keys in a query's result. They
+// should all come from the store's main table.
+type documentKeySource struct {
 	foreign bool // some values may not exist in the main table's key column
 	merged  bool // a UNION or a FULL JOIN combines them from several tables
 }
 
-// warnOfKeysFromOtherTables returns a warning if a UNION or FULL JOIN can produce document keys
+// warnIfKeysMayNotBeInMainTable returns a warning if a UNION or FULL JOIN can produce document keys
 // that are not in the store's main table. There is no warning if the query takes all keys from a
 // single other table, as in `SELECT product_id AS id FROM prices`. Such a column is usually a
 // foreign key to the main table.
-func (a *analysis) warnOfKeysFromOtherTables(key []string) []source.Advice {
+func (a *analysis) warnIfKeysMayNotBeInMainTable(key []string) []source.Advice {
 	root := a.key.relation.Name
 	for _, name := range key {
 		at := slices.IndexFunc(a.top.names, func(other string) bool { return a.sameColumn(other, name) })
-		if o := a.keyOriginOfOutput(a.top, at, name); o.foreign && o.merged {
+		if o := a.sourceTablesOfResultColumn(a.top, at, name); o.foreign && o.merged {
 			return []source.Advice{{
 				Kind: source.AdviceRows,
 				What: "a UNION or FULL JOIN in the query can return rows whose " + name + " does not come from " + root,
@@ -66,34 +66,34 @@ func (a *analysis) warnOfKeysFromOtherTables(key []string) []source.Advice {
 	return nil
 }
 
-func (a *analysis) keyOriginOfOutput(q *query, output int, key string) keyOrigin {
+func (a *analysis) sourceTablesOfResultColumn(q *query, output int, key string) documentKeySource {
 	if b := q.block; b != nil {
-		return a.keyOriginOfExpr(b, b.outputs[output], key)
+		return a.sourceTablesOfExpr(b, b.outputs[output], key)
 	}
-	var o keyOrigin
+	var o documentKeySource
 	for i, operand := range q.operands {
 		if i == 0 || q.operators[i-1] == "union" || q.operators[i-1] == "union all" {
-			next := a.keyOriginOfOutput(operand, output, key)
+			next := a.sourceTablesOfResultColumn(operand, output, key)
 			o.foreign, o.merged = o.foreign || next.foreign, o.merged || next.merged || i > 0
 		}
 	}
 	return o
 }
 
-// keyOriginOfExpr finds out which tables the values of a key expression come from. It also follows
-// the columns that WHERE makes equal to the expression.
-func (a *analysis) keyOriginOfExpr(b *selectBlock, e expr, key string) keyOrigin {
+// sourceTablesOfExpr finds out which tables the values of a key expression come from. It also
+// follows the columns that WHERE makes equal to the expression.
+func (a *analysis) sourceTablesOfExpr(b *selectBlock, e expr, key string) documentKeySource {
 	start, bare := e.asColumnRef()
 	if !bare { // as COALESCE(a.id, b.id) over a FULL JOIN
-		return keyOrigin{foreign: true, merged: slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool {
-			return b.full || a.keyOriginOfColumn(r, key).merged
+		return documentKeySource{foreign: true, merged: slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool {
+			return b.full || a.sourceTablesOfColumn(r, key).merged
 		})}
 	}
-	o, class := keyOrigin{foreign: true, merged: b.full}, []columnRef{start}
+	o, class := documentKeySource{foreign: true, merged: b.full}, []columnRef{start}
 	for i := 0; i < len(class); i++ {
-		next := a.keyOriginOfColumn(class[i], key)
+		next := a.sourceTablesOfColumn(class[i], key)
 		if o.merged = o.merged || next.merged; !next.foreign {
-			return keyOrigin{merged: o.merged}
+			return documentKeySource{merged: o.merged}
 		}
 		for _, term := range b.where {
 			term.forEqualitySides(func(side, other expr) {
@@ -107,16 +107,16 @@ func (a *analysis) keyOriginOfExpr(b *selectBlock, e expr, key string) keyOrigin
 	return o
 }
 
-func (a *analysis) keyOriginOfColumn(r columnRef, key string) keyOrigin {
+func (a *analysis) sourceTablesOfColumn(r columnRef, key string) documentKeySource {
 	switch it := r.item; {
 	case it.relation != nil:
 		own := it.relation.Name == a.key.relation.Name || a.readsChildTable(it)
-		return keyOrigin{foreign: !own || !a.sameColumn(it.relation.Columns[r.column].Name, key)}
+		return documentKeySource{foreign: !own || !a.sameColumn(it.relation.Columns[r.column].Name, key)}
 	case it.query != nil:
-		return a.keyOriginOfOutput(it.query, r.column, key)
+		return a.sourceTablesOfResultColumn(it.query, r.column, key)
 	}
 	// The column belongs to a table function, which can return any value, or to a recursive CTE's
 	// reference to itself. The latter only repeats values of the CTE's branches, which are checked
 	// separately.
-	return keyOrigin{foreign: r.item.call != nil}
+	return documentKeySource{foreign: r.item.call != nil}
 }

@@ -62,7 +62,7 @@ func TestTrace_RejectsPartitionAsMainTableAndSuggestsItsParent(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, "CREATE TABLE r (id int PRIMARY KEY) PARTITION BY LIST (id);CREATE TABLE part PARTITION OF r DEFAULT")
-	_, err := db.source.Trace(t.Context(), source.Query{Table: db.table("part")})
+	_, err := db.source.AnalyzeDependencies(t.Context(), source.Query{Table: db.table("part")})
 	if err == nil {
 		t.Fatal("got no error")
 	}

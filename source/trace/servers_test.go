@@ -65,7 +65,7 @@ func newDatabase(t *testing.T, kind string) *database {
 	default:
 		db.openMySQL(t, devtest.MariaDB(t))
 	}
-	db.finder = db.source.NewFinder(func() source.Position { return "" })
+	db.finder = db.source.NewAffectedDocumentFinder(func() source.Position { return "" })
 	t.Cleanup(func() { db.finder.Close(context.Background()) })
 	return db
 }
@@ -73,7 +73,7 @@ func newDatabase(t *testing.T, kind string) *database {
 // allColumns is a selector that wants whole rows.
 type allColumns struct{ *route.Router }
 
-func (allColumns) Columns(_ string, columns, _ []string) ([]string, error) { return columns, nil }
+func (allColumns) WantedColumns(_ string, columns, _ []string) ([]string, error) { return columns, nil }
 
 func (db *database) router(t *testing.T) source.Selector {
 	router, err := route.New("shop", []route.Rule{{Match: db.table("*")}}, route.Encoding{})
@@ -160,7 +160,7 @@ func (db *database) table(name string) string { return db.schema + "." + name }
 // trace returns the trace of a query for the root table r, after a round trip through JSON.
 func (db *database) trace(t testing.TB, sql string) *source.Trace {
 	t.Helper()
-	made, err := db.source.Trace(t.Context(), source.Query{Table: db.table("r"), SQL: sql})
+	made, err := db.source.AnalyzeDependencies(t.Context(), source.Query{Table: db.table("r"), SQL: sql})
 	if err != nil {
 		t.Fatalf("%s: %v", sql, err)
 	}

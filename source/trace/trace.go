@@ -85,12 +85,12 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 				return nil, err
 			}
 		}
-		t.Warnings = append(a.misplacedIDFilterWarnings(), a.warnOfKeysFromOtherTables(in.Key)...)
-		a.addMentionedColumns()
+		t.Warnings = append(a.warnIfKeyFilterDropsNeededRows(), a.warnIfKeysMayNotBeInMainTable(in.Key)...)
+		a.recordColumnsNamedInQuery()
 	}
-	a.addQueryPlanScans(in.Plan)
-	t.Children = a.addChildTableLookups(in.Key)
-	a.checkUnloggedCascades(in.Key)
+	a.recordFullScansFromExplain(in.Plan)
+	t.Children = a.mapInheritingTablesToDocuments(in.Key)
+	a.checkCascadesMissingFromBinlog(in.Key)
 	for _, name := range slices.Sorted(maps.Keys(a.tables)) {
 		t.Tables = append(t.Tables, *a.tables[name])
 	}
@@ -132,8 +132,8 @@ func (a *analysis) bindAndPlan(in Input) {
 		}
 		a.keys, guards = append(a.keys, own), append(guards, equalsExpr(output, own))
 	}
-	a.appendToReadOrder(a.key, nil, visibility{})
-	a.addItemToReadOrder(top, guards, visibility{})
+	a.appendToJoinOrder(a.key, nil, conditionScope{})
+	a.appendSubqueriesThenItem(top, guards, conditionScope{})
 }
 
 // tableReferences returns the FROM items that are tables, including those that the planner could
@@ -180,10 +180,10 @@ func (a *analysis) addTableDependencies(ctx context.Context, catalog Catalog, it
 		}
 		l := a.buildLookupForTable(it, table)
 		if l == nil {
-			d.Untraced = cmp.Or(d.Untraced, explainMissingLookup(it))
+			d.Untraced = cmp.Or(d.Untraced, whyRowsCannotBeMappedToDocuments(it))
 			continue
 		}
-		if err := a.addLookup(ctx, catalog, table, l); errors.Is(err, source.ErrLookupFailed) {
+		if err := a.addAffectedDocumentsQuery(ctx, catalog, table, l); errors.Is(err, source.ErrLookupFailed) {
 			d.Untraced = cmp.Or(d.Untraced, err.Error())
 		} else if err != nil {
 			return err
@@ -192,7 +192,7 @@ func (a *analysis) addTableDependencies(ctx context.Context, catalog Catalog, it
 	return nil
 }
 
-func explainMissingLookup(it *fromItem) string {
+func whyRowsCannotBeMappedToDocuments(it *fromItem) string {
 	switch {
 	case it.seq == 0:
 		return "the table is read by a recursive query, " +
@@ -203,7 +203,7 @@ func explainMissingLookup(it *fromItem) string {
 	return "no join condition links the table's rows to specific documents"
 }
 
-func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relation, l *lookup) error {
+func (a *analysis) addAffectedDocumentsQuery(ctx context.Context, catalog Catalog, table *Relation, l *lookup) error {
 	d := a.getOrCreateDependency(table.Name)
 	if !l.Direct {
 		plan, err := catalog.Explain(ctx, &l.Lookup)
@@ -213,7 +213,7 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 		a.adviseLookupIndexes(d, l, plan)
 	}
 	if l.LacksOld {
-		addAdvice(d, source.Advice{
+		appendAdviceUnlessDuplicate(d, source.Advice{
 			Kind: source.AdviceIdentity, Fix: table.IdentityFix, SQL: table.IdentitySQL,
 			What: "the WAL or binlog lacks the old row values of " + table.Name + ", so kafkasync cannot determine which documents an " +
 				"update or delete affects",
@@ -229,9 +229,9 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 	return nil
 }
 
-// addQueryPlanScans records the full table scans in the server's plan for loading documents, and
-// adds the tables that appear only in that plan.
-func (a *analysis) addQueryPlanScans(plan []Access) {
+// recordFullScansFromExplain records the full table scans in the server's plan for loading
+// documents, and adds the tables that appear only in that plan.
+func (a *analysis) recordFullScansFromExplain(plan []Access) {
 	occurrences := a.tableReferences()
 	for _, step := range plan {
 		scanned := slices.DeleteFunc(slices.Clone(occurrences), func(it *fromItem) bool {
@@ -272,11 +272,11 @@ func (a *analysis) addTableSeenOnlyInExplain(table string) {
 	}
 }
 
-// checkUnloggedCascades looks for foreign key actions, such as ON DELETE CASCADE, that change the
-// query's rows without a binlog event. For each, it records that documents can change unnoticed
-// (source.Trace.Volatile). An action is harmless if it changes only rows that belong to the
-// document of the changed parent row.
-func (a *analysis) checkUnloggedCascades(key []string) {
+// checkCascadesMissingFromBinlog looks for foreign key actions, such as ON DELETE CASCADE, that
+// change the query's rows without a binlog event. For each, it records that documents can change
+// unnoticed (source.Trace.Volatile). An action is harmless if it changes only rows that belong to
+// the document of the changed parent row.
+func (a *analysis) checkCascadesMissingFromBinlog(key []string) {
 	for _, it := range a.tableReferences() {
 		d := a.tables[it.relation.Name]
 		for _, c := range it.relation.Cascades {

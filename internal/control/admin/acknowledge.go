@@ -13,7 +13,7 @@ import (
 // copies) that were lost so far. Each node counts its own losses in memory, so the command is sent
 // to every node.
 func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
-	lost := op.Delays.Acknowledge()
+	lost := op.Delays.AcknowledgeLostMessages()
 	var unreachable []string
 	for id, r := range cluster.Poll[uint64](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskAcknowledge, nil) {
 		if lost += r.Answer; r.Err != nil {
@@ -22,7 +22,7 @@ func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowled
 	}
 	result := api.Result{Done: true, Text: "There are no lost delay messages to acknowledge."}
 	if lost > 0 {
-		result.Text = "The loss of " + human.Count(int(lost), "delay message") + " is acknowledged."
+		result.Text = "The loss of " + human.Pluralize(int(lost), "delay message") + " is acknowledged."
 	}
 	if slices.Sort(unreachable); len(unreachable) > 0 {
 		result.Text += " Losses on " + human.Nodes(unreachable) + " will still be reported: " +

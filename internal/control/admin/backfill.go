@@ -21,11 +21,11 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
-	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := m.Backfills.RequireReady(ctx); err != nil {
+	if err := m.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return api.Result{}, err
 	}
 	cmd.Table = requoteTableName(cmd.Table)
@@ -43,7 +43,7 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	if cmd.Rate < 0 {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", cmd.Rate), "", "give a number above 0, or omit the rate to use the pipeline's backfill_rate")
 	}
-	started, err := m.Backfills.Start(ctx, names, cmd)
+	started, err := m.Backfills.StartBackfills(ctx, names, cmd)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -60,7 +60,7 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 
 // changeBackfillState pauses, resumes or cancels a backfill. Canceling a failed backfill
 // acknowledges its failure.
-func (op *Operator) changeBackfillState(ctx context.Context, cmd api.SteerBackfill) (api.Result, error) {
+func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackfillState) (api.Result, error) {
 	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
@@ -112,7 +112,7 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.SteerBackfi
 			continue
 		}
 		result.Backfills = []api.Backfill{status.BackfillOf(m.Name, &stored)}
-		return result, cluster.RefusalIfNoLeader(err)
+		return result, cluster.MapNoLeaderToUnavailable(err)
 	}
 }
 
@@ -127,10 +127,10 @@ func (op *Operator) findBackfill(id uint64) (*supervisor.Pipeline, backfill.Back
 	return nil, backfill.Backfill{}
 }
 
-// closeGap deletes a table's gaps (records of missed changes) after an operator has handled them. A
-// gap remains if its end position is not known yet.
-func (op *Operator) closeGap(ctx context.Context, cmd api.CloseGap) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+// deleteMissedChangeRecords deletes a table's gaps (records of missed changes) after an operator
+// has handled them. A gap remains if its end position is not known yet.
+func (op *Operator) deleteMissedChangeRecords(ctx context.Context, cmd api.CloseGap) (api.Result, error) {
+	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -139,7 +139,7 @@ func (op *Operator) closeGap(ctx context.Context, cmd api.CloseGap) (api.Result,
 	var shown []api.Gap
 	for _, g := range m.Backfills.View().Gaps {
 		if g.Table == cmd.Table && g.To != "" {
-			closed, shown = append(closed, g), append(shown, status.GapOf(m.Name, g, m.Backfills.Mode))
+			closed, shown = append(closed, g), append(shown, status.MissedChangesStatusOf(m.Name, g, m.Backfills.Mode))
 		}
 	}
 	if len(closed) == 0 {
@@ -154,9 +154,9 @@ func (op *Operator) closeGap(ctx context.Context, cmd api.CloseGap) (api.Result,
 	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
-	if err := m.Backfills.RequireReady(ctx); err != nil {
+	if err := m.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return api.Result{}, err
 	}
 	_, err = m.Backfills.Save(ctx, backfill.Backfill{}, closed)
-	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", cmd.Table)}, cluster.RefusalIfNoLeader(err)
+	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", cmd.Table)}, cluster.MapNoLeaderToUnavailable(err)
 }

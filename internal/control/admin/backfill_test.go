@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// rendezvousRaft blocks the first StoreBackfill until a second one arrives.
+// rendezvousRaft blocks the first SaveBackfill until a second one arrives.
 type rendezvousRaft struct {
 	raftstore.Raft
 
@@ -25,20 +25,20 @@ type rendezvousRaft struct {
 	both  chan struct{}
 }
 
-func (m *rendezvousRaft) StoreBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error) {
+func (m *rendezvousRaft) SaveBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error) {
 	if m.first.Swap(true) {
 		close(m.both)
 	}
 	select {
 	case <-m.both:
-		return m.Raft.StoreBackfill(ctx, pipeline, f, closed)
+		return m.Raft.SaveBackfill(ctx, pipeline, f, closed)
 	case <-ctx.Done():
 		return f, context.Cause(ctx)
 	}
 }
 
 // Started sequentially, the backfills of thousands of tables would exceed a command's timeout.
-func TestStartBackfill_IsConcurrentAndOutlivesClient(t *testing.T) {
+func TestStartBackfill_StartsAllTablesConcurrentlyEvenIfClientDisconnects(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	m := &n.Pipelines[0]
@@ -46,13 +46,13 @@ func TestStartBackfill_IsConcurrentAndOutlivesClient(t *testing.T) {
 	left, leave := context.WithCancel(t.Context())
 	leave()
 	tables := []string{sourcetest.Items, sourcetest.Lines}
-	started, err := m.Backfills.Start(left, tables, api.StartBackfill{Rate: 5})
+	started, err := m.Backfills.StartBackfills(left, tables, api.StartBackfill{Rate: 5})
 	if err != nil || len(started) != 2 || started[0].Table != tables[0] || started[1].Table != tables[1] || len(n.State("shop").Backfills) != 2 {
 		t.Fatalf("got %+v, %v, want a backfill for each table", started, err)
 	}
 	m.Backfills.Raft, m.Backfills.Rate = n.Raft, 1000
 	for rate, told := range map[int]bool{1000: false, 1001: true} {
-		got := n.Command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
+		got := n.MustExecute(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
 		if strings.Contains(got.Text, "capped at 1000 rows per second") != told {
 			t.Errorf("at %d rows a second: got %q", rate, got.Text)
 		}
@@ -63,14 +63,14 @@ func TestStartBackfill_IsConcurrentAndOutlivesClient(t *testing.T) {
 func TestCancelBackfill_ClearsError(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	id := n.Command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
+	id := n.MustExecute(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	store := n.Pipelines[0].Backfills
 	waits := store.View().Backfills[0]
 	waits.Error = "the user may not read items"
 	if _, err := store.Save(t.Context(), waits, nil); err != nil {
 		t.Fatal(err)
 	}
-	if got := n.Command(t, api.SteerBackfill{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
+	if got := n.MustExecute(t, api.ChangeBackfillState{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
 		t.Errorf("got %+v, want it canceled, without an error", got)
 	}
 }
@@ -87,10 +87,10 @@ func TestCancelBackfill_OfFailedBackfillAllowsNewAutomaticRepair(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.Operate(t.Context(), api.SteerBackfill{ID: failed.ID, Do: "resume"}); err == nil {
+	if _, err := n.ExecuteCommand(t.Context(), api.ChangeBackfillState{ID: failed.ID, Do: "resume"}); err == nil {
 		t.Error("got it resumed, want a refusal")
 	}
-	shown := api.Status{Backfills: n.Command(t, api.SteerBackfill{ID: failed.ID, Do: "cancel"}).Backfills}
+	shown := api.Status{Backfills: n.MustExecute(t, api.ChangeBackfillState{ID: failed.ID, Do: "cancel"}).Backfills}
 	if got := health.Evaluate(&shown, time.Now()).Problems; len(got) != 0 {
 		t.Errorf("got %+v, want no problem", got)
 	}

@@ -26,19 +26,19 @@ func commandKinds() []commandKind {
 	return []commandKind{
 		newCommandKind("recover", (*Operator).recoverPipeline, func(cmd *api.Recover) *string { return &cmd.Pipeline }),
 		newCommandKind("position", (*Operator).setPosition, func(cmd *api.SetPosition) *string { return &cmd.Pipeline }),
-		newCommandKind("forget", (*Operator).forgetTable, nil),
+		newCommandKind("forget", (*Operator).removeFromCapturedTables, nil),
 		newCommandKind("drop", (*Operator).dropPipeline, func(cmd *api.Drop) *string { return &cmd.Pipeline }),
 		newCommandKind("pause", (*Operator).pause, func(cmd *api.Pause) *string { return &cmd.Pipeline }),
 		newCommandKind("resume", (*Operator).resume, func(cmd *api.Resume) *string { return &cmd.Pipeline }),
 		newCommandKind("backfill", (*Operator).startBackfill, nil),
 		newCommandKind("backfill/steer", (*Operator).changeBackfillState, nil),
-		newCommandKind("gap/close", (*Operator).closeGap, nil),
+		newCommandKind("gap/close", (*Operator).deleteMissedChangeRecords, nil),
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
 		newCommandKind("store/steer", (*Operator).executeStoreCommand, nil),
 		newCommandKind("store/wait", (*Operator).awaitStoreCaughtUp, nil),
 		newCommandKind("store/report", (*Operator).handleStoreReport, nil),
-		newCommandKind("store/listen", (*Operator).longPollStore, nil),
-		newCommandKind("stores/listen", (*Operator).longPollStores, nil),
+		newCommandKind("store/listen", (*Operator).longPollForStoreUpdate, nil),
+		newCommandKind("stores/listen", (*Operator).longPollForAnyStoreUpdate, nil),
 		newCommandKind("", (*Operator).reload, nil),
 		newCommandKind("", (*Operator).changeMembers, nil), // raftstate forwards these two
 		newCommandKind("", (*Operator).transferLeadership, nil),
@@ -100,22 +100,22 @@ func (op *Operator) reload(ctx context.Context, cmd api.Reload) (api.Result, err
 	return op.Reload(ctx, cmd)
 }
 
-func (op *Operator) executeStoreCommand(ctx context.Context, cmd api.SteerStore) (api.Result, error) {
+func (op *Operator) executeStoreCommand(ctx context.Context, cmd api.ManageStore) (api.Result, error) {
 	return op.Stores.ExecuteStoreCommand(ctx, cmd)
 }
 
-func (op *Operator) handleStoreReport(ctx context.Context, cmd api.ReportStore) (api.Result, error) {
+func (op *Operator) handleStoreReport(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error) {
 	return op.Stores.Report(ctx, cmd)
 }
 
-func (op *Operator) longPollStore(ctx context.Context, cmd api.ListenStore) (api.Result, error) {
+func (op *Operator) longPollForStoreUpdate(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error) {
 	return op.Stores.Listen(ctx, cmd)
 }
 
-func (op *Operator) longPollStores(ctx context.Context, cmd api.ListenStores) (api.Result, error) {
+func (op *Operator) longPollForAnyStoreUpdate(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error) {
 	return op.Stores.ListenAll(ctx, cmd)
 }
 
-func (op *Operator) awaitStoreCaughtUp(ctx context.Context, cmd api.WaitStore) (api.Result, error) {
+func (op *Operator) awaitStoreCaughtUp(ctx context.Context, cmd api.WaitForStore) (api.Result, error) {
 	return op.Stores.Wait(ctx, cmd)
 }

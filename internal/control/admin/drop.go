@@ -19,7 +19,7 @@ import (
 // not hold the address of its server, so the slot is searched for on all configured servers.
 func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raftstate.Pipeline) (api.Result, error) {
 	for _, c := range p.Covered {
-		if err := op.requireNoPeerCapturesTable(ctx, api.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
+		if err := op.requireNoPeerCapturesTable(ctx, api.ForgetTable{Pipeline: p.Name, Table: c.Table}); err != nil {
 			return api.Result{}, err
 		}
 	}
@@ -68,7 +68,7 @@ func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raf
 // or "" if there is none.
 func (op *Operator) pipelineReusingSlot(p raftstate.Pipeline) string {
 	for _, m := range op.Pipelines {
-		if m.Source.UsesSlotOfPipeline(p.Name, p.Position, cluster.PipelineState(op.Peers, m.Name).Position) {
+		if m.Source.UsesSlotOfRemovedPipeline(p.Name, p.Position, cluster.PipelineState(op.Peers, m.Name).Position) {
 			return m.Name
 		}
 	}
@@ -93,7 +93,7 @@ func (op *Operator) dropSlotAndPublication(ctx context.Context, name string, l *
 func (op *Operator) MarkDropped(pipeline string) bool {
 	m := op.Pipelines.Find(pipeline)
 	if m != nil {
-		m.Supervisor.MarkDropped()
+		m.Supervisor.MarkPipelineDropped()
 	}
 	return m != nil
 }
@@ -114,14 +114,14 @@ func (op *Operator) deletePipelineFromRaft(ctx context.Context, pipeline string,
 		result.Text += fmt.Sprintf(" There was no response from %s. Remove the pipeline from every config file; "+
 			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", human.Nodes(unreachable))
 	}
-	return l.Drop(ctx)
+	return l.DeletePipelineState(ctx)
 }
 
 // dropPipeline removes a pipeline from its server and then from the Raft state. A crash in between
 // leaves a position without a slot, which stops the pipeline, and the command can be repeated. In
 // the reverse order, a crash would leave an orphaned slot that retains WAL forever.
 func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
 	if err != nil {
 		for _, p := range op.Pipelines.RemovedFromConfig(op.Peers.Status().Pipelines) {
 			if p.Name == cmd.Pipeline {
@@ -144,7 +144,7 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node. "+
 			"Or, to start the pipeline from scratch at the database's current position, keep it in the config files and restart every node.", m.Name)
-		if l.SetupStarted() {
+		if l.ServerSetupStarted() {
 			if err := m.Source.RequireOwnSlot(ctx, l.Position()); err != nil {
 				return err
 			}

@@ -14,15 +14,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// forgetTable removes a table from a pipeline's list of captured tables, and deletes the records of
-// the table's missed changes.
-func (op *Operator) forgetTable(ctx context.Context, cmd api.Forget) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+// removeFromCapturedTables removes a table from a pipeline's list of captured tables, and deletes
+// the records of the table's missed changes.
+func (op *Operator) removeFromCapturedTables(ctx context.Context, cmd api.ForgetTable) (api.Result, error) {
+	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
 	cmd.Table = requoteTableName(cmd.Table)
-	if err := op.checkTableCanBeForgotten(m, cmd.Table); err != nil {
+	if err := op.checkCapturedTableRemovable(m, cmd.Table); err != nil {
 		return api.Result{}, err
 	}
 	if err := op.requireNoPeerCapturesTable(ctx, cmd); err != nil {
@@ -41,9 +41,10 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.Forget) (api.Result
 	})
 }
 
-// checkTableCanBeForgotten returns an error if a table cannot be removed from the pipeline's list
-// of captured tables: it is not in the list, or this node's rules would immediately add it again.
-func (op *Operator) checkTableCanBeForgotten(m *supervisor.Pipeline, table string) error {
+// checkCapturedTableRemovable returns an error if a table cannot be removed from the pipeline's
+// list of captured tables: it is not in the list, or this node's rules would immediately add it
+// again.
+func (op *Operator) checkCapturedTableRemovable(m *supervisor.Pipeline, table string) error {
 	covered := cluster.PipelineState(op.Peers, m.Name).Covered
 	names := make([]string, len(covered))
 	for i, c := range covered {
@@ -66,7 +67,7 @@ func (op *Operator) checkTableCanBeForgotten(m *supervisor.Pipeline, table strin
 
 // requireNoPeerCapturesTable rejects a table that another node's rules capture, because that node
 // would capture the table again on becoming the leader.
-func (op *Operator) requireNoPeerCapturesTable(ctx context.Context, cmd api.Forget) error {
+func (op *Operator) requireNoPeerCapturesTable(ctx context.Context, cmd api.ForgetTable) error {
 	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskForget, cmd) {
 		if r.Err == nil && r.Answer {
 			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+

@@ -87,8 +87,8 @@ func (r Outcome) toError() error {
 	return r.Fault
 }
 
-// forward sends a command to the leader and returns the outcome.
-func (op *Operator) forward(ctx context.Context, cmd api.Command) (api.Result, error) {
+// forwardToLeader sends a command to the leader and returns the outcome.
+func (op *Operator) forwardToLeader(ctx context.Context, cmd api.Command) (api.Result, error) {
 	d, err := encodeForwarded(cmd)
 	if err != nil {
 		return api.Result{}, err
@@ -113,5 +113,5 @@ func (op *Operator) ExecuteForwarded(ctx context.Context, f Forwarded) (Outcome,
 	if err != nil {
 		return Outcome{}, err
 	}
-	return outcomeOf(op.execute(ctx, command)), nil
+	return outcomeOf(op.executeLocally(ctx, command)), nil
 }

@@ -19,12 +19,12 @@ func TestForwardedCommand_FormatIsStable(t *testing.T) {
 	}{
 		{api.Recover{Pipeline: "shop", NewSlot: true}, `{"kind":"recover","pipeline":"shop","order":{"new_slot":true,"adopt_slot":false,"skip_to":"","accept_gap":false}}`},
 		{api.SetPosition{Pipeline: "shop", Position: "7:1:0/1"}, `{"kind":"position","pipeline":"shop","order":{"position":"7:1:0/1","dry_run":false}}`},
-		{api.Forget{Pipeline: "shop", Table: "t"}, `{"kind":"forget","pipeline":"","order":{"pipeline":"shop","table":"t","dry_run":false}}`},
+		{api.ForgetTable{Pipeline: "shop", Table: "t"}, `{"kind":"forget","pipeline":"","order":{"pipeline":"shop","table":"t","dry_run":false}}`},
 		{api.Drop{Pipeline: "shop", DryRun: true}, `{"kind":"drop","pipeline":"shop","order":{"dry_run":true}}`},
 		{api.Pause{Pipeline: "shop"}, `{"kind":"pause","pipeline":"shop","order":{}}`},
 		{api.Resume{Pipeline: "shop"}, `{"kind":"resume","pipeline":"shop","order":{}}`},
 		{api.StartBackfill{Pipeline: "shop", Table: "t"}, `{"kind":"backfill","pipeline":"","order":{"pipeline":"shop","table":"t","where":"","for":"","rate":0}}`},
-		{api.SteerBackfill{ID: 7, Do: "pause"}, `{"kind":"backfill/steer","pipeline":"","order":{"id":7,"do":"pause"}}`},
+		{api.ChangeBackfillState{ID: 7, Do: "pause"}, `{"kind":"backfill/steer","pipeline":"","order":{"id":7,"do":"pause"}}`},
 		{api.CloseGap{Pipeline: "shop", Table: "t"}, `{"kind":"gap/close","pipeline":"","order":{"pipeline":"shop","table":"t","dry_run":false}}`},
 	} {
 		f, err := encodeForwarded(tt.command)

@@ -33,26 +33,26 @@ type Operator struct {
 
 // Stores executes the commands about stores. It is implemented by *leader.Leader.
 type Stores interface {
-	ExecuteStoreCommand(ctx context.Context, cmd api.SteerStore) (api.Result, error)
-	Wait(ctx context.Context, cmd api.WaitStore) (api.Result, error)
-	Report(ctx context.Context, cmd api.ReportStore) (api.Result, error)
-	Listen(ctx context.Context, cmd api.ListenStore) (api.Result, error)
-	ListenAll(ctx context.Context, cmd api.ListenStores) (api.Result, error)
+	ExecuteStoreCommand(ctx context.Context, cmd api.ManageStore) (api.Result, error)
+	Wait(ctx context.Context, cmd api.WaitForStore) (api.Result, error)
+	Report(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error)
+	Listen(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error)
+	ListenAll(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error)
 	AdoptTargets(ctx context.Context, pipeline string) error
 }
 
 // Delays gives access to this node's delayers, which re-send messages after a delay.
 type Delays interface {
-	// Acknowledge records that an operator knows about the delayed redeliveries lost so far. It
-	// returns how many of these losses had not been acknowledged before.
-	Acknowledge() uint64
+	// AcknowledgeLostMessages records that an operator knows about the delayed redeliveries lost so
+	// far. It returns how many of these losses had not been acknowledged before.
+	AcknowledgeLostMessages() uint64
 }
 
-// Operate executes a command, or describes its effect for a dry run. After an *api.Refusal nothing
-// was changed.
-func (op *Operator) Operate(ctx context.Context, cmd api.Command) (api.Result, error) {
-	if request, ok := cmd.(api.WaitStore); ok {
-		cmd = op.awaitLeader(ctx, request)
+// ExecuteCommand executes a command, or describes its effect for a dry run. After an *api.Refusal
+// nothing was changed.
+func (op *Operator) ExecuteCommand(ctx context.Context, cmd api.Command) (api.Result, error) {
+	if request, ok := cmd.(api.WaitForStore); ok {
+		cmd = op.awaitLeaderAndReduceTimeout(ctx, request)
 	}
 	switch cmd.(type) {
 	case api.ChangeMembers, api.Transfer: // raftstate forwards these to the leader
@@ -67,10 +67,10 @@ func (op *Operator) Operate(ctx context.Context, cmd api.Command) (api.Result, e
 			if err := op.requireSupportOnAllNodes(ctx, cmd); err != nil {
 				return api.Result{}, err
 			}
-			return op.forward(ctx, cmd)
+			return op.forwardToLeader(ctx, cmd)
 		}
 	}
-	return op.execute(ctx, cmd)
+	return op.executeLocally(ctx, cmd)
 }
 
 // requireSupportOnAllNodes rejects a pause or a backfill command while a node of an earlier release
@@ -88,15 +88,15 @@ func (op *Operator) requireSupportOnAllNodes(ctx context.Context, cmd api.Comman
 	default:
 		return nil
 	}
-	m, err := op.Pipelines.Require(op.Peers, pipeline)
+	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, pipeline)
 	if err != nil {
 		return nil //nolint:nilerr // the leader's file may have the pipeline although this node's has not
 	}
-	return m.Backfills.RequireReady(ctx)
+	return m.Backfills.RequireSupportOnAllNodes(ctx)
 }
 
-// execute executes a command on this node, and logs the outcome.
-func (op *Operator) execute(ctx context.Context, cmd api.Command) (api.Result, error) {
+// executeLocally executes a command on this node, and logs the outcome.
+func (op *Operator) executeLocally(ctx context.Context, cmd api.Command) (api.Result, error) {
 	var result api.Result
 	kind, err := kindOfCommand(cmd)
 	if err == nil {
@@ -104,7 +104,7 @@ func (op *Operator) execute(ctx context.Context, cmd api.Command) (api.Result, e
 	}
 	switch cmd.(type) {
 	// These commands are too frequent to log, and their senders receive any error.
-	case api.ReportStore, api.ListenStore, api.ListenStores, api.WaitStore:
+	case api.StoreHeartbeat, api.StoreLongPoll, api.AllStoresLongPoll, api.WaitForStore:
 		return result, err
 	}
 	switch {
@@ -131,13 +131,13 @@ func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeli
 	return err
 }
 
-// gapsRecordedSince returns the pipeline's gaps (missed changes) that are not in before, or whose
-// end position is not known yet.
-func (op *Operator) gapsRecordedSince(pipelineName string, before []source.Gap) []api.Gap {
+// newlyMissedChangeRanges returns the pipeline's gaps (missed changes) that are not in before, or
+// whose end position is not known yet.
+func (op *Operator) newlyMissedChangeRanges(pipelineName string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
 	for _, g := range cluster.PipelineState(op.Peers, pipelineName).Gaps {
 		if g.To == "" || !slices.Contains(before, g) {
-			gaps = append(gaps, status.GapOf(pipelineName, g, op.Pipelines.BackfillMode(pipelineName)))
+			gaps = append(gaps, status.MissedChangesStatusOf(pipelineName, g, op.Pipelines.BackfillMode(pipelineName)))
 		}
 	}
 	return gaps
@@ -151,18 +151,18 @@ func positionText(p source.Position) string {
 	return string(p)
 }
 
-// rangeStartText returns the " after P and" in a sentence such as "Changes after P and before that
-// position are skipped". It returns "" for an empty position.
-func rangeStartText(p source.Position) string {
+// afterPositionClause returns the " after P and" in a sentence such as "Changes after P and before
+// that position are skipped". It returns "" for an empty position.
+func afterPositionClause(p source.Position) string {
 	if p == "" {
 		return ""
 	}
 	return " after " + string(p) + " and"
 }
 
-// awaitLeader waits for a leader to be elected, so that "store wait" does not fail on a node that
-// has just started. It returns the request with its remaining timeout.
-func (op *Operator) awaitLeader(ctx context.Context, request api.WaitStore) api.WaitStore {
+// awaitLeaderAndReduceTimeout waits for a leader to be elected, so that "store wait" does not fail
+// on a node that has just started. It returns the request with its remaining timeout.
+func (op *Operator) awaitLeaderAndReduceTimeout(ctx context.Context, request api.WaitForStore) api.WaitForStore {
 	timeout, err := request.Timeout()
 	if err != nil || op.Peers.Status().Leader != "" {
 		return request

@@ -36,25 +36,25 @@ func gapsOf(from, to, cause string) []api.Gap {
 // position.
 func snapshotGaps(at string) []api.Gap { return gapsOf("", at, source.Existing) }
 
-func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
+func TestRecover_ResumesPipelineOnNewSlotAndRecordsMissedChanges(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	n.Source.OldSlots = []string{"DROP the earlier slot;"}
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
-	n.Write(t, 1, true)
+	n.CommitRow(t, 1, true)
 	n.LoseSlot(t)
-	n.Write(t, 2, false)
+	n.CommitRow(t, 2, false)
 
 	n.Source.ForeignSlot = errors.New("the slot is not of this pipeline")
 	for _, o := range []api.Command{api.Recover{Pipeline: "shop", NewSlot: true}, api.Drop{Pipeline: "shop"}} {
-		if _, err := n.Operate(t.Context(), o); err == nil || !strings.Contains(err.Error(), n.Source.ForeignSlot.Error()) {
+		if _, err := n.ExecuteCommand(t.Context(), o); err == nil || !strings.Contains(err.Error(), n.Source.ForeignSlot.Error()) {
 			t.Errorf("%T with somebody else's slot: got %v, want it refused", o, err)
 		}
 		n.AwaitState(t, pipeline.Stopped)
 	}
 	n.Source.ForeignSlot = nil
-	result := n.Command(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	result := n.MustExecute(t, api.Recover{Pipeline: "shop", NewSlot: true})
 	if !reflect.DeepEqual(result.Left, n.Source.OldSlots) {
 		t.Errorf("got %q left, want %q", result.Left, n.Source.OldSlots)
 	}
@@ -65,7 +65,7 @@ func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
 		t.Errorf("got %q, want the position in it, and when to refresh", result.Text)
 	}
 	n.AwaitState(t, pipeline.Streaming)
-	n.Write(t, 3, true)
+	n.CommitRow(t, 3, true)
 	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1", "3"}) {
 		t.Errorf("got %v published, want 1 and 3", got)
 	}
@@ -88,10 +88,10 @@ func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	if _, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
-	n.Write(t, 1, false)
+	n.CommitRow(t, 1, false)
 	n.Start(t)
 	n.AwaitState(t, pipeline.Stopped)
-	result := n.Command(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
+	result := n.MustExecute(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
 	if !result.Done || !strings.Contains(result.Text, "the existing slot") {
 		t.Errorf("got %+v", result)
 	}
@@ -106,7 +106,7 @@ func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	}
 }
 
-func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
+func TestRecoverAndDropPipeline_KeepSlotThatPipelineDidNotCreate(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	// a slot that the pipeline did not create
@@ -115,11 +115,11 @@ func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
 	}
 	n.Start(t)
 	n.AwaitState(t, pipeline.Stopped)
-	if got := n.Refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "an existing slot of the same name may belong to another client") {
+	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "an existing slot of the same name may belong to another client") {
 		t.Errorf("got %+v, want it refused, because the slot is somebody else's", got)
 	}
 	n.AwaitState(t, pipeline.Stopped)
-	if result := n.Command(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
+	if result := n.MustExecute(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
 		t.Errorf("got %+v, want the pipeline dropped and the server left alone", result)
 	}
 	if _, err := n.Source.PrepareFirstStart(t.Context(), sourcetest.NewState()); kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -131,18 +131,18 @@ func TestRecover_SkipsUnreadableChanges(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	at := string(n.InjectFatalError(t, "this change cannot be read"))
-	n.Write(t, 2, false)
+	n.CommitRow(t, 2, false)
 
-	if got := n.Refused(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
+	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
 		t.Errorf("got %v, want it to say that nothing is skipped", got)
 	}
 	n.AwaitState(t, pipeline.Stopped)
-	_, err := n.Operate(t.Context(), api.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
+	_, err := n.ExecuteCommand(t.Context(), api.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
 	if err == nil || !strings.Contains(err.Error(), "changing the position of pipeline shop: position 9 is not in the log") {
 		t.Errorf("got %v, want the server's refusal", err)
 	}
 	n.AwaitState(t, pipeline.Stopped)
-	result := n.Command(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
+	result := n.MustExecute(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
 	if want := gapsOf(at, "memory:2", "this change cannot be read"); !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got the gaps %+v, want %+v", result.Gaps, want)
 	}
@@ -178,7 +178,7 @@ func TestRecover_RejectsUnneededOrInvalidRequests(t *testing.T) {
 	for _, tt := range tests {
 		n.Pipelines[0].Status.SetState(tt.state, tt.err)
 		tt.command.Pipeline = "shop"
-		if got := n.Refused(t, tt.command); !strings.Contains(got.Fault.What, tt.want) || got.Fault.Fix == "" {
+		if got := n.ExpectRefusal(t, tt.command); !strings.Contains(got.Fault.What, tt.want) || got.Fault.Fix == "" {
 			t.Errorf("%s: got %v, want %q and a fix", tt.name, got, tt.want)
 		}
 	}
@@ -196,27 +196,27 @@ func (a alwaysLeader) Status() raftstate.Status {
 func TestSetPosition_RecordsMissedChangesOnlyWhenMovingForward(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	n.Write(t, 1, true)
+	n.CommitRow(t, 1, true)
 	epoch := n.State("shop").Epoch
-	plan := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
+	plan := n.MustExecute(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
 	if plan.Done || !strings.Contains(plan.Text, "(position: memory:1)") || n.State("shop").Epoch != epoch {
 		t.Errorf("got %+v with epoch %d, want a plan and nothing done", plan, n.State("shop").Epoch)
 	}
 	for _, at := range []string{"", "memory:1"} {
-		if got := n.Refused(t, api.SetPosition{Pipeline: "shop", Position: at}); n.State("shop").Epoch != epoch {
+		if got := n.ExpectRefusal(t, api.SetPosition{Pipeline: "shop", Position: at}); n.State("shop").Epoch != epoch {
 			t.Errorf("%q: got %v and epoch %d, want it to be refused before anything is interrupted", at, got, n.State("shop").Epoch)
 		}
 	}
 	from := string(n.InjectFatalError(t, "slow"))
-	n.Write(t, 3, false)
-	on := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
+	n.CommitRow(t, 3, false)
+	on := n.MustExecute(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
 	if want := gapsOf(from, "memory:3", "an operator moved the pipeline's position forward"); !on.Done || !reflect.DeepEqual(on.Gaps, want) {
 		t.Errorf("got %+v, want the gaps %+v", on, want)
 	}
 	n.AwaitState(t, pipeline.Stopped)
-	n.Write(t, 4, false)
+	n.CommitRow(t, 4, false)
 	n.Source.SeekSkipsNothing = true
-	back := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
+	back := n.MustExecute(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
 	if !back.Done || len(back.Gaps) != 0 || !strings.Contains(back.Text, "published again") || n.State("shop").Position != "memory:4" {
 		t.Errorf("got %+v at %s, want no gap", back, n.State("shop").Position)
 	}
@@ -225,32 +225,32 @@ func TestSetPosition_RecordsMissedChangesOnlyWhenMovingForward(t *testing.T) {
 func TestForgetTable_RequiresThatNoRuleCapturesIt(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	command := api.Forget{Pipeline: "shop", Table: sourcetest.Items}
-	if got := n.Refused(t, command); got.Code != http.StatusConflict || !strings.Contains(got.Fault.Fix, "{match: items, skip: true}") {
+	command := api.ForgetTable{Pipeline: "shop", Table: sourcetest.Items}
+	if got := n.ExpectRefusal(t, command); got.Code != http.StatusConflict || !strings.Contains(got.Fault.Fix, "{match: items, skip: true}") {
 		t.Errorf("got %d %v, want 409 and what to write into the file", got.Code, got)
 	}
 	n.Captured.Store(false)
 	command.DryRun = true
-	if got := n.Command(t, command); got.Done || len(n.State("shop").Covered) != 2 {
+	if got := n.MustExecute(t, command); got.Done || len(n.State("shop").Covered) != 2 {
 		t.Errorf("got %+v, %v covered, want a plan", got, n.State("shop").Covered)
 	}
 	command.DryRun = false
-	got := n.Command(t, command)
+	got := n.MustExecute(t, command)
 	if want := []string{"ALTER PUBLICATION p DROP TABLE items"}; !got.Done || !reflect.DeepEqual(got.Left, want) {
 		t.Errorf("got %+v, want it done and %q left", got, want)
 	}
 	if covered := n.State("shop").Covered; len(covered) != 1 || covered[0].Table != sourcetest.Lines {
 		t.Errorf("got %v covered, want the other table", covered)
 	}
-	if got := n.Refused(t, command); got.Code != http.StatusNotFound || !strings.Contains(got.Fault.Fix, sourcetest.Lines) {
+	if got := n.ExpectRefusal(t, command); got.Code != http.StatusNotFound || !strings.Contains(got.Fault.Fix, sourcetest.Lines) {
 		t.Errorf("got %d %v, want 404 and what is covered", got.Code, got)
 	}
 	command.Table = "order_linse"
-	if got := n.Refused(t, command); got.Fault.Fix != "did you mean order_lines?" {
+	if got := n.ExpectRefusal(t, command); got.Fault.Fix != "did you mean order_lines?" {
 		t.Errorf("got %v, want the table that was meant", got)
 	}
 	command.Table = "public.v1.orders" // the name after a shell has removed its quotes
-	if got := n.Refused(t, command); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
+	if got := n.ExpectRefusal(t, command); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
 		t.Errorf("got %v, want the name as it is covered", got)
 	}
 }
@@ -261,11 +261,11 @@ func TestDrop_StopsPipelineUntilNodeRestarts(t *testing.T) {
 	n.Source.Left, n.Source.OldSlots = []string{"DROP PUBLICATION p;"}, []string{"DROP the earlier slot;"}
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
-	n.Write(t, 1, true)
-	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.Source.ConfirmedPosition() == "" || !strings.Contains(got.Text, "memory:1") {
+	n.CommitRow(t, 1, true)
+	if got := n.MustExecute(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.Source.ConfirmedPosition() == "" || !strings.Contains(got.Text, "memory:1") {
 		t.Errorf("got %+v, want a plan", got)
 	}
-	got := n.Command(t, api.Drop{Pipeline: "shop"})
+	got := n.MustExecute(t, api.Drop{Pipeline: "shop"})
 	if !got.Done || !reflect.DeepEqual(got.Left, append(n.Source.Left, n.Source.OldSlots...)) || n.Source.ConfirmedPosition() != "" {
 		t.Errorf("got %+v, confirmed %q, want no slot and what is left to do", got, n.Source.ConfirmedPosition())
 	}
@@ -276,14 +276,14 @@ func TestDrop_StopsPipelineUntilNodeRestarts(t *testing.T) {
 	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: remove the pipeline from the config file of every node; or restart every node") {
 		t.Errorf("got %s %q, want it stopped and what to do", s.State, fmt.Sprint(s.Err))
 	}
-	if _, err := n.Operate(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
+	if _, err := n.ExecuteCommand(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
 		t.Errorf("got %v from another order, want to hear that it was dropped", err)
 	}
 	n.Stop()
-	n.Write(t, 2, false)
+	n.CommitRow(t, 2, false)
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
-	n.Write(t, 3, true)
+	n.CommitRow(t, 3, true)
 	report := n.NewStatusCollector()
 	if got, gaps := n.PublishedKeys(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
 		t.Errorf("got %v published and gaps %v, want it started over at the present", got, gaps)
@@ -295,26 +295,26 @@ func TestAdminCommand_SuggestsNameForUnknownPipeline(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines in this node's config file are: shop"} {
 		for _, o := range []api.Command{
-			api.Recover{Pipeline: name, NewSlot: true}, api.SetPosition{Pipeline: name, Position: "x"}, api.Forget{Pipeline: name}, api.Drop{Pipeline: name},
+			api.Recover{Pipeline: name, NewSlot: true}, api.SetPosition{Pipeline: name, Position: "x"}, api.ForgetTable{Pipeline: name}, api.Drop{Pipeline: name},
 		} {
-			if got := n.Refused(t, o); got.Code != http.StatusNotFound || got.Fault.Fix != want {
+			if got := n.ExpectRefusal(t, o); got.Code != http.StatusNotFound || got.Fault.Fix != want {
 				t.Errorf("%#v: got %d %v, want 404 and %q", o, got.Code, got, want)
 			}
 		}
 	}
 	n.Pipelines[0].Name = "renamed" // renamed in the config file since
-	if got := n.Refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "no longer in this node's config file") {
+	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "no longer in this node's config file") {
 		t.Errorf("got %v, want to hear that the cluster knows it and the file does not", got)
 	}
 }
 
-func TestCloseGap_ListsMissedChangeRangesOnlyInDryRun(t *testing.T) {
+func TestCloseGap_DryRunListsMissedChangeRangesAndRealRunDeletesThem(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	if got := n.Command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {
+	if got := n.MustExecute(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {
 		t.Errorf("got %+v, want the gap that would be closed", got)
 	}
-	got := n.Command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
+	got := n.MustExecute(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
 	if left := n.State("shop").Gaps; !got.Done || len(got.Gaps) != 0 || len(left) != 1 || left[0].Table != sourcetest.Lines {
 		t.Errorf("got %+v with the gaps %+v left, want the gap closed and not listed as if it were open", got, left)
 	}
@@ -323,17 +323,17 @@ func TestCloseGap_ListsMissedChangeRangesOnlyInDryRun(t *testing.T) {
 func TestAdminCommand_RequiresLeader(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	id := n.Command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
+	id := n.MustExecute(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	n.Stop()
 	for _, o := range []api.Command{
 		api.Drop{Pipeline: "shop"},
 		// even though the pipeline's fault is unknown
 		api.Recover{Pipeline: "shop", NewSlot: true},
 		api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items},
-		api.SteerBackfill{ID: id, Do: "pause"},
+		api.ChangeBackfillState{ID: id, Do: "pause"},
 		api.CloseGap{Pipeline: "shop", Table: sourcetest.Items},
 	} {
-		if got := n.Refused(t, o); got.Code != http.StatusServiceUnavailable {
+		if got := n.ExpectRefusal(t, o); got.Code != http.StatusServiceUnavailable {
 			t.Errorf("%#v: got %d %v, want 503", o, got.Code, got)
 		}
 	}
@@ -345,17 +345,17 @@ func TestRecover_WithoutSlotsRestartsAtEndOfBinlog(t *testing.T) {
 	n.Slotless = true
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
-	n.Write(t, 1, true)
+	n.CommitRow(t, 1, true)
 	n.LoseSlot(t)
-	if got := n.Refused(t, api.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
+	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got %d %v, want to hear that there is no slot, and what to do", got.Code, got)
 	}
-	result := n.Command(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	result := n.MustExecute(t, api.Recover{Pipeline: "shop", NewSlot: true})
 	if !result.Done || !strings.Contains(result.Text, "will start from scratch at the end of the binlog") || len(result.Gaps) == 0 {
 		t.Errorf("got %+v, want it done, with gaps", result)
 	}
 	n.AwaitState(t, pipeline.Streaming)
-	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to remove") {
+	if got := n.MustExecute(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to remove") {
 		t.Errorf("got %q, want no word of a slot", got.Text)
 	}
 }
@@ -363,17 +363,17 @@ func TestRecover_WithoutSlotsRestartsAtEndOfBinlog(t *testing.T) {
 func TestDrop_KeepsSlotThatRenamedPipelineUses(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	n.Write(t, 1, true)
+	n.CommitRow(t, 1, true)
 	n.Stop()
 	// the fake source does not let another pipeline adopt its slot
-	if err := n.Source.Release(t.Context()); err != nil {
+	if err := n.Source.DropSlot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.Name, n.Source.HasRemovedSlots, n.Source.Left = "store", true, []string{"what only a removal of the slot leaves"}
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
 	for _, dry := range []bool{true, false} {
-		got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: dry})
+		got := n.MustExecute(t, api.Drop{Pipeline: "shop", DryRun: dry})
 		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "are kept, because pipeline store now uses the slot") {
 			t.Errorf("got %+v, want the slot left alone", got)
 		}

@@ -14,16 +14,16 @@ import (
 func TestPause_SurvivesRestartWithoutLoss(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	n.Write(t, 1, true)
-	if got := n.Command(t, api.Pause{Pipeline: "shop"}); !got.Done || !strings.Contains(got.Text, "kafkasync pipeline resume shop") {
+	n.CommitRow(t, 1, true)
+	if got := n.MustExecute(t, api.Pause{Pipeline: "shop"}); !got.Done || !strings.Contains(got.Text, "kafkasync pipeline resume shop") {
 		t.Errorf("got %+v, want the command that ends the pause", got)
 	}
 	n.AwaitState(t, pipeline.Paused)
-	n.Write(t, 2, false)
+	n.CommitRow(t, 2, false)
 	n.Stop()
 	n.Start(t)
 	n.AwaitState(t, pipeline.Paused)
-	n.Write(t, 3, false)
+	n.CommitRow(t, 3, false)
 	n.Eventually(t, "the log to be looked at", func() bool {
 		return strings.Contains(n.NewStatusCollector().Status(t.Context()).Pipelines[0].Error, "at risk: log behind memory:1; to fix: kafkasync pipeline resume shop")
 	})
@@ -34,18 +34,18 @@ func TestPause_SurvivesRestartWithoutLoss(t *testing.T) {
 	if !report.PipelineMetrics()["shop"].Paused {
 		t.Error("want the metric to say that it is paused")
 	}
-	if got := n.Refused(t, api.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true}); !strings.Contains(got.Fault.What, "is paused") {
+	if got := n.ExpectRefusal(t, api.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true}); !strings.Contains(got.Fault.What, "is paused") {
 		t.Errorf("got %+v, want no changes given up for a pause", got)
 	}
-	if got := n.Command(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "has been paused since") {
+	if got := n.MustExecute(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "has been paused since") {
 		t.Errorf("got %+v, want the first pause to go on", got)
 	}
 	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1"}) {
 		t.Errorf("got %v published during the pause, want only what came before", got)
 	}
 
-	n.Command(t, api.Resume{Pipeline: "shop"})
-	n.Write(t, 4, true)
+	n.MustExecute(t, api.Resume{Pipeline: "shop"})
+	n.CommitRow(t, 4, true)
 	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1", "2", "3", "4"}) {
 		t.Errorf("got %v published, want all in their order", got)
 	}
@@ -54,16 +54,16 @@ func TestPause_SurvivesRestartWithoutLoss(t *testing.T) {
 	}
 }
 
-func TestPause_StopsPipelineIfWALIsLost(t *testing.T) {
+func TestPausedPipeline_BecomesStoppedWhenItsWALIsLost(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	n.Source.GuardFault.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist", Fix: "recover"})
-	n.Command(t, api.Pause{Pipeline: "shop"})
+	n.MustExecute(t, api.Pause{Pipeline: "shop"})
 	n.AwaitState(t, pipeline.Stopped)
 	if got := n.NewStatusCollector().Status(t.Context()).Pipelines[0]; got.State != "stopped" || got.Shown() != "stopped" || !strings.Contains(got.Error, "the slot does not exist") {
 		t.Errorf("got %+v, want the loss shown, not the pause", got)
 	}
-	n.Command(t, api.Drop{Pipeline: "shop"})
+	n.MustExecute(t, api.Drop{Pipeline: "shop"})
 	if since := n.Raft.PausedSince("shop"); !since.IsZero() {
 		t.Errorf("paused since %v, want a dropped pipeline to start over without the pause", since)
 	}
@@ -73,20 +73,20 @@ func TestPause_StopsPipelineIfWALIsLost(t *testing.T) {
 func TestResume_RestartsStoppedPipeline(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	n.Write(t, 1, true)
+	n.CommitRow(t, 1, true)
 	n.InjectFatalError(t, "a message is too large")
 	if got := n.NewStatusCollector().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nafterwards, restart the nodes if you changed the config file\notherwise, if the pipeline stays stopped: kafkasync pipeline resume shop") {
 		t.Errorf("got %q, want what makes it go on, also after a change of the file", got)
 	}
 	n.NextFault.Store(nil)
-	if got := n.Command(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "resumes at memory:") {
+	if got := n.MustExecute(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "resumes at memory:") {
 		t.Errorf("got %+v, want it to go on", got)
 	}
-	n.Write(t, 2, true)
+	n.CommitRow(t, 2, true)
 	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1", "100", "2"}) {
 		t.Errorf("got %v published, want all in their order", got)
 	}
-	if got := n.Command(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "is not paused") {
+	if got := n.MustExecute(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "is not paused") {
 		t.Errorf("got %+v, want a pipeline that streams left alone", got)
 	}
 }
@@ -104,9 +104,9 @@ func TestPrimaryKeyCheck_KeepsRunningWhilePipelineIsPausedOrStopped(t *testing.T
 	if calls := n.Source.KeepWritableCalls.Load(); calls != 0 {
 		t.Errorf("got %d looks while the pipeline streams, want none: the source does it", calls)
 	}
-	n.Command(t, api.Pause{Pipeline: "shop"})
+	n.MustExecute(t, api.Pause{Pipeline: "shop"})
 	inspections("during a pause")
-	n.Command(t, api.Resume{Pipeline: "shop"})
+	n.MustExecute(t, api.Resume{Pipeline: "shop"})
 	n.AwaitState(t, pipeline.Streaming)
 	n.InjectFatalError(t, "a row that cannot be read")
 	inspections("after a stop")

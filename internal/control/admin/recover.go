@@ -23,7 +23,7 @@ const refreshLater = "Once the pipeline is streaming, backfills resend the rows 
 // recoverPipeline skips changes so that a pipeline can resume. It refuses while the pipeline could
 // still resume without loss.
 func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -36,7 +36,7 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or, to resume at a known position, "+
 				"use --skip-to POSITION --accept-gap")
 	}
-	cause, err := recoveryCause(m.Status.Snapshot(time.Now()), cmd.AcceptGap)
+	cause, err := stopReasonIfRecoveryAllowed(m.Status.Snapshot(time.Now()), cmd.AcceptGap)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -57,7 +57,7 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		default:
 			result.Text, err = skipToPosition(ctx, m, l, source.Position(cmd.SkipTo), cause)
 		}
-		result.Gaps = op.gapsRecordedSince(m.Name, before)
+		result.Gaps = op.newlyMissedChangeRanges(m.Name, before)
 		return err
 	})
 	return result, err
@@ -80,10 +80,10 @@ func validateRecoverFlags(cmd api.Recover) error {
 	return nil
 }
 
-// recoveryCause returns why a pipeline is not running, shortened for storing with the records of
-// missed changes. It returns an error if there is nothing to recover. If the pipeline may still
-// resume by itself without loss, recovery is allowed only with acceptDataLoss.
-func recoveryCause(s pipeline.Snapshot, acceptDataLoss bool) (cause string, err error) {
+// stopReasonIfRecoveryAllowed returns why a pipeline is not running, shortened for storing with the
+// records of missed changes. It returns an error if there is nothing to recover. If the pipeline
+// may still resume by itself without loss, recovery is allowed only with acceptDataLoss.
+func stopReasonIfRecoveryAllowed(s pipeline.Snapshot, acceptDataLoss bool) (cause string, err error) {
 	if s.Err != nil {
 		_, fault := kafkasync.FaultOf(s.Err)
 		cause = fault.What
@@ -120,10 +120,10 @@ func recoveryCause(s pipeline.Snapshot, acceptDataLoss bool) (cause string, err 
 // cleanupSQL holds the statements that drop what the pipeline may have created under an earlier
 // configuration.
 func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (message string, cleanupSQL []string, err error) {
-	if !l.SetupStarted() && m.Slotless {
+	if !l.ServerSetupStarted() && m.Slotless {
 		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix the pipeline's error: "+cause)
 	}
-	if !l.SetupStarted() {
+	if !l.ServerSetupStarted() {
 		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a replication slot yet, "+
 			"so there is nothing to recover; an existing slot of the same name may belong to another client", m.Name), "",
 			"fix the pipeline's error: "+cause)
@@ -132,34 +132,34 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if err := m.Source.RequireOwnSlot(ctx, from); err != nil {
 		return "", nil, err
 	}
-	if err := m.Source.Release(ctx); err != nil {
+	if err := m.Source.DropSlot(ctx); err != nil {
 		return "", nil, fmt.Errorf("dropping the old replication slot: %w", err)
 	}
 	if cleanupSQL, err = leftoverCleanupSQL(ctx, m, from); err != nil {
 		return "", nil, err
 	}
-	if err := l.Skip(ctx, "", cause); err != nil {
+	if err := l.SkipChangesUpTo(ctx, "", cause); err != nil {
 		return "", nil, err
 	}
 	if m.Slotless {
 		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
 			"Unpublished changes%s before that position are skipped. %s",
-			m.Name, rangeStartText(from), refreshLater), cleanupSQL, nil
+			m.Name, afterPositionClause(from), refreshLater), cleanupSQL, nil
 	}
 	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
-		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, rangeStartText(from), refreshLater), cleanupSQL, nil
+		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, afterPositionClause(from), refreshLater), cleanupSQL, nil
 }
 
 // adoptSlot makes the next run resume at the position of the existing slot. It is a single Raft
 // command, and therefore atomic.
 func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (string, error) {
 	from := l.Position()
-	if err := l.Skip(ctx, "", cause); err != nil {
+	if err := l.SkipChangesUpTo(ctx, "", cause); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
 		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
-		m.Name, rangeStartText(from), refreshLater), nil
+		m.Name, afterPositionClause(from), refreshLater), nil
 }
 
 func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
@@ -173,15 +173,15 @@ func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Le
 			to, positionText(from)), "",
 			"to move the pipeline back to that position: kafkasync position set "+m.Name+" "+string(to))
 	}
-	if err := l.Skip(ctx, to, cause); err != nil {
+	if err := l.SkipChangesUpTo(ctx, to, cause); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, rangeStartText(from)), nil
+	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterPositionClause(from)), nil
 }
 
 // setPosition moves a pipeline backward or forward in the WAL or binlog.
 func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	m, err := op.Pipelines.FindOrNotFoundError(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -209,11 +209,11 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.", m.Name, to, positionText(from))
 			return l.Commit(ctx, to)
 		}
-		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, rangeStartText(from))
-		if err := l.Skip(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
+		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterPositionClause(from))
+		if err := l.SkipChangesUpTo(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
 			return err
 		}
-		result.Gaps = op.gapsRecordedSince(m.Name, before)
+		result.Gaps = op.newlyMissedChangeRanges(m.Name, before)
 		return nil
 	})
 	return result, err

@@ -38,8 +38,8 @@ func (b *Backfill) Shown() string {
 	return b.State
 }
 
-// Reason returns the trigger of the backfill (the field Why) as text for display.
-func (b *Backfill) Reason() string {
+// TriggerText returns the trigger of the backfill (the field Why) as text for display.
+func (b *Backfill) TriggerText() string {
 	if b.FirstFill {
 		return "initial load"
 	}
@@ -84,8 +84,8 @@ type StartBackfill struct {
 	Rate     int    `json:"rate"`
 }
 
-// SteerBackfill pauses, resumes or cancels a backfill.
-type SteerBackfill struct {
+// ChangeBackfillState pauses, resumes or cancels a backfill.
+type ChangeBackfillState struct {
 	ID uint64 `json:"id"`
 	Do string `json:"do"` // pause, resume or cancel
 }

@@ -29,9 +29,9 @@ type SetPosition struct {
 	DryRun   bool   `json:"dry_run"`
 }
 
-// Forget removes a table that no rule captures any more from the pipeline's list of captured
+// ForgetTable removes a table that no rule captures any more from the pipeline's list of captured
 // tables.
-type Forget struct {
+type ForgetTable struct {
 	Pipeline string `json:"pipeline"`
 	Table    string `json:"table"`
 	DryRun   bool   `json:"dry_run"`
@@ -92,8 +92,8 @@ type Result struct {
 	// Except is set by the command "store wait". It describes what may still be missing from the
 	// store although the wait succeeded, such as rejected documents.
 	Except []string `json:"except,omitempty"`
-	// Answer is the leader's reply to a process that runs stores: a record.Answer for a ReportStore
-	// command, or a record.Bulletin for a ListenStores command.
+	// Answer is the leader's reply to a process that runs stores: a record.Answer for a
+	// StoreHeartbeat command, or a record.Bulletin for a AllStoresLongPoll command.
 	Answer json.RawMessage `json:"answer,omitempty"`
 }
 

@@ -50,7 +50,7 @@ func (o SetPosition) CommandLine() string {
 }
 
 // CommandLine implements Command.
-func (o Forget) CommandLine() string {
+func (o ForgetTable) CommandLine() string {
 	return CommandLine{"table", "forget", o.Pipeline, o.Table}.WithFlagIf(!o.DryRun, "--yes").String()
 }
 
@@ -92,7 +92,7 @@ func (o StartBackfill) CommandLine() string {
 }
 
 // CommandLine implements Command.
-func (o SteerBackfill) CommandLine() string {
+func (o ChangeBackfillState) CommandLine() string {
 	return CommandLine{"backfill", o.Do, strconv.FormatUint(o.ID, 10)}.String()
 }
 
@@ -102,7 +102,7 @@ func (o CloseGap) CommandLine() string {
 }
 
 // CommandLine implements Command.
-func (o SteerStore) CommandLine() string {
+func (o ManageStore) CommandLine() string {
 	destructive := o.Do == "adopt" || o.Do == "drop"
 	return CommandLine{"store", o.Do, o.Store}.WithFlagIf(o.Repair, "--repair").WithFlagIf(destructive && !o.DryRun, "--yes").String()
 }
@@ -112,15 +112,15 @@ func (Reload) CommandLine() string { return CommandLine{"reload"}.String() }
 
 // CommandLine implements Command. No CLI command sends this heartbeat, so the result is the command
 // that starts the sending process: "kafkasync stores".
-func (ReportStore) CommandLine() string { return CommandLine{"stores"}.String() }
+func (StoreHeartbeat) CommandLine() string { return CommandLine{"stores"}.String() }
 
 // CommandLine implements Command.
-func (ListenStore) CommandLine() string { return CommandLine{"stores"}.String() }
+func (StoreLongPoll) CommandLine() string { return CommandLine{"stores"}.String() }
 
 // CommandLine implements Command.
-func (ListenStores) CommandLine() string { return CommandLine{"stores"}.String() }
+func (AllStoresLongPoll) CommandLine() string { return CommandLine{"stores"}.String() }
 
 // CommandLine implements Command.
-func (o WaitStore) CommandLine() string {
+func (o WaitForStore) CommandLine() string {
 	return CommandLine{"store", "wait", o.Store}.WithFlagIf(o.Strict, "--strict").String()
 }

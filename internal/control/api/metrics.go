@@ -56,6 +56,6 @@ type DelayMetrics struct {
 	Waiting int64
 }
 
-// StoreHistoryKey returns a store's key in the chart history, whose other keys are pipeline names.
+// ChartKeyForStore returns a store's key in the chart history, whose other keys are pipeline names.
 // For a store, Minute.Messages counts documents.
-func StoreHistoryKey(store string) string { return "stores/" + store }
+func ChartKeyForStore(store string) string { return "stores/" + store }

@@ -28,17 +28,17 @@ type Reconciliation struct {
 	HeldDeletes int64 `json:"held_deletes"` // wait for an operator
 }
 
-// ReconciliationOf returns the API status of an index's full comparisons with its query. It returns
-// nil if the index needs no such comparison and has never completed one.
-func ReconciliationOf(p *record.Passes, now time.Time) *Reconciliation {
-	if p.Regular == "" && p.ReasonForPendingPass() == "" && p.Last == nil {
+// NewReconciliationStatus returns the API status of an index's full comparisons with its query. It
+// returns nil if the index needs no such comparison and has never completed one.
+func NewReconciliationStatus(p *record.ReconciliationState, now time.Time) *Reconciliation {
+	if p.Regular == "" && p.PendingReason() == "" && p.Last == nil {
 		return nil
 	}
-	r := &Reconciliation{Regular: p.Regular, Pending: p.ReasonForPendingPass(), AgeSeconds: -1, HeldDeletes: p.WithheldDeletes()}
+	r := &Reconciliation{Regular: p.Regular, Pending: p.PendingReason(), AgeSeconds: -1, HeldDeletes: p.DeletesAwaitingApproval()}
 	if last := p.Last; last != nil {
 		r.AgeSeconds, r.DurationSeconds = max(0, now.Sub(last.Began).Seconds()), last.Ended.Sub(last.Began).Seconds()
 		r.Checked, r.Written, r.Deleted, r.WorkSeconds = last.Checked, last.Written, last.Deleted, last.Work.Seconds()
-		if !last.IsBackground() { // messages keep the unstable documents of a traced store current
+		if !last.IsBackgroundCheck() { // messages keep the unstable documents of a traced store current
 			r.Unstable, r.UnstableField = last.Unstable, last.UnstableField
 		}
 	}
@@ -57,15 +57,15 @@ type Drift struct {
 	Fields     []string `json:"fields"`
 }
 
-// DriftOf returns the API status of the stale documents that were found in an index although no
-// pending change explains them. It returns nil if none were found.
-func DriftOf(f *record.Generation, now time.Time) *Drift {
-	d := &f.Drift
+// NewStaleDocumentStatus returns the API status of the stale documents that were found in an index
+// although no pending change explains them. It returns nil if none were found.
+func NewStaleDocumentStatus(gen *record.Generation, now time.Time) *Drift {
+	d := &gen.Drift
 	if d.Documents == 0 {
 		return nil
 	}
 	return &Drift{
-		Documents: d.Documents, AgeSeconds: max(0, now.Sub(d.Found).Seconds()), Recent: f.DriftedRecently(now),
+		Documents: d.Documents, AgeSeconds: max(0, now.Sub(d.Found).Seconds()), Recent: gen.DriftedRecently(now),
 		Unrepaired: d.Unrepaired, Examples: EmptyIfNil(d.Examples), Fields: EmptyIfNil(d.Fields),
 	}
 }

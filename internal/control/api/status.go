@@ -80,7 +80,7 @@ type Pipeline struct {
 	Topics      map[string]string   `json:"topics,omitempty"`
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
 	// Uncovered lists tables whose changes may be missing although a rule captures them.
-	Uncovered []Uncovered `json:"uncovered"`
+	Uncovered []UncapturedTable `json:"uncovered"`
 	// RefusedSchemas lists the tables that are still encoded with an old schema because the
 	// registry rejects the new one; absent if there are none.
 	RefusedSchemas []kafkasync.Fault `json:"refused_schemas,omitempty"`
@@ -114,19 +114,19 @@ func (p Pipeline) Shown() string {
 	return p.State
 }
 
-// Uncovered is a table that is not captured, or only in part.
-type Uncovered struct {
+// UncapturedTable is a table that is not captured, or only in part.
+type UncapturedTable struct {
 	Table string `json:"table"`
 	Why   string `json:"why"` // the reason, with its fix or with the event that is waited for
 	// Fault is the structured form of Why; null from a node of an earlier release.
 	Fault *kafkasync.Fault `json:"fault"`
 }
 
-// NewUncoveredTable returns the status entry for a table that is not fully captured, with the error
-// that says why.
-func NewUncoveredTable(table string, why error) Uncovered {
+// NewUncapturedTable returns the status entry for a table that is not fully captured, with the
+// error that says why.
+func NewUncapturedTable(table string, why error) UncapturedTable {
 	t := LastErrorOf(why)
-	return Uncovered{table, t.Error, t.Fault}
+	return UncapturedTable{table, t.Error, t.Fault}
 }
 
 // Delay is the status of the messages of one topic that are sent a second time after one delay.
@@ -171,13 +171,13 @@ func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.Existing }
 // missed no changes, and a backfill with an error, which is listed as a problem of its own.
 func (g *Gap) IsProblem() bool { return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil }
 
-// NeedsOperatorCommand reports whether an operator should now run the command in Fix to resend the
+// NeedsManualBackfill reports whether an operator should now run the command in Fix to resend the
 // missed changes. That is the case if the range has an end position, no backfill will resend it
 // automatically, and no backfill has reported an error for it.
-func (g *Gap) NeedsOperatorCommand() bool { return g.To != "" && !g.Closing && g.Fault == nil }
+func (g *Gap) NeedsManualBackfill() bool { return g.To != "" && !g.Closing && g.Fault == nil }
 
-// FixText returns the suggested remedy for the missed changes, for display.
-func (g *Gap) FixText() string {
+// SuggestedRemedy returns the suggested remedy for the missed changes, for display.
+func (g *Gap) SuggestedRemedy() string {
 	if g.Fault != nil && g.Fault.Fix != "" {
 		return g.Fault.Fix
 	}
@@ -227,7 +227,7 @@ type statusJSON struct {
 
 // MarshalJSON writes nil lists as [], so that clients need not handle null as well.
 func (s Status) MarshalJSON() ([]byte, error) {
-	s.Cluster.Nodes, s.Stores = EmptyIfNil(s.Cluster.Nodes), StoresWithEmptyLists(s.Stores)
+	s.Cluster.Nodes, s.Stores = EmptyIfNil(s.Cluster.Nodes), ReplaceNilListsInStores(s.Stores)
 	s.Delays, s.Gaps, s.Backfills, s.Consumers, s.Repairs = EmptyIfNil(s.Delays), EmptyIfNil(s.Gaps), EmptyIfNil(s.Backfills), EmptyIfNil(s.Consumers), EmptyIfNil(s.Repairs)
 	all, removed := s.Pipelines, []Pipeline{}
 	s.Pipelines = []Pipeline{}

@@ -73,9 +73,9 @@ type StoreTable struct {
 	DelaySeconds *float64 `json:"delay_seconds,omitempty"`
 }
 
-// NameWithDelay returns the table's name for display, with the longest time that a change takes to
+// NameWithMaxLag returns the table's name for display, with the longest time that a change takes to
 // reach the documents: "public.products (delay up to 0.2 s)".
-func (t *StoreTable) NameWithDelay() string {
+func (t *StoreTable) NameWithMaxLag() string {
 	if t.DelaySeconds == nil {
 		return t.Name
 	}
@@ -112,16 +112,17 @@ type StoreFill struct {
 	Total     int64  `json:"total"`     // estimated number of rows in the table; -1 if unknown
 }
 
-// SteerStore is an operator's command about a store.
-type SteerStore struct {
+// ManageStore is an operator's command about a store.
+type ManageStore struct {
 	Store  string `json:"store"`
 	Do     string `json:"do"`     // rebuild, verify, retry, adopt or drop
 	Repair bool   `json:"repair"` // verify also repairs the differences
 	DryRun bool   `json:"dry_run"`
 }
 
-// WaitStore is the command that waits until all earlier database commits are searchable in a store.
-type WaitStore struct {
+// WaitForStore is the command that waits until all earlier database commits are searchable in a
+// store.
+type WaitForStore struct {
 	Store          string  `json:"store"`
 	TimeoutSeconds float64 `json:"timeout_seconds"` // 0: MaxWait
 	// Strict makes the command wait even for a slow comparison of all documents with the query,
@@ -143,7 +144,7 @@ const MaxWait = 20 * time.Second
 
 // Timeout returns TimeoutSeconds as a duration, or a Refusal if the request's times are out of
 // range.
-func (o WaitStore) Timeout() (time.Duration, error) {
+func (o WaitForStore) Timeout() (time.Duration, error) {
 	if o.TimeoutSeconds < 0 || o.TimeoutSeconds > MaxWait.Seconds() {
 		what := fmt.Sprintf("timeout_seconds is %g, but must be between 0 and %g", o.TimeoutSeconds, MaxWait.Seconds())
 		return 0, Refuse(Invalid, what, "", "to wait longer, repeat the request")
@@ -155,35 +156,35 @@ func (o WaitStore) Timeout() (time.Duration, error) {
 	return cmp.Or(time.Duration(o.TimeoutSeconds*float64(time.Second)), MaxWait), nil
 }
 
-// WaitedDuration returns WaitedSeconds.
-func (o WaitStore) WaitedDuration() time.Duration {
+// TimeSinceFirstAttempt returns WaitedSeconds.
+func (o WaitForStore) TimeSinceFirstAttempt() time.Duration {
 	return time.Duration(o.WaitedSeconds * float64(time.Second))
 }
 
-// ReportStore is the heartbeat of a process that runs a store. It is sent like a command, but is
+// StoreHeartbeat is the heartbeat of a process that runs a store. It is sent like a command, but is
 // not part of the public contract.
-type ReportStore struct {
+type StoreHeartbeat struct {
 	Store string `json:"store"`
 	// Report is a record.Report. It stays raw JSON, because a node of another release may not know
 	// all of its fields.
 	Report json.RawMessage `json:"report"`
 }
 
-// ListenStore is a long poll for new instructions from the leader. A store's process sends it
+// StoreLongPoll is a long poll for new instructions from the leader. A store's process sends it
 // between two heartbeats. News is the last revision number of the instructions that the process has
-// seen. The leader responds once the revision differs, or after Timeout. Like ReportStore, it is no
-// part of the public contract.
-type ListenStore struct {
+// seen. The leader responds once the revision differs, or after Timeout. Like StoreHeartbeat, it is
+// no part of the public contract.
+type StoreLongPoll struct {
 	Store   string        `json:"store"`
 	News    int64         `json:"news"`
 	Timeout time.Duration `json:"timeout"`
 }
 
-// ListenStores is a single long poll for new instructions for all stores of a process, and is also
-// the process's heartbeat. News holds the last revision number that the process has seen for each
-// store. The leader responds with the current numbers (a record.Bulletin) once any of them differs,
-// or after a second. It is no part of the public contract.
-type ListenStores struct {
+// AllStoresLongPoll is a single long poll for new instructions for all stores of a process, and is
+// also the process's heartbeat. News holds the last revision number that the process has seen for
+// each store. The leader responds with the current numbers (a record.Bulletin) once any of them
+// differs, or after a second. It is no part of the public contract.
+type AllStoresLongPoll struct {
 	Process string           `json:"process"`
 	News    map[string]int64 `json:"news"` // by store
 }
@@ -204,9 +205,9 @@ func StoreCountWarning(stores int) *kafkasync.Fault {
 	}
 }
 
-// StoresWithEmptyLists returns a copy of stores in which nil lists are empty, so that JSON does not
-// encode them as null.
-func StoresWithEmptyLists(stores []Store) []Store {
+// ReplaceNilListsInStores returns a copy of stores in which nil lists are empty, so that JSON does
+// not encode them as null.
+func ReplaceNilListsInStores(stores []Store) []Store {
 	all := make([]Store, len(stores))
 	for i, s := range stores {
 		s.Refused, s.Warnings = EmptyIfNil(s.Refused), EmptyIfNil(s.Warnings)

@@ -96,8 +96,9 @@ const (
 	PollTimeout = time.Second
 )
 
-// SenderTo returns a function that sends a request to one node, for use with SendRequest.
-func SenderTo(p Peers, nodeID string) func(context.Context, []byte) ([]byte, error) {
+// NewNodeRequestSender returns a function that sends a request to one node, for use with
+// SendRequest.
+func NewNodeRequestSender(p Peers, nodeID string) func(context.Context, []byte) ([]byte, error) {
 	return func(ctx context.Context, payload []byte) ([]byte, error) { return p.AskNode(ctx, nodeID, payload) }
 }
 
@@ -134,7 +135,7 @@ func PollWithTimeout[T any](ctx context.Context, timeout time.Duration, p Peers,
 	replies := make(map[string]Reply[T], len(nodes))
 	for _, id := range nodes {
 		group.Go(func() {
-			answer, err := SendRequest[T](ctx, SenderTo(p, id), kind, body)
+			answer, err := SendRequest[T](ctx, NewNodeRequestSender(p, id), kind, body)
 			mu.Lock()
 			defer mu.Unlock()
 			replies[id] = Reply[T]{Answer: answer, Err: err}

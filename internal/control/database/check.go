@@ -32,36 +32,36 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	for _, p := range cfg.Pipelines {
 		o.pipelines = append(o.pipelines, p.Name)
 	}
-	o.backfill = backfill.Mode(p.Backfill.Mode) != backfill.Off
+	o.backfill = backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
 	kind := engineOf(cfg, p)
-	return slices.Concat(kind.check(ctx, sel, o), checkTouchesSettings(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
+	return slices.Concat(kind.check(ctx, sel, o), checkParentRowRepublishRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
 }
 
 // touchSelector is a table selector whose rules may have a touches setting, which republishes
 // related rows when a row changes. *route.Router implements it.
 type touchSelector interface {
 	source.Selector
-	HasRelatedRowRules() bool
-	TablesInRelatedRowRules(tables []string) []string
-	CheckRelatedRowRules(described map[string]source.Description) []kafkasync.Finding
+	HasFanOutRules() bool
+	FanOutSourceAndTargetTables(tables []string) []string
+	CheckFanOutRules(described map[string]source.Description) []kafkasync.Finding
 }
 
-// checkTouchesSettings checks the rules' touches settings (which republish related rows) against
-// the table definitions.
-func checkTouchesSettings(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
+// checkParentRowRepublishRules checks the rules' touches settings (which republish related rows)
+// against the table definitions.
+func checkParentRowRepublishRules(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	rules, ok := sel.(touchSelector)
-	if !ok || !rules.HasRelatedRowRules() {
+	if !ok || !rules.HasFanOutRules() {
 		return nil
 	}
 	db, err := kind.open(openOptions{Pipeline: o.pipeline, Application: o.application, Selector: sel, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil // reported by the database's own checks
 	}
-	described, err := db.Describe(ctx, rules.TablesInRelatedRowRules(nil))
+	described, err := db.Describe(ctx, rules.FanOutSourceAndTargetTables(nil))
 	if err != nil {
 		return nil // as above
 	}
-	return rules.CheckRelatedRowRules(described)
+	return rules.CheckFanOutRules(described)
 }
 
 // NeedsSchemaRegistry reports whether a rule of the pipeline needs the schema registry.
@@ -81,7 +81,7 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 		return []kafkasync.Finding{kafkasync.FindingOf("F01", err)}
 	}
 	tables = slices.Compact(slices.Sorted(slices.Values(tables)))
-	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.HasSchemaFormat(table) })
+	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.UsesSchemaRegistry(table) })
 	// Errors from opening the database or describing its tables are ignored here, because Check
 	// reports them.
 	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationName(cfg, p.Name), Selector: router, Logger: quiet})
@@ -89,9 +89,9 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 		return registry.Check(ctx, nil)
 	}
 	described, _ := db.Describe(ctx, tables)
-	var payloads []route.Payload
+	var payloads []route.PayloadLayout
 	for _, table := range tables {
-		if payload, err := router.PayloadOf(table, described[table]); err == nil {
+		if payload, err := router.PayloadLayoutOf(table, described[table]); err == nil {
 			payloads = append(payloads, payload)
 		}
 	}

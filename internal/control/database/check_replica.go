@@ -33,7 +33,7 @@ func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []
 }
 
 func probeReadReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) error {
-	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
+	rules, err := route.NewWithCatchAllRule(cfg.Name, p.Name, p.Rules, p.Encoding)
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func probeReadReplica(ctx context.Context, cfg *config.Config, p config.Pipeline
 	}
 	defer loader.Close(ctx)
 	onReplica := func(q source.Query) (source.Documents, error) {
-		return loader.Documents(q).(source.Replicated).OnReplica(ctx, replicaTimeout)
+		return loader.NewDocumentReader(q).(source.Replicated).OnReplica(ctx, replicaTimeout)
 	}
 	if _, err := onReplica(source.Query{}); err != nil {
 		return err

@@ -19,19 +19,19 @@ import (
 // Registry holds the pairs of topic and delay that are registered in the cluster. It is implemented
 // by *raftstate.Node.
 type Registry interface {
-	DelayedTopics() (pairs []kafkasync.Pair, changed <-chan struct{})
-	UnmatchedDelayedTopics() (pairs []kafkasync.Pair, revision uint64)
-	Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error
+	TopicsWithRedelivery() (pairs []kafkasync.Pair, changed <-chan struct{})
+	RedeliveryTopicsWithoutRule() (pairs []kafkasync.Pair, revision uint64)
+	UnregisterTopicForRedelivery(ctx context.Context, topic string, delay time.Duration, revision uint64) error
 }
 
 // Runner runs the workers (delayers) that send each message a second time after a delay: one worker
 // for each distinct delay in the Raft state. That includes delays that this node's config file does
 // not mention, so redeliveries scheduled under an older config file are still sent.
 type Runner struct {
-	registry     Registry
-	open         func(delay time.Duration) (*delayer.Delayer, error)
-	releaseAfter time.Duration
-	log          *slog.Logger
+	registry        Registry
+	open            func(delay time.Duration) (*delayer.Delayer, error)
+	unregisterAfter time.Duration
+	log             *slog.Logger
 
 	mu      sync.Mutex
 	running map[time.Duration]*runningDelayer
@@ -42,14 +42,14 @@ type Runner struct {
 // for unregisterAfter. By then every pipeline that ran with older rules has stopped, and its
 // in-flight messages are in Kafka.
 func New(registry Registry, newDelayer func(delay time.Duration) (*delayer.Delayer, error), unregisterAfter time.Duration, log *slog.Logger) *Runner {
-	return &Runner{registry: registry, open: newDelayer, releaseAfter: unregisterAfter, log: log, running: map[time.Duration]*runningDelayer{}}
+	return &Runner{registry: registry, open: newDelayer, unregisterAfter: unregisterAfter, log: log, running: map[time.Duration]*runningDelayer{}}
 }
 
 // Run redelivers messages after their delays, and unregisters the delays that are no longer
 // configured, until ctx ends. It returns when all redelivery workers have stopped.
 func (d *Runner) Run(ctx context.Context) {
 	var releasing sync.WaitGroup
-	releasing.Go(func() { d.releaseUnusedPeriodically(ctx) })
+	releasing.Go(func() { d.runUnusedRedeliveryCleanup(ctx) })
 	d.runDelayers(ctx)
 	releasing.Wait()
 }
@@ -68,7 +68,7 @@ type runningDelayer struct {
 func (d *Runner) runDelayers(ctx context.Context) {
 	defer d.syncDelayers(ctx, nil)
 	for ctx.Err() == nil {
-		pairs, changed := d.registry.DelayedTopics()
+		pairs, changed := d.registry.TopicsWithRedelivery()
 		d.syncDelayers(ctx, pairs)
 		select {
 		case <-changed:
@@ -95,7 +95,7 @@ func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	}
 	for delay := range wanted {
 		if d.running[delay] == nil {
-			d.startDelayer(ctx, delay)
+			d.startRedeliveryWorker(ctx, delay)
 		}
 	}
 	d.mu.Unlock()
@@ -104,9 +104,9 @@ func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	}
 }
 
-// startDelayer starts the goroutine that sends messages a second time after the given delay. The
-// caller holds d.mu.
-func (d *Runner) startDelayer(ctx context.Context, delay time.Duration) {
+// startRedeliveryWorker starts the goroutine that sends messages a second time after the given
+// delay. The caller holds d.mu.
+func (d *Runner) startRedeliveryWorker(ctx context.Context, delay time.Duration) {
 	instance, err := d.open(delay)
 	if err != nil {
 		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) "+
@@ -151,8 +151,8 @@ type snapshot struct {
 	acknowledged map[string]uint64
 }
 
-// snapshots returns the state of each delayer, the shortest delay first.
-func (d *Runner) snapshots() (found []snapshot) {
+// redeliveryStatsByDelay returns the state of each delayer, the shortest delay first.
+func (d *Runner) redeliveryStatsByDelay() (found []snapshot) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, delay := range slices.Sorted(maps.Keys(d.running)) {
@@ -165,7 +165,7 @@ func (d *Runner) snapshots() (found []snapshot) {
 
 // Status returns the state of each delayed topic for the status API.
 func (d *Runner) Status() (all []api.Delay) {
-	for _, s := range d.snapshots() {
+	for _, s := range d.redeliveryStatsByDelay() {
 		for _, c := range s.counts {
 			entry := api.Delay{
 				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), LastError: api.LastErrorOf(s.err),
@@ -183,7 +183,7 @@ func (d *Runner) Status() (all []api.Delay) {
 
 // Metrics returns the redelivery metrics for each combination of topic and delay.
 func (d *Runner) Metrics() (all []api.DelayMetrics) {
-	for _, s := range d.snapshots() {
+	for _, s := range d.redeliveryStatsByDelay() {
 		for _, c := range s.counts {
 			all = append(all, api.DelayMetrics{
 				Topic: c.Topic, Delay: s.delay, Resent: c.Resent, Collapsed: c.Collapsed, Lost: c.Lost, Late: c.Late, Waiting: c.Waiting,
@@ -193,10 +193,10 @@ func (d *Runner) Metrics() (all []api.DelayMetrics) {
 	return all
 }
 
-// Acknowledge records that an operator knows about the redeliveries that this node has failed to
-// send so far. It returns how many of these losses had not been acknowledged before. It does not
-// reset the loss counts, which are monotonic metrics.
-func (d *Runner) Acknowledge() (lost uint64) {
+// AcknowledgeLostMessages records that an operator knows about the redeliveries that this node has
+// failed to send so far. It returns how many of these losses had not been acknowledged before. It
+// does not reset the loss counts, which are monotonic metrics.
+func (d *Runner) AcknowledgeLostMessages() (lost uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, entry := range d.running {

@@ -32,7 +32,7 @@ type memoryRegistry struct {
 	refuse   error // returned by Release
 }
 
-func (b *memoryRegistry) DelayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
+func (b *memoryRegistry) TopicsWithRedelivery() ([]kafkasync.Pair, <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.pairs, b.changed
@@ -47,7 +47,7 @@ func (b *memoryRegistry) set(pairs ...kafkasync.Pair) {
 	b.changed = make(chan struct{})
 }
 
-func (b *memoryRegistry) UnmatchedDelayedTopics() ([]kafkasync.Pair, uint64) {
+func (b *memoryRegistry) RedeliveryTopicsWithoutRule() ([]kafkasync.Pair, uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.unnamed {
@@ -56,7 +56,7 @@ func (b *memoryRegistry) UnmatchedDelayedTopics() ([]kafkasync.Pair, uint64) {
 	return b.pairs, b.revision
 }
 
-func (b *memoryRegistry) Release(_ context.Context, topic string, delay time.Duration, revision uint64) error {
+func (b *memoryRegistry) UnregisterTopicForRedelivery(_ context.Context, topic string, delay time.Duration, revision uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.refuse != nil {
@@ -109,9 +109,9 @@ func newRunnerFixture(t *testing.T) *runnerFixture {
 			t.Error(err)
 		}
 	})
-	w.delays = &Runner{releaseAfter: unnamedFor, registry: w.book, log: log, running: map[time.Duration]*runningDelayer{}, open: func(delay time.Duration) (*delayer.Delayer, error) {
+	w.delays = &Runner{unregisterAfter: unnamedFor, registry: w.book, log: log, running: map[time.Duration]*runningDelayer{}, open: func(delay time.Duration) (*delayer.Delayer, error) {
 		return delayer.New(delayer.Config{
-			Name: "test", Delay: delay, Brokers: w.cfg.Brokers, Pairs: w.book.DelayedTopics, Clock: clock, Logger: log, OpenSink: open,
+			Name: "test", Delay: delay, Brokers: w.cfg.Brokers, Pairs: w.book.TopicsWithRedelivery, Clock: clock, Logger: log, OpenSink: open,
 		})
 	}}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
@@ -130,7 +130,7 @@ func newRunnerFixture(t *testing.T) *runnerFixture {
 // pair creates a topic and returns its pair with the delay.
 func (w *runnerFixture) pair(topic string, delay time.Duration) kafkasync.Pair {
 	w.t.Helper()
-	pair, err := w.out.PrepareDelayedTopic(w.t.Context(), topic, delay)
+	pair, err := w.out.PrepareTopicForRedelivery(w.t.Context(), topic, delay)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -167,7 +167,7 @@ func (w *runnerFixture) awaitStatus(topic string, delay time.Duration, what stri
 func (w *runnerFixture) awaitOnlyDelayer(delay time.Duration) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
-		if left := w.delays.snapshots(); len(left) != 1 || left[0].delay != delay {
+		if left := w.delays.redeliveryStatsByDelay(); len(left) != 1 || left[0].delay != delay {
 			return fmt.Sprintf("got %+v, want the delayer of %s alone", left, delay)
 		}
 		return ""
@@ -179,7 +179,7 @@ func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
 		if !w.delays.hasNoPendingMessages(p) {
-			return fmt.Sprintf("got %+v, want nothing of %+v to wait", w.delays.snapshots(), p)
+			return fmt.Sprintf("got %+v, want nothing of %+v to wait", w.delays.redeliveryStatsByDelay(), p)
 		}
 		return ""
 	})
@@ -187,7 +187,7 @@ func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 
 func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
 
-func TestRunner_UnregistersUnconfiguredDelayOnceAllMessagesAreResent(t *testing.T) {
+func TestRunner_StopsRedeliveryRemovedFromConfigOnceNoMessageIsPending(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
 	w.publish("done", time.Second)
@@ -204,10 +204,10 @@ func TestRunner_UnregistersUnconfiguredDelayOnceAllMessagesAreResent(t *testing.
 
 	w.awaitSettled(kafkasync.Pair{Topic: "done", Delay: time.Second})
 
-	since, now := map[pairKey]time.Time{}, time.Now()
+	since, now := map[topicAndDelay]time.Time{}, time.Now()
 	inspect := func(after time.Duration) []kafkasync.Pair {
-		w.delays.releaseUnusedTopics(t.Context(), since, now.Add(after))
-		pairs, _ := w.book.DelayedTopics()
+		w.delays.unregisterUnusedRedeliveries(t.Context(), since, now.Add(after))
+		pairs, _ := w.book.TopicsWithRedelivery()
 		return pairs
 	}
 	if got := inspect(0); len(got) != 2 {
@@ -235,14 +235,14 @@ func TestRunner_UnregistersUnconfiguredDelayOnceAllMessagesAreResent(t *testing.
 	w.awaitOnlyDelayer(time.Hour)
 }
 
-func TestRunner_UnregistersDelayOfDeletedTopic(t *testing.T) {
+func TestRunner_StopsDelayedRedeliveryForDeletedTopic(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(kafkasync.Pair{Topic: "gone", Delay: time.Second, ID: "x", Ends: []int64{5}})
 	w.book.unnamed = true
 	w.awaitSettled(kafkasync.Pair{Topic: "gone", Delay: time.Second})
-	since := map[pairKey]time.Time{{"gone", time.Second}: time.Now().Add(-time.Hour)}
-	w.delays.releaseUnusedTopics(t.Context(), since, time.Now())
-	if pairs, _ := w.book.DelayedTopics(); len(pairs) != 0 {
+	since := map[topicAndDelay]time.Time{{"gone", time.Second}: time.Now().Add(-time.Hour)}
+	w.delays.unregisterUnusedRedeliveries(t.Context(), since, time.Now())
+	if pairs, _ := w.book.TopicsWithRedelivery(); len(pairs) != 0 {
 		t.Errorf("got %+v, want none", pairs)
 	}
 }
@@ -269,7 +269,7 @@ func TestRunner_RunsOneDelayerPerRegisteredDelay(t *testing.T) {
 	w.awaitOnlyDelayer(2 * time.Second)
 }
 
-func TestAcknowledge_DoesNotResetCountOfLostMessages(t *testing.T) {
+func TestRunner_KeepsCountOfLostRedeliveriesAfterOperatorAcknowledgesThem(t *testing.T) {
 	w := newRunnerFixture(t)
 	pair := w.pair("t", time.Hour)
 	w.publish("t", time.Hour)
@@ -281,7 +281,7 @@ func TestAcknowledge_DoesNotResetCountOfLostMessages(t *testing.T) {
 	w.book.set(pair)
 	w.awaitStatus("t", time.Hour, "a lost message", func(d api.Delay) bool { return d.Lost == 1 && d.Acknowledged == 0 })
 
-	if first, second := w.delays.Acknowledge(), w.delays.Acknowledge(); first != 1 || second != 0 {
+	if first, second := w.delays.AcknowledgeLostMessages(), w.delays.AcknowledgeLostMessages(); first != 1 || second != 0 {
 		t.Errorf("got %d and then %d losses acknowledged, want 1 and 0", first, second)
 	}
 	if got := w.delays.Status(); len(got) != 1 || got[0].Lost != 1 || got[0].Acknowledged != 1 {

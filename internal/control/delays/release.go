@@ -13,30 +13,30 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// releaseChecks is the number of checks per releaseAfter period. A topic's delayed redelivery is
+// releaseChecks is the number of checks per unregisterAfter period. A topic's delayed redelivery is
 // unregistered only if all checks of one period find it unused.
 const releaseChecks = 6
 
-type pairKey struct {
+type topicAndDelay struct {
 	topic string
 	delay time.Duration
 }
 
-// releaseUnusedPeriodically keeps removing from the Raft state the delayed redeliveries that are no
-// longer needed: no node's rules configure that delay for the topic, and no message still waits to
-// be sent again. It runs on every node, but fails silently on followers.
-func (d *Runner) releaseUnusedPeriodically(ctx context.Context) {
-	since := map[pairKey]time.Time{} // when each pair became unmatched and empty
-	for range wait.Ticks(ctx, d.releaseAfter/releaseChecks) {
-		d.releaseUnusedTopics(ctx, since, time.Now())
+// runUnusedRedeliveryCleanup keeps removing from the Raft state the delayed redeliveries that are
+// no longer needed: no node's rules configure that delay for the topic, and no message still waits
+// to be sent again. It runs on every node, but fails silently on followers.
+func (d *Runner) runUnusedRedeliveryCleanup(ctx context.Context) {
+	since := map[topicAndDelay]time.Time{} // when each pair became unmatched and empty
+	for range wait.Ticks(ctx, d.unregisterAfter/releaseChecks) {
+		d.unregisterUnusedRedeliveries(ctx, since, time.Now())
 	}
 }
 
-func (d *Runner) releaseUnusedTopics(ctx context.Context, unusedSince map[pairKey]time.Time, now time.Time) {
-	unnamed, revision := d.registry.UnmatchedDelayedTopics()
-	seen := map[pairKey]bool{}
+func (d *Runner) unregisterUnusedRedeliveries(ctx context.Context, unusedSince map[topicAndDelay]time.Time, now time.Time) {
+	unnamed, revision := d.registry.RedeliveryTopicsWithoutRule()
+	seen := map[topicAndDelay]bool{}
 	for _, p := range unnamed {
-		key := pairKey{p.Topic, p.Delay}
+		key := topicAndDelay{p.Topic, p.Delay}
 		seen[key] = true
 		// Restart the waiting period whenever messages may still await redelivery. A single check
 		// is not enough: a broker may briefly report an existing topic as unknown, which looks like
@@ -44,10 +44,10 @@ func (d *Runner) releaseUnusedTopics(ctx context.Context, unusedSince map[pairKe
 		if _, ok := unusedSince[key]; !ok || !d.hasNoPendingMessages(p) {
 			unusedSince[key] = now
 		}
-		if now.Sub(unusedSince[key]) < d.releaseAfter {
+		if now.Sub(unusedSince[key]) < d.unregisterAfter {
 			continue
 		}
-		err := d.registry.Release(ctx, p.Topic, p.Delay, revision)
+		err := d.registry.UnregisterTopicForRedelivery(ctx, p.Topic, p.Delay, revision)
 		switch {
 		case err == nil:
 			d.log.InfoContext(ctx, "unsubscribing from a topic, because its delay setting was changed or removed "+
@@ -62,7 +62,7 @@ func (d *Runner) releaseUnusedTopics(ctx context.Context, unusedSince map[pairKe
 				"topic", p.Topic, "delay", p.Delay.String(), "err", err)
 		}
 	}
-	maps.DeleteFunc(unusedSince, func(key pairKey, _ time.Time) bool { return !seen[key] })
+	maps.DeleteFunc(unusedSince, func(key topicAndDelay, _ time.Time) bool { return !seen[key] })
 }
 
 // hasNoPendingMessages reports whether it is certain that no message of p's topic still waits to be

@@ -8,11 +8,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-func TestAcknowledge_IncludesLostDelayMessagesOfFollowers(t *testing.T) {
+func TestAcknowledgeCommand_ClearsLostRedeliveryWarningOnFollowersToo(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
-	f.nodes["b"].operator.Delays, f.gone["c"] = &admintest.LostMessages{Unacknowledged: 1}, true
+	f.nodes["b"].operator.Delays, f.gone["c"] = &admintest.FakeDelayers{Unacknowledged: 1}, true
 	for _, want := range []string{"The loss of 1 delay message is acknowledged. Losses on node c will still be reported", "There are no lost delay messages"} {
-		if result, err := f.nodes["b"].operator.Operate(t.Context(), api.Acknowledge{}); err != nil || !strings.HasPrefix(result.Text, want) {
+		if result, err := f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Acknowledge{}); err != nil || !strings.HasPrefix(result.Text, want) {
 			t.Errorf("got %q (%v), want %q", result.Text, err, want)
 		}
 	}

@@ -27,7 +27,7 @@ func TestBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
 		t.Errorf("got %v, want later ones not to wait for a node that is away", err)
 	}
 	f.backfilled, f.gone["b"], f.older["a"] = false, false, true
-	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.StartBackfill{Pipeline: "shop", Table: "t"}); err == nil || !strings.HasSuffix(err.Error(), "node a runs a release that does not support backfills; to fix: upgrade the older nodes, so that all nodes run the same release") {
+	if _, err := f.nodes["b"].operator.ExecuteCommand(t.Context(), api.StartBackfill{Pipeline: "shop", Table: "t"}); err == nil || !strings.HasSuffix(err.Error(), "node a runs a release that does not support backfills; to fix: upgrade the older nodes, so that all nodes run the same release") {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
 	f.older["a"] = false
@@ -37,7 +37,7 @@ func TestBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
 }
 
 // As the leader, an older node would run the backfill on the whole table, or drop it.
-func TestRelatedRowsBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
+func TestBackfill_OfParentRowsWaitsUntilAllReachableNodesAreUpgraded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		store := f.nodes["a"].pipelines[0].Backfills

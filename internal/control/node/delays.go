@@ -27,7 +27,7 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	var made *delayer.Delayer
 	made, err := delayer.New(delayer.Config{
 		Name: n.cfg.Name, Delay: delay, Brokers: settings.Brokers, Properties: settings.Properties, Token: settings.Token,
-		Pairs: n.delayedTopicsForDelayer, Clock: n.clock, Logger: n.log,
+		Pairs: n.topicsToRedeliver, Clock: n.clock, Logger: n.log,
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return kafka.Open(ctx, settings, kafka.Options{
 				Logger: log, Notify: made.Status().Stalled, Appended: n.clock.Appended, InFlight: kafka.DefaultInFlight / 2,
@@ -49,7 +49,7 @@ func (n *Node) registerDelayRules(ctx context.Context) {
 	wait.Poll(ctx, registerEvery, func() bool {
 		asking, cancel := context.WithTimeout(ctx, registerTimeout)
 		defer cancel()
-		err := n.raft.RegisterDelayRules(asking, n.delayRules)
+		err := n.raft.RegisterRedeliveryRules(asking, n.delayRules)
 		if err != nil {
 			n.log.DebugContext(ctx, "could not register the topics that use delay messages; retrying", "err", err)
 		}

@@ -16,32 +16,34 @@ import (
 // queries read, and finds the documents affected by each change to them.
 func (n *Node) newDependencyTracker(name string, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
 	return dependency.New(dependency.Config{
-		Cluster: n.cfg.Name, Router: router, Records: storeRecords{n, name}, Database: db, Logger: log,
-		Targets: func() []string { return n.stores.Targets(name) },
+		Cluster: n.cfg.Name, Router: router, Records: storeStateOfPipeline{n, name}, Database: db, Logger: log,
+		Targets: func() []string { return n.stores.TablesWrittenByStores(name) },
 	})
 }
 
-// storeRecords implements dependency.Records for one pipeline. Node.stores is set after the
+// storeStateOfPipeline implements dependency.Records for one pipeline. Node.stores is set after the
 // pipelines are built, and before they run.
-type storeRecords struct {
+type storeStateOfPipeline struct {
 	node     *Node
 	pipeline string
 }
 
-func (r storeRecords) Generations() []dependency.Generation {
-	return r.node.stores.Generations(r.pipeline)
+func (r storeStateOfPipeline) Generations() []dependency.Generation {
+	return r.node.stores.IndexesOfPipeline(r.pipeline)
 }
 
-// readsChildTables reports whether a consumer group feeds a store's index whose query also returns
-// the rows of child tables (Postgres table inheritance).
-func (r storeRecords) readsChildTables(consumerGroup string) bool {
-	return slices.ContainsFunc(r.Generations(), func(f dependency.Generation) bool { return f.Group == consumerGroup && f.Trace != nil && f.Trace.Children })
+// groupIndexesInheritingTables reports whether a consumer group feeds a store's index whose query
+// also returns the rows of child tables (Postgres table inheritance).
+func (r storeStateOfPipeline) groupIndexesInheritingTables(consumerGroup string) bool {
+	return slices.ContainsFunc(r.Generations(), func(gen dependency.Generation) bool {
+		return gen.Group == consumerGroup && gen.Trace != nil && gen.Trace.Children
+	})
 }
 
-func (r storeRecords) Changed() <-chan struct{} { return r.node.stores.Changed() }
+func (r storeStateOfPipeline) Changed() <-chan struct{} { return r.node.stores.StoreStateChanged() }
 
-func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Generation, why string, after source.Commit) error {
-	return r.node.stores.RequestPass(ctx, f, why, after)
+func (r storeStateOfPipeline) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, after source.Commit) error {
+	return r.node.stores.RequestReconciliation(ctx, gen, why, after)
 }
 
 // newTableMatcher returns a function that reports whether this node could handle a captured table
@@ -49,6 +51,6 @@ func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Generation,
 // those are read from Raft.
 func (n *Node) newTableMatcher(name string, router *route.Router) func(table string) bool {
 	return func(table string) bool {
-		return router.AnyRuleMatches(table) || slices.Contains(pipeline.TablesCapturedForStores(n.raft.Topics(name)), table)
+		return router.AnyRuleMatches(table) || slices.Contains(pipeline.ParseQueryOnlyTables(n.raft.Topics(name)), table)
 	}
 }

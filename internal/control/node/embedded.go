@@ -31,13 +31,13 @@ type Broker interface {
 // The markers must be gone before a pipeline commits a checkpoint. Otherwise a crash could lose the
 // messages before that checkpoint, and the next start would trust the old marker and not notice.
 func (n *Node) attachEmbeddedBroker(ctx context.Context) {
-	if n.parts.Broker == nil {
+	if n.deps.Broker == nil {
 		return
 	}
 	n.AwaitReady(ctx)
 	err := n.raft.Barrier(ctx)
 	if err == nil {
-		err = n.stores.UseBroker(ctx)
+		err = n.stores.RecordBrokerRestart(ctx)
 	}
 	// It is safe to start the pipelines even if the clean-stop markers could not be cleared.
 	// Starting a pipeline increments the number (epoch) of its Raft lease, and that invalidates
@@ -52,7 +52,7 @@ func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 func (n *Node) drainStores(ctx context.Context) {
 	ctx, cancel := wait.WithGracePeriod(ctx, drainTimeout)
 	defer cancel()
-	n.stores.DrainStores(ctx, stoppedBroker{n.parts.Broker, n})
+	n.stores.DrainStores(ctx, stoppedBroker{n.deps.Broker, n})
 }
 
 // stoppedBroker lets the stores ask the embedded broker, during shutdown, whether any messages were
@@ -64,16 +64,16 @@ type stoppedBroker struct {
 }
 
 func (b stoppedBroker) HasPendingDelays(topic string) bool {
-	pairs, _ := b.node.raft.DelayedTopics()
+	pairs, _ := b.node.raft.TopicsWithRedelivery()
 	return slices.ContainsFunc(pairs, func(p kafkasync.Pair) bool {
 		return p.Topic == topic && b.HasUnreadMessages(delayer.GroupOf(b.node.cfg.Name, p.Delay), topic)
 	})
 }
 
-// delayedTopicsForDelayer returns the delayed topics for a delayer. With the embedded broker it
+// topicsToRedeliver returns the delayed topics for a delayer. With the embedded broker it
 // omits the topic IDs, or each start would report every topic as recreated.
-func (n *Node) delayedTopicsForDelayer() ([]kafkasync.Pair, <-chan struct{}) {
-	pairs, changed := n.raft.DelayedTopics()
+func (n *Node) topicsToRedeliver() ([]kafkasync.Pair, <-chan struct{}) {
+	pairs, changed := n.raft.TopicsWithRedelivery()
 	if n.cfg.Embedded {
 		pairs = slices.Clone(pairs)
 		for i := range pairs {
@@ -83,15 +83,15 @@ func (n *Node) delayedTopicsForDelayer() ([]kafkasync.Pair, <-chan struct{}) {
 	return pairs, changed
 }
 
-// withSavedOffsetsCleared wraps run so that its first attempt deletes the topic offsets that the
-// pipeline saved before the embedded broker restarted. The new broker is empty, so with the old
-// offsets the pipeline would conclude at every start that Kafka had lost messages. It would then
-// resend every table, even to stores that are up to date.
-func withSavedOffsetsCleared(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withOldBrokerOffsetsClearedOnce wraps run so that its first attempt deletes the topic offsets
+// that the pipeline saved before the embedded broker restarted. The new broker is empty, so with
+// the old offsets the pipeline would conclude at every start that Kafka had lost messages. It would
+// then resend every table, even to stores that are up to date.
+func withOldBrokerOffsetsClearedOnce(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !forgotten && len(lease.Topics()) > 0 {
-			if err := lease.SaveTopicOffsets(ctx, pipeline.CapturedTableEntries(lease.Topics())); err != nil {
+			if err := lease.SaveTopicOffsets(ctx, pipeline.FilterByCapturedTablePrefix(lease.Topics())); err != nil {
 				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
 			}
 		}

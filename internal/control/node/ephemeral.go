@@ -31,7 +31,7 @@ type ephemeralSlot struct {
 func (s *ephemeralSlot) withStaleSlotDropped(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !s.owned {
-			if err := s.source.Release(ctx); err != nil {
+			if err := s.source.DropSlot(ctx); err != nil {
 				return fmt.Errorf("dropping the slot of an earlier ephemeral run: %w", err)
 			}
 			s.owned = true

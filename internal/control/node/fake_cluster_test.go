@@ -62,7 +62,7 @@ func newFakeCluster(mentioned map[string][]string) *fakeCluster {
 		pipelines := supervisor.Pipelines{f.waiting(id, "shop", tables)}
 		peers := fakePeers{f, id}
 		log := slog.New(slog.NewTextHandler(&f.log, nil)).With("node", id)
-		delays := &admintest.LostMessages{}
+		delays := &admintest.FakeDelayers{}
 		report := status.New(status.Config{
 			Peers: peers, CheckReady: peers.ready, Address: id + ":7480", Pipelines: pipelines, Delays: delays, Stores: admintest.NoStores{},
 			ReachKafka: func(context.Context) error { return f.answer(id, "Kafka") },
@@ -70,7 +70,7 @@ func newFakeCluster(mentioned map[string][]string) *fakeCluster {
 		f.nodes[id] = &Node{
 			log: log, pipelines: pipelines, report: report,
 			operator: &admin.Operator{Peers: peers, Membership: peers, Pipelines: pipelines, Delays: delays, Logger: log},
-			handover: &handover{report: report, transfer: peers.TransferLeadership, log: log},
+			handover: &leadershipHandover{report: report, transfer: peers.TransferLeadership, log: log},
 		}
 	}
 	return f
@@ -175,7 +175,7 @@ func (v fakePeers) RemoveMember(_ context.Context, id string) error {
 	return nil
 }
 
-func (fakePeers) StoreBackfill(_ context.Context, _ string, f raftstate.Backfill, _ []source.Gap) (raftstate.Backfill, error) {
+func (fakePeers) SaveBackfill(_ context.Context, _ string, f raftstate.Backfill, _ []source.Gap) (raftstate.Backfill, error) {
 	return f, errors.New("this fleet stores no backfills")
 }
 
@@ -238,7 +238,7 @@ func TestStatus_WithoutLeaderShowsNodesOwnErrorAndRemedy(t *testing.T) {
 }
 
 // A partitioned node does not know of later Raft entries.
-func TestStatus_ComputesRaftLagFromLeader(t *testing.T) {
+func TestStatus_MeasuresEachNodesRaftLagAgainstLeadersCommitIndex(t *testing.T) {
 	tests := []struct {
 		name, leader       string
 		applied, committed map[string]uint64
@@ -287,17 +287,17 @@ func TestStatus_ComputesRaftLagFromLeader(t *testing.T) {
 // leased is the lease of a run that has read nothing yet.
 type leased struct{ pipeline.Lease }
 
-func (leased) Epoch() uint64             { return 1 }
+func (leased) LeaseEpoch() uint64        { return 1 }
 func (leased) Position() source.Position { return "1" }
 
 // Leadership may be lost between two runs, when no run notices it.
-func TestSnapshots_OnlyLeaderReportsLag(t *testing.T) {
+func TestPipelineStatus_OnlyLeaderReportsLag(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}})
 	for _, leader := range []string{"a", "b"} {
 		f.leader = leader
 		for id, n := range f.nodes {
 			n.pipelines[0].Status.RecordPaused(leased{}, time.Now().Add(-time.Hour), errors.New("the database does not answer"))
-			if got := n.report.Snapshots()[0]; (got.LagSeconds >= 3600) != (id == leader) || (got.LagSeconds == -1) == (id == leader) || got.LagBytes != -1 {
+			if got := n.report.PipelineSnapshots()[0]; (got.LagSeconds >= 3600) != (id == leader) || (got.LagSeconds == -1) == (id == leader) || got.LagBytes != -1 {
 				t.Errorf("%s leads, and node %s says %v s and %d bytes", leader, id, got.LagSeconds, got.LagBytes)
 			}
 		}
@@ -311,11 +311,11 @@ func TestForwardedCommand_HasSameResultAsOnLeader(t *testing.T) {
 		api.Recover{Pipeline: "shpo", NewSlot: true},
 		api.SetPosition{Pipeline: "shop"},
 		api.SetPosition{Pipeline: "shop", Position: "memory:1", DryRun: true},
-		api.Forget{Pipeline: "shop", Table: "t"},
+		api.ForgetTable{Pipeline: "shop", Table: "t"},
 		api.Drop{Pipeline: "shop", DryRun: true},
 	} {
-		want, wantErr := f.nodes["a"].operator.Operate(t.Context(), command)
-		got, err := f.nodes["b"].operator.Operate(t.Context(), command)
+		want, wantErr := f.nodes["a"].operator.ExecuteCommand(t.Context(), command)
+		got, err := f.nodes["b"].operator.ExecuteCommand(t.Context(), command)
 		if got.Text != want.Text || got.Done != want.Done || fmt.Sprint(err) != fmt.Sprint(wantErr) {
 			t.Errorf("%#v: got %+v, %v, want %+v, %v", command, got, err, want, wantErr)
 		}
@@ -325,12 +325,12 @@ func TestForwardedCommand_HasSameResultAsOnLeader(t *testing.T) {
 		}
 	}
 	f.gone["a"] = true
-	_, err := f.nodes["b"].operator.Operate(t.Context(), api.Drop{Pipeline: "shop"})
+	_, err := f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Drop{Pipeline: "shop"})
 	if err == nil || !strings.Contains(err.Error(), "may have executed it") {
 		t.Errorf("got %v, want that nobody knows", err)
 	}
 	f.leader = ""
-	_, err = f.nodes["b"].operator.Operate(t.Context(), api.Drop{Pipeline: "shop"})
+	_, err = f.nodes["b"].operator.ExecuteCommand(t.Context(), api.Drop{Pipeline: "shop"})
 	if refusal := (*api.Refusal)(nil); !errors.As(err, &refusal) || refusal.Code != 503 {
 		t.Errorf("got %v, want a refusal", err)
 	}

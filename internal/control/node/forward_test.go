@@ -86,7 +86,7 @@ func (f *frozen) AskLeader(ctx context.Context, payload []byte) ([]byte, error) 
 	return nil, ctx.Err()
 }
 
-func TestStatus_SwitchesFromFrozenToNewLeader(t *testing.T) {
+func TestStatus_AsksNewlyElectedLeaderIfOldLeaderHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		f.leader, f.gone["a"] = "c", true

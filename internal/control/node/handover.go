@@ -43,62 +43,62 @@ func (r handoverReason) logText() (problem, successor string, attrs []any) {
 	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
 }
 
-// handover moves Raft leadership to a node that is better able to run the pipelines. One reason is
-// that this node's config file has no rule for some tables that the cluster captures, and another
-// node's file lacks fewer of them. The other reason is an unreachable server: see
+// leadershipHandover moves Raft leadership to a node that is better able to run the pipelines. One
+// reason is that this node's config file has no rule for some tables that the cluster captures, and
+// another node's file lacks fewer of them. The other reason is an unreachable server: see
 // handover_unreachable.go.
 //
 // Leadership does not bounce back for the first reason: only the leader's rules can add captured
 // tables, so the new leader's file keeps lacking fewer. Tables that every file lacks, such as those
 // of a pipeline that was removed but not dropped, cause no transfer.
-type handover struct {
+type leadershipHandover struct {
 	report   *status.Collector
 	transfer func(ctx context.Context, to string) error
 	log      *slog.Logger
 
 	// the earliest time to ask the other nodes again which captured tables their config files lack
-	askAgain time.Time
+	nextConfigPoll time.Time
 	// the last logged reason why no node with a more complete config file can take over
 	loggedObstacle string
-	reachState     reachState
+	probes         connectivityProbeState
 }
 
 // run checks periodically whether to transfer Raft leadership to another node, until ctx ends.
-func (h *handover) run(ctx context.Context) {
+func (h *leadershipHandover) run(ctx context.Context) {
 	for pause := handoverEvery; wait.For(ctx, wait.ClockAlignedPause(pause)); {
 		pause = handoverEvery
-		if h.transferIfNeeded(ctx) {
+		if h.transferLeadershipIfNeeded(ctx) {
 			pause = handoverRetryAfter
 		}
 	}
 }
 
-// transferIfNeeded transfers leadership if there is a reason to. It returns true if it has done so,
-// or if this node cannot reach a server.
-func (h *handover) transferIfNeeded(ctx context.Context) bool {
+// transferLeadershipIfNeeded transfers leadership if there is a reason to. It returns true if it
+// has done so, or if this node cannot reach a server.
+func (h *leadershipHandover) transferLeadershipIfNeeded(ctx context.Context) bool {
 	state := h.report.Peers.Status()
 	if !cluster.IsLeader(state) {
-		h.resetLeaderState()
+		h.clearTimersAndProbeResults()
 		return false
 	}
-	return h.transferIfConfigIncomplete(ctx, state) || h.transferIfUnreachable(ctx, state)
+	return h.stepDownIfOwnConfigLacksTables(ctx, state) || h.stepDownIfKafkaOrDBUnreachable(ctx, state)
 }
 
-// transferIfConfigIncomplete transfers leadership if this node's config file omits a captured table
-// and another node's file omits fewer. It reports whether it has done so.
-func (h *handover) transferIfConfigIncomplete(ctx context.Context, state raftstate.Status) bool {
+// stepDownIfOwnConfigLacksTables transfers leadership if this node's config file omits a captured
+// table and another node's file omits fewer. It reports whether it has done so.
+func (h *leadershipHandover) stepDownIfOwnConfigLacksTables(ctx context.Context, state raftstate.Status) bool {
 	covered, lacks := cluster.CapturedTables(state.Pipelines), cluster.Tables{}
-	if !h.report.StreamsAllPipelines(state) {
-		lacks = h.report.Pipelines.UnconfiguredTables(covered)
+	if !h.report.AllPipelinesAreStreaming(state) {
+		lacks = h.report.Pipelines.TablesMissingFromConfig(covered)
 	}
 	if len(lacks) == 0 {
 		h.loggedObstacle = ""
 		return false
 	}
-	if time.Now().Before(h.askAgain) {
+	if time.Now().Before(h.nextConfigPoll) {
 		return false
 	}
-	h.askAgain = time.Now().Add(handoverRetryAfter)
+	h.nextConfigPoll = time.Now().Add(handoverRetryAfter)
 	voters := followerIDs(state)
 	replies := cluster.Poll[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskLacks, covered)
 	return h.transferToFirstEligible(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
@@ -136,10 +136,10 @@ func whyCannotTakeOver(id string, err error, lacks cluster.Tables) string {
 // transferToFirstEligible tries to transfer leadership to each voter in turn, and reports whether a
 // transfer succeeded. It skips the voters for which objectionTo returns a reason. If no transfer
 // succeeds, it logs all reasons, unless they are the same as last time.
-func (h *handover) transferToFirstEligible(ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string) bool {
+func (h *leadershipHandover) transferToFirstEligible(ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string) bool {
 	logged := &h.loggedObstacle
 	if why.Unreached != "" {
-		logged = &h.reachState.loggedObstacle
+		logged = &h.probes.loggedObstacle
 	}
 	problem, successor, attrs := why.logText()
 	var objections []string
@@ -163,10 +163,10 @@ func (h *handover) transferToFirstEligible(ctx context.Context, voters []string,
 	return false
 }
 
-func (h *handover) transferTo(ctx context.Context, to string, why handoverReason) error {
+func (h *leadershipHandover) transferTo(ctx context.Context, to string, why handoverReason) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	if _, err := cluster.SendRequest[bool](ctx, cluster.SenderTo(h.report.Peers, to), cluster.AskLead, why); err != nil {
+	if _, err := cluster.SendRequest[bool](ctx, cluster.NewNodeRequestSender(h.report.Peers, to), cluster.AskLead, why); err != nil {
 		return err
 	}
 	timeout := transferTimeout
@@ -185,15 +185,15 @@ func (h *handover) transferTo(ctx context.Context, to string, why handoverReason
 // awaitStepDown waits until this node is no longer the leader, and reports whether that happened
 // before ctx ended. A transfer that has timed out may still complete: at the timeout, raftstate
 // gives up waiting for this node's pipelines to stop, and transfers leadership anyway.
-func (h *handover) awaitStepDown(ctx context.Context) bool {
+func (h *leadershipHandover) awaitStepDown(ctx context.Context) bool {
 	return wait.Poll(ctx, cluster.LeaderPollInterval, func() bool { return !cluster.IsLeader(h.report.Peers.Status()) })
 }
 
 // recordIncomingTransfer records that the leader is about to transfer leadership to this node, and
 // why.
-func (h *handover) recordIncomingTransfer(ctx context.Context, why handoverReason) {
+func (h *leadershipHandover) recordIncomingTransfer(ctx context.Context, why handoverReason) {
 	if now := time.Now(); why.Unreached != "" {
-		h.reachState.chosen.Store(&now)
+		h.probes.chosen.Store(&now)
 		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach the database or Kafka",
 			"instead_of", why.From, "unreached", why.Unreached)
 		return

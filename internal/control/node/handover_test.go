@@ -42,7 +42,7 @@ func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 			}
 			n := f.nodes["a"]
 			s := n.handover
-			had := s.transferIfNeeded(t.Context())
+			had := s.transferLeadershipIfNeeded(t.Context())
 			if handsOver := len(tt.to) > 0 && f.refuses == nil; had != handsOver || !slices.Equal(f.transferred, tt.to) {
 				t.Errorf("got %t and transfers to %q, want %t and %q", had, f.transferred, handsOver, tt.to)
 			}
@@ -51,8 +51,8 @@ func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 				t.Errorf("got the log %q, want %q in it", log, tt.says)
 			}
 			if f.refuses != nil || len(tt.to) == 0 {
-				s.askAgain = time.Time{}
-				s.transferIfNeeded(t.Context()) // a repeated check logs nothing new
+				s.nextConfigPoll = time.Time{}
+				s.transferLeadershipIfNeeded(t.Context()) // a repeated check logs nothing new
 				if again := f.log.String(); strings.Count(again, "no other node can take over as leader") != strings.Count(log, "no other node can take over as leader") {
 					t.Errorf("got the log %q, want it said once", again)
 				}
@@ -66,7 +66,7 @@ func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 			}
 			// The new leader keeps the leadership, and the status says why the old one gave it up.
 			next := f.nodes[tt.to[0]]
-			if next.handover.transferIfNeeded(t.Context()) {
+			if next.handover.transferLeadershipIfNeeded(t.Context()) {
 				t.Errorf("node %s hands it back", tt.to[0])
 			}
 			if got := next.report.Status(t.Context()).Cluster.Nodes[0].Error; !strings.Contains(got, "the node's config file omits new of pipeline shop") {
@@ -76,16 +76,16 @@ func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 	}
 }
 
-func TestForget_RejectedIfAnotherNodeCapturesTable(t *testing.T) {
+func TestRemoveCapturedTable_RejectedIfAnotherNodesRulesStillCaptureIt(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {}, "b": {"t"}})
 	f.covered["shop"] = []string{"t"}
 	f.leader = "a"
-	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true})
+	_, err := f.nodes["a"].operator.ExecuteCommand(t.Context(), api.ForgetTable{Pipeline: "shop", Table: "t", DryRun: true})
 	if err == nil || !strings.Contains(err.Error(), "in the config file of node b, a table rule of pipeline shop still captures t") {
 		t.Errorf("got %v, want a refusal that names node b", err)
 	}
 	f.gone["b"] = true
-	if result, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true}); err != nil || result.Done {
+	if result, err := f.nodes["a"].operator.ExecuteCommand(t.Context(), api.ForgetTable{Pipeline: "shop", Table: "t", DryRun: true}); err != nil || result.Done {
 		t.Errorf("got %+v, %v, want it to be possible", result, err)
 	}
 }

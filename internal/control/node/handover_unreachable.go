@@ -22,9 +22,9 @@ const (
 	reachCheckInterval = 30 * time.Second
 )
 
-// reachState is what the leader remembers between its probes of Kafka and the databases. The probes
-// decide whether to transfer leadership to a node with better connectivity.
-type reachState struct {
+// connectivityProbeState is what the leader remembers between its probes of Kafka and the
+// databases. The probes decide whether to transfer leadership to a node with better connectivity.
+type connectivityProbeState struct {
 	since  map[string]time.Time      // when each pipeline was first seen not streaming
 	next   time.Time                 // when to probe again
 	chosen atomic.Pointer[time.Time] // when this node was made leader because it could reach them
@@ -34,29 +34,29 @@ type reachState struct {
 	loggedObstacle string
 }
 
-// transferIfUnreachable transfers leadership if a pipeline is waiting for servers that this node
-// cannot reach, to a node that can. It reports whether a server is unreachable. The new leader does
-// not transfer it back for the same reason while it reaches the servers.
-func (h *handover) transferIfUnreachable(ctx context.Context, state raftstate.Status) bool {
+// stepDownIfKafkaOrDBUnreachable transfers leadership if a pipeline is waiting for servers that
+// this node cannot reach, to a node that can. It reports whether a server is unreachable. The new
+// leader does not transfer it back for the same reason while it reaches the servers.
+func (h *leadershipHandover) stepDownIfKafkaOrDBUnreachable(ctx context.Context, state raftstate.Status) bool {
 	waiting := h.stalledPipelines()
 	if len(waiting) == 0 {
-		h.report.SetFailedProbe(nil)
-		h.reachState.loggedObstacle = ""
+		h.report.RecordUnreachableServers(nil)
+		h.probes.loggedObstacle = ""
 		return false
 	}
-	if time.Now().Before(h.reachState.next) {
+	if time.Now().Before(h.probes.next) {
 		return false
 	}
 	covered := cluster.CapturedTables(state.Pipelines)
 	mine := h.report.ProbeServers(ctx, covered)
 	missing := mine.UnreachableServers(waiting)
 	if len(missing) == 0 {
-		h.report.SetFailedProbe(nil)
-		h.reachState.next = time.Now().Add(reachCheckInterval)
+		h.report.RecordUnreachableServers(nil)
+		h.probes.next = time.Now().Add(reachCheckInterval)
 		return false
 	}
-	h.report.SetFailedProbe(&mine)
-	if chosen := h.reachState.chosen.Load(); chosen != nil && time.Since(*chosen) < reachCheckInterval {
+	h.report.RecordUnreachableServers(&mine)
+	if chosen := h.probes.chosen.Load(); chosen != nil && time.Since(*chosen) < reachCheckInterval {
 		return true
 	}
 	voters := followerIDs(state)
@@ -69,7 +69,7 @@ func (h *handover) transferIfUnreachable(ctx context.Context, state raftstate.St
 		if why := whyCannotTakeOver(id, r.Err, r.Answer.Lacks.Without(mine.Lacks)); why != "" {
 			return why
 		}
-		if lacks := mine.ServersBlockingTransfer(&r.Answer, waiting); len(lacks) > 0 {
+		if lacks := mine.ServersSuccessorCannotReach(&r.Answer, waiting); len(lacks) > 0 {
 			return fmt.Sprintf("node %s cannot reach %s", id, human.List(lacks))
 		}
 		return ""
@@ -79,13 +79,13 @@ func (h *handover) transferIfUnreachable(ctx context.Context, state raftstate.St
 
 // stalledPipelines returns the pipelines that have not streamed for reachCheckAfter although this
 // node leads, without those that have stopped or are paused.
-func (h *handover) stalledPipelines() (names []string) {
+func (h *leadershipHandover) stalledPipelines() (names []string) {
 	now, since := time.Now(), map[string]time.Time{}
-	for _, p := range h.report.Snapshots() {
-		if !status.MayWaitForServer(p.State) {
+	for _, p := range h.report.PipelineSnapshots() {
+		if !status.CouldBeBlockedOnKafkaOrDB(p.State) {
 			continue
 		}
-		first, known := h.reachState.since[p.Name]
+		first, known := h.probes.since[p.Name]
 		if !known {
 			first = now
 		}
@@ -94,13 +94,13 @@ func (h *handover) stalledPipelines() (names []string) {
 			names = append(names, p.Name)
 		}
 	}
-	h.reachState.since = since
+	h.probes.since = since
 	return names
 }
 
-// resetLeaderState clears the state that applies only while this node is the leader.
-func (h *handover) resetLeaderState() {
-	h.askAgain, h.loggedObstacle = time.Time{}, ""
-	h.reachState.since, h.reachState.next, h.reachState.loggedObstacle = nil, time.Time{}, ""
-	h.report.SetFailedProbe(nil)
+// clearTimersAndProbeResults clears the state that applies only while this node is the leader.
+func (h *leadershipHandover) clearTimersAndProbeResults() {
+	h.nextConfigPoll, h.loggedObstacle = time.Time{}, ""
+	h.probes.since, h.probes.next, h.probes.loggedObstacle = nil, time.Time{}, ""
+	h.report.RecordUnreachableServers(nil)
 }

@@ -38,7 +38,7 @@ func (f *fakeCluster) inspect(t *testing.T, id string, long time.Duration) (had 
 	t.Helper()
 	for until := time.Now().Add(long); time.Now().Before(until); {
 		pause := handoverEvery
-		if f.nodes[id].handover.transferIfNeeded(t.Context()) {
+		if f.nodes[id].handover.transferLeadershipIfNeeded(t.Context()) {
 			had, pause = true, handoverRetryAfter
 		}
 		time.Sleep(pause) //nolint:forbidigo // the bubble's time

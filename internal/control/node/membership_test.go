@@ -47,7 +47,7 @@ func TestMembership_ValidatesAddRemoveAndTransfer(t *testing.T) {
 			if f.nodes[asked] == nil {
 				continue
 			}
-			result, err := f.nodes[asked].operator.Operate(t.Context(), tt.command)
+			result, err := f.nodes[asked].operator.ExecuteCommand(t.Context(), tt.command)
 			var refusal *api.Refusal
 			switch {
 			case tt.code == 0 && (err != nil || !strings.Contains(result.Text, tt.says) || result.Done == strings.Contains(tt.name, "to say")):

@@ -31,25 +31,25 @@ import (
 // Node is one kafkasync process of the cluster.
 type Node struct {
 	cfg       *config.Config
-	parts     Parts
+	deps      Dependencies
 	log       *slog.Logger
 	raft      *raftstate.Node
 	web       *web.Server
 	report    *status.Collector
 	operator  *admin.Operator
-	handover  *handover
+	handover  *leadershipHandover
 	pipelines supervisor.Pipelines
 	slots     []*ephemeralSlot // dropped at exit
 	delays    *delays.Runner
 	stores    *leader.Leader
 	// the brokers' clock, estimated from the acknowledgements to all sinks
 	clock      *delayer.Clock
-	delayRules []raftstate.DelayRule // the topics and delays that the configured rules use
+	delayRules []raftstate.RedeliveryRule // the topics and delays that the configured rules use
 }
 
 // New checks the configuration and connects the parts of the node. It opens nothing.
-func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
-	n := &Node{cfg: cfg, parts: parts, log: log, clock: delayer.NewClock(time.Now)}
+func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error) {
+	n := &Node{cfg: cfg, deps: parts, log: log, clock: delayer.NewClock(time.Now)}
 	var metrics *web.Metrics
 	settings := parts.Raft
 	settings.Logger, settings.Answer = log, n.handlePeerRequest
@@ -68,7 +68,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.report = status.New(status.Config{
-		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.DelayedTopics,
+		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.TopicsWithRedelivery,
 		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,
 		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
 		PendingConfig: parts.PendingConfig,
@@ -77,8 +77,8 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 		Peers: n.raft, Membership: n.raft, Hold: n.raft.HoldLease, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
 		Reload: parts.Reload,
 	}
-	n.handover = &handover{report: n.report, transfer: n.raft.TransferLeadership, log: log}
-	metrics = web.NewMetrics(n.report.IsLeader, n.report.Snapshots, n.report.PipelineMetrics, n.delays.Metrics)
+	n.handover = &leadershipHandover{report: n.report, transfer: n.raft.TransferLeadership, log: log}
+	metrics = web.NewMetrics(n.report.IsLeader, n.report.PipelineSnapshots, n.report.PipelineMetrics, n.delays.Metrics)
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, web.NewStoreMetrics(n.report.StoreMetrics), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -90,7 +90,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 		return nil, fmt.Errorf("setting up HTTP: %w", err)
 	}
 	if parts.ListenHTTP == nil {
-		n.parts.ListenHTTP = n.web.Listen
+		n.deps.ListenHTTP = n.web.Listen
 	}
 	return n, nil
 }
@@ -112,7 +112,7 @@ func (n *Node) AwaitReady(ctx context.Context) {
 // leave their consumer groups. HTTP keeps serving until everything else has stopped.
 func (n *Node) Run(ctx context.Context) error {
 	// Listen first, so that a second process fails before it changes anything.
-	listener, err := n.parts.ListenHTTP(ctx)
+	listener, err := n.deps.ListenHTTP(ctx)
 	if err != nil {
 		return err
 	}
@@ -142,10 +142,10 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	stop()
 	pipelines.Wait()
-	if n.parts.Broker != nil && err == nil {
+	if n.deps.Broker != nil && err == nil {
 		services.Wait()
 		n.drainStores(ctx)
-		n.parts.Drained()
+		n.deps.Drained()
 	}
 	for _, slot := range n.slots {
 		services.Go(func() { slot.drop(ctx) })

@@ -12,30 +12,30 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// foreignWriterCheck warns, in a pipeline's first run in this process, if a pipeline from another
+// sharedTopicCheck warns, in a pipeline's first run in this process, if a pipeline from another
 // config file writes to its topics. Only the goroutine that executes the runs uses it.
-type foreignWriterCheck struct {
+type sharedTopicCheck struct {
 	cfg   *config.Config
 	check func(context.Context, []kafka.Topic) []kafkasync.Finding
 	log   *slog.Logger
 
-	fresh     bool // the pipeline has never run before
-	inspected bool
+	isNewPipeline bool // the pipeline has never run before
+	inspected     bool
 }
 
-// withFirstRunDetected wraps run to record whether the pipeline has run before.
-func (o *foreignWriterCheck) withFirstRunDetected(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withNewPipelineDetection wraps run to record whether the pipeline has run before.
+func (o *sharedTopicCheck) withNewPipelineDetection(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		o.fresh = lease.Position() == ""
+		o.isNewPipeline = lease.Position() == ""
 		return run(ctx, lease)
 	}
 }
 
-// warnOnce logs a warning if a pipeline from another config file wrote the latest messages in the
-// topics of these tables. For a pipeline that has never run, it blocks until the messages are read,
-// because the initial snapshot would soon bury them. Otherwise it reads them in the background, so
-// that a failover is not delayed.
-func (o *foreignWriterCheck) warnOnce(ctx context.Context, router *route.Router, tables []string) {
+// warnOnceIfOthersWriteTopics logs a warning if a pipeline from another config file wrote the
+// latest messages in the topics of these tables. For a pipeline that has never run, it blocks until
+// the messages are read, because the initial snapshot would soon bury them. Otherwise it reads them
+// in the background, so that a failover is not delayed.
+func (o *sharedTopicCheck) warnOnceIfOthersWriteTopics(ctx context.Context, router *route.Router, tables []string) {
 	if o.inspected {
 		return
 	}
@@ -53,7 +53,7 @@ func (o *foreignWriterCheck) warnOnce(ctx context.Context, router *route.Router,
 				"what", f.What, "why", f.Why, "fix", f.Fix)
 		}
 	}
-	if o.fresh {
+	if o.isNewPipeline {
 		warn()
 	} else {
 		go warn() // it ends with the run, or after 10 s

@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Parts holds a node's external dependencies and its timing. Tests replace them.
-type Parts struct {
+// Dependencies holds a node's external dependencies and its timing. Tests replace them.
+type Dependencies struct {
 	// NewSource returns the source of a pipeline, as database.New does.
 	NewSource func(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (database.Source, error)
 	// OpenSink opens the sink of a pipeline.
@@ -48,16 +48,16 @@ type Parts struct {
 	Reload func(context.Context, api.Reload) (api.Result, error)
 }
 
-// ProductionParts returns the real parts of the node that cfg describes.
-func ProductionParts(cfg *config.Config) Parts {
-	return Parts{
+// ProductionDependencies returns the real parts of the node that cfg describes.
+func ProductionDependencies(cfg *config.Config) Dependencies {
+	return Dependencies{
 		NewSource: database.New,
 		OpenSink: func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error) {
 			return openSink(ctx, cfg.Kafka, o, status)
 		},
 		ReachKafka: func(ctx context.Context) error { return kafka.CheckBrokersReachable(ctx, cfg.Kafka) },
 		CheckWriters: func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding {
-			return kafka.CheckWriters(ctx, cfg.Kafka, topics)
+			return kafka.CheckForOtherPipelinesOnTopics(ctx, cfg.Kafka, topics)
 		},
 		Groups:      kafka.NewGroups(cfg.Kafka),
 		StoreGroups: leader.NewKafkaGroups(cfg.Kafka),

@@ -26,13 +26,15 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 	case cluster.AskHistory:
 		return json.Marshal(n.report.History())
 	case cluster.AskAcknowledge:
-		return json.Marshal(n.operator.Delays.Acknowledge())
+		return json.Marshal(n.operator.Delays.AcknowledgeLostMessages())
 	case cluster.AskCommand:
 		return cluster.HandleRequest(q, func(f admin.Forwarded) (admin.Outcome, error) { return n.operator.ExecuteForwarded(ctx, f) })
 	case cluster.AskLacks:
-		return cluster.HandleRequest(q, func(c cluster.Tables) (cluster.Tables, error) { return n.report.Pipelines.UnconfiguredTables(c), nil })
+		return cluster.HandleRequest(q, func(c cluster.Tables) (cluster.Tables, error) {
+			return n.report.Pipelines.TablesMissingFromConfig(c), nil
+		})
 	case cluster.AskForget:
-		return cluster.HandleRequest(q, func(o api.Forget) (bool, error) {
+		return cluster.HandleRequest(q, func(o api.ForgetTable) (bool, error) {
 			p := n.pipelines.Find(o.Pipeline)
 			return p != nil && p.Captures(o.Table), nil
 		})

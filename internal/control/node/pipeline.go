@@ -20,9 +20,9 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withCurrentPublisherStored wraps runBackfills, which runs alongside the stream. While it runs,
-// current points to the publisher that it was given.
-func withCurrentPublisherStored(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
+// withPublisherExposedWhileRunning wraps runBackfills, which runs alongside the stream. While it
+// runs, current points to the publisher that it was given.
+func withPublisherExposedWhileRunning(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		current.Store(out)
 		defer current.Store(nil)
@@ -37,67 +37,67 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		return supervisor.Pipeline{}, err
 	}
 	log := n.log.With("pipeline", p.Name)
-	heals := !p.ByHand && backfill.Mode(p.Backfill.Mode) != backfill.Off
-	source, err := n.parts.NewSource(n.cfg, p, router, heals, log)
+	heals := !p.ByHand && backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
+	source, err := n.deps.NewSource(n.cfg, p, router, heals, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
-	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
+	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
 	wake := make(chan struct{}, 1)
 	beside, err := n.newBackfillRunner(p, router, source, stored, wake, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
 	var pipe *pipeline.Pipeline
-	writers := &foreignWriterCheck{cfg: n.cfg, check: n.parts.CheckWriters, log: log}
+	writers := &sharedTopicCheck{cfg: n.cfg, check: n.deps.CheckWriters, log: log}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
 	tracker := n.newDependencyTracker(p.Name, router, source, log)
-	for _, one := range append(router.DelayRules(), route.StoreDelayRule(n.cfg.Name)) {
-		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
+	for _, one := range append(router.RedeliveryRules(), route.RedeliveryRuleForStoreTables(n.cfg.Name)) {
+		n.delayRules = append(n.delayRules, raftstate.RedeliveryRule(one))
 	}
 	pipe, err = pipeline.New(pipeline.Config{
-		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withCurrentPublisherStored(outlet, withTableDefsReloaded(beside, router, source, log)),
-		QueueTouchQuery: newRelatedRowsBackfiller(stored, router, wake), Dependents: tracker,
+		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withPublisherExposedWhileRunning(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
+		QueueTouchQuery: newParentRowBackfillEnqueuer(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
-			if err := loadRelatedTableDefs(ctx, router, source); err != nil {
+			if err := loadSchemasForParentRepublish(ctx, router, source); err != nil {
 				return nil, err
 			}
-			writers.warnOnce(ctx, router, source.Tables())
+			writers.warnOnceIfOthersWriteTopics(ctx, router, source.Tables())
 			return topicNamesOf(router, source.Tables())
 		},
 		Carried: func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
-			return n.parts.OpenSink(ctx, kafka.Options{Logger: log, Appended: n.clock.Appended}, pipe.Status())
+			return n.deps.OpenSink(ctx, kafka.Options{Logger: log, Appended: n.clock.Appended}, pipe.Status())
 		},
-		CheckTopicsEvery: n.parts.Timing.CheckTopicsEvery,
+		CheckTopicsEvery: n.deps.Timing.CheckTopicsEvery,
 	})
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
 	formats := &schemas{}
-	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withTableTopicsReset(router, writers.withFirstRunDetected(pipe.Run)))
-	run = n.withPreviousProcessCleanup(run, p, source, log)
+	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withFreshTableToTopicMapping(router, writers.withNewPipelineDetection(pipe.Run)))
+	run = n.withStaleOffsetsAndSlotRemoved(run, p, source, log)
 	supervised := supervisor.Config{
-		Name: p.Name, Raft: n.raft, Run: n.withDelayRulesRegistered(run), Source: source, Status: pipe.Status(), Logger: n.log,
+		Name: p.Name, Raft: n.raft, Run: n.withRedeliveryRegisteredInRaft(run), Source: source, Status: pipe.Status(), Logger: n.log,
 		Siblings: func() supervisor.Pipelines { return n.pipelines },
 	}
 	if heals {
-		supervised.Recovery = &supervisor.Recovery{After: n.parts.Timing.RecoverAfter, ReachKafka: n.parts.ReachKafka}
+		supervised.Recovery = &supervisor.Recovery{After: n.deps.Timing.RecoverAfter, ReachKafka: n.deps.ReachKafka}
 	}
 	return supervisor.Pipeline{
 		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet,
 		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.newTableMatcher(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
-		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.FlushReconciliationRequests(); pipe.RequestCheckpoint() },
+		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.SaveQueuedReconciliationsNow(); pipe.RequestCheckpoint() },
 	}, nil
 }
 
-// withPreviousProcessCleanup wraps run to clear what the previous process left behind: the saved
-// offsets if the broker is embedded, and the replication slot under 'run --ephemeral'.
-func (n *Node) withPreviousProcessCleanup(
+// withStaleOffsetsAndSlotRemoved wraps run to clear what the previous process left behind: the
+// saved offsets if the broker is embedded, and the replication slot under 'run --ephemeral'.
+func (n *Node) withStaleOffsetsAndSlotRemoved(
 	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
 ) func(context.Context, pipeline.Lease) error {
 	if n.cfg.Embedded {
-		run = withSavedOffsetsCleared(run)
+		run = withOldBrokerOffsetsClearedOnce(run)
 	}
 	if n.cfg.Ephemeral && database.HasSlots(n.cfg, p) {
 		slot := &ephemeralSlot{source: db, log: log}
@@ -106,23 +106,24 @@ func (n *Node) withPreviousProcessCleanup(
 	return run
 }
 
-// withDelayRulesRegistered wraps run, which runs a pipeline, so that it first stores in Raft which
-// topics this node's rules redeliver after which delays. The cluster stops only those redeliveries
-// that no node has registered, so none of them is stopped while the pipeline is publishing.
-func (n *Node) withDelayRulesRegistered(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withRedeliveryRegisteredInRaft wraps run, which runs a pipeline, so that it first stores in Raft
+// which topics this node's rules redeliver after which delays. The cluster stops only those
+// redeliveries that no node has registered, so none of them is stopped while the pipeline is
+// publishing.
+func (n *Node) withRedeliveryRegisteredInRaft(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		if err := n.raft.RegisterDelayRules(ctx, n.delayRules); err != nil {
+		if err := n.raft.RegisterRedeliveryRules(ctx, n.delayRules); err != nil {
 			return fmt.Errorf("registering the topics that use delay messages: %w", err)
 		}
 		return run(ctx, lease)
 	}
 }
 
-// withTableTopicsReset wraps run so that the router first forgets which table used which topic in
-// earlier runs, because tables may have been renamed or dropped since.
-func withTableTopicsReset(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withFreshTableToTopicMapping wraps run so that the router first forgets which table used which
+// topic in earlier runs, because tables may have been renamed or dropped since.
+func withFreshTableToTopicMapping(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		router.BeginRun(func() []string { return cluster.TableNames(lease.CapturedTables()) })
+		router.ResetTopicReservations(func() []string { return cluster.TableNames(lease.CapturedTables()) })
 		return run(ctx, lease)
 	}
 }

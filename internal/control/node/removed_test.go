@@ -17,16 +17,16 @@ import (
 func TestRenamedPipeline_RecordsMissedChangesAndListsOldNameUntilDropped(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	n.Write(t, 1, true)
+	n.CommitRow(t, 1, true)
 	n.Stop()
-	n.Write(t, 2, false)
-	if err := n.Source.Release(t.Context()); err != nil { // the fake source has only one slot
+	n.CommitRow(t, 2, false)
+	if err := n.Source.DropSlot(t.Context()); err != nil { // the fake source has only one slot
 		t.Fatal(err)
 	}
 	n.Name = "store"
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
-	n.Write(t, 3, true)
+	n.CommitRow(t, 3, true)
 
 	const cause = "the table's previous pipeline, shop, was renamed or removed from the config file"
 	want := []source.Gap{
@@ -52,13 +52,13 @@ func TestRenamedPipeline_RecordsMissedChangesAndListsOldNameUntilDropped(t *test
 	if all := n.NewStatusCollector().PipelineMetrics(); !all["shop"].Removed || all["store"].Removed {
 		t.Errorf("got the metrics %+v, want the old pipeline, and only that, as removed", all)
 	}
-	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.State("shop").Position != "memory:1" {
+	if got := n.MustExecute(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.State("shop").Position != "memory:1" {
 		t.Errorf("got %+v, want a plan", got)
 	}
 	n.Source.Left = []string{"DROP PUBLICATION p;"}
 	f := newFakeCluster(map[string][]string{"b": nil}) // its file still has the old pipeline
 	n.Peers = mixedPeers{n.Raft, fakePeers{f, "b"}}
-	if got := n.Command(t, api.Drop{Pipeline: "shop"}); !got.Done || !reflect.DeepEqual(got.Left, n.Source.Left) || got.Text != "Pipeline shop was dropped." {
+	if got := n.MustExecute(t, api.Drop{Pipeline: "shop"}); !got.Done || !reflect.DeepEqual(got.Left, n.Source.Left) || got.Text != "Pipeline shop was dropped." {
 		t.Errorf("got %+v, want it dropped, and what is left to do", got)
 	}
 	if !strings.Contains(f.log.String(), `the pipeline will not run on this node" node=b`) {

@@ -36,7 +36,7 @@ func (s *schemas) withRegistryEncoders(cfg schema.Config, p config.Pipeline, rou
 			}
 			s.registry.Store(registry)
 		}
-		router.SetSchemaEncoderFactory(func(p route.Payload) (route.Encoder, error) { return registry.Encoder(ctx, &p) })
+		router.SetSchemaEncoderFactory(func(p route.PayloadLayout) (route.Encoder, error) { return registry.Encoder(ctx, &p) })
 		return run(ctx, lease)
 	}
 }

@@ -49,20 +49,22 @@ type unused struct {
 }
 
 func newSimDatabase() *simDatabase {
-	log, tables := sourcetest.NewMemory(100, nil).InSchema("public"), sourcetest.NewMemory(100, nil).InSchema("public")
+	log, tables := sourcetest.NewMemory(100, nil).WithSchemaPrefix("public"), sourcetest.NewMemory(100, nil).WithSchemaPrefix("public")
 	return &simDatabase{Memory: log, tables: tables, items: map[int64]string{}}
 }
 
-func (*simDatabase) Tables() []string                                                 { return []string{"public.items", "public.order_lines"} }
-func (*simDatabase) CheckReachable(context.Context) error                             { return nil }
-func (*simDatabase) CaptureProblems() map[string]error                                { return nil }
-func (*simDatabase) RetainedBytes() int64                                             { return 0 }
-func (*simDatabase) UnpublishUnwritableTables(context.Context, source.Position) error { return nil }
-func (*simDatabase) RequireOwnSlot(context.Context, source.Position) error            { return nil }
-func (*simDatabase) DropOldSlotsSQL(context.Context) ([]string, error)                { return nil, nil }
-func (*simDatabase) Close(context.Context)                                            {}
-func (d *simDatabase) Read(ctx context.Context) (source.Reader, error)                { return d.tables.Read(ctx) }
-func (d *simDatabase) Documents(q source.Query) source.Documents                      { return simDocuments{d, q.SQL} }
+func (*simDatabase) Tables() []string                                                     { return []string{"public.items", "public.order_lines"} }
+func (*simDatabase) CheckReachable(context.Context) error                                 { return nil }
+func (*simDatabase) CaptureProblems() map[string]error                                    { return nil }
+func (*simDatabase) RetainedBytes() int64                                                 { return 0 }
+func (*simDatabase) UnpublishTablesWithFailingDML(context.Context, source.Position) error { return nil }
+func (*simDatabase) RequireOwnSlot(context.Context, source.Position) error                { return nil }
+func (*simDatabase) DropOldSlotsSQL(context.Context) ([]string, error)                    { return nil, nil }
+func (*simDatabase) Close(context.Context)                                                {}
+func (d *simDatabase) Read(ctx context.Context) (source.Reader, error)                    { return d.tables.Read(ctx) }
+func (d *simDatabase) NewDocumentReader(q source.Query) source.Documents {
+	return simDocuments{d, q.SQL}
+}
 
 func (*simDatabase) CheckLogRetained(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
 	return source.RetainedLog{Bytes: -1}, nil
@@ -169,14 +171,14 @@ func (d *simDatabase) evaluate(query string) (map[string]string, error) {
 	return result, nil
 }
 
-func (d *simDatabase) Columns(_ context.Context, q source.Query) ([]source.ResultColumn, error) {
+func (d *simDatabase) ResultColumns(_ context.Context, q source.Query) ([]source.ResultColumn, error) {
 	if _, err := d.evaluate(q.SQL); err != nil {
 		return nil, err
 	}
 	return []source.ResultColumn{{Name: "id", Key: true}, {Name: "name"}}, nil
 }
 
-func (d *simDatabase) Trace(_ context.Context, q source.Query) (*source.Trace, error) {
+func (d *simDatabase) AnalyzeDependencies(_ context.Context, q source.Query) (*source.Trace, error) {
 	if _, err := d.evaluate(q.SQL); err != nil {
 		return nil, err
 	}
@@ -193,10 +195,10 @@ func (d *simDatabase) Trace(_ context.Context, q source.Query) (*source.Trace, e
 	return trace, nil
 }
 
-func (d *simDatabase) MarkLogEnd(context.Context, source.Position) (func(source.Position) bool, error) {
-	committed, err := d.Changes(d.EndPosition())
+func (d *simDatabase) NewCaughtUpCheck(context.Context, source.Position) (func(source.Position) bool, error) {
+	committed, err := d.CountChangesBefore(d.EndPosition())
 	return func(p source.Position) bool {
-		read, err := d.Changes(p)
+		read, err := d.CountChangesBefore(p)
 		return err == nil && read >= committed
 	}, err
 }

@@ -169,7 +169,7 @@ func TestRestart_AfterCrashWritesOnlyChangedDocuments(t *testing.T) {
 			s.stopWithUnappliedChanges(func() { s.change(6) })
 			got := s.countWritesDuring(func() {
 				s.start()
-				if except := s.waits(api.WaitStore{}); len(except) > 0 || !maps.Equal(s.target.visible(kind == receiver), s.documents(allItems)) {
+				if except := s.waits(api.WaitForStore{}); len(except) > 0 || !maps.Equal(s.target.visible(kind == receiver), s.documents(allItems)) {
 					s.t.Errorf("got stale documents after a wait, or the exceptions %q", except)
 				}
 			})
@@ -191,7 +191,7 @@ func TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince(t *testing.T) {
 	})
 }
 
-func TestRestartTests_DetectPlantedBugThatTrustsStaleCleanShutdownMarker(t *testing.T) {
+func TestMutation_TrustingStaleCleanStopMarkerFailsRestartTests(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	patch.AssertTestsFail(t, "../../store/record/testdata/trust_stale_mark.patch", []string{"."},
 		"TestRestart_AfterCrashWritesOnlyChangedDocuments", "TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince")
@@ -224,7 +224,7 @@ func TestRestart_ReconcilesStoreIfEmbeddedBrokerFailedOrMessagesExpired(t *testi
 }
 
 // The second stop is clean, and interrupts the pass.
-func TestRestart_StoreReconciliationIsRateLimitedAndSurvivesCleanStop(t *testing.T) {
+func TestRestart_RateLimitedStoreRepairContinuesAfterGracefulRestart(t *testing.T) {
 	simulateEmbedded(t, index, "10", func(s *simEmbedded) {
 		s.stopWithUnappliedChanges(func() { s.change(6) })
 		for range 2 {
@@ -238,18 +238,18 @@ func TestRestart_StoreReconciliationIsRateLimitedAndSurvivesCleanStop(t *testing
 	})
 }
 
-func TestRestart_DeletesReadFromLogDoNotTriggerMassDeleteGuard(t *testing.T) {
+func TestRestart_MassDeleteNeedsConfirmationUnlessReplayedFromWAL(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
 		before := s.documents(allItems)
 		s.stopWithUnappliedChanges(func() { s.db.Commit(steps(sourcetest.Delete, 11, storeRows, "")) })
 		s.start()
 		var failure api.Failure
-		s.request("a", http.MethodPost, "/api/stores/search/wait", api.WaitStore{}, &failure)
+		s.request("a", http.MethodPost, "/api/stores/search/wait", api.WaitForStore{}, &failure)
 		if !strings.Contains(failure.Error, "not deleted yet") {
 			s.t.Errorf("store wait: got %q, want the hold", failure.Error)
 		}
 		s.keeps(before, time.Minute)
-		s.request("a", http.MethodPost, "/api/stores/search/adopt", api.SteerStore{}, &failure)
+		s.request("a", http.MethodPost, "/api/stores/search/adopt", api.ManageStore{}, &failure)
 		s.follows(time.Minute, allItems)
 	})
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {

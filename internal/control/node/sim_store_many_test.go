@@ -88,7 +88,7 @@ func (s *simStoreCluster) checkWaitReturnsPromptly(deleted int64) {
 	s.t.Helper()
 	s.change(deleted)
 	began := time.Now()
-	s.waits(api.WaitStore{})
+	s.waits(api.WaitForStore{})
 	if took := time.Since(began); !maps.Equal(s.target.visible(false), s.documents(allItems)) || took > 300*time.Millisecond {
 		s.t.Errorf("got stale documents, or a wait of %s", took)
 	}

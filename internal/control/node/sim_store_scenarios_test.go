@@ -26,7 +26,7 @@ func TestStore_LoadsTableAndAppliesChanges(t *testing.T) {
 
 // At its first start the pipeline sends all rows anyway. A store that requested them again would
 // load each row twice.
-func TestStore_InitialLoadReusesInitialSnapshot(t *testing.T) {
+func TestStore_OfNewPipelineLoadsFromItsSnapshotWithoutRequestingRowsAgain(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 10, loading: true}, func(s *simStoreCluster) {
 		s.shows(time.Minute, "a part of the rows", func(one api.Store) bool { return one.Filling != nil && one.Documents > 0 })
 		s.change(6)
@@ -97,7 +97,7 @@ func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
 	})
 }
 
-func TestStore_RecoversDeletesAfterLostSlot(t *testing.T) {
+func TestStore_AppliesDeletesMissedWhileReplicationSlotWasLost(t *testing.T) {
 	simulateEach(t, []targetKind{index, receiver}, func(s *simStoreCluster) {
 		s.loseSlotBefore(func() { s.change(6) })
 		s.waitsWith(time.Second, "no changes reach the store")
@@ -158,7 +158,7 @@ func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
 		s.target.edit("999", []byte(`{"id":999,"name":"by hand"}`))
 		verify := func(id int, repair bool, want record.Counts) {
 			s.t.Helper()
-			s.order("stores/search/verify", api.SteerStore{Repair: repair})
+			s.order("stores/search/verify", api.ManageStore{Repair: repair})
 			got := s.shows(time.Minute, "the result", func(one api.Store) bool {
 				return one.Verification != nil && one.Verification.ID == id && !one.Verification.IsRunning()
 			}).Verification.Counts
@@ -190,20 +190,20 @@ func TestStore_ReindexesOnceChangedQueryIsValid(t *testing.T) {
 	})
 }
 
-func TestStore_QueryWithFarFewerRowsNeedsConfirmation(t *testing.T) {
+func TestStore_NewQueryThatDropsMostDocumentsWaitsForOperatorApproval(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache, receiver}, func(s *simStoreCluster) {
 		before := s.documents(allItems)
 		s.deploy(fewItems)
 		s.waitsWith(time.Minute, "kafkasync store adopt search")
 		s.keeps(before, 20*time.Second) // until the leader has forgotten the former process
 		if s.target.kind != index {
-			if refusal := s.command("stores/search/wait", api.WaitStore{}); !strings.Contains(refusal, "cannot catch up automatically") {
+			if refusal := s.command("stores/search/wait", api.WaitForStore{}); !strings.Contains(refusal, "cannot catch up automatically") {
 				s.t.Errorf("store wait: got %q, want that it fails immediately", refusal)
 			}
 		}
 		s.change(6)
 		s.equals(time.Second, allItems)
-		s.order("stores/search/adopt", api.SteerStore{})
+		s.order("stores/search/adopt", api.ManageStore{})
 		s.follows(time.Minute, fewItems)
 	})
 }
@@ -221,11 +221,11 @@ func TestStore_NewQueryKeepsLiveIndexCurrentAfterColumnRename(t *testing.T) {
 	})
 }
 
-func TestReconciliation_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
+func TestStore_PicksUpMaterializedViewRefreshButMassDeleteNeedsApproval(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.change(6)
 		// Drain the topic, so that no pending message can pick up the refresh.
-		s.order("stores/search/wait", api.WaitStore{})
+		s.order("stores/search/wait", api.WaitForStore{})
 		s.db.refreshView(storeRows - 10)
 		s.equals(20*time.Second, viewedItems)
 
@@ -235,7 +235,7 @@ func TestReconciliation_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
 			return one.Reconciliation != nil && one.Reconciliation.HeldDeletes == int64(len(before)-1)
 		})
 		s.keeps(before, 20*time.Second)
-		s.order("stores/search/verify", api.SteerStore{Repair: true})
+		s.order("stores/search/verify", api.ManageStore{Repair: true})
 		s.equals(20*time.Second, viewedItems)
 
 		for range 2 { // one adopt lifts one hold
@@ -244,7 +244,7 @@ func TestReconciliation_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
 			sleep(2 * record.PassGap) // a pass counts the documents
 			s.db.refreshView(1)
 			s.keeps(before, 20*time.Second)
-			s.order("stores/search/adopt", api.SteerStore{})
+			s.order("stores/search/adopt", api.ManageStore{})
 			s.equals(20*time.Second, viewedItems)
 		}
 	})
@@ -254,7 +254,7 @@ func TestReconciliation_StartsIfChangeCannotBeMappedToDocuments(t *testing.T) {
 	for _, kind := range []targetKind{index, receiver} {
 		t.Run(kind.name, func(t *testing.T) {
 			simulateStore(t, storeSetup{kind: kind, query: itemsAndLine}, func(s *simStoreCluster) {
-				s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 2, "another line")}})
+				s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2, "another line")}})
 				s.follows(30*time.Second, itemsAndLine)
 			})
 		})

@@ -130,7 +130,7 @@ func (s *simStoreCluster) startProcess(query string) {
 		s.t.Fatal(err)
 	}
 	p.Process = process
-	process.Parts = worker.Parts{
+	process.Parts = worker.ExternalSystems{
 		NewLoader: func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (database.Loader, error) {
 			return database.Loader{Loader: s.db, Tracer: s.db}, nil
 		},
@@ -171,7 +171,7 @@ func (s *simStoreCluster) stopProcesses() {
 	for _, p := range s.processes {
 		p.stop()
 	}
-	for _, wrong := range s.kafka.topics.Violations() {
+	for _, wrong := range s.kafka.topics.ClientAPIMisuses() {
 		s.t.Error(wrong)
 	}
 }
@@ -196,7 +196,7 @@ func (s *simStoreCluster) crashLeader() {
 // steps returns a step for each item from first to last.
 func steps(kind sourcetest.Kind, first, last int64, name string) (tx sourcetest.Tx) {
 	for id := first; id <= last; id++ {
-		tx = append(tx, sourcetest.Step{Kind: kind, Row: sourcetest.Item(id, name)})
+		tx = append(tx, sourcetest.Step{Kind: kind, Row: sourcetest.ItemRow(id, name)})
 	}
 	return tx
 }
@@ -287,7 +287,7 @@ func (s *simStoreCluster) keeps(want map[string]string, d time.Duration) {
 // reindexes starts a reindex, and waits until the new index has some documents.
 func (s *simStoreCluster) reindexes() {
 	s.t.Helper()
-	s.order("stores/search/rebuild", api.SteerStore{})
+	s.order("stores/search/rebuild", api.ManageStore{})
 	s.until(10*time.Second, "a new index that is loading", func() bool {
 		hidden := s.target.hidden()
 		return len(hidden) == 1 && hidden[0] > 0 && hidden[0] < storeRows/2

@@ -25,7 +25,7 @@ func TestStoreWait_MakesEarlierCommitsSearchable(t *testing.T) {
 			for _, id := range []string{"a", "b", "c"}[:1+round%3] {
 				callers.Go(func() {
 					var result api.Result
-					s.request(id, http.MethodPost, "/api/stores/search/wait", api.WaitStore{}, &result)
+					s.request(id, http.MethodPost, "/api/stores/search/wait", api.WaitForStore{}, &result)
 					if found := s.target.visible(false); !result.Done || !maps.Equal(found, want) {
 						s.t.Errorf("round %d: got %+v, and then %s among %d documents, want %s among %d",
 							round, result, found["1"], len(found), want["1"], len(want))
@@ -38,7 +38,7 @@ func TestStoreWait_MakesEarlierCommitsSearchable(t *testing.T) {
 }
 
 // waits sends a wait that must succeed, and returns its exceptions.
-func (s *simStoreCluster) waits(request api.WaitStore) []string {
+func (s *simStoreCluster) waits(request api.WaitForStore) []string {
 	s.t.Helper()
 	var result api.Result
 	if s.request("a", http.MethodPost, "/api/stores/search/wait", request, &result); !result.Done {
@@ -51,9 +51,9 @@ func TestStoreWait_WaitsForReconciliationIfChangeCannotBeMappedToDocuments(t *te
 	for _, query := range []string{itemsAndLine, viewedItems} {
 		simulateStore(t, storeSetup{query: query}, func(s *simStoreCluster) {
 			for round := range int64(3) {
-				s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 2+round, fmt.Sprint("line ", round))}})
+				s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2+round, fmt.Sprint("line ", round))}})
 				s.db.refreshView(storeRows - 1 - round)
-				began, except := time.Now(), s.waits(api.WaitStore{})
+				began, except := time.Now(), s.waits(api.WaitForStore{})
 				if took := time.Since(began); !maps.Equal(s.target.visible(false), s.documents(query)) || took > time.Second {
 					s.t.Errorf("%s: got stale documents, or a wait of %s", query, took)
 				}
@@ -65,29 +65,29 @@ func TestStoreWait_WaitsForReconciliationIfChangeCannotBeMappedToDocuments(t *te
 	}
 }
 
-func TestStoreWait_WaitsForHTTPStoreReconciliationOnlyIfStrict(t *testing.T) {
+func TestStoreWait_WaitsForFullResyncOfHTTPTargetOnlyWithStrictFlag(t *testing.T) {
 	simulateStore(t, storeSetup{kind: receiver, query: itemsAndLine}, func(s *simStoreCluster) {
-		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 2, "another line")}})
-		if got := s.waits(api.WaitStore{}); len(got) != 1 {
+		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2, "another line")}})
+		if got := s.waits(api.WaitForStore{}); len(got) != 1 {
 			s.t.Errorf("got %q, want the pass as an exception", got)
 		}
-		if got := s.waits(api.WaitStore{Strict: true}); len(got) != 0 {
+		if got := s.waits(api.WaitForStore{Strict: true}); len(got) != 0 {
 			s.t.Errorf("got %q from a strict wait, want no exception", got)
 		}
 		s.equals(0, itemsAndLine)
 	})
 }
 
-func TestStoreWait_RetryResumesSlowReconciliation(t *testing.T) {
+func TestStoreWait_ClientRetryWaitsForRunningResyncInsteadOfStartingAnother(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true}, func(s *simStoreCluster) {
 		s.follows(10*time.Minute, viewedItems)
 		s.db.refreshView(storeRows - 1)
 		began := time.Now()
-		if got := s.command("stores/search/wait", api.WaitStore{Strict: true}); !strings.Contains(got, "still waiting for a reconciliation pass") {
+		if got := s.command("stores/search/wait", api.WaitForStore{Strict: true}); !strings.Contains(got, "still waiting for a reconciliation pass") {
 			s.t.Fatalf("got %q, want a timeout", got)
 		}
 		s.db.refreshView(storeRows - 2) // another pass would take another 30 s
-		s.waits(api.WaitStore{Strict: true, WaitedSeconds: time.Since(began).Seconds() + 0.001})
+		s.waits(api.WaitForStore{Strict: true, WaitedSeconds: time.Since(began).Seconds() + 0.001})
 		if got := len(s.target.visible(true)); got != storeRows-1 {
 			s.t.Errorf("got %d documents, want those at the time of the first attempt", got)
 		}
@@ -97,8 +97,8 @@ func TestStoreWait_RetryResumesSlowReconciliation(t *testing.T) {
 func TestStoreWait_WaitsForRunningReindex(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
 		former := s.servedGeneration()
-		s.order("stores/search/rebuild", api.SteerStore{})
-		if s.waits(api.WaitStore{}); s.servedGeneration() == former {
+		s.order("stores/search/rebuild", api.ManageStore{})
+		if s.waits(api.WaitForStore{}); s.servedGeneration() == former {
 			s.t.Error("got the former index, want the new one")
 		}
 	})
@@ -107,11 +107,11 @@ func TestStoreWait_WaitsForRunningReindex(t *testing.T) {
 func TestStoreWait_FailsWhileMassDeleteAwaitsConfirmation(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.db.refreshView(1)
-		if got := s.command("stores/search/wait", api.WaitStore{}); !strings.Contains(got, "no longer returns 199 documents") {
+		if got := s.command("stores/search/wait", api.WaitForStore{}); !strings.Contains(got, "no longer returns 199 documents") {
 			s.t.Errorf("got %q, want the delete guard's message", got)
 		}
-		s.order("stores/search/adopt", api.SteerStore{})
-		s.waits(api.WaitStore{})
+		s.order("stores/search/adopt", api.ManageStore{})
+		s.waits(api.WaitForStore{})
 		s.equals(0, viewedItems)
 	})
 }
@@ -119,7 +119,7 @@ func TestStoreWait_FailsWhileMassDeleteAwaitsConfirmation(t *testing.T) {
 func TestStoreWait_BlamesAPausedPipelineDuringTheInitialLoad(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 1, loading: true}, func(s *simStoreCluster) {
 		s.order("pipelines/shop/pause", api.Pause{})
-		if got := s.command("stores/search/wait", api.WaitStore{}); !strings.Contains(got, "cannot catch up automatically: pipeline shop is paused") {
+		if got := s.command("stores/search/wait", api.WaitForStore{}); !strings.Contains(got, "cannot catch up automatically: pipeline shop is paused") {
 			s.t.Errorf("got %q, want the pipeline named at once", got)
 		}
 	})
@@ -132,7 +132,7 @@ func TestBackgroundReconciliation_RepairsUnloggedChange(t *testing.T) {
 		s.shows(time.Second, "drift", func(one api.Store) bool { return one.Drift != nil && one.Drift.Documents == 2 && one.Drift.Recent })
 
 		s.db.commitUnlogged(steps(sourcetest.Update, 3, 3, "unseen"))
-		s.waits(api.WaitStore{}) // a wait no longer trusts the messages
+		s.waits(api.WaitForStore{}) // a wait no longer trusts the messages
 		s.equals(0, allItems)
 	})
 }

@@ -226,7 +226,7 @@ func (c *targetClient) Count(_ context.Context, generation string) (n int64, err
 	return n, err
 }
 
-func (c *targetClient) Refresh(ctx context.Context, generation string) error {
+func (c *targetClient) FetchCommittedOffsets(ctx context.Context, generation string) error {
 	if latency := time.Duration(c.refreshLatency.Load()); latency > 0 && !wait.For(ctx, latency) {
 		return context.Cause(ctx)
 	}

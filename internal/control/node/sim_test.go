@@ -78,7 +78,7 @@ pipelines:
     ` + keys
 	// The sweep of a table that is empty after a loss waits for an hour.
 	s.insert(1)
-	s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 1, "a line")}})
+	s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 1, "a line")}})
 	return s
 }
 
@@ -116,8 +116,8 @@ func (s *simCluster) start(ids ...string) {
 	synctest.Wait()
 }
 
-func (s *simCluster) parts(cfg *config.Config) node.Parts {
-	parts := node.ProductionParts(cfg)
+func (s *simCluster) parts(cfg *config.Config) node.Dependencies {
+	parts := node.ProductionDependencies(cfg)
 	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source, error) {
 		return s.db, nil
 	}
@@ -230,7 +230,7 @@ func healthy(status api.Status) bool {
 func (s *simCluster) insert(rows int) {
 	for range rows {
 		s.lastID++
-		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(s.lastID, "an item")}})
+		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.ItemRow(s.lastID, "an item")}})
 	}
 }
 
@@ -263,7 +263,7 @@ func (s *simCluster) loseSlot() {
 func (s *simCluster) loseSlotBefore(write func()) {
 	s.t.Helper()
 	s.db.Disconnect()
-	if err := s.db.Release(s.t.Context()); err != nil {
+	if err := s.db.DropSlot(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
 	write()

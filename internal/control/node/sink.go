@@ -18,7 +18,7 @@ type pipelineSink struct {
 
 func openSink(ctx context.Context, cfg kafka.Config, o kafka.Options, status *pipeline.Status) (sink.Sink, error) {
 	s := &kafkaStall{status: status, log: o.Logger}
-	o.Notify = s.notify
+	o.Notify = s.updateStatusAndLog
 	opened, err := kafka.Open(ctx, cfg, o)
 	if err != nil {
 		return nil, err
@@ -42,10 +42,10 @@ type kafkaStall struct {
 	closing bool
 }
 
-// notify is called with the error while the sink waits for Kafka, and with nil afterwards, also if
-// it is closed meanwhile. Each call updates the status, but only the beginning and the end of a
-// wait are logged: the error's text changes from second to second.
-func (s *kafkaStall) notify(err error) {
+// updateStatusAndLog is called with the error while the sink waits for Kafka, and with nil
+// afterwards, also if it is closed meanwhile. Each call updates the status, but only the beginning
+// and the end of a wait are logged: the error's text changes from second to second.
+func (s *kafkaStall) updateStatusAndLog(err error) {
 	s.status.SetStallError(err)
 	if s.waiting == (err != nil) {
 		return

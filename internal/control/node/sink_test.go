@@ -16,7 +16,7 @@ func TestKafkaStall_LogsOnceAndUpdatesStatusEachTime(t *testing.T) {
 	status := pipeline.NewStatus("shop")
 	status.SetState(pipeline.Streaming, nil)
 	told := &kafkaStall{status: status, log: slog.New(slog.NewTextHandler(&said, nil))}
-	notify := told.notify
+	notify := told.updateStatusAndLog
 	lines := func() int { return strings.Count(said.String(), "msg=") }
 	for outage := 1; outage <= 2; outage++ {
 		for _, err := range []error{errors.New("acknowledged nothing for 1s"), errors.New("unreachable"), errors.New("unreachable")} {

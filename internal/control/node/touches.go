@@ -21,11 +21,11 @@ import (
 // related rows) was altered.
 const describeEvery = 10 * time.Second
 
-// newRelatedRowsBackfiller returns the function that stores a backfill of the rows related to a
+// newParentRowBackfillEnqueuer returns the function that stores a backfill of the rows related to a
 // changed row (see the touches setting), and wakes the backfill runner.
-func newRelatedRowsBackfiller(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.RelatedRowQuery) error {
-	return func(ctx context.Context, l route.RelatedRowQuery) error {
-		if err := backfill.QueueRelatedRowsBackfill(ctx, store, router, l); err != nil {
+func newParentRowBackfillEnqueuer(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.FanOutQuery) error {
+	return func(ctx context.Context, l route.FanOutQuery) error {
+		if err := backfill.QueueFanOutBackfill(ctx, store, router, l); err != nil {
 			return err
 		}
 		select {
@@ -36,26 +36,26 @@ func newRelatedRowsBackfiller(store backfill.Repository, router *route.Router, w
 	}
 }
 
-// loadRelatedTableDefs gives the router the table definitions that it needs to republish a parent
-// row when a child row changes (the touches setting). With these definitions, the router can build
-// most parent messages without querying the database.
-func loadRelatedTableDefs(ctx context.Context, router *route.Router, db database.Source) error {
-	if !router.HasRelatedRowRules() {
+// loadSchemasForParentRepublish gives the router the table definitions that it needs to republish a
+// parent row when a child row changes (the touches setting). With these definitions, the router can
+// build most parent messages without querying the database.
+func loadSchemasForParentRepublish(ctx context.Context, router *route.Router, db database.Source) error {
+	if !router.HasFanOutRules() {
 		return nil
 	}
-	described, err := db.Describe(ctx, router.TablesInRelatedRowRules(db.Tables()))
+	described, err := db.Describe(ctx, router.FanOutSourceAndTargetTables(db.Tables()))
 	if err != nil {
 		return fmt.Errorf("reading the table definitions for the touches setting: %w", err)
 	}
-	router.Describe(described)
+	router.SetTableDefinitions(described)
 	return nil
 }
 
-// withTableDefsReloaded wraps runBackfills, which runs alongside the stream, so that the
+// withPeriodicTableSchemaReload wraps runBackfills, which runs alongside the stream, so that the
 // definitions of altered tables are reloaded while it runs.
-func withTableDefsReloaded(runBackfills func(context.Context, *pipeline.BackfillPublisher) error, router *route.Router, db database.Source, log *slog.Logger,
+func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.BackfillPublisher) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.BackfillPublisher) error {
-	if !router.HasRelatedRowRules() {
+	if !router.HasFanOutRules() {
 		return runBackfills
 	}
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
@@ -69,7 +69,7 @@ func withTableDefsReloaded(runBackfills func(context.Context, *pipeline.Backfill
 				if outdated = router.ReadAndClearSchemaChanged() || outdated; !outdated {
 					continue
 				}
-				err := loadRelatedTableDefs(ctx, router, db)
+				err := loadSchemasForParentRepublish(ctx, router, db)
 				outdated = err != nil
 				if outdated && ctx.Err() == nil {
 					log.WarnContext(ctx, "the table definitions for the touches setting could not be reloaded; "+
@@ -86,8 +86,8 @@ func withTableDefsReloaded(runBackfills func(context.Context, *pipeline.Backfill
 // stream.
 func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.BackfillPublisher) error, error) {
 	runner, err := backfill.New(backfill.Config{
-		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
-		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill, Children: storeRecords{n, p.Name}.readsChildTables,
+		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
+		Refresh: router.PeriodicBackfillInterval, Timing: n.deps.Timing.Backfill, Children: storeStateOfPipeline{n, p.Name}.groupIndexesInheritingTables,
 		Again: func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
 	})
 	if err != nil {

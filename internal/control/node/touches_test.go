@@ -13,7 +13,7 @@ import (
 
 // The error of the wrapped function is what ends the run, so the wrapper must not wait for the run
 // to end.
-func TestWithTableDefsReloaded_ReturnsWrappedError(t *testing.T) {
+func TestTableSchemaReloadWrapper_ReturnsAsSoonAsBackfillRunnerFails(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{
 		{Match: "public.variants", Touches: []route.Touch{{Table: "public.products", Where: "id = $product_id"}}}, {Match: "public.*"},
 	}, route.Encoding{})
@@ -24,7 +24,7 @@ func TestWithTableDefsReloaded_ReturnsWrappedError(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
 		defer end()
 		broken, got := errors.New("broken"), make(chan error, 1)
-		run := withTableDefsReloaded(func(context.Context, *pipeline.BackfillPublisher) error { return broken }, router, nil, slog.New(slog.DiscardHandler))
+		run := withPeriodicTableSchemaReload(func(context.Context, *pipeline.BackfillPublisher) error { return broken }, router, nil, slog.New(slog.DiscardHandler))
 		go func() { got <- run(ctx, nil) }()
 		synctest.Wait()
 		select {

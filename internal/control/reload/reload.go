@@ -69,7 +69,7 @@ func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
 		case <-time.After(wait.ClockAlignedPause(pollInterval)):
 			if w.filesChanged() {
 				w.refused = nil
-				w.updatePendingChanges()
+				w.recomputeUnappliedConfigEdits()
 			}
 		case <-hangups:
 			w.reloadAndLog(ctx)
@@ -87,7 +87,7 @@ func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
 	} else {
 		w.cfg.Logger.InfoContext(ctx, "config reloaded", "stores_changed", o.storesChanged, "needs_restart", o.needsRestart)
 	}
-	w.updatePendingChanges()
+	w.recomputeUnappliedConfigEdits()
 	return o
 }
 
@@ -135,8 +135,9 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 	return outcome{storesChanged: changed, needsRestart: changedKeys(&w.running, loaded)}
 }
 
-// updatePendingChanges recomputes the list of config edits that wait for a reload or a restart.
-func (w *Watcher) updatePendingChanges() {
+// recomputeUnappliedConfigEdits recomputes the list of config edits that wait for a reload or a
+// restart.
+func (w *Watcher) recomputeUnappliedConfigEdits() {
 	var pending []kafkasync.Fault
 	defer func() { w.pending.Store(&pending) }()
 	loaded, err := w.load()
@@ -212,7 +213,7 @@ func changedKeys(a, b *config.Config) (keys []string) {
 // referencedFiles lists each file once, because hundreds of stores may share one.
 func referencedFiles(stores []config.Store) (paths []string) {
 	for i := range stores {
-		paths = append(paths, stores[i].Files()...)
+		paths = append(paths, stores[i].ReferencedFilePaths()...)
 	}
 	slices.Sort(paths)
 	return slices.Compact(paths)

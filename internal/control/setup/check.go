@@ -47,7 +47,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		if err != nil {
 			return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
 		}
-		seen := &tableRecorder{Router: router}
+		seen := &recordingRouter{Router: router}
 		var opts database.CheckOptions
 		if answers {
 			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name)
@@ -122,16 +122,16 @@ func checkpointFetcher(cfg config.HTTP, pipeline string) func(context.Context) (
 	}
 }
 
-// tableRecorder is a Router that records the captured tables of the database, because only they
+// recordingRouter is a Router that records the captured tables of the database, because only they
 // tell which topics a rule such as public.* needs.
-type tableRecorder struct {
+type recordingRouter struct {
 	*route.Router
 
 	tables []string
 }
 
 // Captures reports whether the pipeline's rules capture the table, and if so adds it to w.tables.
-func (w *tableRecorder) Captures(table string) bool {
+func (w *recordingRouter) Captures(table string) bool {
 	captured := w.Router.Captures(table)
 	if captured {
 		w.tables = append(w.tables, table)

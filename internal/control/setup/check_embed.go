@@ -20,22 +20,22 @@ import (
 // the vectors to the sample document trial, so that the test write to the target checks their
 // dimensions too.
 func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store, trial *store.Document) (found []kafkasync.Finding) {
-	step, ok := one.Target.Embedder.(*embedding.Step)
+	step, ok := one.Target.Embedder.(*embedding.Embedder)
 	if !ok {
 		return nil
 	}
-	if err := step.EmbedSample(ctx, trial); err != nil {
+	if err := step.EmbedTrialDocument(ctx, trial); err != nil {
 		found, trial.Vectors = append(found, kafkasync.FindingOf("S30", err)), nil
 	}
 	for i, v := range trial.Vectors {
 		e := &one.Embed[i]
-		found = append(found, okFinding("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Count(v.Dimensions(), "dimension"), e.To)))
+		found = append(found, okFinding("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Pluralize(v.Dimensions(), "dimension"), e.To)))
 	}
 	if trial.Body == nil { // finding S02 or S04 reports the cause
 		return found
 	}
 	keys, next, err := one.Documents.Keys(ctx, "", sampleRows)
-	var loads [3][][]byte // see checkDocuments
+	var loads [3][][]byte // see checkSampleDocumentsAreStable
 	for i := 0; i < len(loads) && err == nil; i++ {
 		loads[i], err = loadSample(ctx, one, keys)
 	}
@@ -57,7 +57,7 @@ func checkEmbeddedTextIsStable(e embedding.Config, keys []string, loads [3][][]b
 	for i, key := range keys {
 		var texts [len(loads)]string
 		for n := range loads {
-			texts[n], _ = embedding.TextToEmbed(loads[n][i], e.Embed())
+			texts[n], _ = embedding.TextToEmbed(loads[n][i], e.ReplicatedSettings())
 		}
 		if texts[0] != texts[1] && texts[1] != texts[2] {
 			return []kafkasync.Finding{{
@@ -76,21 +76,21 @@ func estimateTokens(e embedding.Config, sample [][]byte, rows int64) kafkasync.F
 	var tokens int64
 	cut := 0
 	for _, body := range sample {
-		text, wasCut := embedding.TextToEmbed(body, e.Embed())
+		text, wasCut := embedding.TextToEmbed(body, e.ReplicatedSettings())
 		if tokens += embedding.EstimateTokens(text); wasCut {
 			cut++
 		}
 	}
 	perRow := float64(tokens) / float64(max(len(sample), 1))
-	f := okFinding("S32", fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Count(int(1000*perRow), "token")))
+	f := okFinding("S32", fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Pluralize(int(1000*perRow), "token")))
 	if total := int(perRow * float64(rows)); rows > 0 {
-		f.What = fmt.Sprintf("a full load of %s needs about %s for %s", e.To, human.Count(total, "token"), human.Count(int(rows), "row"))
+		f.What = fmt.Sprintf("a full load of %s needs about %s for %s", e.To, human.Pluralize(total, "token"), human.Pluralize(int(rows), "row"))
 		if e.TokensPerDay > 0 && total > e.TokensPerDay {
 			f.What += fmt.Sprintf(", which takes %d days at tokens_per_day", (total+e.TokensPerDay-1)/e.TokensPerDay)
 		}
 	}
 	if cut > 0 {
-		f.What += fmt.Sprintf("; %d of the first %d texts are cut at %s bytes", cut, len(sample), human.WithCommas(e.Embed().MaxBytes))
+		f.What += fmt.Sprintf("; %d of the first %d texts are cut at %s bytes", cut, len(sample), human.WithCommas(e.ReplicatedSettings().MaxBytes))
 	}
 	return f
 }

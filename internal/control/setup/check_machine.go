@@ -62,7 +62,7 @@ const stateFile = "raft.db"
 func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, answers bool) {
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
 	used, _ := nodeDirs(cfg.DataDir) // checkDataDir reports the error
-	address, answers := checkHTTP(ctx, cfg.HTTP, slices.ContainsFunc(used, isDirLocked))
+	address, answers := checkHTTPListenAddress(ctx, cfg.HTTP, slices.ContainsFunc(used, isDirLocked))
 	dirFinding := checkDataDir(dir)
 	if isDirLocked(dir) && !answers {
 		dirFinding = kafkasync.Finding{
@@ -70,7 +70,7 @@ func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Findin
 			Why: "the node would fail to start", Fix: "stop that process, or set data_dir to an unused directory",
 		}
 	}
-	return append([]kafkasync.Finding{dirFinding, address}, checkCluster(ctx, cfg, answers)...), answers
+	return append([]kafkasync.Finding{dirFinding, address}, checkRaftAddressTLSAndPeers(ctx, cfg, answers)...), answers
 }
 
 // nodeDirs returns the directories of all nodes that have run with this data_dir. Any of them
@@ -103,10 +103,10 @@ func isDirLocked(dir string) bool {
 	return taken
 }
 
-// checkHTTP checks that the configured HTTP address is free, or is in use by this config's own
-// node. dataDirLocked says that a node is running on the configured data_dir. nodeResponds is true
-// if that node responds at the address.
-func checkHTTP(ctx context.Context, cfg config.HTTP, dataDirLocked bool) (_ kafkasync.Finding, nodeResponds bool) {
+// checkHTTPListenAddress checks that the configured HTTP address is free, or is in use by this
+// config's own node. dataDirLocked says that a node is running on the configured data_dir.
+// nodeResponds is true if that node responds at the address.
+func checkHTTPListenAddress(ctx context.Context, cfg config.HTTP, dataDirLocked bool) (_ kafkasync.Finding, nodeResponds bool) {
 	server, err := web.New(web.Config{Listen: cfg.Listen, CertFile: cfg.TLS.Cert, KeyFile: cfg.TLS.Key},
 		nil, nil, nil, slog.New(slog.DiscardHandler)) // it only listens
 	if err != nil {
@@ -144,9 +144,9 @@ func httpAddressFinding(err error) kafkasync.Finding {
 // peerTimeout is how long check waits for another node.
 const peerTimeout = 2 * time.Second
 
-// checkCluster checks whether this node could listen for its peers, and can reach them. If
-// nodeIsRunning is set, the node's Raft address is expected to be in use.
-func checkCluster(ctx context.Context, cfg *config.Config, nodeIsRunning bool) []kafkasync.Finding {
+// checkRaftAddressTLSAndPeers checks whether this node could listen for its peers, and can reach
+// them. If nodeIsRunning is set, the node's Raft address is expected to be in use.
+func checkRaftAddressTLSAndPeers(ctx context.Context, cfg *config.Config, nodeIsRunning bool) []kafkasync.Finding {
 	if cfg.RaftAddress == "" {
 		return nil
 	}

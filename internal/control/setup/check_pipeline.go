@@ -149,14 +149,14 @@ func (t *topics) sharedTopicWarnings() []kafkasync.Finding {
 	var found []kafkasync.Finding
 	for i, one := range t.by {
 		for _, other := range t.by[i+1:] {
-			both := one.sharedWith(other)
+			both := one.describeTopicsSharedWith(other)
 			if len(both) == 0 {
 				continue
 			}
 			found = append(found, kafkasync.Finding{
 				ID: "K09", Severity: kafkasync.SeverityWarning,
 				What: fmt.Sprintf("pipelines %s and %s share %s, probably by accident: %s",
-					one.pipeline, other.pipeline, human.Count(len(both), "topic"), shortList(both)),
+					one.pipeline, other.pipeline, human.Pluralize(len(both), "topic"), shortList(both)),
 				Why: "consumers cannot tell the two databases apart, so a TRUNCATE in one database could remove the rows of both; " +
 					"with tombstones, a delete also removes the other database's row with the same key from the topic",
 				Fix: `in one pipeline's table rules, set the topic to "{pipeline}.{table}", and switch that pipeline's consumers to the new topics; ` +
@@ -167,9 +167,9 @@ func (t *topics) sharedTopicWarnings() []kafkasync.Finding {
 	return found
 }
 
-// sharedWith returns the topics that another pipeline also publishes to, each with the tables of
-// both.
-func (r pipelineTopics) sharedWith(other pipelineTopics) []string {
+// describeTopicsSharedWith returns the topics that another pipeline also publishes to, each with
+// the tables of both.
+func (r pipelineTopics) describeTopicsSharedWith(other pipelineTopics) []string {
 	var both []string
 	for _, t := range r.topics {
 		at, is := slices.BinarySearchFunc(other.topics, t.Name, func(o route.Topic, name string) int { return strings.Compare(o.Name, name) })
@@ -188,7 +188,7 @@ func missedChangesFindings(status *api.Status, pipeline string) []Finding {
 	var unsent, lost []api.Gap
 	for _, g := range status.Gaps {
 		switch {
-		case g.Pipeline != pipeline || !g.NeedsOperatorCommand():
+		case g.Pipeline != pipeline || !g.NeedsManualBackfill():
 		case g.Cause == source.Existing:
 			unsent = append(unsent, g)
 		default:
@@ -200,7 +200,7 @@ func missedChangesFindings(status *api.Status, pipeline string) []Finding {
 		if len(gaps) == 0 {
 			return
 		}
-		tables, fixes := gapTablesAndFixes(gaps)
+		tables, fixes := tablesAndBackfillCommands(gaps)
 		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
 	}
 	add(kafkasync.SeverityWarning, "changes to these tables were missed, and will not be backfilled automatically: ", "consumers lack "+
@@ -210,8 +210,9 @@ func missedChangesFindings(status *api.Status, pipeline string) []Finding {
 	return found
 }
 
-// gapTablesAndFixes lists each table with missed changes once, and the command that resends it.
-func gapTablesAndFixes(gaps []api.Gap) (tables, fixes string) {
+// tablesAndBackfillCommands lists each table with missed changes once, and the command that resends
+// it.
+func tablesAndBackfillCommands(gaps []api.Gap) (tables, fixes string) {
 	const maxListed = 20
 	var names, commands []string
 	for _, g := range gaps {

@@ -20,7 +20,7 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	var differences []source.SessionDifference
 	if err == nil {
-		differences, err = one.Loader.SessionDifferences(ctx, source.Query{Table: one.Table, SQL: one.Query}, keys)
+		differences, err = one.Loader.DiffSessionFromDefaults(ctx, source.Query{Table: one.Table, SQL: one.Query}, keys)
 	}
 	if err != nil {
 		f := kafkasync.FindingOf("S15", err)
@@ -45,7 +45,7 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 	if len(harmless) > 0 {
 		found = append(found, okFinding("S15", fmt.Sprintf("kafkasync runs the query in UTC, "+
 			"with different session settings than a SQL client (%s); this made no difference in the first %s",
-			strings.Join(harmless, ", "), human.Count(len(keys), "row"))))
+			strings.Join(harmless, ", "), human.Pluralize(len(keys), "row"))))
 	}
 	return found
 }

@@ -17,10 +17,10 @@ import (
 // checkSource checks a pipeline's database for the tables that it captures: those of its rules, and
 // those that its stores need. A problem with a table that only a store's query reads is just a
 // warning, because periodic comparisons of all documents with the query still pick up its changes.
-func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
-	generations := plannedStoreLoads(ctx, cfg, p)
+func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *recordingRouter, opts database.CheckOptions) []kafkasync.Finding {
+	generations := analyzeStoreQueries(ctx, cfg, p)
 	needs := dependency.TablesNeededByStores(cfg.Name, seen.Router, generations)
-	needs.Targets = dependency.TablesOnlyWrittenByStores(seen.Router, cfg.TargetTablesIn(p.Name), generations)
+	needs.Targets = dependency.DestinationTablesNoStoreReads(seen.Router, cfg.TablesWrittenByStores(p.Name), generations)
 	seen.SetTablesNeededByStores(needs)
 	found := database.Check(ctx, cfg, p, seen, opts)
 	failed := func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }
@@ -40,24 +40,25 @@ func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, see
 	return found
 }
 
-// plannedStoreLoads returns one entry for each store of a pipeline, with the store's root table and
-// the tables that its query reads. It ignores errors in analyzing a query, which the store checks
-// report.
-func plannedStoreLoads(ctx context.Context, cfg *config.Config, p config.Pipeline) (generations []dependency.Generation) {
+// analyzeStoreQueries returns one entry for each store of a pipeline, with the store's root table
+// and the tables that its query reads. It ignores errors in analyzing a query, which the store
+// checks report.
+func analyzeStoreQueries(ctx context.Context, cfg *config.Config, p config.Pipeline) (generations []dependency.Generation) {
 	for _, s := range cfg.Stores {
 		if s.Pipeline == p.Name {
-			trace, _, _ := traceQuery(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
+			trace, _, _ := findQueryDependencies(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
 			generations = append(generations, dependency.Generation{Table: s.Table, Trace: trace})
 		}
 	}
 	return generations
 }
 
-// traceQuery finds the tables and columns that a query reads. It also returns a router with the
-// pipeline's table rules, plus the implicit rule that captures the stores' tables. If the database
-// user lacks privileges (source.DeniedError), it still returns what the catalog shows, if anything.
-func traceQuery(ctx context.Context, cfg *config.Config, p config.Pipeline, q source.Query) (*source.Trace, *route.Router, error) {
-	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
+// findQueryDependencies finds the tables and columns that a query reads. It also returns a router
+// with the pipeline's table rules, plus the implicit rule that captures the stores' tables. If the
+// database user lacks privileges (source.DeniedError), it still returns what the catalog shows, if
+// anything.
+func findQueryDependencies(ctx context.Context, cfg *config.Config, p config.Pipeline, q source.Query) (*source.Trace, *route.Router, error) {
+	rules, err := route.NewWithCatchAllRule(cfg.Name, p.Name, p.Rules, p.Encoding)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -66,7 +67,7 @@ func traceQuery(ctx context.Context, cfg *config.Config, p config.Pipeline, q so
 		return nil, nil, err
 	}
 	defer db.Close(ctx)
-	trace, err := db.Trace(ctx, q)
+	trace, err := db.AnalyzeDependencies(ctx, q)
 	if denied, ok := errors.AsType[*source.DeniedError](err); ok {
 		trace = denied.Trace
 	}

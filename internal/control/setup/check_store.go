@@ -67,7 +67,7 @@ func measuredLatencyFindings(running *api.Status) (found []Finding) {
 		var tables []string
 		for _, t := range s.Tables {
 			if t.DelaySeconds != nil {
-				tables = append(tables, t.NameWithDelay())
+				tables = append(tables, t.NameWithMaxLag())
 			}
 		}
 		if len(tables) > 0 {
@@ -99,14 +99,14 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 // for the database. trial is one of them.
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
 	if err := one.ValidateQuery(ctx); err != nil {
-		found = append(found, queryFinding(err, one.QueryAt))
+		found = append(found, findingForQueryError(err, one.QueryAt))
 		found = append(found, deniedQueryWarnings(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
 	} else {
-		found = append(examineQuery(ctx, one), okFinding("S02", "the database accepts the query"))
+		found = append(checkQueryChangeTracking(ctx, one), okFinding("S02", "the database accepts the query"))
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
 		var f kafkasync.Finding
-		f, trial = checkDocuments(ctx, one)
+		f, trial = checkSampleDocumentsAreStable(ctx, one)
 		if found = append(found, f); f.Severity != kafkasync.SeverityError {
 			found = slices.Concat(found, checkSessionSettings(ctx, one), checkMapping(ctx, one), checkValuesAreSearchable(ctx, one))
 		}
@@ -122,16 +122,16 @@ func deniedQueryWarnings(err error, rules *route.Router, q source.Query) []kafka
 	if !ok || denied.Trace == nil {
 		return nil
 	}
-	return slices.DeleteFunc(query.Findings(rules, q, denied.Trace), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
+	return slices.DeleteFunc(query.Diagnose(rules, q, denied.Trace), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
 }
 
 func okFinding(id, what string) kafkasync.Finding {
 	return kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: what}
 }
 
-// queryFinding returns the finding for a query that cannot be loaded. queryStart is where the query
-// begins in its file, and is used to locate the mistake.
-func queryFinding(err error, queryStart config.Place) kafkasync.Finding {
+// findingForQueryError returns the finding for a query that cannot be loaded. queryStart is where
+// the query begins in its file, and is used to locate the mistake.
+func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding {
 	f := kafkasync.FindingOf("S02", err)
 	var mistake *source.QueryError
 	if !errors.As(err, &mistake) || queryStart.File == "" {
@@ -147,10 +147,10 @@ func queryFinding(err error, queryStart config.Place) kafkasync.Finding {
 	return f
 }
 
-// examineQuery returns the findings from analyzing a valid query. A failed analysis is only a
-// warning, because the store can run without one.
-func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
-	found, err := one.DiagnoseDependencies(ctx)
+// checkQueryChangeTracking returns the findings from analyzing a valid query. A failed analysis is
+// only a warning, because the store can run without one.
+func checkQueryChangeTracking(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	found, err := one.DiagnoseTablesReadByQuery(ctx)
 	if err != nil {
 		f := kafkasync.FindingOf("S05", err)
 		f.Severity, f.Why = kafkasync.SeverityWarning, "the store picks up changes to the query's joined tables only by periodic "+
@@ -160,9 +160,9 @@ func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	return found
 }
 
-// checkDocuments loads the first documents of a store, and returns the largest one for testing the
-// target.
-func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, store.Document) {
+// checkSampleDocumentsAreStable loads the first documents of a store, and returns the largest one
+// for testing the target.
+func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafkasync.Finding, store.Document) {
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	var loads [3][][]byte // three loads, because a concurrent update changes a document only once
 	for i := 0; i < len(loads) && err == nil; i++ {
@@ -190,14 +190,14 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 	switch {
 	case f.What != "":
 	case len(keys) > 0 && documents == 0:
-		f.Severity, f.What = kafkasync.SeverityWarning, "the query returns no documents for the first "+human.Count(len(keys), "row")
+		f.Severity, f.What = kafkasync.SeverityWarning, "the query returns no documents for the first "+human.Pluralize(len(keys), "row")
 		f.Why, f.Fix = "rows that the query does not return will be missing from the store", "check the WHERE clause and the joins "+
 			"of the query"
 	case len(keys) == 0:
 		f = okFinding("S04", one.Table+" has no rows yet, so the query's documents were not tested")
 	default:
 		f = okFinding("S04", fmt.Sprintf("the query returns %s for the first %s, with the same result each time",
-			human.Count(documents, "document"), human.Count(len(keys), "row")))
+			human.Pluralize(documents, "document"), human.Pluralize(len(keys), "row")))
 	}
 	return f, trial
 }

@@ -160,7 +160,7 @@ func TestFetchStatusFromPeers_SkipsOwnNode(t *testing.T) {
 	}
 }
 
-func TestCheckpointFetcher_RequiresLeaderStatus(t *testing.T) {
+func TestCheckpointFetcher_ReturnsPositionOnlyIfClusterHasLeader(t *testing.T) {
 	const at = "7380012345678901234:1:0/16B3748"
 	status := api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{{Name: "other"}, {Name: "shop", Position: at}}}
 	address := node(t, statusHandler(t, status))

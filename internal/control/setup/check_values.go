@@ -30,7 +30,7 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 	if err == nil {
 		err = one.Documents.Load(ctx, keys, func(_ int, fields []source.Field, _ error) error {
 			for i := range fields {
-				for _, value := range binaryValues(&fields[i]) {
+				for _, value := range extractBinaryValues(&fields[i]) {
 					votes[fields[i].Name] += textLikenessScore(value)
 				}
 			}
@@ -43,7 +43,7 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 	maps.DeleteFunc(votes, func(_ string, n int) bool { return n <= 0 })
 	var found []kafkasync.Finding
 	if len(votes) > 0 {
-		found = append(found, binaryTextFinding(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
+		found = append(found, findingForTextInBinaryColumns(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
 	}
 	if target, ok := one.Target.Mapper.(fractionChecker); ok {
 		documents, _ := loadSample(ctx, one, keys)
@@ -53,10 +53,10 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 	return found
 }
 
-// binaryTextFinding returns the finding for fields that hold text in a binary column. For a search
-// index it is a warning, because searches will miss the text. For other targets it is merely a
-// hint, because the application that reads the documents can decode the text.
-func binaryTextFinding(fields []string, isSearchIndex bool) kafkasync.Finding {
+// findingForTextInBinaryColumns returns the finding for fields that hold text in a binary column.
+// For a search index it is a warning, because searches will miss the text. For other targets it is
+// merely a hint, because the application that reads the documents can decode the text.
+func findingForTextInBinaryColumns(fields []string, isSearchIndex bool) kafkasync.Finding {
 	f := okFinding("S20", "these fields come from binary columns, but contain text: "+shortList(fields))
 	f.Why = "documents hold binary values encoded, usually as hex digits, so a search for a word does not find the text"
 	f.Fix = "decode the columns in the store's query: CONVERT(column USING utf8mb4) on MySQL and MariaDB, " +
@@ -70,8 +70,9 @@ func binaryTextFinding(fields []string, isSearchIndex bool) kafkasync.Finding {
 // binaryInJSON matches a binary value in JSON that Postgres or MySQL has built.
 var binaryInJSON = regexp.MustCompile(`"\\\\x([0-9a-f]+)"|"base64:type\d+:((?:[A-Za-z0-9+/=]|\\n)+)"`)
 
-// binaryValues returns the value of a binary field, or the binary values inside a JSON field.
-func binaryValues(f *source.Field) (values [][]byte) {
+// extractBinaryValues returns the value of a binary field, or the binary values inside a JSON
+// field.
+func extractBinaryValues(f *source.Field) (values [][]byte) {
 	if f.As != source.JSON {
 		if f.Value.Kind == source.Binary {
 			values = append(values, f.Value.Bytes)

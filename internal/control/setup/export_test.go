@@ -11,14 +11,14 @@ import (
 // The functions that the tests use.
 var (
 	CheckDataDir   = checkDataDir
-	CheckHTTP      = checkHTTP
+	CheckHTTP      = checkHTTPListenAddress
 	CheckSlotOwner = checkSlotOwner
 	StatusOfOthers = fetchStatusFromPeers
 	CheckpointOf   = checkpointFetcher
 	GapFindings    = missedChangesFindings
 	Scalar         = yamlScalar
 	PipelineName   = pipelineName
-	NextCommands   = nextCommands
+	NextCommands   = checkAndRunCommandsText
 )
 
 // StateFile exists in every directory that a node has used.
@@ -30,7 +30,7 @@ func WriteInitialFile(file string) error {
 		DataDir: "./data", Listen: "127.0.0.1:7480", Brokers: []string{"127.0.0.1:9092"}, Pipeline: "shop",
 		Kind: "postgres", URL: "postgres://cdc@db/shop", Rules: []draftRule{{Match: "public.*"}},
 	}
-	d.setToken()
+	d.setAdminToken()
 	text, err := d.renderYAML()
 	if err != nil {
 		return err

@@ -106,7 +106,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && f.Severity == kafkasync.SeverityError }); at >= 0 {
 		return nil, configNotWrittenError(findings[at].Finding)
 	}
-	if err := d.writeSettings(ctx, cfg, i.File); err != nil {
+	if err := d.writeStoreIndexMapping(ctx, cfg, i.File); err != nil {
 		return nil, err
 	}
 	text, err := d.renderYAML()
@@ -126,7 +126,7 @@ func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftSto
 		return err
 	}
 	if store != nil {
-		if err := store.setTable(cmp.Or(map[string]string{"postgres": "public"}[d.Kind], d.database), found.tables); err != nil {
+		if err := store.qualifyTableAndDeriveName(cmp.Or(map[string]string{"postgres": "public"}[d.Kind], d.database), found.tables); err != nil {
 			return err
 		}
 		if len(i.Tables) == 0 { // the store needs no rules
@@ -152,7 +152,7 @@ func (i *Init) chooseTablePatterns(ctx context.Context, d *configDraft, found ca
 	switch all := d.patternsForAllTables(found.tables); {
 	case len(patterns) > 0:
 	case len(found.tables) > 0 && i.Ask != nil:
-		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Count(len(found.tables), "table"), shortList(found.tables))
+		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Pluralize(len(found.tables), "table"), shortList(found.tables))
 		answer, err := i.Ask.Text(ctx, question, strings.Join(all, ","))
 		if err != nil {
 			return nil, err
@@ -208,7 +208,7 @@ func configNotWrittenError(f kafkasync.Finding) error {
 // buildResult returns what has been written, what is left to fix, and the next commands.
 func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 	var text strings.Builder
-	publishes := "publishes " + human.Count(d.captured, "table")
+	publishes := "publishes " + human.Pluralize(d.captured, "table")
 	switch {
 	case len(d.Rules) == 0:
 		publishes = "captures the tables that the store reads"
@@ -233,9 +233,9 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.variable)
 	}
 	if d.store == nil {
-		text.WriteString(nextCommands(file))
+		text.WriteString(checkAndRunCommandsText(file))
 	} else {
-		result.Problems = replaceSQLWithReference(problems)
+		result.Problems = replaceSQLWithSeeBelowNote(problems)
 		text.WriteString(d.store.nextSteps(file, problems, d.unmapped))
 	}
 	result.Next = text.String()
@@ -256,8 +256,8 @@ func errorsAndWarnings(findings []Finding) (problems []Finding) {
 	return problems
 }
 
-// nextCommands returns what to type once the file is written.
-func nextCommands(file string) string {
+// checkAndRunCommandsText returns what to type once the file is written.
+func checkAndRunCommandsText(file string) string {
 	switch file {
 	case LocalFile:
 		return "  kafkasync check\n  kafkasync run\n"
@@ -283,7 +283,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (*configDraft, e
 	if err := d.setDatabase(i.URL); err != nil {
 		return nil, err
 	}
-	if err := i.setPassword(ctx, d); err != nil {
+	if err := i.chooseDatabasePasswordSource(ctx, d); err != nil {
 		return nil, err
 	}
 	if err := i.chooseKafka(ctx, store, localKafka); err != nil {
@@ -301,12 +301,13 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (*configDraft, e
 			d.DataDir = "/var/lib/kafkasync" // the path that the systemd unit uses
 		}
 	}
-	d.setToken()
+	d.setAdminToken()
 	return d, nil
 }
 
-// setPassword chooses the variable or file from which the config file will read the password.
-func (i *Init) setPassword(ctx context.Context, d *configDraft) error {
+// chooseDatabasePasswordSource chooses the variable or file from which the config file will read
+// the password.
+func (i *Init) chooseDatabasePasswordSource(ctx context.Context, d *configDraft) error {
 	d.variable = i.passwordVariable(d)
 	_, set := os.LookupEnv(d.variable)
 	switch {

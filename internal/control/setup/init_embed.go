@@ -26,8 +26,8 @@ const draftEmbedText = `{{with .Embed}}    embed:
         # tokens_per_day: 50000000
 {{end}}`
 
-// parseEmbedFlags reads the flags for embeddings; it returns nil without them.
-func (i *Init) parseEmbedFlags(kind targets.Kind) (*draftEmbed, error) {
+// parseVectorEmbeddingFlags reads the flags for embeddings; it returns nil without them.
+func (i *Init) parseVectorEmbeddingFlags(kind targets.Kind) (*draftEmbed, error) {
 	if i.Embed == "" && i.EmbedModel == "" {
 		return nil, nil
 	}
@@ -53,10 +53,10 @@ func (e *draftEmbed) embeddingConfigs() []embedding.Config {
 	return []embedding.Config{{From: e.From, To: "embedding", URL: os.ExpandEnv(e.URL), APIKey: os.Getenv("EMBED_API_KEY"), Model: e.Model}}
 }
 
-// sampleVectors returns a test document that has only embedding vectors; an empty one if an
+// embedSampleDocument returns a test document that has only embedding vectors; an empty one if an
 // embedding provider fails.
-func sampleVectors(ctx context.Context, one *worker.Store) (doc store.Document) {
-	if step, ok := one.Target.Embedder.(*embedding.Step); ok && step.EmbedSample(ctx, &doc) != nil {
+func embedSampleDocument(ctx context.Context, one *worker.Store) (doc store.Document) {
+	if step, ok := one.Target.Embedder.(*embedding.Embedder); ok && step.EmbedTrialDocument(ctx, &doc) != nil {
 		return store.Document{}
 	}
 	return doc
@@ -65,7 +65,7 @@ func sampleVectors(ctx context.Context, one *worker.Store) (doc store.Document) 
 // fetchVectorDimensions calls each embedding API of a store to learn the dimensions of its vectors.
 // ok is false if a call fails; 'kafkasync check' reports that error.
 func fetchVectorDimensions(ctx context.Context, one *worker.Store) (vectors []targets.Vector, ok bool) {
-	for _, v := range sampleVectors(ctx, one).Vectors {
+	for _, v := range embedSampleDocument(ctx, one).Vectors {
 		vectors = append(vectors, targets.Vector{Name: v.Field, Dimensions: v.Dimensions()})
 	}
 	return vectors, len(vectors) == len(one.Embed)

@@ -106,10 +106,10 @@ pipelines:
 stores:
 {{.Store}}{{end}}`
 
-// setToken sets http.token, which admin commands require. With a token from the start, an operator
-// can run 'kafkasync recover' in an incident without editing the config first. The token is random,
-// or refers to KAFKASYNC_TOKEN if that variable is set.
-func (d *configDraft) setToken() {
+// setAdminToken sets http.token, which admin commands require. With a token from the start, an
+// operator can run 'kafkasync recover' in an incident without editing the config first. The token
+// is random, or refers to KAFKASYNC_TOKEN if that variable is set.
+func (d *configDraft) setAdminToken() {
 	d.Token = rand.Text()
 	if os.Getenv(tokenVariable) != "" {
 		d.Token = "${" + tokenVariable + "}"
@@ -195,7 +195,7 @@ func (d *configDraft) setDatabase(address string) error {
 	rest, query, _ := strings.Cut(rest, "?")
 	if at := strings.LastIndex(rest, "@"); at >= 0 {
 		user, password, _ := strings.Cut(rest[:at], ":")
-		d.setPassword(password, url.PathUnescape)
+		d.takePasswordFromURL(password, url.PathUnescape)
 		rest = user + rest[at:]
 	}
 	if d.Kind != "postgres" {
@@ -213,9 +213,9 @@ func (d *configDraft) setDatabase(address string) error {
 	return nil
 }
 
-// setPassword stores the password that was part of a database URL. A reference such as ${NAME} goes
-// into the config file as it is. A literal password is only kept in memory.
-func (d *configDraft) setPassword(text string, unescape func(string) (string, error)) {
+// takePasswordFromURL stores the password that was part of a database URL. A reference such as
+// ${NAME} goes into the config file as it is. A literal password is only kept in memory.
+func (d *configDraft) takePasswordFromURL(text string, unescape func(string) (string, error)) {
 	if strings.HasPrefix(text, "${") {
 		d.Password = text
 		return
@@ -236,7 +236,7 @@ func (d *configDraft) extractPasswordParam(query string) (string, error) {
 		}
 		switch {
 		case name == "password":
-			d.setPassword(value, url.QueryUnescape)
+			d.takePasswordFromURL(value, url.QueryUnescape)
 		case name == "sslpassword" && !strings.HasPrefix(value, "${"):
 			return "", usageErrorf("--database contains an sslpassword, which would be written to the config file: " +
 				"put the password into an environment variable, and refer to it with 'sslpassword=${SSL_PASSWORD}'")

@@ -124,7 +124,7 @@ func TestSQLSteps_GrantsEachObjectOnce(t *testing.T) {
 	}
 }
 
-func TestInit_FindingsReferToSQLListInsteadOfRepeatingStatements(t *testing.T) {
+func TestInit_ProblemsSayRunTheSQLBelowInsteadOfRepeatingIt(t *testing.T) {
 	for fix, want := range map[string]string{
 		"ALTER TABLE v REPLICA IDENTITY FULL; -- writes more WAL":        "run the SQL below -- writes more WAL",
 		"GRANT a TO cdc; GRANT b TO cdc;\nCREATE INDEX ON a (b);":        "run the SQL below",
@@ -135,18 +135,18 @@ func TestInit_FindingsReferToSQLListInsteadOfRepeatingStatements(t *testing.T) {
 		const sql = "ALTER TABLE v REPLICA IDENTITY FULL; GRANT a TO cdc; GRANT b TO cdc; CREATE INDEX ON a (b); " +
 			"ALTER SYSTEM SET wal_level = logical; GRANT SELECT ON v TO cdc;"
 		problems := []Finding{{Finding: kafkasync.Finding{Fix: fix, SQL: sql}}}
-		if got := replaceSQLWithReference(problems)[0].Fix; got != want || problems[0].Fix != fix {
+		if got := replaceSQLWithSeeBelowNote(problems)[0].Fix; got != want || problems[0].Fix != fix {
 			t.Errorf("%q: got %q, want %q", fix, got, want)
 		}
 	}
 }
 
-func TestInit_IndexFlagRequiresIndexTarget(t *testing.T) {
+func TestInit_IndexFlagIsAcceptedForOpenSearchAndRejectedForRedis(t *testing.T) {
 	s, err := (&Init{Store: "opensearch=http://search", Table: "public.products", Index: "catalog"}).parseStoreFlags()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.setTable("", nil); err != nil {
+	if err := s.qualifyTableAndDeriveName("", nil); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := s.renderYAML(); err != nil || !strings.Contains(text, "index: catalog\n") {

@@ -30,7 +30,7 @@ func readQuery(path string) (string, error) {
 	if len(data) > maxQueryBytes {
 		return "", usageErrorf("the query file %s is larger than %d KiB", path, maxQueryBytes>>10)
 	}
-	query := config.Decode(string(data))
+	query := config.NormalizeTextEncoding(string(data))
 	for n, line := range strings.Split(query, "\n") {
 		if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
 			return "", usageErrorf("%s:%d: the query file is not UTF-8 text: save it as UTF-8", path, n+1)

@@ -40,7 +40,7 @@ func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 		return nil, nil //nolint:nilerr // requireNewFile reports a file that cannot be examined
 	}
 	text, err := os.ReadFile(i.File)
-	if err != nil || !strings.Contains(string(text), placeholder) {
+	if err != nil || !strings.Contains(string(text), commentedOutSettingsKey) {
 		return nil, nil //nolint:nilerr // requireNewFile reports that the file exists
 	}
 	cfg, err := i.loadExisting()
@@ -57,19 +57,19 @@ func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 // could not write the mapping.
 func (i *Init) storesWithoutMapping(cfg *config.Config, text []byte) (stores []*config.Store) {
 	for n := range cfg.Stores {
-		if s := &cfg.Stores[n]; settingsPath(s, i.File) != "" && settingsPlaceholderRegexp(s).Match(text) {
+		if s := &cfg.Stores[n]; newIndexMappingPath(s, i.File) != "" && commentedOutMappingPathRegexp(s).Match(text) {
 			stores = append(stores, s)
 		}
 	}
 	return stores
 }
 
-// placeholder is the start of the commented-out line "# settings: NAME.json". init writes that line
-// for a store while it cannot generate the store's index mapping.
-const placeholder = "# settings: "
+// commentedOutSettingsKey is the start of the commented-out line "# settings: NAME.json". init
+// writes that line for a store while it cannot generate the store's index mapping.
+const commentedOutSettingsKey = "# settings: "
 
-func settingsPlaceholderRegexp(s *config.Store) *regexp.Regexp {
-	return regexp.MustCompile(`(?m)^( +)` + placeholder + regexp.QuoteMeta(s.Name) + `\.json\b`)
+func commentedOutMappingPathRegexp(s *config.Store) *regexp.Regexp {
+	return regexp.MustCompile(`(?m)^( +)` + commentedOutSettingsKey + regexp.QuoteMeta(s.Name) + `\.json\b`)
 }
 
 // findMatchingStore returns the store of a config file that the flags describe; nil if there is
@@ -80,10 +80,10 @@ func (i *Init) findMatchingStore(cfg *config.Config, s *draftStore) *config.Stor
 		_, table := source.SplitName(known.Table)
 		// The flag's URL may contain ${VAR}, which is already expanded in the loaded config, so
 		// compare both forms.
-		url := known.Target.Text("url")
+		url := known.Target.TextSetting("url")
 		if (known.Table == s.Table || table == s.Table) && cmp.Or(i.Pipeline, known.Pipeline) == known.Pipeline &&
 			known.Target.Kind == s.Target && (url == s.URL || url == os.ExpandEnv(s.URL)) &&
-			(s.Embed == nil || len(known.Embed) > 0) && (s.Index == "" || s.Index == known.Target.Text("index")) &&
+			(s.Embed == nil || len(known.Embed) > 0) && (s.Index == "" || s.Index == known.Target.TextSetting("index")) &&
 			slices.Equal(strings.Fields(known.Query), strings.Fields(s.Query)) {
 			return known
 		}
@@ -103,19 +103,19 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 	}
 	var summary, again string
 	for _, s := range stores {
-		path, err := writeSettings(ctx, cfg, s, i.File)
+		path, err := writeIndexMappingFile(ctx, cfg, s, i.File)
 		if err != nil {
 			return nil, err
 		}
 		if path == "" {
 			summary += fmt.Sprintf("%s already has the store %s, and was not changed\n", i.File, s.Name)
-			if settingsPath(s, i.File) != "" {
+			if newIndexMappingPath(s, i.File) != "" {
 				again = rerunInitCommand(i.File)
 			}
 			continue
 		}
 		summary += fmt.Sprintf("wrote %s: the index mapping, which you can edit\n", path)
-		if err := setSettingsPath(i.File, s, path); err != nil {
+		if err := addIndexMappingPathToConfig(i.File, s, path); err != nil {
 			summary += fmt.Sprintf("%s was not changed (%v): add 'settings: %s' to the %s section of the store %s\n",
 				i.File, err, path, s.Target.Kind, s.Name)
 		} else {
@@ -125,8 +125,8 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 	}
 	problems := errorsAndWarnings(findings)
 	return &Result{
-		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithReference(problems),
-		Next: "Next:\n" + collectSQLToRun(problems) + again + nextCommands(i.File),
+		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithSeeBelowNote(problems),
+		Next: "Next:\n" + collectSQLToRun(problems) + again + checkAndRunCommandsText(i.File),
 	}, nil
 }
 
@@ -140,14 +140,14 @@ func rerunInitCommand(file string) string {
 	return "  " + command + "   # again, after the SQL: writes the index mapping\n"
 }
 
-// setSettingsPath replaces the store's commented-out "# settings:" line in the config file with
-// "settings: path", and changes nothing else.
-func setSettingsPath(file string, s *config.Store, path string) error {
+// addIndexMappingPathToConfig replaces the store's commented-out "# settings:" line in the config
+// file with "settings: path", and changes nothing else.
+func addIndexMappingPathToConfig(file string, s *config.Store, path string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	matches := settingsPlaceholderRegexp(s).FindAllSubmatchIndex(text, 2)
+	matches := commentedOutMappingPathRegexp(s).FindAllSubmatchIndex(text, 2)
 	if len(matches) != 1 {
 		return errors.New("the file has been edited")
 	}
@@ -160,7 +160,7 @@ func setSettingsPath(file string, s *config.Store, path string) error {
 	// store's section. Parse the result to confirm that the right store got the setting.
 	cfg, err := config.Parse(file, edited, func(name string) (string, bool) { return cmp.Or(os.Getenv(name), "unset"), true })
 	if err != nil || !slices.ContainsFunc(cfg.Stores, func(other config.Store) bool {
-		return other.Name == s.Name && other.Target.Text("settings") == path
+		return other.Name == s.Name && other.Target.TextSetting("settings") == path
 	}) {
 		return errors.New("the file has been edited")
 	}

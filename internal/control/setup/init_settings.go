@@ -12,35 +12,35 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// writeSettings writes the index mapping file for the store that init is creating, and puts the
-// file's path into that store's entry in the new config.
-func (d *configDraft) writeSettings(ctx context.Context, cfg *config.Config, configFile string) (err error) {
+// writeStoreIndexMapping writes the index mapping file for the store that init is creating, and
+// puts the file's path into that store's entry in the new config.
+func (d *configDraft) writeStoreIndexMapping(ctx context.Context, cfg *config.Config, configFile string) (err error) {
 	if d.store == nil {
 		return nil
 	}
-	if d.store.Settings, err = writeSettings(ctx, cfg, &cfg.Stores[0], configFile); err != nil {
+	if d.store.Settings, err = writeIndexMappingFile(ctx, cfg, &cfg.Stores[0], configFile); err != nil {
 		return err
 	}
-	d.unmapped = settingsPath(&cfg.Stores[0], configFile) != ""
+	d.unmapped = newIndexMappingPath(&cfg.Stores[0], configFile) != ""
 	d.Store, err = d.store.renderYAML()
 	return err
 }
 
-// settingsPath returns where init writes the settings file of a store; "" if the target has no such
-// file, if the store names one already, or if a file exists there.
-func settingsPath(s *config.Store, configFile string) string {
+// newIndexMappingPath returns where init writes the settings file of a store; "" if the target has
+// no such file, if the store names one already, or if a file exists there.
+func newIndexMappingPath(s *config.Store, configFile string) string {
 	kind, _ := targets.Find(s.Target.Kind)
 	path := filepath.Join(filepath.Dir(configFile), s.Name+".json")
-	if _, err := os.Lstat(path); err == nil || kind.Settings == nil || s.Target.Text("settings") != "" {
+	if _, err := os.Lstat(path); err == nil || kind.Settings == nil || s.Target.TextSetting("settings") != "" {
 		return ""
 	}
 	return path
 }
 
-// writeSettings writes the settings file of a store beside the config file, and returns its path,
-// or "" if it wrote none. A query that the database refuses gets no file: check reports why.
-func writeSettings(ctx context.Context, cfg *config.Config, s *config.Store, configFile string) (string, error) {
-	path := settingsPath(s, configFile)
+// writeIndexMappingFile writes the settings file of a store beside the config file, and returns its
+// path, or "" if it wrote none. A query that the database refuses gets no file: check reports why.
+func writeIndexMappingFile(ctx context.Context, cfg *config.Config, s *config.Store, configFile string) (string, error) {
+	path := newIndexMappingPath(s, configFile)
 	if path == "" {
 		return "", nil
 	}

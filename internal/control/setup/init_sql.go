@@ -43,7 +43,7 @@ func collectSQLToRun(problems []Finding) string {
 		for _, sql := range statements {
 			if !slices.Contains(seen, sql) {
 				seen = append(seen, sql)
-				text.WriteString(heading + "    " + sql + followUpComment(sql) + "\n")
+				text.WriteString(heading + "    " + sql + manualStepSQLComment(sql) + "\n")
 				heading = ""
 			}
 		}
@@ -53,8 +53,8 @@ func collectSQLToRun(problems []Finding) string {
 	return text.String()
 }
 
-// followUpComment returns a comment with the step that must follow a statement, or "".
-func followUpComment(sql string) string {
+// manualStepSQLComment returns a comment with the step that must follow a statement, or "".
+func manualStepSQLComment(sql string) string {
 	switch {
 	case strings.HasPrefix(sql, "ALTER SYSTEM"):
 		return " -- then restart Postgres"
@@ -87,9 +87,9 @@ func withoutRepeatedGrants(statements []string) (kept []string) {
 	return kept
 }
 
-// replaceSQLWithReference returns the findings with "run the SQL below" in place of their SQL
+// replaceSQLWithSeeBelowNote returns the findings with "run the SQL below" in place of their SQL
 // statements. init prints all statements in one list (collectSQLToRun), and so prints each once.
-func replaceSQLWithReference(problems []Finding) []Finding {
+func replaceSQLWithSeeBelowNote(problems []Finding) []Finding {
 	problems = slices.Clone(problems)
 	for i := range problems {
 		f := &problems[i]

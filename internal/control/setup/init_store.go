@@ -42,7 +42,7 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel == "" {
 		return nil, nil
 	}
-	s := &draftStore{Table: route.TableName(i.Table), Index: i.Index, queryFile: i.QueryFile}
+	s := &draftStore{Table: route.UnquoteTableName(i.Table), Index: i.Index, queryFile: i.QueryFile}
 	s.Target, s.URL, _ = strings.Cut(i.Store, "=")
 	kind, known := targets.Find(s.Target)
 	switch {
@@ -53,13 +53,13 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 			"put the password into an environment variable, and refer to it with '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
 		return nil, usageErrorf("the store's root table is missing: use --table TABLE to name the table that has one row per document")
-	case i.Index != "" && !slices.Contains(kind.KeyNames(), "index"):
+	case i.Index != "" && !slices.Contains(kind.ConfigKeyNames(), "index"):
 		return nil, usageErrorf("--index does not apply to the target %s", s.Target)
 	case kind.IDsOnly && i.QueryFile != "":
 		return nil, usageErrorf("--query does not apply to the target %s, which receives only ids", s.Target)
 	}
 	var err error
-	if s.Embed, err = i.parseEmbedFlags(kind); err != nil {
+	if s.Embed, err = i.parseVectorEmbeddingFlags(kind); err != nil {
 		return nil, err
 	}
 	if i.QueryFile != "" {
@@ -70,9 +70,9 @@ func (i *Init) parseStoreFlags() (*draftStore, error) {
 	return s, nil
 }
 
-// setTable qualifies the store's table name with its schema, and names the store after the table.
-// knownTables lists the database's tables; it may be nil.
-func (s *draftStore) setTable(schema string, knownTables []string) error {
+// qualifyTableAndDeriveName qualifies the store's table name with its schema, and names the store
+// after the table. knownTables lists the database's tables; it may be nil.
+func (s *draftStore) qualifyTableAndDeriveName(schema string, knownTables []string) error {
 	if !strings.Contains(s.Table, ".") {
 		named := slices.DeleteFunc(slices.Clone(knownTables), func(full string) bool { _, name := source.SplitName(full); return name != s.Table })
 		if len(named) == 1 {
@@ -125,9 +125,9 @@ func (s *draftStore) Block() string {
 // traceDependencies derives the dependencies of the query. It returns the rules of the pipeline,
 // too.
 func (s *draftStore) traceDependencies(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Trace, *route.Router, error) {
-	trace, rules, err := traceQuery(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
+	trace, rules, err := findQueryDependencies(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
 	if errors.As(err, new(*source.QueryError)) {
-		f := queryFinding(err, config.Place{File: s.queryFile, Line: 1, Column: 1, Block: true})
+		f := findingForQueryError(err, config.Place{File: s.queryFile, Line: 1, Column: 1, Block: true})
 		err = &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
 	}
 	return trace, rules, err
@@ -179,7 +179,7 @@ func (s *draftStore) nextSteps(file string, problems []Finding, unmapped bool) s
 	if unmapped {
 		steps += rerunInitCommand(file)
 	}
-	return steps + nextCommands(file) +
+	return steps + checkAndRunCommandsText(file) +
 		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
 			"'kafkasync status' shows the progress.\n", where)
 }
@@ -203,7 +203,7 @@ func (i *Init) describeStoreAddition(ctx context.Context, s *draftStore) (*Resul
 	if cfg.HTTP.Token == "" {
 		fmt.Fprintf(&text, "\n# Add to the http section, and restart the nodes:\n  token: %s\n", rand.Text())
 	}
-	text.WriteString(enablePublishing(&p, s.Table))
+	text.WriteString(publishTableAndDescribeEdit(&p, s.Table))
 	problems, err := s.findProblems(ctx, *cfg, p)
 	if err != nil {
 		return nil, err
@@ -219,7 +219,7 @@ func (i *Init) describeStoreAddition(ctx context.Context, s *draftStore) (*Resul
 		text.WriteString("\n# Add at the end of the file:\nstores:\n" + entry)
 	}
 	return &Result{
-		Summary: text.String(), Heading: "Problems found with the query:", Problems: replaceSQLWithReference(problems),
+		Summary: text.String(), Heading: "Problems found with the query:", Problems: replaceSQLWithSeeBelowNote(problems),
 		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
 			"or restart it if you also edit other sections. Next:\n" + s.nextSteps(i.File, problems, false),
 	}, nil
@@ -236,14 +236,14 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	case err != nil:
 		return nil, err
 	default:
-		found = query.Findings(rules, q, trace)
+		found = query.Diagnose(rules, q, trace)
 	}
 	router, err := route.New(p.Name, p.Rules, p.Encoding)
 	if err != nil {
 		return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
 	}
 	cfg.Stores = append(slices.Clone(cfg.Stores), config.Store{Pipeline: p.Name, Table: s.Table, Query: s.Query})
-	ofSource := checkSource(ctx, &cfg, p, &tableRecorder{Router: router}, database.CheckOptions{})
+	ofSource := checkSource(ctx, &cfg, p, &recordingRouter{Router: router}, database.CheckOptions{})
 	var all []Finding
 	for _, f := range append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return f.SQL == "" })...) {
 		all = append(all, Finding{Finding: f})
@@ -251,10 +251,10 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	return errorsAndWarnings(all), nil
 }
 
-// enablePublishing handles a rule that keeps a store's table from being published. It changes the
-// rules in memory, so that the following checks see the table as published. It returns the
-// instructions for making the same edit in the config file, or "" if there is no such rule.
-func enablePublishing(p *config.Pipeline, table string) string {
+// publishTableAndDescribeEdit handles a rule that keeps a store's table from being published. It
+// changes the rules in memory, so that the following checks see the table as published. It returns
+// the instructions for making the same edit in the config file, or "" if there is no such rule.
+func publishTableAndDescribeEdit(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
 	how := "add this as the first rule under tables:\n      - match: " + table
 	switch {
@@ -288,7 +288,7 @@ func (i *Init) choosePipeline(cfg *config.Config, s *draftStore) (config.Pipelin
 	if p.Postgres.URL != "" {
 		schema = "public"
 	}
-	if err := s.setTable(schema, nil); err != nil {
+	if err := s.qualifyTableAndDeriveName(schema, nil); err != nil {
 		return p, err
 	}
 	for n, name := 2, s.Name; slices.ContainsFunc(cfg.Stores, func(other config.Store) bool { return other.Name == s.Name }); n++ {

@@ -23,12 +23,12 @@ type catalog struct {
 
 // listTables asks the database for its tables.
 func (d *configDraft) listTables(ctx context.Context) (catalog, error) {
-	found, err := d.listTablesWithoutFlavorRetry(ctx)
+	found, err := d.listTablesOnce(ctx)
 	if _, ok := errors.AsType[*flavourError](err); ok { // a URL that starts with mysql:// is usual for MariaDB too
 		other := map[string]string{"mysql": "mariadb", "mariadb": "mysql"}[d.Kind]
 		d.URL = strings.Replace(d.URL, d.Kind+"://", other+"://", 1)
 		d.Kind = other
-		found, err = d.listTablesWithoutFlavorRetry(ctx)
+		found, err = d.listTablesOnce(ctx)
 	}
 	return found, err
 }
@@ -36,7 +36,7 @@ func (d *configDraft) listTables(ctx context.Context) (catalog, error) {
 // flavourError is the error for a MariaDB server that is configured as MySQL, or the reverse.
 type flavourError struct{ error }
 
-func (d *configDraft) listTablesWithoutFlavorRetry(ctx context.Context) (catalog, error) {
+func (d *configDraft) listTablesOnce(ctx context.Context) (catalog, error) {
 	all := *d
 	all.Pipeline, all.Rules = "init", []draftRule{{Match: "*.*"}}
 	cfg, err := all.parse("")
@@ -51,14 +51,14 @@ func (d *configDraft) listTablesWithoutFlavorRetry(ctx context.Context) (catalog
 	if err != nil {
 		return catalog{}, fmt.Errorf("reading the table rules: %w", err)
 	}
-	seen := &tableRecorder{Router: router}
+	seen := &recordingRouter{Router: router}
 	findings := database.Check(ctx, cfg, p, seen, database.CheckOptions{})
 	if err := ctx.Err(); err != nil {
 		return catalog{}, fmt.Errorf("inspecting the database: interrupted: %w", context.Cause(ctx))
 	}
 	// the check ended before it listed the tables
 	if !slices.ContainsFunc(findings, func(f kafkasync.Finding) bool { return f.ID == "T01" }) {
-		return catalog{}, inspectionError(findings)
+		return catalog{}, errorFromFailedDatabaseCheck(findings)
 	}
 	slices.Sort(seen.tables)
 	c := catalog{tables: slices.Compact(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
@@ -66,8 +66,8 @@ func (d *configDraft) listTablesWithoutFlavorRetry(ctx context.Context) (catalog
 	return c, nil
 }
 
-// inspectionError returns the error for the finding that ended a database check.
-func inspectionError(findings []kafkasync.Finding) error {
+// errorFromFailedDatabaseCheck returns the error for the finding that ended a database check.
+func errorFromFailedDatabaseCheck(findings []kafkasync.Finding) error {
 	var last kafkasync.Finding
 	for _, f := range findings {
 		if f.Severity == kafkasync.SeverityError {
@@ -152,7 +152,7 @@ func (d *configDraft) createRules(c catalog, patterns []string) {
 	for _, p := range patterns {
 		comment := "matches no table yet"
 		if names := matched[p]; len(names) > 0 {
-			comment = human.Count(len(names), "table") + ": " + oneLine(shortList(names))
+			comment = human.Pluralize(len(names), "table") + ": " + oneLine(shortList(names))
 		}
 		rules = append(rules, draftRule{Match: p, Topic: topic, Comments: []string{comment}})
 	}

@@ -24,7 +24,7 @@ func (s *draftStore) checkDestinationTable(ctx context.Context, cfg config.Confi
 	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target, Embed: s.Embed.embeddingConfigs()}}
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
 	if err == nil {
-		err = opened.All[0].Target.Writer.TryWrite(ctx, sampleVectors(ctx, &opened.All[0]))
+		err = opened.All[0].Target.Writer.TryWrite(ctx, embedSampleDocument(ctx, &opened.All[0]))
 	}
 	opened.Close(ctx) // also after an error: the source may be open
 	if err == nil {

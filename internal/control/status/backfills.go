@@ -23,9 +23,9 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 		// by table: the earliest start of the next backfill that closes gaps
 		notBefore := map[string]time.Time{}
 		for _, one := range r.backfillsOf(p) {
-			if one.IsCompletionRecord() {
-				if one.Repairs() {
-					notBefore[one.Table] = one.CooldownEnd()
+			if one.IsSummaryOfCompleted() {
+				if one.RepairsLostChanges() {
+					notBefore[one.Table] = one.EarliestNextAutoBackfill()
 				}
 				status.Repairs = append(status.Repairs, r.recentRepairsOf(p.Name, &one)...)
 				continue
@@ -40,9 +40,9 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 			}
 		}
 		for _, g := range p.Gaps {
-			shown := GapOf(p.Name, g, mode)
+			shown := MissedChangesStatusOf(p.Name, g, mode)
 			if one, known := closedBy[g]; known {
-				shown.Fix, shown.Closing = cmp.Or(remedyForGap(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
+				shown.Fix, shown.Closing = cmp.Or(remedyForBackfillState(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
 			} else if left := time.Until(notBefore[g.Table]); shown.Closing && left > 0 {
 				shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
@@ -59,11 +59,11 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 // within the last day.
 func (r *Collector) recentRepairsOf(pipeline string, one *backfill.Backfill) (all []api.Repair) {
 	const shownFor = 24 * time.Hour
-	if !one.Repairs() || time.Since(one.Ended) > shownFor {
+	if !one.RepairsLostChanges() || time.Since(one.Ended) > shownFor {
 		return nil
 	}
 	state := api.SentAgain
-	if one.Ended.Before(r.consumers.consumedUpTo(one.Topic)) {
+	if one.Ended.Before(r.consumers.timeAllConsumersHaveReadUpTo(one.Topic)) {
 		state = api.Healed
 	}
 	for _, g := range one.Gaps {
@@ -102,9 +102,9 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 	return n
 }
 
-// GapOf converts a gap (missed changes) for the status, with the remedy to suggest while no
-// backfill is assigned to it.
-func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
+// MissedChangesStatusOf converts a gap (missed changes) for the status, with the remedy to suggest
+// while no backfill is assigned to it.
+func MissedChangesStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api.Gap {
 	fix, closing := "wait: a backfill will resend the table", true
 	switch {
 	case g.To == "":
@@ -112,15 +112,15 @@ func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
 		if mode == backfill.Off {
 			fix, closing = "once the pipeline captures the table's changes again: "+backfillStartCommand(pipeline, g.Table), false
 		}
-	case !mode.BackfillsGap(g):
+	case !mode.StartsBackfillFor(g):
 		fix, closing = backfillStartCommand(pipeline, g.Table), false
 	}
 	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
 }
 
-// markGapsBlocked marks the gaps (missed changes) that wait for an automatic backfill as blocked,
-// with the reason why no backfill can start. It does nothing if reason is nil.
-func markGapsBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
+// markAutoBackfillsBlocked marks the gaps (missed changes) that wait for an automatic backfill as
+// blocked, with the reason why no backfill can start. It does nothing if reason is nil.
+func markAutoBackfillsBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
 	for i := range gaps {
 		if g := &gaps[i]; reason != nil && g.Closing {
 			g.Fix, g.Closing = reason.Fix+": "+reason.What, false
@@ -132,9 +132,9 @@ func backfillStartCommand(pipeline, table string) string {
 	return fmt.Sprintf("kafkasync backfill start %s --table %s", pipeline, table)
 }
 
-// remedyForGap returns the remedy to suggest for the gaps (missed changes) that a backfill is meant
-// to repair; "" if the backfill's state suggests none.
-func remedyForGap(pipeline string, one *backfill.Backfill) string {
+// remedyForBackfillState returns the remedy to suggest for the gaps (missed changes) that a
+// backfill is meant to repair; "" if the backfill's state suggests none.
+func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
 	switch {
 	case one.State == backfill.Canceled: // no other backfill begins automatically
 		return backfillStartCommand(pipeline, one.Table)

@@ -45,7 +45,7 @@ func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
 	status := r.localStatus(state)
 	r.Stores.AddStoresToStatus(&status)
 	for i := range status.Stores {
-		status.Stores[i].WritesPerSecond, _ = r.history.rateAndTimeLeft(api.StoreHistoryKey(status.Stores[i].Name))
+		status.Stores[i].WritesPerSecond, _ = r.history.rateAndTimeLeft(api.ChartKeyForStore(status.Stores[i].Name))
 	}
 	r.addNodes(ctx, &status, state)
 	return status
@@ -118,7 +118,7 @@ func noLeaderFault(id, asked string, nodes []api.Node, cause error) *kafkasync.F
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
 	replies := cluster.Poll[cluster.SelfReport](ctx, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
 	if cluster.IsLeader(state) && !state.Backfilled {
-		markGapsBlocked(status.Gaps, raftstore.CheckBackfillSupport(replies))
+		markAutoBackfillsBlocked(status.Gaps, raftstore.CheckBackfillSupport(replies))
 	}
 	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.SelfReport()}
 	if len(state.Nodes) == 0 { // this node has not joined the cluster yet
@@ -151,7 +151,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 				})
 			}
 			if m.ID == state.ID && cluster.IsLeader(state) && node.Error == "" {
-				node.LastError = api.LastErrorOf(r.checkListedNodesAdded(state.Nodes))
+				node.LastError = api.LastErrorOf(r.checkConfiguredNodesAreMembers(state.Nodes))
 			}
 			if m.Role == "follower" && reply.Answer.Role != "leader" {
 				node.Role = reply.Answer.Role
@@ -161,7 +161,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		status.Cluster.Nodes = append(status.Cluster.Nodes, node)
 	}
 	status.Delays = mergeDelayReports(state.ID, delays)
-	r.markUnusedTopics(status.Delays, state)
+	r.flagTopicsWithoutTables(status.Delays, state)
 }
 
 // clusterCommitIndex returns the Raft index that a node must have applied to count as caught up. On
@@ -201,16 +201,16 @@ func notJoinedFault(id string) *kafkasync.Fault {
 	return &kafkasync.Fault{What: "it was added to the cluster, but has not joined yet", Fix: "start the node: kafkasync run --node " + id}
 }
 
-// checkListedNodesAdded returns an error if the cluster has fewer members than this node's config
-// file lists: listing a node does not add it to the cluster.
-func (r *Collector) checkListedNodesAdded(members []raftstate.Member) error {
+// checkConfiguredNodesAreMembers returns an error if the cluster has fewer members than this node's
+// config file lists: listing a node does not add it to the cluster.
+func (r *Collector) checkConfiguredNodesAreMembers(members []raftstate.Member) error {
 	if len(members) >= len(r.ListedPeers) {
 		return nil
 	}
 	var ids, commands []string
 	for _, p := range r.ListedPeers {
 		if !slices.ContainsFunc(members, func(m raftstate.Member) bool { return m.ID == p.ID }) {
-			ids, commands = append(ids, p.ID), append(commands, p.AddCommand())
+			ids, commands = append(ids, p.ID), append(commands, p.MemberAddCommandLine())
 		}
 	}
 	return &kafkasync.Fault{

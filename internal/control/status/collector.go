@@ -63,9 +63,9 @@ type Groups interface {
 type Collector struct {
 	Config
 
-	history   *history
+	history   *chartHistory
 	consumers *consumerMonitor
-	unreached atomic.Pointer[Reachability] // see SetFailedProbe
+	unreached atomic.Pointer[Reachability] // see RecordUnreachableServers
 }
 
 // New returns the collector of a node.
@@ -78,26 +78,26 @@ func New(cfg Config) *Collector {
 // Run keeps the history and the consumer lag current, and logs unused topics, until ctx ends.
 func (r *Collector) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
-	tasks.Go(func() { r.history.run(ctx) })
+	tasks.Go(func() { r.history.sampleOrCopyFromLeader(ctx) })
 	tasks.Go(func() { r.consumers.run(ctx) })
-	tasks.Go(func() { (&unusedTopics{report: r, pairs: r.Pairs, log: r.Logger}).run(ctx) })
+	tasks.Go(func() { (&unusedTopicLogger{report: r, delayedTopics: r.Pairs, log: r.Logger}).run(ctx) })
 	tasks.Wait()
 }
 
-// SetFailedProbe stores the result of a probe in which the leader could not reach Kafka or a
-// database, so that the status can say why a pipeline is waiting. nil clears the result.
-func (r *Collector) SetFailedProbe(probe *Reachability) { r.unreached.Store(probe) }
+// RecordUnreachableServers stores the result of a probe in which the leader could not reach Kafka
+// or a database, so that the status can say why a pipeline is waiting. nil clears the result.
+func (r *Collector) RecordUnreachableServers(probe *Reachability) { r.unreached.Store(probe) }
 
 // Ready returns nil when the quorum is reachable and this node has caught up with it.
 func (r *Collector) Ready() error { return r.CheckReady() }
 
 // History returns what this node knows of the last hour, by pipeline, the oldest minute first.
-func (r *Collector) History() map[string][]api.Minute { return r.history.lastHour() }
+func (r *Collector) History() map[string][]api.Minute { return r.history.perMinuteStatsOfLastHour() }
 
-// Snapshots returns the state of each pipeline, in the order of r.Pipelines. The lag is unknown
-// unless this node is the leader: a node that lost leadership between two runs would report its
-// last measurement, as if the pipeline had been stalled since.
-func (r *Collector) Snapshots() []pipeline.Snapshot {
+// PipelineSnapshots returns the state of each pipeline, in the order of r.Pipelines. The lag is
+// unknown unless this node is the leader: a node that lost leadership between two runs would report
+// its last measurement, as if the pipeline had been stalled since.
+func (r *Collector) PipelineSnapshots() []pipeline.Snapshot {
 	now, leads := time.Now(), r.IsLeader()
 	all := make([]pipeline.Snapshot, len(r.Pipelines))
 	for i, m := range r.Pipelines {
@@ -117,7 +117,7 @@ func (r *Collector) SelfReport() cluster.SelfReport {
 	s := r.Peers.Status()
 	self := cluster.SelfReport{
 		Address: r.Address, Role: s.Role, Applied: s.Applied, Committed: s.Committed,
-		Delays: r.Delays.Status(), Lacks: r.Pipelines.UnconfiguredTables(cluster.CapturedTables(s.Pipelines)), Level: raftstate.Level,
+		Delays: r.Delays.Status(), Lacks: r.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)), Level: raftstate.Level,
 	}
 	if r.PendingConfig != nil {
 		self.PendingConfig = r.PendingConfig()
@@ -134,7 +134,7 @@ func (r *Collector) localStatus(state raftstate.Status) api.Status {
 		remembered[p.Name] = p
 	}
 	r.addBackfills(&status, state)
-	for i, s := range r.Snapshots() {
+	for i, s := range r.PipelineSnapshots() {
 		p := remembered[s.Name]
 		s.Err = cmp.Or(r.unreachableServersFault(state, s), s.Err)
 		state := s.State
@@ -210,11 +210,11 @@ func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 	return all
 }
 
-// StreamsAllPipelines reports whether this node streams every pipeline that has captured tables. If
-// so, its config file omits none of those tables.
-func (r *Collector) StreamsAllPipelines(state raftstate.Status) bool {
+// AllPipelinesAreStreaming reports whether this node streams every pipeline that has captured
+// tables. If so, its config file omits none of those tables.
+func (r *Collector) AllPipelinesAreStreaming(state raftstate.Status) bool {
 	streaming := map[string]bool{}
-	for _, s := range r.Snapshots() {
+	for _, s := range r.PipelineSnapshots() {
 		streaming[s.Name] = s.State == pipeline.Streaming
 	}
 	for _, p := range state.Pipelines {
@@ -230,8 +230,8 @@ func (r *Collector) StreamsAllPipelines(state raftstate.Status) bool {
 func tableDestinations(router *route.Router, tables []string) (topics map[string]string, republishedParents map[string][]string) {
 	topics, republishedParents = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {
-		if router.PublishesOnlyRelatedRows(table) {
-			republishedParents[table] = api.EmptyIfNil(router.RelatedTables(table))
+		if router.IsUnpublishedTable(table) {
+			republishedParents[table] = api.EmptyIfNil(router.TablesRepublishedByChangeTo(table))
 		}
 	}
 	found, _ := router.Topics(tables) // the pipeline itself fails if a table has no topic
@@ -247,11 +247,11 @@ func tableDestinations(router *route.Router, tables []string) (topics map[string
 
 // uncapturedTables lists the tables whose changes may be missing according to the source, with the
 // reason.
-func uncapturedTables(s source.Server) []api.Uncovered {
-	var list []api.Uncovered
+func uncapturedTables(s source.Server) []api.UncapturedTable {
+	var list []api.UncapturedTable
 	why := s.CaptureProblems()
 	for _, table := range slices.Sorted(maps.Keys(why)) {
-		list = append(list, api.NewUncoveredTable(table, why[table]))
+		list = append(list, api.NewUncapturedTable(table, why[table]))
 	}
 	return list
 }

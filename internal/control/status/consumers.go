@@ -26,11 +26,11 @@ const (
 // consumerMonitor polls Kafka for the lag of the published topics' consumers. Only the leader
 // polls.
 type consumerMonitor struct {
-	leads  func() bool
-	topics func() map[string]bool // the topics to which tables are published
-	ask    func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error)
-	pause  func() // releases the client that ask keeps between polls
-	log    *slog.Logger
+	leads       func() bool
+	topics      func() map[string]bool // the topics to which tables are published
+	ask         func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error)
+	closeClient func() // releases the client that ask keeps between polls
+	log         *slog.Logger
 
 	found atomic.Pointer[[]api.Consumer]   // nil while nothing is known
 	seen  map[string]groupSeen             // by group; only run uses it
@@ -55,16 +55,16 @@ type position struct {
 // run polls until ctx ends.
 func (c *consumerMonitor) run(ctx context.Context) {
 	next, failed := time.Now(), wait.ErrorDeduper{}
-	defer c.pause()
+	defer c.closeClient()
 	for {
 		switch began := time.Now(); {
 		case !c.leads():
-			c.pause()
+			c.closeClient()
 			c.found.Store(nil)
 			c.read.Store(nil)
 			c.seen, next = nil, began
 		case !began.Before(next):
-			if err := c.pollOnce(ctx); failed.Is(err) && ctx.Err() == nil {
+			if err := c.pollOnce(ctx); failed.IsNewError(err) && ctx.Err() == nil {
 				c.log.InfoContext(ctx, "the consumer groups of the topics cannot be listed, so the status omits them", "err", err)
 			}
 			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, consumersFactor*time.Since(began))))
@@ -127,9 +127,9 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	c.found.Store(&all)
 }
 
-// consumedUpTo returns a time such that every consumer of a topic has read all messages published
-// before it; zero if unknown.
-func (c *consumerMonitor) consumedUpTo(topic string) time.Time {
+// timeAllConsumersHaveReadUpTo returns a time such that every consumer of a topic has read all
+// messages published before it; zero if unknown.
+func (c *consumerMonitor) timeAllConsumersHaveReadUpTo(topic string) time.Time {
 	if known := c.read.Load(); known != nil {
 		return (*known)[topic].read
 	}
@@ -148,7 +148,7 @@ func (c *consumerMonitor) status() []api.Consumer {
 // leaves out kafkasync's own groups for delayed redelivery, which always lag by their delay.
 func newConsumerMonitor(r *Collector) *consumerMonitor {
 	return &consumerMonitor{
-		leads: r.IsLeader, pause: func() { r.Groups.Close() }, log: r.Logger,
+		leads: r.IsLeader, closeClient: func() { r.Groups.Close() }, log: r.Logger,
 		topics: func() map[string]bool {
 			covered, topics := cluster.CapturedTables(r.Peers.Status().Pipelines), map[string]bool{}
 			for _, m := range r.Pipelines {

@@ -23,7 +23,7 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 		delay int64
 	}
 	slices.SortStableFunc(all, func(a, b nodeDelays) int {
-		return cmp.Compare(zeroIfFirst(a.node == preferredNode), zeroIfFirst(b.node == preferredNode))
+		return cmp.Compare(sortKeyTrueFirst(a.node == preferredNode), sortKeyTrueFirst(b.node == preferredNode))
 	})
 	var merged []api.Delay
 	at := map[key]int{}
@@ -50,7 +50,7 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 	return merged
 }
 
-func zeroIfFirst(first bool) int {
+func sortKeyTrueFirst(first bool) int {
 	if first {
 		return 0
 	}

@@ -14,43 +14,43 @@ import (
 )
 
 const (
-	pulseEvery = 2 * time.Second
-	copyEvery  = 10 * time.Second
-	recentSpan = 30 * time.Second // the window over which a pipeline's rate is measured
+	sampleEvery = 2 * time.Second
+	copyEvery   = 10 * time.Second
+	recentSpan  = 30 * time.Second // the window over which a pipeline's rate is measured
 )
 
-// history keeps the last hour of every pipeline and store for the charts of the status page. The
-// leader measures, and the followers copy its measurements, so a new leader's charts continue those
-// of the old one. Nothing is stored on disk. Memory is bounded, because minutes that the charts do
-// not show are dropped.
-type history struct {
+// chartHistory keeps the last hour of every pipeline and store for the charts of the status page.
+// The leader measures, and the followers copy its measurements, so a new leader's charts continue
+// those of the old one. Nothing is stored on disk. Memory is bounded, because minutes that the
+// charts do not show are dropped.
+type chartHistory struct {
 	leads func() bool
-	// pulses samples the message count and the lag of this node's pipelines, by name.
-	pulses func(now time.Time) map[string]pipeline.MetricsSample
+	// takeSamples samples the message count and the lag of this node's pipelines, by name.
+	takeSamples func(now time.Time) map[string]pipeline.MetricsSample
 	// fetch asks the leader for its per-minute measurements.
 	fetch func(ctx context.Context) (map[string][]api.Minute, error)
 
 	mu      sync.Mutex
 	minutes map[string][]api.Minute // by pipeline, the oldest first
 	// the samples of the last recentSpan, by pipeline; only on the leader
-	recent map[string][]pulseAt
+	recent map[string][]timedSample
 }
 
-type pulseAt struct {
+type timedSample struct {
 	pipeline.MetricsSample
 	at time.Time
 }
 
-func newHistory(r *Collector) *history {
-	return &history{
+func newHistory(r *Collector) *chartHistory {
+	return &chartHistory{
 		leads: r.IsLeader,
-		pulses: func(now time.Time) map[string]pipeline.MetricsSample {
+		takeSamples: func(now time.Time) map[string]pipeline.MetricsSample {
 			all := make(map[string]pipeline.MetricsSample, len(r.Pipelines))
 			for _, m := range r.Pipelines {
 				all[m.Name] = m.Status.SampleMetrics(now)
 			}
 			for name, pulse := range r.Stores.ChartSamples(now) {
-				all[api.StoreHistoryKey(name)] = pulse
+				all[api.ChartKeyForStore(name)] = pulse
 			}
 			return all
 		},
@@ -59,13 +59,13 @@ func newHistory(r *Collector) *history {
 			defer cancel()
 			return cluster.SendRequest[map[string][]api.Minute](ctx, r.Peers.AskLeader, cluster.AskHistory, nil)
 		},
-		minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{},
+		minutes: map[string][]api.Minute{}, recent: map[string][]timedSample{},
 	}
 }
 
-// run keeps the chart data current until ctx ends. On the leader it samples the throughput and lag
-// of the pipelines and stores. On a follower it copies the leader's data.
-func (h *history) run(ctx context.Context) {
+// sampleOrCopyFromLeader keeps the chart data current until ctx ends. On the leader it samples the
+// throughput and lag of the pipelines and stores. On a follower it copies the leader's data.
+func (h *chartHistory) sampleOrCopyFromLeader(ctx context.Context) {
 	var copied time.Time
 	for {
 		now := time.Now()
@@ -79,19 +79,19 @@ func (h *history) run(ctx context.Context) {
 			if err == nil {
 				copied = now
 			}
-			h.mergeLeaderHistory(minutes, now)
+			h.mergeSamplesFromLeader(minutes, now)
 		}
-		if !wait.For(ctx, wait.ClockAlignedPause(pulseEvery)) {
+		if !wait.For(ctx, wait.ClockAlignedPause(sampleEvery)) {
 			return
 		}
 	}
 }
 
 // recordSample adds the present state of the pipelines that this node runs.
-func (h *history) recordSample(now time.Time) {
+func (h *chartHistory) recordSample(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for name, pulse := range h.pulses(now) {
+	for name, pulse := range h.takeSamples(now) {
 		if pulse.LagSeconds < 0 { // another node runs it
 			delete(h.recent, name)
 			continue
@@ -113,14 +113,14 @@ func (h *history) recordSample(now time.Time) {
 			minute.Seconds += now.Sub(recent[n-1].at).Seconds()
 		}
 		h.minutes[name] = trimToChartWindow(minutes, now)
-		recent = append(recent, pulseAt{pulse, now})
-		h.recent[name] = slices.DeleteFunc(recent, func(p pulseAt) bool { return now.Sub(p.at) > recentSpan })
+		recent = append(recent, timedSample{pulse, now})
+		h.recent[name] = slices.DeleteFunc(recent, func(p timedSample) bool { return now.Sub(p.at) > recentSpan })
 	}
 }
 
-// mergeLeaderHistory copies the leader's per-minute chart data. Local data that is older than the
-// leader's first minute is kept.
-func (h *history) mergeLeaderHistory(fromLeader map[string][]api.Minute, now time.Time) {
+// mergeSamplesFromLeader copies the leader's per-minute chart data. Local data that is older than
+// the leader's first minute is kept.
+func (h *chartHistory) mergeSamplesFromLeader(fromLeader map[string][]api.Minute, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	clear(h.recent)
@@ -143,8 +143,9 @@ func trimToChartWindow(minutes []api.Minute, now time.Time) []api.Minute {
 	return minutes[max(0, len(minutes)-api.ChartMinutes-1):]
 }
 
-// lastHour returns a copy of the per-minute throughput and lag of every pipeline and store.
-func (h *history) lastHour() map[string][]api.Minute {
+// perMinuteStatsOfLastHour returns a copy of the per-minute throughput and lag of every pipeline
+// and store.
+func (h *chartHistory) perMinuteStatsOfLastHour() map[string][]api.Minute {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	all := maps.Clone(h.minutes)
@@ -156,7 +157,7 @@ func (h *history) lastHour() map[string][]api.Minute {
 
 // rateAndTimeLeft returns a pipeline's current messages per second, and the estimated seconds until
 // it has caught up. Each is nil while unknown; left is also nil while the lag is not shrinking.
-func (h *history) rateAndTimeLeft(name string) (rate, left *float64) {
+func (h *chartHistory) rateAndTimeLeft(name string) (rate, left *float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	recent := h.recent[name]

@@ -8,22 +8,22 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 )
 
-func TestHistory_ContinuesOnNewLeader(t *testing.T) {
+func TestChartHistory_NewLeaderContinuesOldLeadersThroughputAndLagData(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	pulse := pipeline.MetricsSample{LagSeconds: -1}
-	node := func() *history {
-		return &history{
-			pulses: func(time.Time) map[string]pipeline.MetricsSample {
+	node := func() *chartHistory {
+		return &chartHistory{
+			takeSamples: func(time.Time) map[string]pipeline.MetricsSample {
 				return map[string]pipeline.MetricsSample{"shop": pulse}
 			},
-			minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{},
+			minutes: map[string][]api.Minute{}, recent: map[string][]timedSample{},
 		}
 	}
 	old, next := node(), node()
 
 	old.recordSample(start) // it does not run the pipeline yet
-	if rate, left := old.rateAndTimeLeft("shop"); rate != nil || left != nil || len(old.lastHour()) != 0 {
-		t.Errorf("got %v, %v and %v, want nothing before the first run", rate, left, old.lastHour())
+	if rate, left := old.rateAndTimeLeft("shop"); rate != nil || left != nil || len(old.perMinuteStatsOfLastHour()) != 0 {
+		t.Errorf("got %v, %v and %v, want nothing before the first run", rate, left, old.perMinuteStatsOfLastHour())
 	}
 	// 100 messages a second for two minutes, while a backlog shrinks by 10 bytes a second
 	for s := range 120 {
@@ -35,13 +35,13 @@ func TestHistory_ContinuesOnNewLeader(t *testing.T) {
 		t.Errorf("got %v and %v, want 100 messages a second and 8810 bytes at 10 a second", rate, left)
 	}
 	end := start.Add(2 * time.Minute)
-	next.mergeLeaderHistory(old.lastHour(), end)
+	next.mergeSamplesFromLeader(old.perMinuteStatsOfLastHour(), end)
 
 	pulse = pipeline.MetricsSample{Messages: 7, LagBytes: -1, LagSeconds: 2} // its own counter
 	next.recordSample(end)
 	pulse.Messages += 50
 	next.recordSample(end.Add(time.Second))
-	got := next.lastHour()["shop"]
+	got := next.perMinuteStatsOfLastHour()["shop"]
 	want := []api.Minute{
 		{Start: start, Messages: 5900, Seconds: 59, Lag: 59},
 		{Start: start.Add(time.Minute), Messages: 6000, Seconds: 60, Lag: 59},
@@ -58,19 +58,19 @@ func TestHistory_ContinuesOnNewLeader(t *testing.T) {
 
 	// A leader with less history does not erase this node's, and an hour later everything has
 	// expired.
-	next.mergeLeaderHistory(map[string][]api.Minute{"shop": {{Start: end, Messages: 60, Seconds: 2}}}, end)
-	if got := next.lastHour()["shop"]; len(got) != 3 || got[2].Messages != 60 {
+	next.mergeSamplesFromLeader(map[string][]api.Minute{"shop": {{Start: end, Messages: 60, Seconds: 2}}}, end)
+	if got := next.perMinuteStatsOfLastHour()["shop"]; len(got) != 3 || got[2].Messages != 60 {
 		t.Errorf("got %v, want the two older minutes, and the last one as the leader has it", got)
 	}
-	next.mergeLeaderHistory(nil, end.Add(62*time.Minute))
-	if got := next.lastHour(); len(got) != 0 {
+	next.mergeSamplesFromLeader(nil, end.Add(62*time.Minute))
+	if got := next.perMinuteStatsOfLastHour(); len(got) != 0 {
 		t.Errorf("got %v, want nothing that is older than the charts", got)
 	}
 }
 
 func TestHistory_IsBounded(t *testing.T) {
-	h := &history{minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{}}
-	h.pulses = func(time.Time) map[string]pipeline.MetricsSample {
+	h := &chartHistory{minutes: map[string][]api.Minute{}, recent: map[string][]timedSample{}}
+	h.takeSamples = func(time.Time) map[string]pipeline.MetricsSample {
 		return map[string]pipeline.MetricsSample{"shop": {}}
 	}
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)

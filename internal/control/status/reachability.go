@@ -18,8 +18,8 @@ import (
 // ProbeTimeout is how long a server may take to answer.
 const ProbeTimeout = 2 * time.Second
 
-// ServerAnswer is the result of probing a server.
-type ServerAnswer struct {
+// ProbeResult is the result of probing a server.
+type ProbeResult struct {
 	api.LastError      // empty if the server responds and accepts this node
 	Unreachable   bool `json:"unreachable,omitempty"` // it does not answer at all
 }
@@ -27,22 +27,22 @@ type ServerAnswer struct {
 // Reachability says which servers a node can reach now, and which captured tables its config file
 // omits: a node must not replace a leader whose file has those tables.
 type Reachability struct {
-	Kafka     ServerAnswer            `json:"kafka"`
-	Databases map[string]ServerAnswer `json:"databases"` // by pipeline
-	Lacks     cluster.Tables          `json:"lacks,omitempty"`
+	Kafka     ProbeResult            `json:"kafka"`
+	Databases map[string]ProbeResult `json:"databases"` // by pipeline
+	Lacks     cluster.Tables         `json:"lacks,omitempty"`
 }
 
 // ProbeServers probes all servers in this node's config.
 func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Reachability {
 	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
-	found := Reachability{Databases: map[string]ServerAnswer{}, Lacks: r.Pipelines.UnconfiguredTables(covered)}
+	found := Reachability{Databases: map[string]ProbeResult{}, Lacks: r.Pipelines.TablesMissingFromConfig(covered)}
 	var mu sync.Mutex
 	var group sync.WaitGroup
-	group.Go(func() { found.Kafka = serverAnswerOf(r.ReachKafka(ctx)) })
+	group.Go(func() { found.Kafka = probeResultFromError(r.ReachKafka(ctx)) })
 	for _, m := range r.Pipelines {
 		group.Go(func() {
-			answer := serverAnswerOf(m.Source.CheckReachable(ctx))
+			answer := probeResultFromError(m.Source.CheckReachable(ctx))
 			mu.Lock()
 			defer mu.Unlock()
 			found.Databases[m.Name] = answer
@@ -52,82 +52,84 @@ func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Re
 	return found
 }
 
-func serverAnswerOf(err error) ServerAnswer {
-	return ServerAnswer{LastError: api.LastErrorOf(err), Unreachable: kafkasync.Unreachable(err)}
+func probeResultFromError(err error) ProbeResult {
+	return ProbeResult{LastError: api.LastErrorOf(err), Unreachable: kafkasync.Unreachable(err)}
 }
 
-// databaseAnswer returns the result of probing a pipeline's database. If the probing node's config
-// file does not have the pipeline, the database counts as unreachable.
-func (r *Reachability) databaseAnswer(pipeline string) ServerAnswer {
+// databaseProbeResult returns the result of probing a pipeline's database. If the probing node's
+// config file does not have the pipeline, the database counts as unreachable.
+func (r *Reachability) databaseProbeResult(pipeline string) ProbeResult {
 	if found, ok := r.Databases[pipeline]; ok {
 		return found
 	}
-	return ServerAnswer{api.LastError{Error: "the node's config file has no pipeline " + pipeline}, true}
+	return ProbeResult{api.LastError{Error: "the node's config file has no pipeline " + pipeline}, true}
 }
 
 // UnreachableServers returns the names of these pipelines' servers that do not respond.
 func (r *Reachability) UnreachableServers(pipelines []string) (names []string) {
-	return r.serversWhere(pipelines, func(a ServerAnswer) bool { return a.Unreachable })
+	return r.serversWhere(pipelines, func(a ProbeResult) bool { return a.Unreachable })
 }
 
-// ServersBlockingTransfer compares this node's connectivity with that of a possible next leader. It
-// returns nil if successor would be a better leader, and otherwise the servers that successor
-// cannot reach. A better leader meets two conditions:
+// ServersSuccessorCannotReach compares this node's connectivity with that of a possible next
+// leader. It returns nil if successor would be a better leader, and otherwise the servers that
+// successor cannot reach. A better leader meets two conditions:
 //
 // It reaches every server that this node reaches, so that no pipeline is worse off.
 //
 // It unblocks at least one of stalledPipelines: it reaches both Kafka and that pipeline's database,
 // while this node cannot reach one of the two.
-func (r *Reachability) ServersBlockingTransfer(successor *Reachability, stalledPipelines []string) (unreachable []string) {
-	worse := func(name string, mine, others ServerAnswer) {
+func (r *Reachability) ServersSuccessorCannotReach(successor *Reachability, stalledPipelines []string) (unreachable []string) {
+	worse := func(name string, mine, others ProbeResult) {
 		if mine.Error == "" && others.Error != "" || !mine.Unreachable && others.Unreachable {
 			unreachable = append(unreachable, name)
 		}
 	}
 	worse("Kafka", r.Kafka, successor.Kafka)
 	for p, mine := range r.Databases {
-		worse(databaseLabel(p), mine, successor.databaseAnswer(p))
+		worse(databaseNameForMessage(p), mine, successor.databaseProbeResult(p))
 	}
 	if len(unreachable) > 0 {
 		return unreachable
 	}
 	for _, p := range stalledPipelines {
-		if (r.Kafka.Unreachable || r.databaseAnswer(p).Unreachable) && successor.Kafka.Error == "" && successor.databaseAnswer(p).Error == "" {
+		if (r.Kafka.Unreachable || r.databaseProbeResult(p).Unreachable) && successor.Kafka.Error == "" && successor.databaseProbeResult(p).Error == "" {
 			return nil
 		}
 	}
-	return successor.serversWhere(stalledPipelines, func(a ServerAnswer) bool { return a.Error != "" })
+	return successor.serversWhere(stalledPipelines, func(a ProbeResult) bool { return a.Error != "" })
 }
 
 // serversWhere returns the names of the servers whose probe result satisfies matches, among Kafka
 // and the databases of the given pipelines.
-func (r *Reachability) serversWhere(pipelines []string, matches func(ServerAnswer) bool) (names []string) {
+func (r *Reachability) serversWhere(pipelines []string, matches func(ProbeResult) bool) (names []string) {
 	if matches(r.Kafka) {
 		names = append(names, "Kafka")
 	}
 	for _, p := range pipelines {
-		if matches(r.databaseAnswer(p)) {
-			names = append(names, databaseLabel(p))
+		if matches(r.databaseProbeResult(p)) {
+			names = append(names, databaseNameForMessage(p))
 		}
 	}
 	return names
 }
 
-func databaseLabel(pipeline string) string { return "the database of pipeline " + pipeline }
+func databaseNameForMessage(pipeline string) string { return "the database of pipeline " + pipeline }
 
-// MayWaitForServer reports whether a pipeline in this state may be blocked by an unreachable
-// server.
-func MayWaitForServer(s pipeline.State) bool { return s == pipeline.Starting || s == pipeline.Waiting }
+// CouldBeBlockedOnKafkaOrDB reports whether a pipeline in this state may be blocked by an
+// unreachable server.
+func CouldBeBlockedOnKafkaOrDB(s pipeline.State) bool {
+	return s == pipeline.Starting || s == pipeline.Waiting
+}
 
 // unreachableServersFault returns a Fault that names the servers of a pipeline that this node
 // cannot reach; nil if it is not the leader, or if the pipeline waits for another reason.
 func (r *Collector) unreachableServersFault(state raftstate.Status, s pipeline.Snapshot) error {
 	found := r.unreached.Load()
-	if found == nil || !cluster.IsLeader(state) || !MayWaitForServer(s.State) {
+	if found == nil || !cluster.IsLeader(state) || !CouldBeBlockedOnKafkaOrDB(s.State) {
 		return nil
 	}
 	var whats, fixes []string
-	for _, server := range []ServerAnswer{found.Kafka, found.databaseAnswer(s.Name)} {
+	for _, server := range []ProbeResult{found.Kafka, found.databaseProbeResult(s.Name)} {
 		if fault := server.AsFault(); server.Unreachable {
 			whats, fixes = append(whats, fault.What), append(fixes, fault.Fix)
 		}

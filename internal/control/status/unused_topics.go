@@ -17,17 +17,17 @@ import (
 // unusedTopicsEvery is how often a node checks for unused topics.
 const unusedTopicsEvery = 5 * time.Second
 
-// unusedTopics logs the topics to which no table is published any more, because the table was
+// unusedTopicLogger logs the topics to which no table is published any more, because the table was
 // renamed or dropped, or its rule now has another topic. Without the warning, nothing would explain
 // why a consumer of such a topic gets no more messages.
-type unusedTopics struct {
-	report *Collector
-	pairs  func() (pairs []kafkasync.Pair, changed <-chan struct{})
-	log    *slog.Logger
-	logged []string // the topics that were logged and are still without a table
+type unusedTopicLogger struct {
+	report        *Collector
+	delayedTopics func() (pairs []kafkasync.Pair, changed <-chan struct{})
+	log           *slog.Logger
+	logged        []string // the topics that were logged and are still without a table
 }
 
-func (d *unusedTopics) run(ctx context.Context) {
+func (d *unusedTopicLogger) run(ctx context.Context) {
 	for wait.For(ctx, wait.ClockAlignedPause(unusedTopicsEvery)) {
 		d.check(ctx)
 	}
@@ -35,12 +35,12 @@ func (d *unusedTopics) run(ctx context.Context) {
 
 // check logs each unused topic once. It finds only topics with delayed redelivery, because those
 // are the only topics that the Raft state keeps a list of.
-func (d *unusedTopics) check(ctx context.Context) {
+func (d *unusedTopicLogger) check(ctx context.Context) {
 	reached, known := d.report.publishedTopics(d.report.Peers.Status())
 	if !known {
 		return
 	}
-	pairs, _ := d.pairs()
+	pairs, _ := d.delayedTopics()
 	var all, fresh []string
 	for _, p := range pairs {
 		if reached[p.Topic] || slices.Contains(all, p.Topic) {
@@ -59,8 +59,9 @@ func (d *unusedTopics) check(ctx context.Context) {
 	}
 }
 
-// markUnusedTopics sets Deserted on the entries for topics to which no table is published any more.
-func (r *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
+// flagTopicsWithoutTables sets Deserted on the entries for topics to which no table is published
+// any more.
+func (r *Collector) flagTopicsWithoutTables(all []api.Delay, state raftstate.Status) {
 	if len(all) == 0 {
 		return
 	}
@@ -73,7 +74,7 @@ func (r *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 // publishedTopics returns the topics to which tables are published now. They are known only on the
 // leader, and only while it streams every pipeline.
 func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]bool, known bool) {
-	if !cluster.IsLeader(state) || !r.StreamsAllPipelines(state) {
+	if !cluster.IsLeader(state) || !r.AllPipelinesAreStreaming(state) {
 		return nil, false
 	}
 	covered := cluster.CapturedTables(state.Pipelines)

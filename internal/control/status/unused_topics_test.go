@@ -14,7 +14,7 @@ import (
 func TestUnusedTopics_AreLoggedOnceAndFlaggedInStatus(t *testing.T) {
 	r, f := newLeader("public.lines", "public.products")
 	shop := &r.Pipelines[0]
-	d := unusedTopics{report: r, log: r.Logger, pairs: func() ([]kafkasync.Pair, <-chan struct{}) {
+	d := unusedTopicLogger{report: r, log: r.Logger, delayedTopics: func() ([]kafkasync.Pair, <-chan struct{}) {
 		return []kafkasync.Pair{{Topic: "lines", Delay: time.Minute}, {Topic: "products", Delay: time.Minute}, {Topic: "products", Delay: time.Hour}}, nil
 	}}
 	// inspections returns what the node logs in two checks, and the topics that its status marks.
@@ -29,7 +29,7 @@ func TestUnusedTopics_AreLoggedOnceAndFlaggedInStatus(t *testing.T) {
 		d.check(t.Context())
 		d.check(t.Context())
 		delays := []api.Delay{{Topic: "lines"}, {Topic: "products"}}
-		r.markUnusedTopics(delays, r.Peers.Status())
+		r.flagTopicsWithoutTables(delays, r.Peers.Status())
 		for _, one := range delays {
 			if one.Deserted {
 				shown += one.Topic

@@ -40,7 +40,7 @@ func (tr *supervisorFixture) untilInterrupted() {
 
 func noOpCommand(context.Context, *raftstate.Lease) error { return nil }
 
-func TestSubmit_InterruptsRunAndResumes(t *testing.T) {
+func TestAdminCommand_InterruptsRunningPipelineWhichThenRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(nil)
 		tr.untilInterrupted()
@@ -64,7 +64,7 @@ func TestSubmit_InterruptsRunAndResumes(t *testing.T) {
 	})
 }
 
-func TestSubmit_RestartsBackingOffOrStoppedPipeline(t *testing.T) {
+func TestAdminCommand_ImmediatelyRestartsPipelineThatIsStoppedOrInBackoff(t *testing.T) {
 	for name, class := range map[string]kafkasync.Class{"a pause": kafkasync.Wait, "a stop": kafkasync.Stop} {
 		synctest.Test(t, func(t *testing.T) {
 			tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: class, What: "the slot is gone"} })
@@ -111,7 +111,7 @@ func TestSubmit_RunsOneCommandAtATime(t *testing.T) {
 	})
 }
 
-func TestSubmit_TimesOut(t *testing.T) {
+func TestAdminCommand_IsCanceledAfterCommandTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(nil)
 		tr.untilInterrupted()
@@ -127,7 +127,7 @@ func TestSubmit_TimesOut(t *testing.T) {
 	})
 }
 
-func TestSubmit_CompletesAfterCallerCancels(t *testing.T) {
+func TestAdminCommand_CompletesAfterCallerCancels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(nil)
 		tr.untilInterrupted()
@@ -144,7 +144,7 @@ func TestSubmit_CompletesAfterCallerCancels(t *testing.T) {
 	})
 }
 
-func TestSubmit_ReturnsDuringShutdown(t *testing.T) {
+func TestAdminCommand_FailsWithErrStoppedDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(nil)
 		tr.untilInterrupted()

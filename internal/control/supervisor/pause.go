@@ -11,36 +11,36 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// pausedRun replaces the normal run while the pipeline is paused. It holds the lease, neither reads
-// nor publishes, and checks that the server retains the WAL or binlog for the next run.
-type pausedRun struct {
+// pausedPipeline replaces the normal run while the pipeline is paused. It holds the lease, neither
+// reads nor publishes, and checks that the server retains the WAL or binlog for the next run.
+type pausedPipeline struct {
 	name   string
 	source source.Server
 	status *pipeline.Status
 	log    *slog.Logger
 }
 
-// withPauseSupport wraps run so that r runs instead while the pipeline is paused. No node misses a
-// pause, because a lease is granted only after all earlier Raft entries are applied. The resume
-// command interrupts r.
-func withPauseSupport(r pausedRun, pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
+// withIdlingWhilePaused wraps run so that r runs instead while the pipeline is paused. No node
+// misses a pause, because a lease is granted only after all earlier Raft entries are applied. The
+// resume command interrupts r.
+func withIdlingWhilePaused(r pausedPipeline, pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		since := pausedSince(r.name)
 		if since.IsZero() {
 			return run(ctx, lease)
 		}
-		return r.run(ctx, lease, since)
+		return r.monitorWALUntilResumed(ctx, lease, since)
 	}
 }
 
-// run returns the cause of ctx once ctx is canceled, or an error of class Stop once required WAL or
-// binlog is gone.
-func (r *pausedRun) run(ctx context.Context, lease pipeline.Lease, since time.Time) error {
+// monitorWALUntilResumed returns the cause of ctx once ctx is canceled, or an error of class Stop
+// once required WAL or binlog is gone.
+func (r *pausedPipeline) monitorWALUntilResumed(ctx context.Context, lease pipeline.Lease, since time.Time) error {
 	r.status.RecordPaused(lease, time.Now(), pausedFault(r.name, since, ""))
 	r.log.InfoContext(ctx, "the pipeline is paused", "since", since, "fix", ResumeCommand(r.name))
 	guard := retentionGuard{source: r.source, log: r.log, fix: ResumeCommand(r.name)}
-	return guard.watch(ctx, lease, since, func(kept source.RetainedLog, err error) error {
+	return guard.pollRetainedWAL(ctx, lease, since, func(kept source.RetainedLog, err error) error {
 		risk := kept.Risk()
 		switch {
 		case kafkasync.ClassOf(err) == kafkasync.Stop:

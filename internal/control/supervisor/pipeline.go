@@ -67,17 +67,17 @@ func (all Pipelines) RemovedFromConfig(stored []raftstate.Pipeline) (removed []r
 
 // BackfillMode returns which gaps (missed changes) of a pipeline are backfilled automatically: none
 // if the config file lacks the pipeline.
-func (all Pipelines) BackfillMode(name string) backfill.Mode {
+func (all Pipelines) BackfillMode(name string) backfill.AutoStartMode {
 	if p := all.Find(name); p != nil {
 		return p.Backfills.Mode
 	}
 	return backfill.Off
 }
 
-// UnconfiguredTables returns the captured tables that no rule in this node's config file mentions.
-// As the leader, this node could not publish them: their pipeline would be blocked, or, if the file
-// lacks the whole pipeline, would not run at all.
-func (all Pipelines) UnconfiguredTables(captured cluster.Tables) cluster.Tables {
+// TablesMissingFromConfig returns the captured tables that no rule in this node's config file
+// mentions. As the leader, this node could not publish them: their pipeline would be blocked, or,
+// if the file lacks the whole pipeline, would not run at all.
+func (all Pipelines) TablesMissingFromConfig(captured cluster.Tables) cluster.Tables {
 	lacks := cluster.Tables{}
 	for name, tables := range captured {
 		p := all.Find(name)
@@ -90,8 +90,9 @@ func (all Pipelines) UnconfiguredTables(captured cluster.Tables) cluster.Tables 
 	return lacks
 }
 
-// Require is like Find, but returns a refusal with a suggestion if there is no such pipeline.
-func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error) {
+// FindOrNotFoundError is like Find, but returns a refusal with a suggestion if there is no such
+// pipeline.
+func (all Pipelines) FindOrNotFoundError(peers cluster.Peers, name string) (*Pipeline, error) {
 	if p := all.Find(name); p != nil {
 		return p, nil
 	}

@@ -44,10 +44,10 @@ type autoRecovery struct {
 // which moves the checkpoint past lost changes. *raftstate.Lease implements it.
 type skippableLease interface {
 	pipeline.Lease
-	EarlierPosition() source.Position
-	Skip(ctx context.Context, p source.Position, cause string) error
-	SlotOverflowTimes() []time.Time
-	SaveSlotOverflowTimes(ctx context.Context, times []time.Time) error
+	PositionMinutesAgo() source.Position
+	SkipChangesUpTo(ctx context.Context, p source.Position, cause string) error
+	WALLimitExceededTimes() []time.Time
+	SaveWALLimitExceededTimes(ctx context.Context, times []time.Time) error
 }
 
 // recoverIfLogLost maps the error that ended a run to the error that the supervisor acts on. A loss
@@ -67,19 +67,20 @@ func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLeas
 		r.loss, r.since = what, time.Now()
 	}
 	due := r.since.Add(r.grace)
-	if backoffEnd := walLimitBackoffEnd(lease.SlotOverflowTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
+	if backoffEnd := earliestResumeAfterSlotOverflow(lease.WALLimitExceededTimes(), time.Now()); lost.Overflow && backoffEnd.After(due) {
 		due = backoffEnd
 	}
 	if lost.After == "" && time.Now().Before(due) {
-		return pendingLoss{gracePeriodFault(err, due), lost}
+		return pendingLoss{waitingForMissingWALError(err, due), lost}
 	}
 	return r.skipLostChanges(ctx, lease, lost)
 }
 
-// walLimitBackoffEnd returns the earliest time at which the pipeline may resume after its slot
-// exceeded the WAL retention limit, given the times of earlier resumptions. The first resumption
-// within a day is immediate, the second waits an hour, and each further one twice as long.
-func walLimitBackoffEnd(earlierResumes []time.Time, now time.Time) time.Time {
+// earliestResumeAfterSlotOverflow returns the earliest time at which the pipeline may resume after
+// its slot exceeded the WAL retention limit, given the times of earlier resumptions. The first
+// resumption within a day is immediate, the second waits an hour, and each further one twice as
+// long.
+func earliestResumeAfterSlotOverflow(earlierResumes []time.Time, now time.Time) time.Time {
 	recent := recentWALLimitOverflows(earlierResumes, now)
 	if len(recent) == 0 {
 		return now
@@ -119,8 +120,8 @@ func (e pendingLoss) As(target any) bool {
 	return ok
 }
 
-// gracePeriodFault returns the Fault for missing WAL or binlog that may still reappear.
-func gracePeriodFault(err error, until time.Time) error {
+// waitingForMissingWALError returns the Fault for missing WAL or binlog that may still reappear.
+func waitingForMissingWALError(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
 	fault.Class = kafkasync.Wait
 	fault.Fix = "wait: if the WAL or binlog is still missing at " + until.UTC().Format("15:04:05 MST") + ", the pipeline will resume " +
@@ -138,12 +139,12 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
 		}
 		var err error
-		if to, err = r.source.RecoverFromLogLoss(ctx, from, lease.EarlierPosition(), lease); err != nil {
+		if to, err = r.source.RecoverFromLogLoss(ctx, from, lease.PositionMinutesAgo(), lease); err != nil {
 			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
 		}
 	}
 	if lost.Overflow {
-		if err := lease.SaveSlotOverflowTimes(ctx, append(recentWALLimitOverflows(lease.SlotOverflowTimes(), time.Now()), time.Now())); err != nil {
+		if err := lease.SaveWALLimitExceededTimes(ctx, append(recentWALLimitOverflows(lease.WALLimitExceededTimes(), time.Now()), time.Now())); err != nil {
 			return err
 		}
 	}
@@ -153,7 +154,7 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 		began = intact.Format(time.DateTime)
 	}
 	cause := fmt.Sprintf("%s (changes from %s to %s)", TruncateCause(wait.StableErrorText(lost)), began, now.Format(time.DateTime+" MST"))
-	if err := lease.Skip(ctx, to, cause); err != nil {
+	if err := lease.SkipChangesUpTo(ctx, to, cause); err != nil {
 		return err
 	}
 	r.loss = ""

@@ -35,15 +35,15 @@ type skippingLease struct {
 	overflows []time.Time
 }
 
-func (l *skippingLease) SlotOverflowTimes() []time.Time { return l.overflows }
-func (l *skippingLease) SaveSlotOverflowTimes(_ context.Context, times []time.Time) error {
+func (l *skippingLease) WALLimitExceededTimes() []time.Time { return l.overflows }
+func (l *skippingLease) SaveWALLimitExceededTimes(_ context.Context, times []time.Time) error {
 	l.overflows = times
 	return nil
 }
 
-func (*skippingLease) Position() source.Position        { return "p5" }
-func (*skippingLease) EarlierPosition() source.Position { return "p4" }
-func (l *skippingLease) Skip(_ context.Context, p source.Position, cause string) error {
+func (*skippingLease) Position() source.Position           { return "p5" }
+func (*skippingLease) PositionMinutesAgo() source.Position { return "p4" }
+func (l *skippingLease) SkipChangesUpTo(_ context.Context, p source.Position, cause string) error {
 	l.skipped = append(l.skipped, string(p)+": "+cause)
 	return nil
 }
@@ -77,7 +77,7 @@ func TestAutoRecovery_SkipsWALThatStaysMissing(t *testing.T) {
 	})
 }
 
-func TestAutoRecovery_SkipsAtOnceChangesThatNoServerCanSend(t *testing.T) {
+func TestAutoRecovery_SkipsPermanentlyUnreadableChangesWithoutGracePeriod(t *testing.T) {
 	lease := &skippingLease{}
 	unsendable := &source.LostError{Err: &kafkasync.Fault{Class: kafkasync.Stop, What: "a row is too large"}, After: "p6"}
 	if err := newAutoRecovery(&truncatedServer{}, errors.New("not asked")).recoverIfLogLost(t.Context(), lease, unsendable); !errors.Is(err, errRecovered) {
@@ -150,7 +150,7 @@ func TestAutoRecovery_BacksOffAfterSlotExceedsWALLimit(t *testing.T) {
 			}
 		}
 		time.Sleep(25 * time.Hour) //nolint:forbidigo // the bubble's time
-		if backoffEnd := walLimitBackoffEnd(lease.overflows, time.Now()); backoffEnd.After(time.Now()) {
+		if backoffEnd := earliestResumeAfterSlotOverflow(lease.overflows, time.Now()); backoffEnd.After(time.Now()) {
 			t.Errorf("got a pause until %v a day later, want none", backoffEnd)
 		}
 	})

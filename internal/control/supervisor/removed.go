@@ -23,11 +23,11 @@ func RemovedFault(name string) *kafkasync.Fault {
 	}
 }
 
-// withGapsSinceOldPipeline wraps run to record gaps if the pipeline replaces a removed one. Changes
-// between the removed pipeline's last position and the new pipeline's first were published by
-// neither. The gap is stored before that first position is committed, so that a crash cannot hide
-// it.
-func withGapsSinceOldPipeline(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
+// withRenamedPipelineLossRecorded wraps run to record gaps if the pipeline replaces a removed one.
+// Changes between the removed pipeline's last position and the new pipeline's first were published
+// by neither. The gap is stored before that first position is committed, so that a crash cannot
+// hide it.
+func withRenamedPipelineLossRecorded(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		state := status().Pipelines
@@ -38,13 +38,13 @@ func withGapsSinceOldPipeline(name string, managed func() Pipelines, status func
 		if lease.Position() != "" || begun || len(removed) == 0 {
 			return run(ctx, lease)
 		}
-		return run(ctx, &replacementLease{Lease: lease, removed: removed})
+		return run(ctx, &renamedPipelineLease{Lease: lease, removed: removed})
 	}
 }
 
-// replacementLease is the lease of a pipeline that has no position yet and may be replacing a
+// renamedPipelineLease is the lease of a pipeline that has no position yet and may be replacing a
 // removed one.
-type replacementLease struct {
+type renamedPipelineLease struct {
 	pipeline.Lease
 
 	removed []raftstate.Pipeline
@@ -52,9 +52,9 @@ type replacementLease struct {
 
 // Commit stores the checkpoint p. Before the pipeline's first checkpoint, it records the changes
 // that were missed since the removed pipelines stopped.
-func (l *replacementLease) Commit(ctx context.Context, p source.Position) error {
+func (l *renamedPipelineLease) Commit(ctx context.Context, p source.Position) error {
 	if l.Position() == "" {
-		if gaps := l.gapsSincePredecessors(p); len(gaps) > 0 {
+		if gaps := l.changesMissedSinceOldPipeline(p); len(gaps) > 0 {
 			if err := l.SaveCapturedTables(ctx, l.CapturedTables(), gaps); err != nil {
 				return err
 			}
@@ -63,10 +63,10 @@ func (l *replacementLease) Commit(ctx context.Context, p source.Position) error 
 	return l.Lease.Commit(ctx, p)
 }
 
-// gapsSincePredecessors returns the ranges of changes that neither the removed pipelines nor this
-// one have published. For each table that both capture, the range runs from the removed pipeline's
-// last position up to this pipeline's first, which is to.
-func (l *replacementLease) gapsSincePredecessors(to source.Position) (gaps []source.Gap) {
+// changesMissedSinceOldPipeline returns the ranges of changes that neither the removed pipelines
+// nor this one have published. For each table that both capture, the range runs from the removed
+// pipeline's last position up to this pipeline's first, which is to.
+func (l *renamedPipelineLease) changesMissedSinceOldPipeline(to source.Position) (gaps []source.Gap) {
 	for _, c := range l.CapturedTables() {
 		for _, p := range l.removed {
 			if p.Position != "" && p.Position != to && slices.Contains(cluster.TableNames(p.Covered), c.Table) {
@@ -88,7 +88,7 @@ type dropMarker struct{ marked atomic.Bool }
 // storedState is a pipeline's replicated state. *raftstate.Lease implements it.
 type storedState interface {
 	Position() source.Position
-	SetupStarted() bool
+	ServerSetupStarted() bool
 }
 
 // requireNotDropped returns an error if an operator has dropped the pipeline and it still has no
@@ -98,7 +98,7 @@ func (d *dropMarker) requireNotDropped(pipeline string, r storedState) error {
 	if !d.marked.Load() {
 		return nil
 	}
-	if r.Position() != "" || r.SetupStarted() {
+	if r.Position() != "" || r.ServerSetupStarted() {
 		d.marked.Store(false)
 		return nil
 	}

@@ -15,11 +15,11 @@ type fakeState struct {
 
 func (s fakeState) Position() source.Position { return s.position }
 
-func (s fakeState) SetupStarted() bool { return s.declared }
+func (s fakeState) ServerSetupStarted() bool { return s.declared }
 
-func TestDroppedPipeline_DoesNotRunUntilAnotherNodeRestartsIt(t *testing.T) {
+func TestSupervisor_RefusesToRunDeletedPipelineUntilItHasRaftStateAgain(t *testing.T) {
 	var s Supervisor
-	s.MarkDropped()
+	s.MarkPipelineDropped()
 	if err := s.dropped.requireNotDropped("shop", fakeState{}); err == nil || !strings.Contains(err.Error(), "pipeline shop was dropped") {
 		t.Errorf("got %v, want the node not to run it", err)
 	}

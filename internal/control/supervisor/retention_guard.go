@@ -29,14 +29,14 @@ type retentionGuard struct {
 	failed wait.ErrorDeduper // deduplicates errors of the check
 }
 
-// watch checks the retained WAL or binlog periodically, and passes each result to onResult until
-// onResult returns an error or ctx is canceled. It returns that error or the cause of ctx.
-// stoppedAt is when reading stopped. A check error of class Stop means that required WAL or binlog
-// is gone.
-func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, stoppedAt time.Time, onResult func(source.RetainedLog, error) error) error {
+// pollRetainedWAL checks the retained WAL or binlog periodically, and passes each result to
+// onResult until onResult returns an error or ctx is canceled. It returns that error or the cause
+// of ctx. stoppedAt is when reading stopped. A check error of class Stop means that required WAL or
+// binlog is gone.
+func (g *retentionGuard) pollRetainedWAL(ctx context.Context, lease pipeline.Lease, stoppedAt time.Time, onResult func(source.RetainedLog, error) error) error {
 	background, stop := context.WithCancel(ctx)
 	var tables sync.WaitGroup
-	tables.Go(func() { keepTablesWritable(background, g.source, lease, g.log) })
+	tables.Go(func() { keepUnpublishingKeylessTables(background, g.source, lease, g.log) })
 	defer tables.Wait()
 	defer stop()
 	tick := time.NewTicker(guardInterval)
@@ -61,7 +61,7 @@ func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, stoppe
 // logRetention logs when the WAL or binlog that the pipeline needs becomes at risk or safe again,
 // and whenever its size has doubled. Fatal errors (class Stop) are left to the caller.
 func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedLog, err error) {
-	if isNew := g.failed.Is(err); err != nil {
+	if isNew := g.failed.IsNewError(err); err != nil {
 		// Only warn: the server may be down for the maintenance that caused the pause.
 		if isNew && kafkasync.ClassOf(err) != kafkasync.Stop {
 			g.log.WarnContext(ctx, "cannot check whether the server still retains the WAL or binlog that the pipeline needs; retrying", "err", err)
@@ -85,14 +85,14 @@ func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedL
 
 const keepWritableInterval = 5 * time.Second
 
-// keepTablesWritable periodically removes tables that have lost their primary key from the
-// publication of a paused or stopped pipeline, until ctx is canceled. Postgres would otherwise
+// keepUnpublishingKeylessTables periodically removes tables that have lost their primary key from
+// the publication of a paused or stopped pipeline, until ctx is canceled. Postgres would otherwise
 // reject updates and deletes on them.
-func keepTablesWritable(ctx context.Context, db source.Server, l pipeline.Lease, log *slog.Logger) {
+func keepUnpublishingKeylessTables(ctx context.Context, db source.Server, l pipeline.Lease, log *slog.Logger) {
 	failed := wait.ErrorDeduper{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		if err := db.UnpublishUnwritableTables(ctx, l.Position()); failed.Is(err) && ctx.Err() == nil {
+		if err := db.UnpublishTablesWithFailingDML(ctx, l.Position()); failed.IsNewError(err) && ctx.Err() == nil {
 			log.WarnContext(ctx, "cannot check whether published tables have lost their primary key; retrying", "err", err)
 		}
 		// Scale the interval with the check's duration, to spare a server with many tables.

@@ -55,8 +55,8 @@ type Config struct {
 // New returns the supervisor of a pipeline.
 func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
-	run := withGapsSinceOldPipeline(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
-	run = withPauseSupport(pausedRun{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
+	run := withRenamedPipelineLossRecorded(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
+	run = withIdlingWhilePaused(pausedPipeline{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
 	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
 	if cfg.Recovery != nil {
 		s.recovery = &autoRecovery{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
@@ -71,9 +71,9 @@ func (s *Supervisor) Submit(ctx context.Context, do func(context.Context, *rafts
 	return s.commandQueue.submit(ctx, do)
 }
 
-// MarkDropped keeps the pipeline from starting from scratch on this node after an operator has
-// dropped it.
-func (s *Supervisor) MarkDropped() { s.dropped.marked.Store(true) }
+// MarkPipelineDropped keeps the pipeline from starting from scratch on this node after an operator
+// has dropped it.
+func (s *Supervisor) MarkPipelineDropped() { s.dropped.marked.Store(true) }
 
 // Run runs the pipeline until ctx ends.
 func (s *Supervisor) Run(ctx context.Context) {
@@ -155,7 +155,7 @@ func withResumeHint(name string, err error) error {
 func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease, why error) error {
 	guard := retentionGuard{source: s.source, log: s.log.With("pipeline", s.name), fix: "kafkasync status"}
 	intact, shown := false, why.Error() // intact: a check has found the WAL or binlog
-	return guard.watch(ctx, l, time.Now(), func(_ source.RetainedLog, err error) error {
+	return guard.pollRetainedWAL(ctx, l, time.Now(), func(_ source.RetainedLog, err error) error {
 		switch {
 		case err == nil && s.recovery.hasFailed():
 			return errLossResolved
@@ -183,7 +183,7 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 	class := kafkasync.ClassOf(err)
 	// The new leader reports the pipeline's state.
 	if errors.Is(err, raftstate.ErrLeadershipLost) {
-		s.status.Left()
+		s.status.ResetAfterLosingLeadership()
 	} else {
 		s.status.SetState(pipeline.Waiting, err)
 	}
@@ -196,7 +196,7 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 // executeCommand acquires the pipeline's lease for an admin command and executes the command. Only
 // one holder can have the lease, so the pipeline cannot be running at the same time.
 func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
-	err := cmd.run(ctx, s.name, s.holdLeaseUnlessDropped)
+	err := cmd.run(ctx, s.name, s.holdLeaseUnlessPipelineDropped)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)
 	}
@@ -211,8 +211,9 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	cmd.done <- err
 }
 
-// holdLeaseUnlessDropped acquires the lease for a command. A dropped pipeline accepts no commands.
-func (s *Supervisor) holdLeaseUnlessDropped(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
+// holdLeaseUnlessPipelineDropped acquires the lease for a command. A dropped pipeline accepts no
+// commands.
+func (s *Supervisor) holdLeaseUnlessPipelineDropped(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
 	return s.hold(ctx, name, func(ctx context.Context, l *raftstate.Lease) error {
 		if why := s.dropped.requireNotDropped(name, l); why != nil {
 			return why

@@ -28,7 +28,9 @@ type supervisorFixture struct {
 // healthyServer is a database that reports no retention problems.
 type healthyServer struct{ source.Server }
 
-func (healthyServer) UnpublishUnwritableTables(context.Context, source.Position) error { return nil }
+func (healthyServer) UnpublishTablesWithFailingDML(context.Context, source.Position) error {
+	return nil
+}
 
 func (healthyServer) CheckLogRetained(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
 	return source.RetainedLog{Bytes: -1}, nil
@@ -147,7 +149,7 @@ func TestSupervisor_RestartsStoppedPipelineOnReelection(t *testing.T) {
 	})
 }
 
-func TestSupervisor_LabelsRestartMetricWithLeaseAfterLostLease(t *testing.T) {
+func TestSupervisor_RestartMetricNamesLostLeaseAsCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(int) error { return raftstate.ErrFenced })
 		tr.superviseFor(t, time.Second)

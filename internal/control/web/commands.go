@@ -14,9 +14,9 @@ import (
 
 // Operator executes admin commands. It is safe for concurrent use, and responds within 25 s.
 type Operator interface {
-	// Operate executes the command, or describes its effect in a dry run. After a *Refusal, nothing
-	// was changed.
-	Operate(ctx context.Context, command api.Command) (api.Result, error)
+	// ExecuteCommand executes the command, or describes its effect in a dry run. After a *Refusal,
+	// nothing was changed.
+	ExecuteCommand(ctx context.Context, command api.Command) (api.Result, error)
 }
 
 // maxCommandBytes limits a request body. maxReportBytes is the limit for a store's report, which
@@ -30,7 +30,7 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "pipelines/{name}/drop", func(o *api.Drop, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	addCommandRoute(h, mux, "pipelines/{name}/pause", func(o *api.Pause, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	addCommandRoute(h, mux, "pipelines/{name}/resume", func(o *api.Resume, r *http.Request) { o.Pipeline = r.PathValue("name") })
-	addCommandRoute(h, mux, "tables/forget", func(*api.Forget, *http.Request) {})
+	addCommandRoute(h, mux, "tables/forget", func(*api.ForgetTable, *http.Request) {})
 	addCommandRoute(h, mux, "gaps/close", func(*api.CloseGap, *http.Request) {})
 	addCommandRoute(h, mux, "backfills", func(*api.StartBackfill, *http.Request) {})
 	addCommandRoute(h, mux, "members", func(*api.ChangeMembers, *http.Request) {})
@@ -46,7 +46,7 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 					"no backfill " + r.PathValue("id"), Fix: "GET /api/backfills lists the backfills"})
 				return
 			}
-			serveCommand(h, w, r, func(o *api.SteerBackfill, _ *http.Request) { o.ID, o.Do = id, do })
+			serveCommand(h, w, r, func(o *api.ChangeBackfillState, _ *http.Request) { o.ID, o.Do = id, do })
 		})
 	}
 }
@@ -68,7 +68,7 @@ func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Req
 		return
 	}
 	complete(&command, r)
-	result, err := h.operator.Operate(r.Context(), command)
+	result, err := h.operator.ExecuteCommand(r.Context(), command)
 	if err != nil {
 		h.writeCommandResponse(w, httpStatusOf(err), errorResponseOf(err))
 		return
@@ -82,7 +82,7 @@ func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Req
 func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 	limit := int64(maxCommandBytes)
 	switch command.(type) {
-	case *api.ReportStore, *api.ListenStores:
+	case *api.StoreHeartbeat, *api.AllStoresLongPoll:
 		limit = maxReportBytes
 	}
 	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))

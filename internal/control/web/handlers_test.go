@@ -39,7 +39,7 @@ func exampleStatus() api.Status {
 			{
 				Name: "shop", State: "streaming", Holder: "a", Epoch: 7, Position: "7301/1/0/16B3748",
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
-				Uncovered:         []api.Uncovered{api.NewUncoveredTable("public.notes", errors.New("public.notes cannot be published: it has no primary key"))},
+				Uncovered:         []api.UncapturedTable{api.NewUncapturedTable("public.notes", errors.New("public.notes cannot be published: it has no primary key"))},
 				MessagesPerSecond: new(1204.5), CatchUpSeconds: new(2.5), Transaction: &api.Transaction{Rows: 250000, Committed: due},
 			},
 			{Name: "billing", State: "stopped", Epoch: 2, LastError: api.LastErrorOf(fault)},
@@ -76,7 +76,7 @@ func exampleStatus() api.Status {
 // withRemoved returns the example status with a removed pipeline, and with stores.
 func withRemoved() api.Status {
 	s := exampleStatus()
-	s.Pipelines = append(s.Pipelines, api.Pipeline{Name: "store", State: "stopped", Epoch: 1, Tables: []string{"public.products"}, Uncovered: []api.Uncovered{}, Removed: true})
+	s.Pipelines = append(s.Pipelines, api.Pipeline{Name: "store", State: "stopped", Epoch: 1, Tables: []string{"public.products"}, Uncovered: []api.UncapturedTable{}, Removed: true})
 	s.Stores, s.ConsumersKnown = exampleStores(), true
 	s.Pipelines[0].Topics = map[string]string{"public.products": "products"}
 	s.Pipelines[0].TouchesOnly = map[string][]string{"public.order_lines": {"public.products"}}
@@ -117,7 +117,7 @@ func TestStatusJSON_RoundTrips(t *testing.T) {
 		t.Fatalf("decoding: %v", err)
 	}
 	// a nil list is written as []
-	want.Pipelines[1].Tables, want.Pipelines[1].Uncovered = []string{}, []api.Uncovered{}
+	want.Pipelines[1].Tables, want.Pipelines[1].Uncovered = []string{}, []api.UncapturedTable{}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -15,10 +15,10 @@ import (
 // Metrics is a prometheus.Collector for the state of the node, its pipelines and its delayers. The
 // names and labels of the metrics are a public contract. Every collection takes new snapshots.
 type Metrics struct {
-	leads     func() bool
-	pipelines func() []pipeline.Snapshot
-	figures   func() map[string]api.PipelineMetrics
-	delays    func() []api.DelayMetrics
+	isLeader        func() bool
+	pipelines       func() []pipeline.Snapshot
+	pipelineMetrics func() map[string]api.PipelineMetrics
+	delays          func() []api.DelayMetrics
 
 	raftCommit prometheus.Histogram
 
@@ -44,10 +44,10 @@ func NewMetrics(
 		return desc("pipeline_"+name, help, append([]string{"pipeline"}, labels...)...)
 	}
 	return &Metrics{
-		leads:     leads,
-		pipelines: pipelines,
-		figures:   figures,
-		delays:    delays,
+		isLeader:        leads,
+		pipelines:       pipelines,
+		pipelineMetrics: figures,
+		delays:          delays,
 		raftCommit: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "kafkasync_raft_commit_seconds",
 			Help:    "Time to commit a Raft command to a quorum of nodes.",
@@ -90,8 +90,8 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 // Collect sends the current value of every metric.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	m.raftCommit.Collect(ch)
-	sendMetric(ch, m.leader, prometheus.GaugeValue, oneIf(m.leads()))
-	figures := m.figures()
+	sendMetric(ch, m.leader, prometheus.GaugeValue, oneIf(m.isLeader()))
+	figures := m.pipelineMetrics()
 	for _, p := range m.pipelines() {
 		m.collectPipeline(ch, &p)
 		f := figures[p.Name]

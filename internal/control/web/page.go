@@ -35,7 +35,7 @@ type page struct {
 
 func newPage() (*page, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"size": human.Size, "seconds": human.Seconds, "span": human.Duration, "grouped": human.WithCommas[int64], "count": human.Count, "joined": human.ListUpTo,
+		"size": human.Size, "seconds": human.Seconds, "span": human.Duration, "grouped": human.WithCommas[int64], "count": human.Pluralize, "joined": human.ListUpTo,
 		"steps": newRemedyParser().splitIntoSteps,
 	}).Parse(pageHTML)
 	if err != nil {

@@ -34,15 +34,15 @@ type overview struct {
 
 type pipelineView struct {
 	api.Pipeline
-	Activities []health.Activity
+	Activities []health.ProgressLine
 	Rate, Lag  chart
 }
 
 type storeView struct {
 	api.Store
 	Rate, Lag  chart
-	Activities []health.Activity
-	Buttons    []health.Button
+	Activities []health.ProgressLine
+	Buttons    []health.StatusPageButton
 }
 
 type consumerView struct {
@@ -50,7 +50,7 @@ type consumerView struct {
 	Note  string
 	Worst string // the topic with the largest lag; "" if there is only one topic
 
-	Buttons []health.Button
+	Buttons []health.StatusPageButton
 }
 
 type delayView struct {
@@ -86,22 +86,22 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		o.Pipelines = append(o.Pipelines, pipelineView{
-			Pipeline: *p, Activities: health.Activities(s, p, now),
+			Pipeline: *p, Activities: health.PipelineProgressLines(s, p, now),
 			Rate: rateChart("Messages published by "+p.Name, p.MessagesPerSecond, history[p.Name], now),
 			Lag:  lagChart(p.Name, p.LagSeconds, history[p.Name], now),
 		})
 	}
 	for i := range s.Stores {
 		store := &s.Stores[i]
-		minutes := history[api.StoreHistoryKey(store.Name)]
+		minutes := history[api.ChartKeyForStore(store.Name)]
 		o.Stores = append(o.Stores, storeView{
-			Store: *store, Activities: health.StoreActivities(store), Buttons: health.StoreButtons(store),
+			Store: *store, Activities: health.ProgressLinesOfStore(store), Buttons: health.VerifyAndRebuildButtons(store),
 			Rate: rateChart("Documents written by "+store.Name, store.WritesPerSecond, minutes, now),
 			Lag:  lagChart(store.Name, store.BehindSeconds, minutes, now),
 		})
 	}
 	o.addConsumers(s)
-	for _, d := range health.SumDelays(s.Delays) {
+	for _, d := range health.SummarizeRedeliveriesByDelay(s.Delays) {
 		shown := delayView{DelaySum: d, Due: human.TimeUntilDue(d.Waiting, d.NextDue, now)}
 		for _, topic := range d.Worst() {
 			shown.Topics = append(shown.Topics, topicView{topic, human.TimeUntilDue(topic.Waiting, topic.NextDue, now)})
@@ -111,7 +111,7 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	for _, n := range s.Cluster.Nodes {
 		o.Nodes = append(o.Nodes, nodeView{n, health.EntriesBehind(n, s.Cluster.Leader)})
 	}
-	o.Gaps, o.Repairs = groupGaps(s.Gaps), health.SumRepairs(s.Repairs)
+	o.Gaps, o.Repairs = groupMissedChangesByCause(s.Gaps), health.SummarizeResentTablesByCause(s.Repairs)
 	return o
 }
 
@@ -128,7 +128,7 @@ func (o *overview) addConsumers(s *api.Status) {
 	}
 }
 
-func groupGaps(all []api.Gap) (groups []gapView) {
+func groupMissedChangesByCause(all []api.Gap) (groups []gapView) {
 	type kind struct {
 		pipeline, cause string
 		closing         bool

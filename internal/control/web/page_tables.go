@@ -112,7 +112,7 @@ func tableRows(s *api.Status) []tableRow {
 	}
 	for _, g := range s.Gaps {
 		from, to := cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "now")
-		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.FixText()}
+		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.SuggestedRemedy()}
 		if g.IsInitialSnapshot() {
 			note.What = "the initial backfill of the existing rows is not complete yet"
 		}

@@ -11,17 +11,17 @@ import (
 )
 
 func (h *handlers) addStoreRoutes(mux *http.ServeMux) {
-	addCommandRoute(h, mux, "stores/{name}/report", func(o *api.ReportStore, r *http.Request) { o.Store = r.PathValue("name") })
-	addCommandRoute(h, mux, "stores/{name}/listen", func(o *api.ListenStore, r *http.Request) { o.Store = r.PathValue("name") })
-	addCommandRoute(h, mux, "stores/listen", func(*api.ListenStores, *http.Request) {})
-	addCommandRoute(h, mux, "stores/{name}/wait", func(o *api.WaitStore, r *http.Request) { o.Store = r.PathValue("name") })
+	addCommandRoute(h, mux, "stores/{name}/report", func(o *api.StoreHeartbeat, r *http.Request) { o.Store = r.PathValue("name") })
+	addCommandRoute(h, mux, "stores/{name}/listen", func(o *api.StoreLongPoll, r *http.Request) { o.Store = r.PathValue("name") })
+	addCommandRoute(h, mux, "stores/listen", func(*api.AllStoresLongPoll, *http.Request) {})
+	addCommandRoute(h, mux, "stores/{name}/wait", func(o *api.WaitForStore, r *http.Request) { o.Store = r.PathValue("name") })
 	for _, do := range []string{"rebuild", "verify", "retry", "adopt", "drop"} {
-		addCommandRoute(h, mux, "stores/{name}/"+do, func(o *api.SteerStore, r *http.Request) { o.Store, o.Do = r.PathValue("name"), do })
+		addCommandRoute(h, mux, "stores/{name}/"+do, func(o *api.ManageStore, r *http.Request) { o.Store, o.Do = r.PathValue("name"), do })
 	}
 }
 
 func (h *handlers) serveStores(w http.ResponseWriter, r *http.Request) {
-	h.writeJSON(w, api.StoresWithEmptyLists(h.report.Status(r.Context()).Stores))
+	h.writeJSON(w, api.ReplaceNilListsInStores(h.report.Status(r.Context()).Stores))
 }
 
 // StoreMetrics is a prometheus.Collector for the stores. Only the leader reports these metrics.

@@ -116,7 +116,7 @@ func (c Config) tlsConfig(log *slog.Logger) (*tls.Config, error) {
 		log.Warn("the http.tls files cannot be loaded; the previous certificate stays in use", "err", err)
 	})
 	present := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		now := files.Get()
+		now := files.Reload()
 		return &now, nil
 	}
 	return &tls.Config{GetCertificate: present, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}, nil

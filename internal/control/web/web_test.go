@@ -44,7 +44,7 @@ type reporter struct {
 	refuse   error
 }
 
-func (r *reporter) Operate(_ context.Context, o api.Command) (api.Result, error) {
+func (r *reporter) ExecuteCommand(_ context.Context, o api.Command) (api.Result, error) {
 	r.commands = append(r.commands, o)
 	return r.result, r.refuse
 }
@@ -306,7 +306,7 @@ func TestServe_UsesConfiguredTLSCertificate(t *testing.T) {
 	}
 }
 
-func TestListen_MissingCertificateNamesFile(t *testing.T) {
+func TestListen_ErrorForMissingCertificateIncludesFileName(t *testing.T) {
 	cfg := web.Config{Listen: "127.0.0.1:0", CertFile: "no-such.pem", KeyFile: "no-such.key"}
 	_, err := newServer(t, cfg, &reporter{}, prometheus.NewRegistry()).Listen(t.Context())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "no-such.pem") || !strings.Contains(err.Error(), "http.tls.cert") {

@@ -35,28 +35,28 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Mode selects which backfills start automatically.
-type Mode string
+// AutoStartMode selects which backfills start automatically.
+type AutoStartMode string
 
 // The values that select which backfills start automatically.
 const (
-	All  Mode = "all"  // after missed changes, and for the rows that predate the pipeline
-	Gaps Mode = "gaps" // only after missed changes
-	Off  Mode = "off"
+	All  AutoStartMode = "all"  // after missed changes, and for the rows that predate the pipeline
+	Gaps AutoStartMode = "gaps" // only after missed changes
+	Off  AutoStartMode = "off"
 )
 
-// BackfillsGap reports whether this mode automatically starts a backfill to repair the given missed
-// changes.
-func (m Mode) BackfillsGap(missed source.Gap) bool {
+// StartsBackfillFor reports whether this mode automatically starts a backfill to repair the given
+// missed changes.
+func (m AutoStartMode) StartsBackfillFor(missed source.Gap) bool {
 	return m == All || m == Gaps && missed.Cause != source.Existing
 }
 
 // Publisher publishes backfilled rows to Kafka. *pipeline.BackfillPublisher implements it.
 type Publisher interface {
-	Number(ctx context.Context, n int64) (int64, error)
+	ReserveSequenceNumbers(ctx context.Context, n int64) (int64, error)
 	Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error
-	Behind() time.Duration
-	HasPendingDelayMessage(m *kafkasync.Message) bool
+	ReplicationLag() time.Duration
+	IsRowAwaitingRedelivery(m *kafkasync.Message) bool
 	// PublishedInsertCount returns the number of inserts into a table that this process has
 	// published.
 	PublishedInsertCount(table string) uint64
@@ -65,15 +65,15 @@ type Publisher interface {
 // Router turns a row into its messages. It is implemented by *route.Router.
 type Router interface {
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// AppendRelatedRows appends the messages for the rows that a change republishes in other
+	// AppendFanOutMessages appends the messages for the rows that a change republishes in other
 	// tables, such as the changed row's parent. It appends none for the changed row itself.
-	AppendRelatedRows(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// CombineRelatedRowQueries merges the collected queries for rows to republish, by joining the
+	AppendFanOutMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
+	// CombineFanOutQueries merges the collected queries for rows to republish, by joining the
 	// WHERE conditions for each table with OR.
-	CombineRelatedRowQueries(set *route.RelatedRowQuerySet) []route.RelatedRowQuery
-	// PublishesOnlyRelatedRows reports whether a table is captured, but its own rows are never
+	CombineFanOutQueries(set *route.FanOutQuerySet) []route.FanOutQuery
+	// IsUnpublishedTable reports whether a table is captured, but its own rows are never
 	// published.
-	PublishesOnlyRelatedRows(table string) bool
+	IsUnpublishedTable(table string) bool
 }
 
 // Config holds the dependencies and settings of a Runner. Rate, Again, Children, Wake and Timing
@@ -83,7 +83,7 @@ type Config struct {
 	Source     source.Readable
 	Router     Router
 	Repository Repository
-	Mode       Mode
+	Mode       AutoStartMode
 	Rate       int // maximum rows per second of the whole pipeline; 0: no limit
 	// Refresh returns the interval at which all rows of a table are republished; 0: never.
 	Refresh func(table string) time.Duration
@@ -141,7 +141,7 @@ const (
 func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()
-	s := &schedule{Config: r.cfg, count: c.estimateRowCount, backfills: map[string]*active{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), closable: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
+	s := &schedule{Config: r.cfg, count: c.estimateRowCount, backfills: map[string]*activeBackfill{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), readyToBackfill: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
 	var settling sync.WaitGroup
 	defer settling.Wait()
@@ -149,7 +149,7 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	ready, lastTurn := false, time.Time{}
 	for ctx.Err() == nil {
 		if time.Since(s.lastPoll) >= pollInterval {
-			s.poll(ctx)
+			s.reloadBackfillsFromRaft(ctx)
 		}
 		b := s.pickNextBackfill(time.Now())
 		if b == nil {

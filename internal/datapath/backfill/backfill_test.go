@@ -158,7 +158,7 @@ func TestRunner_RestartsAfterSchemaChange(t *testing.T) {
 
 // Later touches are merged into the next backfill, which waits only if the running one has no
 // error.
-func TestRelatedRows_LockedTableCausesNoFullResend(t *testing.T) {
+func TestFanOutBackfill_KeepsItsWhereClauseWhileTableIsLocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items is locked", Err: source.ErrLocked}
@@ -175,7 +175,7 @@ func TestRelatedRows_LockedTableCausesNoFullResend(t *testing.T) {
 }
 
 // A sweep needs a row that is not being deleted and created again all the time.
-func TestStaleRowPurge_WaitingDoesNotBlockOtherTables(t *testing.T) {
+func TestBackfill_FailureToSendFinalMessageDoesNotBlockOtherTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.tables[lines] = []int64{1, 2}
@@ -203,7 +203,7 @@ func TestPeriodicBackfill_ReportsMissingPrivilege(t *testing.T) {
 
 // A store with versions rejects the delayed message of a change that is older than a backfill's
 // message.
-func TestRunner_AddsDelayMessageOnlyForRecentlyChangedRows(t *testing.T) {
+func TestBackfill_SchedulesRedeliveryOnlyForRecentlyChangedRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
@@ -251,7 +251,7 @@ func TestRunner_PlantedBugsAreCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, found := range map[string]struct{ by, with string }{
 		"progress_before_page": {"TestRunner_ResumesAfterFailover", "the sweep came, and row"},
-		"number_after_read":    {"TestMissedChanges_CountAsRepairedAfterAllRowsAndPurgeAreSent", "was read before its number"},
+		"number_after_read":    {"TestMissedChanges_CountAsRepairedAfterAllRowsAndEndMarkerAreSent", "was read before its number"},
 		"sweep_after_a_loss":   {"TestStaleRowPurge_IsPostponedAfterLossOfMostRows", "want none, and why"},
 	} {
 		if out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {

@@ -38,11 +38,11 @@ func (e readError) Unwrap() error { return e.error }
 
 // readPage fills p with the rows that follow the key after. It yields to streamed changes before
 // reading, not afterwards, because a row that is held back might be deleted before it is published.
-func (c *copier) readPage(ctx context.Context, b *active, after string, p *pageBuffer) error {
+func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, p *pageBuffer) error {
 	p.progress = source.Progress{} // the previous page may be from another table
 	c.waitWhileStreamLags(ctx)
 	limit := c.nextPageSize(b)
-	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.usesIndexSearch(), Local: b.Why != Touched, After: after, Limit: limit}
+	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.findsRowsByDatabaseIndex(), Local: b.Why != Touched, After: after, Limit: limit}
 	err := c.fetchPage(ctx, &b.Backfill, page, p)
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
@@ -50,7 +50,7 @@ func (c *copier) readPage(ctx context.Context, b *active, after string, p *pageB
 	p.full = p.progress.More || p.progress.Read >= limit
 	b.Total, b.slow, b.failures = p.progress.Total, backoff{}, 0
 	if page.Indexed {
-		b.searched += p.progress.Took
+		b.indexQueryTime += p.progress.Took
 	}
 	b.fits = rowsPerPage(p)
 	b.adaptPageSize(&p.progress, page.Indexed)
@@ -62,10 +62,10 @@ func (c *copier) readPage(ctx context.Context, b *active, after string, p *pageB
 func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit)
-	if bf.selectsRelatedRows() {
-		count *= 1 + route.MaxTouches // a related row may have related rows of its own
+	if bf.isFilteredFanOut() {
+		count *= 1 + route.MaxFanOutRules // a related row may have related rows of its own
 	}
-	first, err := c.out.Number(ctx, count)
+	first, err := c.out.ReserveSequenceNumbers(ctx, count)
 	if err != nil {
 		return err
 	}
@@ -96,20 +96,20 @@ type tableEnd struct {
 	notBefore    time.Time // of the next query, which on a busy server takes as long as a page
 }
 
-// onlyNewRowsRemain reports whether all unread rows were inserted after the backfill started. Those
-// rows have their own messages, and a table may grow faster than the rate limit lets a backfill
-// read. After an error it returns false, and the next page reports the problem.
-func (c *copier) onlyNewRowsRemain(ctx context.Context, b *active) bool {
+// hasCopiedAllPreexistingRows reports whether all unread rows were inserted after the backfill
+// started. Those rows have their own messages, and a table may grow faster than the rate limit lets
+// a backfill read. After an error it returns false, and the next page reports the problem.
+func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackfill) bool {
 	reader, ok := c.reader.(source.EndReader)
 	began := time.Now()
-	if !ok || b.selectsRelatedRows() || began.Before(b.end.notBefore) {
+	if !ok || b.isFilteredFanOut() || began.Before(b.end.notBefore) {
 		return false
 	}
 	var err error
 	var next source.Progress
 	met := &c.pages[0].batch
 	if b.end.where == "" || b.end.shape != b.Shape {
-		b.end.where, b.end.shape, err = reader.UpToLastRowCondition(ctx, b.Table)
+		b.end.where, b.end.shape, err = reader.WhereUpToCurrentLastRow(ctx, b.Table)
 	} else {
 		next, err = c.reader.Next(ctx, source.Page{Table: b.Table, Where: b.end.where, After: b.After, Limit: 1}, met)
 	}
@@ -126,8 +126,8 @@ func (c *copier) onlyNewRowsRemain(ctx context.Context, b *active) bool {
 func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, first int64, p *pageBuffer) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]
-	if bf.selectsRelatedRows() {
-		err = c.buildRelatedRowMessages(ctx, bf, p)
+	if bf.isFilteredFanOut() {
+		err = c.buildFanOutMessages(ctx, bf, p)
 	} else {
 		for i := 0; i < len(p.batch.Changes) && err == nil; i++ {
 			p.messages, err = c.Router.Append(p.messages, &p.buf, &p.batch.Changes[i])
@@ -145,7 +145,7 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, first int6
 		// the replica may still lack those changes. They happened before the backfill started, so
 		// redelivery is dropped once the backfill is older than m.Delay. A recently changed row is
 		// redelivered for the same reason.
-		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.HasPendingDelayMessage(m) {
+		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.IsRowAwaitingRedelivery(m) {
 			m.Delay = 0
 		}
 	}
@@ -153,7 +153,7 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, first int6
 }
 
 // startPublish starts publishing a page in the background.
-func (c *copier) startPublish(ctx context.Context, b *active, p *pageBuffer) {
+func (c *copier) startPublish(ctx context.Context, b *activeBackfill, p *pageBuffer) {
 	p.published = make(chan error, 1)
 	if len(p.messages) == 0 {
 		p.published <- nil
@@ -169,7 +169,7 @@ func (c *copier) startPublish(ctx context.Context, b *active, p *pageBuffer) {
 }
 
 // awaitPublish waits until a page is durable, and adds it to the progress of its backfill.
-func (c *copier) awaitPublish(b *active, p *pageBuffer) error {
+func (c *copier) awaitPublish(b *activeBackfill, p *pageBuffer) error {
 	if p == nil {
 		return nil
 	}

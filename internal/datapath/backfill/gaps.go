@@ -16,60 +16,60 @@ import (
 // before the status reports the wait.
 const longOpen = 10 * time.Minute
 
-// gapsByTable holds gaps by table name.
-type gapsByTable map[string][]source.Gap
+// missedChangesByTable holds gaps by table name.
+type missedChangesByTable map[string][]source.Gap
 
-// gapsNeedingBackfill returns the gaps (missed changes) that need an automatic backfill and have
-// none yet. Those in now can be backfilled immediately, and those in later must wait for open
-// transactions to end.
-func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, alreadyAssigned map[source.Gap]bool) (now, later gapsByTable) {
-	s.receiveGapsReadyForBackfill()
+// missedChangesNeedingBackfill returns the gaps (missed changes) that need an automatic backfill
+// and have none yet. Those in now can be backfilled immediately, and those in later must wait for
+// open transactions to end.
+func (s *schedule) missedChangesNeedingBackfill(gaps []source.Gap, alreadyAssigned map[source.Gap]bool) (now, later missedChangesByTable) {
+	s.pollOpenTransactionWait()
 	var open []source.Gap
-	now, later = gapsByTable{}, gapsByTable{}
+	now, later = missedChangesByTable{}, missedChangesByTable{}
 	still := map[source.Gap]bool{}
-	s.early = map[string]bool{}
+	s.tablesAwaitingTransactions = map[string]bool{}
 	for _, g := range gaps {
 		if g.To == "" || !s.covered[g.Table] {
 			continue // the gap is still growing
 		}
 		tables := now
-		if s.closable[g] {
+		if s.readyToBackfill[g] {
 			still[g] = true
 		} else {
 			open, tables = append(open, g), later
-			s.early[g.Table] = true
+			s.tablesAwaitingTransactions[g.Table] = true
 		}
-		if s.Mode.BackfillsGap(g) && !alreadyAssigned[g] {
+		if s.Mode.StartsBackfillFor(g) && !alreadyAssigned[g] {
 			tables[g.Table] = append(tables[g.Table], g)
 		}
 	}
-	s.closable = still
+	s.readyToBackfill = still
 	if len(open) == 0 {
-		s.unsettled = nil // it would be stale by the next gap
-	} else if s.asked.IsZero() {
+		s.txWaitFault = nil // it would be stale by the next gap
+	} else if s.txWaitStarted.IsZero() {
 		s.txWaiter.requests <- open // never blocks: there is only one request at a time
-		s.asked = time.Now()
+		s.txWaitStarted = time.Now()
 	}
 	return now, later
 }
 
-// receiveGapsReadyForBackfill checks, without blocking, whether the wait for open database
+// pollOpenTransactionWait checks, without blocking, whether the wait for open database
 // transactions has finished. If so, it marks the missed changes that were waiting as ready to be
 // backfilled. If the wait has failed in a way that needs an operator, or has lasted too long, it
 // records the reason for the status.
-func (s *schedule) receiveGapsReadyForBackfill() {
+func (s *schedule) pollOpenTransactionWait() {
 	select {
 	case answer := <-s.txWaiter.answers:
-		s.asked, s.unsettled = time.Time{}, nil
+		s.txWaitStarted, s.txWaitFault = time.Time{}, nil
 		if fault := (*kafkasync.Fault)(nil); errors.As(answer.err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry {
-			s.unsettled = fault
+			s.txWaitFault = fault
 		}
 		for _, g := range answer.gaps {
-			s.closable[g] = true
+			s.readyToBackfill[g] = true
 		}
 	default:
-		if !s.asked.IsZero() && time.Since(s.asked) > longOpen {
-			s.unsettled = &kafkasync.Fault{
+		if !s.txWaitStarted.IsZero() && time.Since(s.txWaitStarted) > longOpen {
+			s.txWaitFault = &kafkasync.Fault{
 				Class: kafkasync.Wait, What: "the backfill is waiting for a long-running transaction to end: " +
 					"if the backfill started now, it could miss rows that the transaction has changed",
 				Fix: "wait until the oldest open transaction in the database has ended, or terminate that transaction",
@@ -78,38 +78,38 @@ func (s *schedule) receiveGapsReadyForBackfill() {
 	}
 }
 
-// scheduleGapBackfills schedules a backfill for each table with missed changes. It also drops the
-// backfills that it scheduled earlier, but that are not in Raft yet and no longer needed, for
-// example because an operator's backfill has repaired the table.
+// scheduleMissedChangeBackfills schedules a backfill for each table with missed changes. It also
+// drops the backfills that it scheduled earlier, but that are not in Raft yet and no longer needed,
+// for example because an operator's backfill has repaired the table.
 //
 // If a table was repaired only recently, the cause probably recurs. The new backfill then waits for
 // a cooldown, so that it can repair further missed changes in one go.
-func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
-	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && tables[b.Table] == nil })
+func (s *schedule) scheduleMissedChangeBackfills(tables missedChangesByTable) {
+	maps.DeleteFunc(s.backfills, func(_ string, b *activeBackfill) bool { return b.ID == 0 && tables[b.Table] == nil })
 	for table := range tables {
 		bf := Backfill{Table: table, Why: Closing, State: Running}
 		if s.backfills[scheduleKey(&bf)] == nil {
-			b := &active{Backfill: bf}
-			if last := s.complete[table]; last.Repairs() && !s.Timing.Unguarded {
-				b.notBefore = last.CooldownEnd()
+			b := &activeBackfill{Backfill: bf}
+			if last := s.complete[table]; last.RepairsLostChanges() && !s.Timing.Unguarded {
+				b.notBefore = last.EarliestNextAutoBackfill()
 			}
 			s.backfills[scheduleKey(&bf)] = b
 		}
 	}
 }
 
-// reportBlockedGaps stores a waiting backfill for each of the tables, so that status and metrics
-// show why the table's missed changes are not being repaired. The backfill lists those missed
-// changes as its own. Otherwise, if an operator paused or canceled it, a second backfill would
-// start for them.
-func (s *schedule) reportBlockedGaps(ctx context.Context, tables gapsByTable) {
-	if s.unsettled == nil || len(tables) == 0 || s.Repository.Ready(ctx, false) != nil {
+// reportWhyBackfillsCannotStart stores a waiting backfill for each of the tables, so that status
+// and metrics show why the table's missed changes are not being repaired. The backfill lists those
+// missed changes as its own. Otherwise, if an operator paused or canceled it, a second backfill
+// would start for them.
+func (s *schedule) reportWhyBackfillsCannotStart(ctx context.Context, tables missedChangesByTable) {
+	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.Ready(ctx, false) != nil {
 		return
 	}
 	for table, gaps := range tables {
-		b := &active{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1, Gaps: gaps}}
-		b.SetFault(s.unsettled)
-		if err := s.save(ctx, b, nil); err != nil {
+		b := &activeBackfill{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1, Gaps: gaps}}
+		b.SetFault(s.txWaitFault)
+		if err := s.saveProgress(ctx, b, nil); err != nil {
 			s.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", table, "err", err)
 			return
 		}
@@ -121,12 +121,12 @@ func (s *schedule) reportBlockedGaps(ctx context.Context, tables gapsByTable) {
 // the backfill cannot see yet. The backfill repairs the missed changes only if it starts after all
 // such transactions. The wait is short unless a transaction stays open, and a backfill that an
 // operator requested waits for at most maxWait.
-func (s *schedule) awaitsOpenTransactions(b *active, now time.Time) bool {
+func (s *schedule) awaitsOpenTransactions(b *activeBackfill, now time.Time) bool {
 	const maxWait = 10 * time.Second
-	if b.Since != 0 || !b.canRepairMissedChanges() || !s.early[b.Table] {
+	if b.Since != 0 || !b.canRepairMissedChanges() || !s.tablesAwaitingTransactions[b.Table] {
 		return false
 	}
-	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < maxWait
+	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.firstSeen) < maxWait
 }
 
 // txWaiter delays the backfill for a period of missed changes until all transactions that were open
@@ -160,7 +160,7 @@ func (s *txWaiter) run(ctx context.Context) {
 		select {
 		case gaps := <-s.requests:
 			err := s.awaitOpenTransactions(ctx)
-			if failed.Is(err) && ctx.Err() == nil {
+			if failed.IsNewError(err) && ctx.Err() == nil {
 				s.logger.WarnContext(ctx, "missed changes cannot be backfilled, "+
 					"because the query for the database's open transactions failed", "err", err)
 			}

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestMissedChanges_CountAsRepairedAfterAllRowsAndPurgeAreSent(t *testing.T) {
+func TestMissedChanges_CountAsRepairedAfterAllRowsAndEndMarkerAreSent(t *testing.T) {
 	for name, rows := range map[string]int{
 		"one page":                        3,
 		"a last page that is just full":   500 + 1000 + 2000,
@@ -33,7 +33,7 @@ func TestMissedChanges_CountAsRepairedAfterAllRowsAndPurgeAreSent(t *testing.T) 
 				if err := w.complete(0); err != nil {
 					t.Error(err)
 				}
-				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].IsCompletionRecord() || view.Backfills[0].Rows != int64(rows) {
+				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].IsSummaryOfCompleted() || view.Backfills[0].Rows != int64(rows) {
 					t.Errorf("got %+v, want the gap that lasts, and the record of %d rows", view, rows)
 				}
 				if want := max(rows, 1) + 1; w.publishedCount() > want {
@@ -63,7 +63,7 @@ func TestMissedChanges_BackfillWaitsForOpenTransactions(t *testing.T) {
 }
 
 // The replication connection stays open after a password change, so nothing else fails.
-func TestMissedChanges_BackfillReportsRejectedCredentials(t *testing.T) {
+func TestAutomaticBackfill_ReportsRejectedPasswordAndResumesOnceFixed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
@@ -98,9 +98,9 @@ func TestMissedChanges_OfUnpublishedTableAreClearedWithoutReadingIt(t *testing.T
 	})
 }
 
-func TestMode_SelectsWhichGapsAreBackfilled(t *testing.T) {
+func TestAutoStartMode_DecidesIfExistingRowsAndMissedChangesAreBackfilled(t *testing.T) {
 	existing := source.Gap{Table: lines, To: "1", Cause: source.Existing}
-	for mode, left := range map[backfill.Mode]int{backfill.All: 0, backfill.Gaps: 1, backfill.Off: 2} {
+	for mode, left := range map[backfill.AutoStartMode]int{backfill.All: 0, backfill.Gaps: 1, backfill.Off: 2} {
 		t.Run(string(mode), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(10)
@@ -126,11 +126,11 @@ func TestMode_SelectsWhichGapsAreBackfilled(t *testing.T) {
 	}
 }
 
-func TestMode_RemovesBackfillsThatItExcludes(t *testing.T) {
+func TestAutomaticBackfill_IsRemovedWhenAutoStartIsTurnedOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(20_000)
 		w.view.Gaps = []source.Gap{gap(items)}
-		run := func(mode backfill.Mode) (end func()) {
+		run := func(mode backfill.AutoStartMode) (end func()) {
 			return w.run(t, func(c *backfill.Config) { c.Mode, c.Rate = mode, 1000 })
 		}
 		end := run(backfill.Gaps)
@@ -176,7 +176,7 @@ func TestMissedChanges_AreNotRepairedByPartialBackfill(t *testing.T) {
 	})
 }
 
-func TestMissedChanges_StayUnrepairedAndMissingPrivilegeIsReported(t *testing.T) {
+func TestAutomaticBackfill_ReportsMissingPrivilegeAndFinishesAfterGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
@@ -190,7 +190,7 @@ func TestMissedChanges_StayUnrepairedAndMissingPrivilegeIsReported(t *testing.T)
 		w.mu.Lock()
 		w.unread = nil
 		w.mu.Unlock()
-		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].IsCompletionRecord() })
+		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].IsSummaryOfCompleted() })
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 
 // 'backfill start --watch' polls once a second. The backfills of many small tables may all finish
 // between two polls, and the command must still see a failure.
-func TestPrune_KeepsRequestedBackfillsForAMinute(t *testing.T) {
+func TestPrune_KeepsFinishedManualBackfillsForAtLeastAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const started, kept = 50, 20
 		w := newSimulation(10)

@@ -20,14 +20,14 @@ type schedule struct {
 	Config
 
 	// count returns the approximate number of rows in a table.
-	count     func(ctx context.Context, table string) (int64, error)
-	backfills map[string]*active // by scheduleKey
-	txWaiter  *txWaiter
-	asked     time.Time           // when the pending txWaiter request was sent; zero if none
-	unsettled *kafkasync.Fault    // why txWaiter is blocked, if an operator can fix it
-	closable  map[source.Gap]bool // gaps whose open transactions have ended
-	early     map[string]bool     // tables with an ended gap that is not closable yet
-	covered   map[string]bool     // known tables; false if their coverage is interrupted
+	count                      func(ctx context.Context, table string) (int64, error)
+	backfills                  map[string]*activeBackfill // by scheduleKey
+	txWaiter                   *txWaiter
+	txWaitStarted              time.Time           // when the pending txWaiter request was sent; zero if none
+	txWaitFault                *kafkasync.Fault    // why txWaiter is blocked, if an operator can fix it
+	readyToBackfill            map[source.Gap]bool // gaps whose open transactions have ended
+	tablesAwaitingTransactions map[string]bool     // tables with an ended gap that is not closable yet
+	covered                    map[string]bool     // known tables; false if their coverage is interrupted
 	// backoffs holds the pause after a page that was slow or exhausted the server's resources. It
 	// is kept by table, because another backfill of the table would cost as much.
 	backoffs map[string]backoff
@@ -36,25 +36,25 @@ type schedule struct {
 	lastPoll time.Time
 }
 
-// active is an unfinished backfill: the part that is stored in Raft, plus scheduling and throttling
-// state that is kept only in memory.
-type active struct {
+// activeBackfill is an unfinished backfill: the part that is stored in Raft, plus scheduling and
+// throttling state that is kept only in memory.
+type activeBackfill struct {
 	Backfill // updated as rows are published, and stored about once a second
 
-	adopted    time.Time     // when this run learned of it
-	lastServed time.Time     // end of its last turn
-	notBefore  time.Time     // no turn before this time
-	next       time.Time     // no page before this time; see throttleNextPage
-	limit      int           // size of the next page, adapted to the database's speed
-	fits       int           // rows that fit into a page, judging by the last one; 0: unknown
-	overhead   time.Duration // overhead of a page, whatever its size; see adaptPageSize
-	searched   time.Duration // total time of the index searches for touched rows
-	slow       backoff       // the backoff after a page that timed out or keeps failing
-	failures   int           // consecutive failures to read the next page
-	held       string        // why the sweep is postponed, as last stored
-	created    uint64        // the table's insert count as of quietSince; see hasRecentInserts
-	quietSince time.Time
-	end        tableEnd // see onlyNewRowsRemain
+	firstSeen            time.Time     // when this run learned of it
+	lastServed           time.Time     // end of its last turn
+	notBefore            time.Time     // no turn before this time
+	next                 time.Time     // no page before this time; see throttleNextPage
+	limit                int           // size of the next page, adapted to the database's speed
+	fits                 int           // rows that fit into a page, judging by the last one; 0: unknown
+	overhead             time.Duration // overhead of a page, whatever its size; see adaptPageSize
+	indexQueryTime       time.Duration // total time of the index searches for touched rows
+	slow                 backoff       // the backoff after a page that timed out or keeps failing
+	failures             int           // consecutive failures to read the next page
+	purgePostponedReason string        // why the sweep is postponed, as last stored
+	created              uint64        // the table's insert count as of quietSince; see hasRecentInserts
+	quietSince           time.Time
+	end                  tableEnd // see hasCopiedAllPreexistingRows
 }
 
 // scheduleKey returns the key of a backfill in schedule.backfills, which is normally its ID. An
@@ -67,8 +67,9 @@ func scheduleKey(bf *Backfill) string {
 	return "id " + strconv.FormatUint(bf.ID, 10)
 }
 
-// poll updates the schedule from the backfills and gaps that the cluster has stored.
-func (s *schedule) poll(ctx context.Context) {
+// reloadBackfillsFromRaft updates the schedule from the backfills and gaps that the cluster has
+// stored.
+func (s *schedule) reloadBackfillsFromRaft(ctx context.Context) {
 	s.lastPoll = time.Now()
 	view := s.Repository.View()
 	s.covered = map[string]bool{}
@@ -103,18 +104,18 @@ func (s *schedule) poll(ctx context.Context) {
 		}
 		if bf.Why == Refresh {
 			refreshed[bf.Table] = true
-			s.rescheduleRefresh(ctx, s.backfills[scheduleKey(bf)])
+			s.reschedulePeriodicBackfill(ctx, s.backfills[scheduleKey(bf)])
 		}
 	}
-	maps.DeleteFunc(s.backfills, func(k string, b *active) bool { return b.ID != 0 && !stored[k] })
+	maps.DeleteFunc(s.backfills, func(k string, b *activeBackfill) bool { return b.ID != 0 && !stored[k] })
 	s.pruneBackfills(ctx, &view)
-	s.pruneCompletionRecords(ctx, &view)
-	now, later := s.gapsNeedingBackfill(view.Gaps, taken)
+	s.pruneOldBackfillSummaries(ctx, &view)
+	now, later := s.missedChangesNeedingBackfill(view.Gaps, taken)
 	maps.DeleteFunc(now, func(table string, _ []source.Gap) bool { return busy[table] })
 	maps.DeleteFunc(later, func(table string, _ []source.Gap) bool { return busy[table] || now[table] != nil })
-	s.scheduleGapBackfills(now)
-	s.reportBlockedGaps(ctx, later)
-	s.startPeriodicRefreshes(ctx, refreshed)
+	s.scheduleMissedChangeBackfills(now)
+	s.reportWhyBackfillsCannotStart(ctx, later)
+	s.startPeriodicBackfills(ctx, refreshed)
 }
 
 // awaitWork waits until it is time for the next poll, or until a backfill can begin.
@@ -140,18 +141,18 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 	}
 	switch {
 	case b == nil:
-		s.backfills[scheduleKey(bf)] = &active{Backfill: *bf, adopted: time.Now()}
+		s.backfills[scheduleKey(bf)] = &activeBackfill{Backfill: *bf, firstSeen: time.Now()}
 	case b.Revision < bf.Revision:
-		b.Backfill, b.notBefore, b.held = *bf, time.Time{}, ""
+		b.Backfill, b.notBefore, b.purgePostponedReason = *bf, time.Time{}, ""
 	}
 }
 
 // pickNextBackfill returns the backfill that has waited longest for a turn, or nil if none can run
 // now.
-func (s *schedule) pickNextBackfill(now time.Time) *active {
-	var best *active
+func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
+	var best *activeBackfill
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextRefreshPageAt(&b.Backfill)) || !s.covered[b.Table] || s.waitsBehindSimilarBackfill(&b.Backfill) || s.awaitsOpenTransactions(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPeriodicBackfillPageAt(&b.Backfill)) || !s.covered[b.Table] || s.waitsBehindSimilarBackfill(&b.Backfill) || s.awaitsOpenTransactions(b, now) {
 			continue
 		}
 		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {
@@ -169,7 +170,7 @@ func (s *schedule) pickNextBackfill(now time.Time) *active {
 // waitsBehindSimilarBackfill reports whether a fan-out backfill, which republishes the rows that a
 // change to another table affects, must wait for a running one of the same table. While it waits,
 // further changes can add their WHERE conditions to it, instead of each storing a backfill of its
-// own. See QueueRelatedRowsBackfill.
+// own. See QueueFanOutBackfill.
 func (s *schedule) waitsBehindSimilarBackfill(bf *Backfill) bool {
 	if bf.Why != Touched || bf.Since != 0 {
 		return false
@@ -179,16 +180,16 @@ func (s *schedule) waitsBehindSimilarBackfill(bf *Backfill) bool {
 		// error: Kafka may be rejecting one of b's rows, and that must not block bf, which may
 		// select other rows. If both select all rows, bf would hit the same rejected row, so bf
 		// loses nothing by waiting.
-		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.selectsRelatedRows()) && b.canMergeWith(bf) {
+		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isFilteredFanOut()) && b.canMergeWith(bf) {
 			return true
 		}
 	}
 	return false
 }
 
-// save stores the progress of a backfill, and atomically marks the given missed changes as
+// saveProgress stores the progress of a backfill, and atomically marks the given missed changes as
 // repaired.
-func (s *schedule) save(ctx context.Context, b *active, repaired []source.Gap) error {
+func (s *schedule) saveProgress(ctx context.Context, b *activeBackfill, repaired []source.Gap) error {
 	before := scheduleKey(&b.Backfill)
 	stored, err := s.Repository.Save(ctx, b.Backfill, repaired)
 	if err != nil {
@@ -205,9 +206,9 @@ func (s *schedule) save(ctx context.Context, b *active, repaired []source.Gap) e
 // refresh interval.
 const refreshRows = 1000
 
-// startPeriodicRefreshes creates a periodic backfill for each table that is configured to be
+// startPeriodicBackfills creates a periodic backfill for each table that is configured to be
 // republished at an interval (the refresh setting), and has no such backfill yet.
-func (s *schedule) startPeriodicRefreshes(ctx context.Context, alreadyStarted map[string]bool) {
+func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted map[string]bool) {
 	now := time.Now()
 	for _, table := range slices.Sorted(maps.Keys(s.covered)) {
 		every := s.Refresh(table)
@@ -231,13 +232,13 @@ func (s *schedule) startPeriodicRefreshes(ctx context.Context, alreadyStarted ma
 			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be saved", "table", table, "err", err)
 			return
 		}
-		s.backfills[scheduleKey(&bf)] = &active{Backfill: bf}
+		s.backfills[scheduleKey(&bf)] = &activeBackfill{Backfill: bf}
 	}
 }
 
-// nextRefreshPageAt returns when a periodic backfill may read its next page of rows. The pages are
-// spread evenly over the backfill's interval. Other backfills are always due.
-func (s *schedule) nextRefreshPageAt(bf *Backfill) time.Time {
+// nextPeriodicBackfillPageAt returns when a periodic backfill may read its next page of rows. The
+// pages are spread evenly over the backfill's interval. Other backfills are always due.
+func (s *schedule) nextPeriodicBackfillPageAt(bf *Backfill) time.Time {
 	every := s.Refresh(bf.Table)
 	if bf.Why != Refresh || every == 0 {
 		return time.Time{}
@@ -247,23 +248,23 @@ func (s *schedule) nextRefreshPageAt(bf *Backfill) time.Time {
 		return bf.Began
 	}
 	pages := max(1, (bf.Total+refreshRows-1)/refreshRows)
-	at := min(float64(pages), float64(bf.Rows/refreshRows)+staggerFraction(bf.Table))
+	at := min(float64(pages), float64(bf.Rows/refreshRows)+hashTableNameToFraction(bf.Table))
 	return bf.Began.Add(time.Duration(float64(every) * at / float64(pages)))
 }
 
-// staggerFraction hashes a table name to a number in [0, 1). A periodic backfill delays its pages
-// by that fraction of the time between two pages, so that different tables are not all read at the
-// same moment.
-func staggerFraction(table string) float64 {
+// hashTableNameToFraction hashes a table name to a number in [0, 1). A periodic backfill delays its
+// pages by that fraction of the time between two pages, so that different tables are not all read
+// at the same moment.
+func hashTableNameToFraction(table string) float64 {
 	h := fnv.New32a()
 	h.Write([]byte(table)) // never fails
 	return float64(h.Sum32()) / (1 << 32)
 }
 
-// nextRefreshRoundAt returns when a periodic backfill next starts over at the table's first row:
-// one interval after its previous start. If that is overdue by more than another interval, the
+// nextPeriodicBackfillStart returns when a periodic backfill next starts over at the table's first
+// row: one interval after its previous start. If that is overdue by more than another interval, the
 // backfill starts now, and does not make up for the missed repetitions.
-func (s *schedule) nextRefreshRoundAt(bf *Backfill, now time.Time) time.Time {
+func (s *schedule) nextPeriodicBackfillStart(bf *Backfill, now time.Time) time.Time {
 	next := bf.Began.Add(s.Refresh(bf.Table))
 	if next.Before(now.Add(-s.Refresh(bf.Table))) {
 		return now
@@ -271,10 +272,10 @@ func (s *schedule) nextRefreshRoundAt(bf *Backfill, now time.Time) time.Time {
 	return next
 }
 
-// rescheduleRefresh schedules the next round of a refresh (a periodic backfill) after an operator
-// has canceled the current round. It also starts a round immediately if the refresh interval was
-// shortened after the round was scheduled.
-func (s *schedule) rescheduleRefresh(ctx context.Context, b *active) {
+// reschedulePeriodicBackfill schedules the next round of a refresh (a periodic backfill) after an
+// operator has canceled the current round. It also starts a round immediately if the refresh
+// interval was shortened after the round was scheduled.
+func (s *schedule) reschedulePeriodicBackfill(ctx context.Context, b *activeBackfill) {
 	every, now, bf := s.Refresh(b.Table), time.Now(), &b.Backfill
 	switch {
 	case every == 0:
@@ -293,7 +294,7 @@ func (s *schedule) rescheduleRefresh(ctx context.Context, b *active) {
 	default:
 		return
 	}
-	if err := s.save(ctx, b, nil); err != nil {
+	if err := s.saveProgress(ctx, b, nil); err != nil {
 		s.Logger.DebugContext(ctx, "the start time of a recurring backfill (refresh) could not be saved", "table", bf.Table, "err", err)
 	}
 }

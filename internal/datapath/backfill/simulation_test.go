@@ -200,7 +200,7 @@ func number(text string) int64 {
 	return n
 }
 
-func (r reader) UpToLastRowCondition(_ context.Context, table string) (where, shape string, err error) {
+func (r reader) WhereUpToCurrentLastRow(_ context.Context, table string) (where, shape string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ids := r.tables[table]; len(ids) > 0 {
@@ -209,7 +209,7 @@ func (r reader) UpToLastRowCondition(_ context.Context, table string) (where, sh
 	return where, fmt.Sprint(r.columns), nil
 }
 
-func (r reader) PlaceholderRow(_ context.Context, table string, b *source.Batch) error {
+func (r reader) BuildRowWithZeroKey(_ context.Context, table string, b *source.Batch) error {
 	b.Changes = append(b.Changes[:0], r.row(table, 0))
 	return nil
 }
@@ -228,7 +228,7 @@ func (w *simulation) row(table string, id int64) source.Change {
 
 type outlet struct{ *simulation }
 
-func (o outlet) Number(_ context.Context, n int64) (int64, error) {
+func (o outlet) ReserveSequenceNumbers(_ context.Context, n int64) (int64, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.seq += n
@@ -268,7 +268,7 @@ func (o outlet) Publish(ctx context.Context, messages []kafkasync.Message, over 
 	return nil
 }
 
-func (o outlet) HasPendingDelayMessage(m *kafkasync.Message) bool { return string(m.Key) == recentKey }
+func (o outlet) IsRowAwaitingRedelivery(m *kafkasync.Message) bool { return string(m.Key) == recentKey }
 
 func (o outlet) PublishedInsertCount(string) uint64 {
 	o.mu.Lock()
@@ -276,7 +276,7 @@ func (o outlet) PublishedInsertCount(string) uint64 {
 	return o.created
 }
 
-func (o outlet) Behind() time.Duration {
+func (o outlet) ReplicationLag() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.behind
@@ -331,7 +331,7 @@ func (w *simulation) reads() int {
 // touch stores a backfill of the touched items that match a condition.
 func (w *simulation) touch(t *testing.T, where string) {
 	t.Helper()
-	if err := backfill.QueueRelatedRowsBackfill(t.Context(), w, new(route.Router), route.RelatedRowQuery{Table: items, Where: where}); err != nil {
+	if err := backfill.QueueFanOutBackfill(t.Context(), w, new(route.Router), route.FanOutQuery{Table: items, Where: where}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -83,9 +83,9 @@ func (b *Backfill) purgesStaleRows() bool { return b.Where == "" && b.Why != Tou
 // then does it repair the table's gaps (missed changes).
 func (b *Backfill) canRepairMissedChanges() bool { return b.purgesStaleRows() && b.For == "" }
 
-// selectsRelatedRows reports whether the backfill uses a WHERE condition to republish the rows that
+// isFilteredFanOut reports whether the backfill uses a WHERE condition to republish the rows that
 // a change to another table affects, such as the products of a renamed category.
-func (b *Backfill) selectsRelatedRows() bool { return b.Why == Touched && b.Where != "" }
+func (b *Backfill) isFilteredFanOut() bool { return b.Why == Touched && b.Where != "" }
 
 // hasEnded reports whether the backfill is done, canceled or failed.
 func (b *Backfill) hasEnded() bool {
@@ -106,18 +106,18 @@ func (b *Backfill) SetFault(f *kafkasync.Fault) {
 	}
 }
 
-// tableShapeChanged reports whether a page, even a failed one, was read with a different key or
+// tableSchemaChanged reports whether a page, even a failed one, was read with a different key or
 // different columns than the earlier pages.
-func (b *Backfill) tableShapeChanged(p *pageBuffer) bool {
+func (b *Backfill) tableSchemaChanged(p *pageBuffer) bool {
 	return b.Shape != "" && p.progress.Shape != "" && p.progress.Shape != b.Shape
 }
 
-// shapeOrTopicChanged reports whether a page has a different table shape (key and columns) or topic
-// than the earlier pages, and remembers both from the first page. A page without messages has no
-// topic.
-func (b *Backfill) shapeOrTopicChanged(p *pageBuffer) bool {
+// tableSchemaOrTopicChanged reports whether a page has a different table shape (key and columns) or
+// topic than the earlier pages, and remembers both from the first page. A page without messages has
+// no topic.
+func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
-	if len(p.messages) > 0 && !b.selectsRelatedRows() {
+	if len(p.messages) > 0 && !b.isFilteredFanOut() {
 		// Ignore the topic of a fan-out backfill that has a WHERE condition. Its pages can include
 		// messages for further tables, so a different topic does not mean that the table's topic
 		// has changed.
@@ -150,33 +150,37 @@ type Repository interface {
 	Save(ctx context.Context, bf Backfill, repaired []source.Gap) (Backfill, error)
 }
 
-// completionRecord returns the summary that is kept of a completed backfill: the table's row count,
+// completedSummary returns the summary that is kept of a completed backfill: the table's row count,
 // the missed changes that were repaired, and the duration. This release keeps the last summary of
 // each table. A table may still lack one, because earlier releases keep only a few in total.
-func (b *Backfill) completionRecord(ended time.Time) Backfill {
+func (b *Backfill) completedSummary(ended time.Time) Backfill {
 	return Backfill{
 		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: Closing, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
 		Began: b.Began, Sent: b.Sent, Took: b.Took, Ended: ended,
 	}
 }
 
-// IsCompletionRecord reports whether this is only the summary that is kept of a completed backfill.
-func (b *Backfill) IsCompletionRecord() bool { return b.State == Done && b.Why == Closing }
+// IsSummaryOfCompleted reports whether this is only the summary that is kept of a completed
+// backfill.
+func (b *Backfill) IsSummaryOfCompleted() bool { return b.State == Done && b.Why == Closing }
 
-// Repairs reports whether the backfill makes up for changes that were really lost. It is false for
-// an initial load, although the rows that predate the pipeline are also recorded as a Gap.
-func (b *Backfill) Repairs() bool {
+// RepairsLostChanges reports whether the backfill makes up for changes that were really lost. It is
+// false for an initial load, although the rows that predate the pipeline are also recorded as a
+// Gap.
+func (b *Backfill) RepairsLostChanges() bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause != source.Existing })
 }
 
 // IsInitialLoad reports whether the backfill is the initial load, which sends only the rows that
 // predate the pipeline.
-func (b *Backfill) IsInitialLoad() bool { return b.Why == Closing && len(b.Gaps) > 0 && !b.Repairs() }
+func (b *Backfill) IsInitialLoad() bool {
+	return b.Why == Closing && len(b.Gaps) > 0 && !b.RepairsLostChanges()
+}
 
-// CooldownEnd returns the end of the cooldown, after which the table's next automatic backfill may
-// start. The cooldown grows with this backfill's duration. Otherwise a recurring cause would have a
-// large table resent without a break.
-func (b *Backfill) CooldownEnd() time.Time {
+// EarliestNextAutoBackfill returns the end of the cooldown, after which the table's next automatic
+// backfill may start. The cooldown grows with this backfill's duration. Otherwise a recurring cause
+// would have a large table resent without a break.
+func (b *Backfill) EarliestNextAutoBackfill() time.Time {
 	return b.Sent.Add(min(24*time.Hour, 10*b.Took))
 }
 
@@ -196,7 +200,7 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	)
 	finished, touched := 0, map[string]bool{}
 	for _, bf := range slices.Backward(view.Backfills) { // the newest first
-		if bf.IsCompletionRecord() {
+		if bf.IsSummaryOfCompleted() {
 			continue
 		}
 		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(view.Gaps, g) }) {
@@ -205,7 +209,7 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 			continue
 		}
 		_, known := s.covered[bf.Table]
-		idle := bf.Why == Closing && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.BackfillsGap(g) })
+		idle := bf.Why == Closing && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.StartsBackfillFor(g) })
 		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.Refresh(bf.Table) == 0
 		if bf.hasEnded() && bf.Why != Refresh {
 			if bf.Why == Touched { // keep one per table, since there may be several a second
@@ -218,23 +222,23 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 		}
 		switch {
 		case gone && s.complete[bf.Table].ID == bf.ID:
-			s.saveOrDelete(ctx, bf.completionRecord(bf.Ended))
+			s.saveOrDeleteIfStateEmpty(ctx, bf.completedSummary(bf.Ended))
 		case gone:
 			bf.State = ""
-			s.saveOrDelete(ctx, bf)
+			s.saveOrDeleteIfStateEmpty(ctx, bf)
 		}
 	}
 }
 
-// pruneCompletionRecords removes the summaries of completed backfills, except the last one of each
-// table. A table that is no longer captured keeps its summary too, in case the table is created
-// again. At most maxUncovered such summaries are kept, newest first, because scratch tables with
-// ever new names would otherwise pile up.
-func (s *schedule) pruneCompletionRecords(ctx context.Context, view *View) {
+// pruneOldBackfillSummaries removes the summaries of completed backfills, except the last one of
+// each table. A table that is no longer captured keeps its summary too, in case the table is
+// created again. At most maxUncovered such summaries are kept, newest first, because scratch tables
+// with ever new names would otherwise pile up.
+func (s *schedule) pruneOldBackfillSummaries(ctx context.Context, view *View) {
 	const maxUncovered = 1000
 	uncovered := 0
 	for _, bf := range slices.Backward(view.Backfills) {
-		if !bf.IsCompletionRecord() {
+		if !bf.IsSummaryOfCompleted() {
 			continue
 		}
 		_, known := s.covered[bf.Table]
@@ -243,13 +247,14 @@ func (s *schedule) pruneCompletionRecords(ctx context.Context, view *View) {
 		}
 		if s.complete[bf.Table].ID != bf.ID || !known && uncovered > maxUncovered {
 			bf.State = ""
-			s.saveOrDelete(ctx, bf)
+			s.saveOrDeleteIfStateEmpty(ctx, bf)
 		}
 	}
 }
 
-// saveOrDelete stores a backfill's record, or deletes the backfill if its State is empty.
-func (s *schedule) saveOrDelete(ctx context.Context, bf Backfill) {
+// saveOrDeleteIfStateEmpty stores a backfill's record, or deletes the backfill if its State is
+// empty.
+func (s *schedule) saveOrDeleteIfStateEmpty(ctx context.Context, bf Backfill) {
 	if _, err := s.Repository.Save(ctx, bf, nil); err != nil && !errors.Is(err, ErrChanged) {
 		s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", bf.Table, "err", err)
 		return

@@ -13,11 +13,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// finish ends a backfill. After a backfill of the whole table it publishes the sweep message, which
-// tells consumers to delete the rows that were not sent, unless that must be postponed.
-func (w *worker) finish(ctx context.Context, b *active) error {
+// finishBackfill ends a backfill. After a backfill of the whole table it publishes the sweep
+// message, which tells consumers to delete the rows that were not sent, unless that must be
+// postponed.
+func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 	if b.purgesStaleRows() {
-		if held, err := w.postponePurgeIfUnsafe(ctx, b); held || err != nil {
+		if held, err := w.postponeStaleRowPurgeIfRisky(ctx, b); held || err != nil {
 			return err
 		}
 		if err := w.copier.publishPurgeMessage(ctx, &b.Backfill); err != nil {
@@ -28,10 +29,10 @@ func (w *worker) finish(ctx context.Context, b *active) error {
 }
 
 // markComplete stores that a backfill has sent everything, and closes its gaps atomically.
-func (w *worker) markComplete(ctx context.Context, b *active) error {
+func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 	closed := b.Gaps
 	level := slog.LevelInfo
-	if b.selectsRelatedRows() { // there may be several a second
+	if b.isFilteredFanOut() { // there may be several a second
 		level = slog.LevelDebug
 	}
 	if b.IsInitialLoad() { // "gap" would read as if changes had been lost
@@ -45,19 +46,19 @@ func (w *worker) markComplete(ctx context.Context, b *active) error {
 	case b.Why == Refresh:
 		// A periodic backfill stays stored for its next round, so the summary of this round is
 		// saved as a separate entry.
-		record := b.completionRecord(time.Now())
+		record := b.completedSummary(time.Now())
 		record.ID, record.Revision = 0, 0
 		if _, err := w.Repository.Save(ctx, record, nil); err != nil {
 			return fmt.Errorf("saving the result of a recurring backfill of %s: %w", b.Table, err)
 		}
 		b.resetProgress()
-		b.Began = w.schedule.nextRefreshRoundAt(&b.Backfill, time.Now())
+		b.Began = w.schedule.nextPeriodicBackfillStart(&b.Backfill, time.Now())
 	case b.canRepairMissedChanges():
-		b.Backfill = b.completionRecord(time.Now())
+		b.Backfill = b.completedSummary(time.Now())
 	default:
 		b.State = ""
 	}
-	return w.schedule.save(ctx, b, closed)
+	return w.schedule.saveProgress(ctx, b, closed)
 }
 
 // publishPurgeMessage ends a backfill of a whole table with the message that tells consumers to
@@ -70,7 +71,7 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 		return err
 	}
 	if len(p.messages) == 0 {
-		if err := c.buildMessageForEmptyTable(ctx, bf, p); err != nil {
+		if err := c.buildPlaceholderRowMessage(ctx, bf, p); err != nil {
 			return err
 		}
 	}
@@ -97,15 +98,15 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	return c.out.Publish(ctx, p.messages, 0)
 }
 
-// buildMessageForEmptyTable builds the purge message for a table that has no row whose id the
+// buildPlaceholderRowMessage builds the purge message for a table that has no row whose id the
 // message could carry. It uses a made-up row instead, and builds the messages as if that row had
 // been deleted. A compacted topic thus also gets a tombstone, which removes the made-up key again.
-func (c *copier) buildMessageForEmptyTable(ctx context.Context, bf *Backfill, p *pageBuffer) error {
-	first, err := c.out.Number(ctx, 1)
+func (c *copier) buildPlaceholderRowMessage(ctx context.Context, bf *Backfill, p *pageBuffer) error {
+	first, err := c.out.ReserveSequenceNumbers(ctx, 1)
 	if err != nil {
 		return err
 	}
-	if err := c.reader.PlaceholderRow(ctx, bf.Table, &p.batch); err != nil {
+	if err := c.reader.BuildRowWithZeroKey(ctx, bf.Table, &p.batch); err != nil {
 		return err
 	}
 	for i := range p.batch.Changes {
@@ -128,17 +129,18 @@ func (c *copier) buildMessageForEmptyTable(ctx context.Context, bf *Backfill, p 
 // force the purge by requesting a backfill, which is never postponed and repairs the same missed
 // changes.
 
-// maxHeld is how long the purge of stale rows is postponed for a reason that may resolve itself.
-const maxHeld = time.Hour
+// maxPurgeDelay is how long the purge of stale rows is postponed for a reason that may resolve
+// itself.
+const maxPurgeDelay = time.Hour
 
-// postponePurgeIfUnsafe reports whether a backfill must postpone the message that makes consumers
-// delete stale rows. If so, it stores the reason and schedules the next check.
-func (w *worker) postponePurgeIfUnsafe(ctx context.Context, b *active) (bool, error) {
+// postponeStaleRowPurgeIfRisky reports whether a backfill must postpone the message that makes
+// consumers delete stale rows. If so, it stores the reason and schedules the next check.
+func (w *worker) postponeStaleRowPurgeIfRisky(ctx context.Context, b *activeBackfill) (bool, error) {
 	first := b.Sent.IsZero()
 	if first {
 		b.Sent = time.Now()
 	}
-	why := w.reasonToPostponePurge(b)
+	why := w.whyPostponeStaleRowPurge(b)
 	if why == nil {
 		return false, nil
 	}
@@ -151,25 +153,26 @@ func (w *worker) postponePurgeIfUnsafe(ctx context.Context, b *active) (bool, er
 		b.notBefore = time.Now().Add(w.Timing.RetryRefusedAfter)
 		b.SetFault(why)
 	}
-	if b.held == "" {
+	if b.purgePostponedReason == "" {
 		w.Logger.WarnContext(ctx, "a backfill has postponed its final step, the purge of stale rows (sweep)", "table", b.Table, "err", why)
 	}
-	if !first && b.held == why.What {
+	if !first && b.purgePostponedReason == why.What {
 		return true, nil
 	}
-	b.held = why.What
-	return true, w.schedule.save(ctx, b, nil)
+	b.purgePostponedReason = why.What
+	return true, w.schedule.saveProgress(ctx, b, nil)
 }
 
-// reasonToPostponePurge returns why a backfill must not yet tell consumers to delete the rows that
-// it did not send, or nil. If only an operator can decide, the fault's Class is kafkasync.Wait. The
-// answer survives a restart, because its inputs are either stored or measured again.
-func (w *worker) reasonToPostponePurge(b *active) *kafkasync.Fault {
+// whyPostponeStaleRowPurge returns why a backfill must not yet tell consumers to delete the rows
+// that it did not send, or nil. If only an operator can decide, the fault's Class is
+// kafkasync.Wait. The answer survives a restart, because its inputs are either stored or measured
+// again.
+func (w *worker) whyPostponeStaleRowPurge(b *activeBackfill) *kafkasync.Fault {
 	before, known := w.schedule.complete[b.Table]
-	mayResolve := time.Since(b.Sent) < maxHeld
+	mayResolve := time.Since(b.Sent) < maxPurgeDelay
 	switch {
 	case b.Why == Ordered, w.Timing.Unguarded:
-	case mayResolve && b.closesGapWithCause(source.Recreated) && w.hasRecentInserts(b):
+	case mayResolve && b.repairsMissedChangesCausedBy(source.Recreated) && w.hasRecentInserts(b):
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
@@ -181,7 +184,7 @@ func (w *worker) reasonToPostponePurge(b *active) *kafkasync.Fault {
 		}
 	// An empty table is suspicious even if it was also empty at its last backfill, as at an
 	// application's first start: it may have had any number of rows since then.
-	case mayResolve && b.Rows == 0 && (!known || b.Why == Closing) && !b.closesGapWithCause(source.Existing):
+	case mayResolve && b.Rows == 0 && (!known || b.Why == Closing) && !b.repairsMissedChangesCausedBy(source.Existing):
 		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
 	}
 	return nil
@@ -189,9 +192,9 @@ func (w *worker) reasonToPostponePurge(b *active) *kafkasync.Fault {
 
 // hasRecentInserts reports whether rows were recently inserted into the table. It assumes so if the
 // run has only just started, or if the pipeline lags.
-func (w *worker) hasRecentInserts(b *active) bool {
+func (w *worker) hasRecentInserts(b *activeBackfill) bool {
 	created := w.copier.out.PublishedInsertCount(b.Table)
-	if b.quietSince.IsZero() || created != b.created || w.copier.out.Behind() > maxBehind {
+	if b.quietSince.IsZero() || created != b.created || w.copier.out.ReplicationLag() > maxBehind {
 		b.created, b.quietSince = created, time.Now()
 	}
 	return time.Since(b.quietSince) < w.Timing.QuietFor
@@ -202,23 +205,23 @@ func (w *worker) hasRecentInserts(b *active) bool {
 // is necessary if more changes were missed in the meantime. It is also necessary if the server's
 // row estimate shows that deleted rows were restored, because their keys may sort before the last
 // key that was sent.
-func (w *worker) mustResendTable(b *active) bool {
-	if time.Now().Before(b.CooldownEnd()) {
+func (w *worker) mustResendTable(b *activeBackfill) bool {
+	if time.Now().Before(b.EarliestNextAutoBackfill()) {
 		return false
 	}
 	if before := w.schedule.complete[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
 		return true
 	}
 	// Do not restart a backfill that has found no rows. It has no last key, so each retry reads
-	// from the start anyway. A restart would only reset the timer (maxHeld) after which consumers
-	// are told to delete their rows of an empty table.
+	// from the start anyway. A restart would only reset the timer (maxPurgeDelay) after which
+	// consumers are told to delete their rows of an empty table.
 	return b.Why == Closing && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
-		return g.Table == b.Table && w.schedule.closable[g] && !slices.Contains(b.Gaps, g)
+		return g.Table == b.Table && w.schedule.readyToBackfill[g] && !slices.Contains(b.Gaps, g)
 	})
 }
 
-// closesGapWithCause reports whether the backfill repairs missed changes whose recorded cause
-// starts with the given text.
-func (b *Backfill) closesGapWithCause(cause string) bool {
+// repairsMissedChangesCausedBy reports whether the backfill repairs missed changes whose recorded
+// cause starts with the given text.
+func (b *Backfill) repairsMissedChangesCausedBy(cause string) bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
 }

@@ -117,14 +117,14 @@ func TestStaleRowPurge_AfterPeriodicBackfillDeletesAtMostHalfOfRows(t *testing.T
 			t.Errorf("got %d backfills, want the refresh, and the record of the last round", got)
 		}
 		w.mu.Lock()
-		w.view.Covered = []source.Coverage{w.view.Covered[0].AsDropped(time.Now(), "5")}
+		w.view.Covered = []source.Coverage{w.view.Covered[0].WithTableDropped(time.Now(), "5")}
 		w.mu.Unlock()
-		w.until(t, time.Minute, "only the record of the dropped table is left", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].IsCompletionRecord() })
+		w.until(t, time.Minute, "only the record of the dropped table is left", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].IsSummaryOfCompleted() })
 	})
 }
 
 // After an upgrade, the previous row counts are unknown.
-func TestStaleRowPurge_OfEmptyTableWaitsAnHourIfSizeIsUnknown(t *testing.T) {
+func TestStaleRowPurge_WaitsAnHourIfTableIsEmptyAndEarlierRowCountIsUnknown(t *testing.T) {
 	for cause, held := range map[string]time.Duration{"the slot was lost": time.Hour, source.Existing: 0} {
 		t.Run(cause, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -149,7 +149,7 @@ func TestStaleRowPurge_OfEmptyTableWaitsAnHourIfSizeIsUnknown(t *testing.T) {
 }
 
 // A job empties a queue again and again, with a statement that is logged without its rows.
-func TestStaleRowPurge_OfEmptyTableIsNotPostponedAgainByNewMissedChanges(t *testing.T) {
+func TestBackfill_OfEmptyTableFinishesAfterAnHourEvenIfChangesKeepBeingMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		defer w.run(t, nil)()
@@ -164,7 +164,7 @@ func TestStaleRowPurge_OfEmptyTableIsNotPostponedAgainByNewMissedChanges(t *test
 }
 
 // The rows arrived as streamed changes, so no backfill has counted them.
-func TestStaleRowPurge_DoesNotTrustAnInitialCountOfZero(t *testing.T) {
+func TestStaleRowPurge_WaitsForEmptyTableEvenIfItWasEmptyAtInitialLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		w.addGap("1", source.Existing)
@@ -178,7 +178,7 @@ func TestStaleRowPurge_DoesNotTrustAnInitialCountOfZero(t *testing.T) {
 	})
 }
 
-func TestStaleRowPurge_WaitsWhileTableIsLoaded(t *testing.T) {
+func TestStaleRowPurge_WaitsWhileRecreatedTableStillReceivesInserts(t *testing.T) {
 	for name, loads := range map[string]time.Duration{"for a while": 10 * time.Minute, "without an end": 3 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -211,7 +211,7 @@ func TestStaleRowPurge_WaitsWhileTableIsLoaded(t *testing.T) {
 }
 
 // A job whose changes are not logged causes a gap every minute.
-func TestCooldown_DelaysBackfillIfChangesAreMissedRepeatedly(t *testing.T) {
+func TestAutomaticBackfill_IsSpacedOutIfTriggeredEveryMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(6000)
 		slow := func(c *backfill.Config) { c.Rate = 100 } // so that it takes a minute
@@ -322,7 +322,7 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 }
 
 // The rows that changed in the second gap must not wait for an operator.
-func TestStaleRowPurge_PostponedBackfillStillRepairsNewGaps(t *testing.T) {
+func TestBackfill_WaitingForOperatorResendsRowsIfMoreChangesAreMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: 1000}}, 1

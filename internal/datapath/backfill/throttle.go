@@ -32,7 +32,7 @@ const (
 )
 
 // nextPageSize returns the size of a backfill's next page, in rows.
-func (c *copier) nextPageSize(b *active) int {
+func (c *copier) nextPageSize(b *activeBackfill) int {
 	pageRows, first := maxRows, initialRows
 	if b.Why == Refresh {
 		pageRows, first = refreshRows, refreshRows
@@ -69,7 +69,7 @@ func (c *copier) maxRowsPerSecond(bf *Backfill) int {
 //
 // A page that was found through a database index takes equally long whatever its size, so then the
 // size always doubles.
-func (b *active) adaptPageSize(page *source.Progress, usedIndex bool) {
+func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 	if usedIndex {
 		b.limit *= 2
 		return
@@ -96,7 +96,7 @@ func (b *active) adaptPageSize(page *source.Progress, usedIndex bool) {
 // leave the server time for other work. The pause applies to all backfills of the table, because
 // changes to another table may start a new fan-out backfill of it every second. Other tables pause
 // too, but for at most a second (turnTime), so that their fan-out is not held up.
-func (s *schedule) throttleNextPage(b *active, page *source.Progress) {
+func (s *schedule) throttleNextPage(b *activeBackfill, page *source.Progress) {
 	now := time.Now()
 	s.next, b.next = nextPageAt(s.next, now, page.Read, s.Rate), nextPageAt(b.next, now, page.Read, b.Rate)
 	delete(s.backoffs, b.Table)
@@ -115,7 +115,7 @@ func nextPageAt(previous, now time.Time, rows, rate int) time.Time {
 }
 
 // nextPageAllowedAt returns when the next page of a backfill may be read.
-func (s *schedule) nextPageAllowedAt(b *active) time.Time {
+func (s *schedule) nextPageAllowedAt(b *activeBackfill) time.Time {
 	return laterTime(laterTime(s.next, b.next), s.backoffs[b.Table].until)
 }
 
@@ -123,7 +123,7 @@ func (s *schedule) nextPageAllowedAt(b *active) time.Time {
 // maxYield.
 func (c *copier) waitWhileStreamLags(ctx context.Context) {
 	const step = 50 * time.Millisecond
-	for waited := time.Duration(0); waited < maxYield && ctx.Err() == nil && c.out.Behind() > maxBehind; waited += step {
+	for waited := time.Duration(0); waited < maxYield && ctx.Err() == nil && c.out.ReplicationLag() > maxBehind; waited += step {
 		wait.For(ctx, step)
 	}
 }
@@ -157,7 +157,7 @@ func isPageTimeout(err error) bool {
 // size times out too, the status reports it. If the cause is the WHERE condition of a fan-out
 // backfill, no index supports the condition. All rows of the table are then republished instead,
 // because pages without a condition are cheap to read.
-func (w *worker) handlePageTimeout(ctx context.Context, b *active, err error) {
+func (w *worker) handlePageTimeout(ctx context.Context, b *activeBackfill, err error) {
 	w.copier.disconnect() // the connection is unusable after the timeout
 	rows := b.limit
 	b.limit = minRows
@@ -167,13 +167,13 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *active, err error) {
 		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
 	case w.isCausedByWhereClause(ctx, &b.Backfill, err):
 		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
-		w.fallBackToAllRows(ctx, b, errSlow, createIndexAdvice(b.Table))
+		w.fallBackToAllRows(ctx, b, errSlow, missingIndexAdvice(b.Table))
 	default:
 		fix := "check the load on the database server"
 		if b.Where != "" {
 			fix = fmt.Sprintf("run 'kafkasync backfill cancel %d', and start a new backfill with a cheaper --where condition", b.ID)
 		}
-		w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill's query for %d rows of %s "+
+		w.saveFaultAndDelayRetry(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill's query for %d rows of %s "+
 			"is too slow", rows, b.Table), Fix: fix})
 	}
 	b.notBefore = b.slow.until
@@ -191,12 +191,12 @@ func (r backoff) doubled() backoff {
 	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
 
-// relatedRowsQueryLacksIndex reports whether bf is a fan-out backfill with a WHERE condition, on a
+// fanOutQueryRecentlyTimedOut reports whether bf is a fan-out backfill with a WHERE condition, on a
 // table where such a query recently timed out.
-func (w *worker) relatedRowsQueryLacksIndex(bf *Backfill) bool {
-	return bf.selectsRelatedRows() && time.Now().Before(w.unindexed[bf.Table])
+func (w *worker) fanOutQueryRecentlyTimedOut(bf *Backfill) bool {
+	return bf.isFilteredFanOut() && time.Now().Before(w.unindexed[bf.Table])
 }
 
-func createIndexAdvice(table string) string {
+func missingIndexAdvice(table string) string {
 	return "create an index on " + table + " that supports the WHERE condition"
 }

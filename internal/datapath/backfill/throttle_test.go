@@ -101,7 +101,7 @@ func TestThrottle_PausesAfterSlowPages(t *testing.T) {
 }
 
 // Each touch starts another backfill. Without an index, the server scans the whole table each time.
-func TestThrottle_PausesBetweenRelatedRowBackfills(t *testing.T) {
+func TestThrottle_RepeatedSlowFanOutQueriesKeepDatabaseIdleHalfTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		const each, all = 20 * time.Second, 10 * time.Minute
@@ -119,7 +119,7 @@ func TestThrottle_PausesBetweenRelatedRowBackfills(t *testing.T) {
 }
 
 // A topic with tombstones rejects a page that was read too long ago.
-func TestRateLimit_DoesNotBlockRefreshOrRelatedRows(t *testing.T) {
+func TestRateLimit_LowLimitStillLetsPeriodicAndFanOutBackfillsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(1500)
 		w.maxAge = 15 * time.Second
@@ -276,7 +276,7 @@ func TestPage_BacksOffAndReportsRepeatedTimeouts(t *testing.T) {
 }
 
 // Each attempt takes the locks that other sessions need.
-func TestPage_BacksOffAndReportsExhaustedServer(t *testing.T) {
+func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
 	for _, why := range []backfill.Why{backfill.Ordered, backfill.Touched} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -303,7 +303,7 @@ func TestPage_BacksOffAndReportsExhaustedServer(t *testing.T) {
 }
 
 // This happens on a corrupt block, or on a value that cannot be decoded.
-func TestPage_BacksOffAndReportsRepeatedErrors(t *testing.T) {
+func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
 	for _, why := range []backfill.Why{backfill.Ordered, backfill.Touched} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -335,7 +335,7 @@ func TestPage_BacksOffAndReportsRepeatedErrors(t *testing.T) {
 }
 
 // Without an index, each query for touched rows scans the whole table.
-func TestRelatedRows_FallBackToAllRowsWithoutIndex(t *testing.T) {
+func TestFanOutBackfill_SendsWholeTableIfItsQueryTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.slow = func(p source.Page) bool { return p.Where != "" }

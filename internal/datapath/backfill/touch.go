@@ -17,9 +17,9 @@ const (
 	// maxWhere limits the length of a fan-out backfill's WHERE condition, which grows as the
 	// conditions for further changed rows are added with OR.
 	maxWhere = 32 << 10
-	// maxTouchBackfills limits how many unfinished fan-out backfills one table may have. Such a
+	// maxFanOutBackfills limits how many unfinished fan-out backfills one table may have. Such a
 	// backfill republishes the rows that a change to another table affects.
-	maxTouchBackfills = 8
+	maxFanOutBackfills = 8
 	// These constants decide when a fan-out backfill stops finding its rows through a database
 	// index, and scans the table instead. It switches once its index queries have taken longer in
 	// total than a scan would, estimated at scanPerRow per row. It never switches before
@@ -27,22 +27,22 @@ const (
 	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
 )
 
-// QueueRelatedRowsBackfill stores a backfill of the rows related to a changed row (the touches
+// QueueFanOutBackfill stores a backfill of the rows related to a changed row (the touches
 // setting). If one for the same table has not started yet, the two are merged, so that any number
-// of changes needs only a few backfills. If there are still too many, QueueRelatedRowsBackfill
+// of changes needs only a few backfills. If there are still too many, QueueFanOutBackfill
 // stores a backfill of all rows instead.
-func QueueRelatedRowsBackfill(ctx context.Context, repo Repository, r Router, query route.RelatedRowQuery) error {
+func QueueFanOutBackfill(ctx context.Context, repo Repository, r Router, query route.FanOutQuery) error {
 	if err := repo.Ready(ctx, true); err != nil {
 		return err
 	}
 	for {
-		bf, ok := mergeRelatedRowsQuery(repo.View().Backfills, query)
+		bf, ok := mergeQueryIntoPendingBackfill(repo.View().Backfills, query)
 		switch {
 		case !ok && query.Where != "":
-			return queueAllRows(ctx, repo, r, query)
+			return queueWholeTableBackfills(ctx, repo, r, query)
 		case !ok: // they are paused
 			return fmt.Errorf("cannot queue another backfill of related rows (the touches setting), "+
-				"because %d such backfills of %s are still unfinished", maxTouchBackfills, query.Table)
+				"because %d such backfills of %s are still unfinished", maxFanOutBackfills, query.Table)
 		}
 		if _, err := repo.Save(ctx, bf, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err
@@ -50,27 +50,27 @@ func QueueRelatedRowsBackfill(ctx context.Context, repo Repository, r Router, qu
 	}
 }
 
-// queueAllRows stores a backfill of all rows of query.Table, ignoring query.Where. It does the same
-// for every table that a change to query.Table fans out to.
-func queueAllRows(ctx context.Context, repo Repository, r Router, query route.RelatedRowQuery) error {
-	var all route.RelatedRowQuerySet
-	all.Add(route.RelatedRowQuery{Table: query.Table, Through: query.Through})
-	for _, bf := range r.CombineRelatedRowQueries(&all) {
-		if err := QueueRelatedRowsBackfill(ctx, repo, r, bf); err != nil {
+// queueWholeTableBackfills stores a backfill of all rows of query.Table, ignoring query.Where. It
+// does the same for every table that a change to query.Table fans out to.
+func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, query route.FanOutQuery) error {
+	var all route.FanOutQuerySet
+	all.Add(route.FanOutQuery{Table: query.Table, Through: query.Through})
+	for _, bf := range r.CombineFanOutQueries(&all) {
+		if err := QueueFanOutBackfill(ctx, repo, r, bf); err != nil {
 			return fmt.Errorf("queuing a backfill of all rows of %s: %w", bf.Table, err)
 		}
 	}
 	return nil
 }
 
-// mergeRelatedRowsQuery adds the query's WHERE condition to a fan-out backfill that has not
+// mergeQueryIntoPendingBackfill adds the query's WHERE condition to a fan-out backfill that has not
 // started, and returns that backfill. If there is none, it returns a new backfill, and reports
-// false if the table already has maxTouchBackfills unfinished ones.
+// false if the table already has maxFanOutBackfills unfinished ones.
 //
 // The caller must save the result even if its condition is unchanged. A worker may be starting that
 // backfill right now, and could read the rows as they were before the change. The worker also saves
 // the backfill when it starts, so either the worker or the caller gets ErrChanged and retries.
-func mergeRelatedRowsQuery(all []Backfill, query route.RelatedRowQuery) (Backfill, bool) {
+func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Backfill, bool) {
 	count, added := 0, Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touched, State: Running}
 	for _, bf := range all {
 		if !bf.canMergeWith(&added) || bf.hasEnded() {
@@ -85,27 +85,27 @@ func mergeRelatedRowsQuery(all []Backfill, query route.RelatedRowQuery) (Backfil
 		}
 		return bf, true
 	}
-	return added, count < maxTouchBackfills
+	return added, count < maxFanOutBackfills
 }
 
 // canMergeWith reports whether two fan-out backfills can be merged into one. They must have the
 // same Table and Through, and either both or neither must have a WHERE condition.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
-	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.selectsRelatedRows() == other.selectsRelatedRows()
+	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.isFilteredFanOut() == other.isFilteredFanOut()
 }
 
-// usesIndexSearch reports whether the next page of related rows is found by an index search. Each
-// search finds all remaining rows, so for very many rows the searches soon cost more than one table
-// scan. The backfill then switches to a scan from its last key.
-func (b *active) usesIndexSearch() bool {
-	return b.selectsRelatedRows() && b.searched <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
+// findsRowsByDatabaseIndex reports whether the next page of related rows is found by an index
+// search. Each search finds all remaining rows, so for very many rows the searches soon cost more
+// than one table scan. The backfill then switches to a scan from its last key.
+func (b *activeBackfill) findsRowsByDatabaseIndex() bool {
+	return b.isFilteredFanOut() && b.indexQueryTime <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
 // isCausedByWhereClause reports whether a read failed because of the WHERE condition of a fan-out
 // backfill. It tests whether the table can be read without the condition.
 func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err error) bool {
 	var readErr readError
-	if !bf.selectsRelatedRows() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
+	if !bf.isFilteredFanOut() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
 	}
 	_, err = w.copier.estimateRowCount(ctx, bf.Table)
@@ -117,21 +117,21 @@ func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err er
 // does not change the condition stored in Raft. Nor can it be dropped, because the condition may
 // also select rows for other changes. It is kept as a failed backfill, so that the status shows why
 // all rows are sent.
-func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fix string) {
+func (w *worker) fallBackToAllRows(ctx context.Context, b *activeBackfill, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
 			"because the query for the related rows (touches setting, WHERE %s) failed", human.Abbreviate(b.Where, 100)), Err: why, Fix: fix,
 	}
-	err := queueAllRows(ctx, w.Repository, w.Router, route.RelatedRowQuery{Table: b.Table, Through: b.Through})
+	err := queueWholeTableBackfills(ctx, w.Repository, w.Router, route.FanOutQuery{Table: b.Table, Through: b.Through})
 	if err == nil {
 		level := slog.LevelWarn
-		if w.schedule.hasFallenBackToAllRows(b.Table) { // there may be several a second
+		if w.schedule.hasFailedFanOutBackfill(b.Table) { // there may be several a second
 			level = slog.LevelDebug
 		}
 		w.Logger.Log(ctx, level, "the query for related rows (touches setting) failed", "table", b.Table, "err", fault)
 		b.State, b.Ended = Failed, time.Now()
 		b.SetFault(fault)
-		err = w.schedule.save(ctx, b, nil)
+		err = w.schedule.saveProgress(ctx, b, nil)
 	}
 	if err != nil {
 		b.notBefore = time.Now().Add(retryAfter)
@@ -140,9 +140,9 @@ func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fi
 	}
 }
 
-// hasFallenBackToAllRows reports whether the table already has a failed fan-out backfill, which
+// hasFailedFanOutBackfill reports whether the table already has a failed fan-out backfill, which
 // fallBackToAllRows leaves behind for the status to show.
-func (s *schedule) hasFallenBackToAllRows(table string) bool {
+func (s *schedule) hasFailedFanOutBackfill(table string) bool {
 	for _, b := range s.backfills {
 		if b.Why == Touched && b.State == Failed && b.Table == table {
 			return true
@@ -151,13 +151,13 @@ func (s *schedule) hasFallenBackToAllRows(table string) bool {
 	return false
 }
 
-// buildRelatedRowMessages builds the messages for a page of a fan-out backfill, as if each row had
+// buildFanOutMessages builds the messages for a page of a fan-out backfill, as if each row had
 // been updated. If those rows fan out to further tables, it also builds the messages for these
 // tables, or queues backfills for them.
-func (c *copier) buildRelatedRowMessages(ctx context.Context, bf *Backfill, p *pageBuffer) error {
+func (c *copier) buildFanOutMessages(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	add := c.Router.Append
 	if bf.Through {
-		add = c.Router.AppendRelatedRows
+		add = c.Router.AppendFanOutMessages
 	}
 	var err error
 	for i := range p.batch.Changes {
@@ -167,8 +167,8 @@ func (c *copier) buildRelatedRowMessages(ctx context.Context, bf *Backfill, p *p
 			return err
 		}
 	}
-	for _, l := range c.Router.CombineRelatedRowQueries(&p.buf.TouchQueries) {
-		if err := QueueRelatedRowsBackfill(ctx, c.Repository, c.Router, l); err != nil {
+	for _, l := range c.Router.CombineFanOutQueries(&p.buf.TouchQueries) {
+		if err := QueueFanOutBackfill(ctx, c.Repository, c.Router, l); err != nil {
 			return fmt.Errorf("queuing a backfill of the related rows (touches setting) in %s: %w", l.Table, err)
 		}
 	}

@@ -18,7 +18,7 @@ const (
 	// maxTurn caps how much one turn of a backfill adds to Backfill.Took, not counting the read of
 	// its last page. A turn lasts longer only if Kafka was down. Counting the outage would be
 	// harmful, because the table's next automatic backfill waits for ten times Took; see
-	// Backfill.CooldownEnd.
+	// Backfill.EarliestNextAutoBackfill.
 	maxTurn = 5 * time.Second
 	// retryAfter is the delay before retrying a table that could not be read.
 	retryAfter = 10 * time.Second
@@ -37,9 +37,9 @@ type worker struct {
 }
 
 // runTimeSlice gives a backfill its turn, and handles the error.
-func (w *worker) runTimeSlice(ctx context.Context, b *active) {
-	if w.relatedRowsQueryLacksIndex(&b.Backfill) {
-		w.fallBackToAllRows(ctx, b, errSlow, createIndexAdvice(b.Table))
+func (w *worker) runTimeSlice(ctx context.Context, b *activeBackfill) {
+	if w.fanOutQueryRecentlyTimedOut(&b.Backfill) {
+		w.fallBackToAllRows(ctx, b, errSlow, missingIndexAdvice(b.Table))
 		return
 	}
 	err := w.copyPagesForTimeSlice(ctx, b)
@@ -64,7 +64,7 @@ func (w *worker) runTimeSlice(ctx context.Context, b *active) {
 			w.fallBackToAllRows(ctx, b, why, fix)
 			return
 		}
-		w.storeFault(ctx, b, fault)
+		w.saveFaultAndDelayRetry(ctx, b, fault)
 	default:
 		w.handleTransientError(ctx, b, err)
 	}
@@ -74,7 +74,7 @@ func (w *worker) runTimeSlice(ctx context.Context, b *active) {
 // backfills wait, and otherwise only this one. If its page keeps failing, as on a corrupt block,
 // the status reports that and the backoff grows. A backfill of related rows then falls back to all
 // rows, because its WHERE condition may be the cause.
-func (w *worker) handleTransientError(ctx context.Context, b *active, err error) {
+func (w *worker) handleTransientError(ctx context.Context, b *activeBackfill, err error) {
 	const maxFailures = 5
 	var readErr readError
 	w.copier.disconnect()
@@ -99,13 +99,13 @@ func (w *worker) handleTransientError(ctx context.Context, b *active, err error)
 	if b.After != "" {
 		what = fmt.Sprintf("the backfill cannot read the rows of %s after the key %s", b.Table, b.After)
 	}
-	w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Err: readErr.error, Fix: fix})
+	w.saveFaultAndDelayRetry(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Err: readErr.error, Fix: fix})
 	b.notBefore = b.slow.until
 }
 
-// storeFault stores why a table cannot be read, and delays its next turn, because an operator must
-// act first.
-func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fault) {
+// saveFaultAndDelayRetry stores why a table cannot be read, and delays its next turn, because an
+// operator must act first.
+func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, fault *kafkasync.Fault) {
 	after := retryAfter
 	switch {
 	case errors.Is(fault, source.ErrExhausted):
@@ -116,7 +116,7 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
 	b.notBefore = time.Now().Add(after)
-	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selectsRelatedRows() {
+	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isFilteredFanOut() {
 		// Do not save the fault to Raft if it is already there, or if it is only a table lock that
 		// blocks a fan-out backfill. Later fan-out backfills do not wait for one that has an error,
 		// so they would each start instead of being merged; see waitsBehindSimilarBackfill.
@@ -127,20 +127,20 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	if fault.Class == kafkasync.Stop && b.Why == Ordered {
 		b.State, b.Ended = Failed, time.Now()
 	}
-	if err := w.schedule.save(ctx, b, nil); err != nil {
+	if err := w.schedule.saveProgress(ctx, b, nil); err != nil {
 		w.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", b.Table, "err", err)
 	}
 }
 
 // copyPagesForTimeSlice publishes pages for turnTime. It reads each page while the previous one is
 // being published.
-func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *active) error {
+func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *activeBackfill) error {
 	if b.Since == 0 {
 		if err := w.startBackfill(ctx, b); err != nil {
 			return err
 		}
 	}
-	if w.Router.PublishesOnlyRelatedRows(b.Table) {
+	if w.Router.IsUnpublishedTable(b.Table) {
 		// There is nothing to send, and the table may have no key to read it by.
 		return w.markComplete(ctx, b)
 	}
@@ -157,14 +157,14 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *active) error {
 		if publishErr := w.copier.awaitPublish(b, before); publishErr != nil {
 			return publishErr
 		}
-		reshaped := b.tableShapeChanged(p)
+		reshaped := b.tableSchemaChanged(p)
 		if err != nil && !reshaped {
 			// The error is ignored if the table's key or columns have changed. The query may then
 			// have failed only because the saved position is a value of the old key, and the
 			// backfill restarts below.
 			return err
 		}
-		if reshaped || b.shapeOrTopicChanged(p) {
+		if reshaped || b.tableSchemaOrTopicChanged(p) {
 			w.Logger.InfoContext(ctx, "restarting a backfill from scratch, because the table, "+
 				"its key or its topic has changed", "table", b.Table)
 			b.resetProgress()
@@ -179,26 +179,26 @@ func (w *worker) copyPagesForTimeSlice(ctx context.Context, b *active) error {
 			return err
 		}
 		b.Took += min(time.Since(began), maxTurn+p.progress.Took)
-		if p.full && !w.copier.onlyNewRowsRemain(ctx, b) {
-			return w.schedule.save(ctx, b, nil)
+		if p.full && !w.copier.hasCopiedAllPreexistingRows(ctx, b) {
+			return w.schedule.saveProgress(ctx, b, nil)
 		}
 		b.end = tableEnd{} // if the sweep is postponed, also send the rows inserted meanwhile
-		return w.finish(ctx, b)
+		return w.finishBackfill(ctx, b)
 	}
 }
 
 // startBackfill reserves a sequence number that is lower than those of all rows that the backfill
 // will send, and records which missed changes the backfill will repair.
-func (w *worker) startBackfill(ctx context.Context, b *active) error {
+func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 	var gaps []source.Gap
 	if b.canRepairMissedChanges() && b.Why != Refresh {
 		for _, g := range w.Repository.View().Gaps {
-			if g.Table == b.Table && w.schedule.closable[g] {
+			if g.Table == b.Table && w.schedule.readyToBackfill[g] {
 				gaps = append(gaps, g)
 			}
 		}
 	}
-	since, err := w.copier.out.Number(ctx, 1)
+	since, err := w.copier.out.ReserveSequenceNumbers(ctx, 1)
 	if err != nil {
 		return fmt.Errorf("starting a backfill of %s: %w", b.Table, err)
 	}
@@ -207,9 +207,9 @@ func (w *worker) startBackfill(ctx context.Context, b *active) error {
 		b.Began = time.Now()
 	}
 	if b.Why == Touched {
-		// Save now, so that QueueRelatedRowsBackfill merges no more queries into this backfill.
+		// Save now, so that QueueFanOutBackfill merges no more queries into this backfill.
 		// Each merge would restart it, so it might never finish.
-		return w.schedule.save(ctx, b, nil)
+		return w.schedule.saveProgress(ctx, b, nil)
 	}
 	return nil
 }

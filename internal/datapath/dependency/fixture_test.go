@@ -79,7 +79,7 @@ func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
 // start begins a run, which ends with the test.
 func (r *trackerFixture) start() {
 	ctx := r.t.Context()
-	if err := r.Prepare(ctx, r); err != nil {
+	if err := r.SelectTablesToCapture(ctx, r); err != nil {
 		r.t.Fatal(err)
 	}
 	r.BeginTracking(ctx)
@@ -120,7 +120,7 @@ func tableOf(name string, oldUnknown ...string) *source.Table {
 // change passes a change to the tracker, and returns the keys and consumers of its direct messages.
 func (r *trackerFixture) change(table *source.Table, op kafkasync.Op, old, now, commit string) (direct []string) {
 	r.buf.Reset()
-	for _, m := range r.Append(nil, &r.buf, &source.Change{Table: table, Op: op, Old: row(old), New: row(now), Place: commit}) {
+	for _, m := range r.AppendDocumentMessages(nil, &r.buf, &source.Change{Table: table, Op: op, Old: row(old), New: row(now), Place: commit}) {
 		direct = append(direct, string(m.Key)+" for "+m.For)
 	}
 	return direct
@@ -131,7 +131,7 @@ func (r *trackerFixture) Generations() (generations []dependency.Generation) {
 	return generations
 }
 
-func (r *trackerFixture) RequestPass(_ context.Context, _ *dependency.Generation, why string, after source.Commit) error {
+func (r *trackerFixture) RequestReconciliation(_ context.Context, _ *dependency.Generation, why string, after source.Commit) error {
 	r.with(func() { r.passes = append(r.passes, why+" @"+after.Pos) })
 	return nil
 }
@@ -185,18 +185,18 @@ func (r *trackerFixture) Send(ctx context.Context, messages []kafkasync.Message)
 	return nil
 }
 
-func (r *trackerFixture) NewFinder(func() source.Position) source.Finder { return r }
+func (r *trackerFixture) NewAffectedDocumentFinder(func() source.Position) source.Finder { return r }
 
 func (r *trackerFixture) Changed() <-chan struct{}                      { return r.changed.Next() }
 func (r *trackerFixture) Close(context.Context)                         {}
 func (r *trackerFixture) Position() source.Position                     { return "1" }
 func (r *trackerFixture) HasSkippedChanges() bool                       { return r.gaveUp }
-func (r *trackerFixture) Epoch() uint64                                 { return 1 }
+func (r *trackerFixture) LeaseEpoch() uint64                            { return 1 }
 func (r *trackerFixture) Commit(context.Context, source.Position) error { return nil }
 func (r *trackerFixture) CapturedTables() []source.Coverage             { return r.covered }
-func (r *trackerFixture) CapturedForStores() []string                   { return r.captured }
+func (r *trackerFixture) QueryOnlyTables() []string                     { return r.captured }
 
-func (r *trackerFixture) SaveCapturedForStores(_ context.Context, tables []string) error {
+func (r *trackerFixture) SaveQueryOnlyTables(_ context.Context, tables []string) error {
 	r.captured = tables
 	return nil
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// storeFollowers holds all indexes, live or being built, that the pipeline currently keeps up to
+// trackedIndexes holds all indexes, live or being built, that the pipeline currently keeps up to
 // date, and the tables that each one depends on. It is immutable once it is stored in the Tracker.
-type storeFollowers struct {
+type trackedIndexes struct {
 	generations []Generation
-	byGroup     map[string]*storeFollower
-	byTable     map[string][]*dependencyEdge
-	made        time.Time
+	byGroup     map[string]*trackedIndex
+	byTable     map[string][]*tableDependency
+	builtAt     time.Time
 	described   map[string]source.Description // the root tables
 	// describeFailed is set if the definition of an index's root table (one document per row) could
 	// not be read. No messages can be built for that index until a retry succeeds, so each change
@@ -27,43 +27,44 @@ type storeFollowers struct {
 	partial        bool // the run has ended, or lacks a table or column that the generations need
 }
 
-// storeFollower is one index of a store, live or being built, with the state that is shared by all
+// trackedIndex is one index of a store, live or being built, with the state that is shared by all
 // tables that the index depends on.
-type storeFollower struct {
+type trackedIndex struct {
 	Generation
 
-	passes lane
+	reconciliationJobs jobGroup
 	// These build the messages for the affected documents. A builder is not safe for concurrent
 	// use, so there are two. The first is for the goroutine that publishes the change stream, when
 	// the changed row itself contains the document's key. The second is for the worker, which finds
 	// keys with a query. Both are nil if the definition of the root table could not be read.
-	direct, found *route.KeyWriter
+	streamBuilder, workerBuilder *route.UpdateMessageBuilder
 }
 
-// dependencyEdge says how a change to one table is mapped to the affected documents of one index.
-type dependencyEdge struct {
-	table  string
-	reads  source.Reads
-	lookup *source.Lookup // nil: a change requests a reconciliation of the whole index
-	to     *storeFollower
-	lane   lane
+// tableDependency says how a change to one table is mapped to the affected documents of one index.
+type tableDependency struct {
+	table      string
+	reads      source.Reads
+	lookup     *source.Lookup // nil: a change requests a reconciliation of the whole index
+	index      *trackedIndex
+	lookupJobs jobGroup
 
 	// layout, now and old are used only by the goroutine that publishes the change stream.
 	layout   columnLayout
 	now, old []source.Value
 }
 
-func (e *dependencyEdge) lookupInputColumns() []string {
+func (e *tableDependency) joinColumns() []string {
 	if e.lookup == nil {
 		return nil
 	}
 	return e.lookup.Inputs
 }
 
-// dependencyEdges returns how the changes of each table that an index's query reads are mapped to
-// documents. The caller must still link each result to its index. A table that cannot be captured
-// is left out; its changes are found by regularly comparing the whole index with the query.
-func dependencyEdges(rules *route.Router, index *Generation) (all []*dependencyEdge) {
+// tableDependenciesOf returns how the changes of each table that an index's query reads are mapped
+// to documents. The caller must still link each result to its index. A table that cannot be
+// captured is left out; its changes are found by regularly comparing the whole index with the
+// query.
+func tableDependenciesOf(rules *route.Router, index *Generation) (all []*tableDependency) {
 	if index.Trace == nil {
 		return nil
 	}
@@ -74,7 +75,7 @@ func dependencyEdges(rules *route.Router, index *Generation) (all []*dependencyE
 			continue
 		}
 		if d.Untraced != "" {
-			all = append(all, &dependencyEdge{table: d.Table, reads: d.WatchedColumns(d.Reads)})
+			all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(d.Reads)})
 		}
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
@@ -82,64 +83,64 @@ func dependencyEdges(rules *route.Router, index *Generation) (all []*dependencyE
 				// Reconcile the whole index instead of republishing the affected rows. A
 				// republished row's message could arrive after the tombstone for the row's
 				// deletion, and so bring the row back in a compacted topic.
-				all = append(all, &dependencyEdge{table: d.Table, reads: d.WatchedColumns(l.Reads)})
-			case !rules.AlreadyRepublishesRootRows(d.Table, index.Table, index.Trace.Key, l):
-				all = append(all, &dependencyEdge{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
+				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads)})
+			case !rules.FanOutRuleCoversJoin(d.Table, index.Table, index.Trace.Key, l):
+				all = append(all, &tableDependency{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
 			}
 		}
 	}
 	return all
 }
 
-// newStoreFollowers builds the state for mapping row changes to the documents of the given indexes.
-// before is the state that it replaces, whose table definitions are reused, or nil after a pipeline
-// start.
-func (t *Tracker) newStoreFollowers(ctx context.Context, generations []Generation, before *storeFollowers) *storeFollowers {
-	made := &storeFollowers{generations: generations, byGroup: map[string]*storeFollower{}, byTable: map[string][]*dependencyEdge{}}
-	made.described = t.describeRootTables(ctx, generations, before)
+// buildRowToDocumentMapping builds the state for mapping row changes to the documents of the given
+// indexes. before is the state that it replaces, whose table definitions are reused, or nil after a
+// pipeline start.
+func (t *Tracker) buildRowToDocumentMapping(ctx context.Context, generations []Generation, before *trackedIndexes) *trackedIndexes {
+	made := &trackedIndexes{generations: generations, byGroup: map[string]*trackedIndex{}, byTable: map[string][]*tableDependency{}}
+	made.described = t.fetchIndexedTableDefinitions(ctx, generations, before)
 	for i := range generations {
-		f, edges := &storeFollower{Generation: generations[i]}, dependencyEdges(t.cfg.Router, &generations[i])
-		f.passes, made.byGroup[f.Group] = lane{to: f}, f
-		if hasLookup(edges) {
-			if err := t.createKeyWriters(ctx, f, made.described); err != nil && ctx.Err() == nil {
+		f, edges := &trackedIndex{Generation: generations[i]}, tableDependenciesOf(t.cfg.Router, &generations[i])
+		f.reconciliationJobs, made.byGroup[f.Group] = jobGroup{index: f}, f
+		if canMapAnyRowsToDocuments(edges) {
+			if err := t.createMessageBuilders(ctx, f, made.described); err != nil && ctx.Err() == nil {
 				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
 					"each change to those tables triggers a full reconciliation of the store instead", "store", f.Store, "err", err)
 				made.describeFailed = true
 			}
 		}
 		for _, e := range edges {
-			e.to, e.lane = f, lane{to: f, table: e.table, lookup: e.lookup}
-			e.now, e.old = make([]source.Value, len(e.lookupInputColumns())), make([]source.Value, len(e.lookupInputColumns()))
+			e.index, e.lookupJobs = f, jobGroup{index: f, table: e.table, lookup: e.lookup}
+			e.now, e.old = make([]source.Value, len(e.joinColumns())), make([]source.Value, len(e.joinColumns()))
 			made.byTable[e.table] = append(made.byTable[e.table], e)
 		}
 	}
-	made.made = time.Now()
+	made.builtAt = time.Now()
 	return made
 }
 
-func hasLookup(edges []*dependencyEdge) bool {
-	return slices.ContainsFunc(edges, func(e *dependencyEdge) bool { return e.lookup != nil })
+func canMapAnyRowsToDocuments(edges []*tableDependency) bool {
+	return slices.ContainsFunc(edges, func(e *tableDependency) bool { return e.lookup != nil })
 }
 
-// describeRootTables reads the definitions of the root tables (those with one document per row) of
-// new and changed index generations. It uses one call, because each call costs a connection. The
-// other tables keep their definitions from before.
-func (t *Tracker) describeRootTables(ctx context.Context, generations []Generation, before *storeFollowers) map[string]source.Description {
+// fetchIndexedTableDefinitions reads the definitions of the root tables (those with one document
+// per row) of new and changed index generations. It uses one call, because each call costs a
+// connection. The other tables keep their definitions from before.
+func (t *Tracker) fetchIndexedTableDefinitions(ctx context.Context, generations []Generation, before *trackedIndexes) map[string]source.Description {
 	described := map[string]source.Description{}
 	var changed []string
 	for i := range generations {
-		f := &generations[i]
-		if !hasLookup(dependencyEdges(t.cfg.Router, f)) {
+		gen := &generations[i]
+		if !canMapAnyRowsToDocuments(tableDependenciesOf(t.cfg.Router, gen)) {
 			continue
 		}
 		if before != nil {
-			if same := before.byGroup[f.Group]; same != nil && same.direct != nil && sameIndexGeneration(same.Generation, *f) {
-				described[f.Table] = before.described[f.Table]
+			if same := before.byGroup[gen.Group]; same != nil && same.streamBuilder != nil && sameIndexGeneration(same.Generation, *gen) {
+				described[gen.Table] = before.described[gen.Table]
 				continue
 			}
 		}
-		if !slices.Contains(changed, f.Table) {
-			changed = append(changed, f.Table)
+		if !slices.Contains(changed, gen.Table) {
+			changed = append(changed, gen.Table)
 		}
 	}
 	if len(changed) == 0 {
@@ -148,13 +149,13 @@ func (t *Tracker) describeRootTables(ctx context.Context, generations []Generati
 	found, err := t.cfg.Database.Describe(ctx, changed)
 	for _, table := range changed {
 		if described[table] = found[table]; err != nil {
-			delete(described, table) // createKeyWriters tries each table alone, and reports the error
+			delete(described, table) // createMessageBuilders tries each table alone, and reports the error
 		}
 	}
 	return described
 }
 
-func (t *Tracker) createKeyWriters(ctx context.Context, index *storeFollower, described map[string]source.Description) error {
+func (t *Tracker) createMessageBuilders(ctx context.Context, index *trackedIndex, described map[string]source.Description) error {
 	if _, known := described[index.Table]; !known {
 		found, err := t.cfg.Database.Describe(ctx, []string{index.Table})
 		if err != nil {
@@ -162,12 +163,12 @@ func (t *Tracker) createKeyWriters(ctx context.Context, index *storeFollower, de
 		}
 		described[index.Table] = found[index.Table]
 	}
-	direct, errDirect := t.cfg.Router.NewKeyWriter(index.Table, described[index.Table], index.Group)
-	found, errFound := t.cfg.Router.NewKeyWriter(index.Table, described[index.Table], index.Group)
+	direct, errDirect := t.cfg.Router.NewUpdateMessageBuilder(index.Table, described[index.Table], index.Group)
+	found, errFound := t.cfg.Router.NewUpdateMessageBuilder(index.Table, described[index.Table], index.Group)
 	if errDirect != nil || errFound != nil {
 		return errors.Join(errDirect, errFound)
 	}
-	index.direct, index.found = direct, found
+	index.streamBuilder, index.workerBuilder = direct, found
 	return nil
 }
 
@@ -180,29 +181,29 @@ func (t *Tracker) createKeyWriters(ctx context.Context, index *storeFollower, de
 // server keeps the table locked until the DDL is visible.
 func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	followed := t.followed.Load()
-	for _, f := range t.cfg.Records.Generations() { // not followed.generations, whose Started may be stale
-		to := followed.byGroup[f.Group]
-		if to == nil || !f.Started {
+	for _, gen := range t.cfg.Records.Generations() { // not followed.generations, whose Started may be stale
+		to := followed.byGroup[gen.Group]
+		if to == nil || !gen.Started {
 			continue
 		}
 		for _, a := range tables {
-			if f.readsTable(a.Table) {
-				t.queue.requestReconciliation(to, a.Commit, a.Table, "was altered or replaced")
+			if gen.readsTable(a.Table) {
+				t.queue.queueIndexReconciliation(to, a.Commit, a.Table, "was altered or replaced")
 			}
 		}
 	}
 }
 
 // readsTable reports whether the query of this index generation is known to read a table.
-func (f *Generation) readsTable(table string) bool {
+func (gen *Generation) readsTable(table string) bool {
 	named := func(d source.Dependency) bool { return d.Table == table }
-	return table == f.Table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, named)
+	return table == gen.Table || gen.Trace != nil && slices.ContainsFunc(gen.Trace.Tables, named)
 }
 
-// Append implements pipeline.Dependents. If the changed row contains the keys of the affected
-// documents, Append appends a message for each. Otherwise it queues a query for those documents or,
-// if they cannot be found that way, a reconciliation of the whole index.
-func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
+// AppendDocumentMessages implements pipeline.Dependents. If the changed row contains the keys of
+// the affected documents, Append appends a message for each. Otherwise it queues a query for those
+// documents or, if they cannot be found that way, a reconciliation of the whole index.
+func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
 	for _, e := range t.followed.Load().byTable[c.Table.Name] {
 		if e.layout.table != c.Table {
 			e.layout = newColumnLayout(c.Table, e)
@@ -210,9 +211,9 @@ func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.C
 		switch {
 		case c.Op == kafkasync.Updated && !e.layout.watchedColumnChanged(c):
 		case c.Op == kafkasync.Truncated:
-			t.queue.requestReconciliation(e.to, commitOf(c), e.table, "was truncated")
-		case e.lookup == nil || e.to.direct == nil:
-			t.queue.requestReconciliation(e.to, commitOf(c), e.table, "has changed")
+			t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "was truncated")
+		case e.lookup == nil || e.index.streamBuilder == nil:
+			t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "has changed")
 		default:
 			dst = t.findAffectedDocuments(dst, buf, e, c)
 		}
@@ -221,32 +222,32 @@ func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.C
 }
 
 // findAffectedDocuments finds the documents affected by the new and by the old version of a row.
-func (t *Tracker) findAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *dependencyEdge, c *source.Change) []kafkasync.Message {
+func (t *Tracker) findAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
 	for i, column := range e.layout.inputs {
 		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
 	}
 	if c.Op != kafkasync.Deleted {
-		dst = t.resolveOrQueueLookup(dst, buf, e, c, e.now)
+		dst = t.appendOrQueueAffectedDocuments(dst, buf, e, c, e.now)
 	}
-	if c.Op == kafkasync.Deleted || c.Op == kafkasync.Updated && !slices.EqualFunc(e.now, e.old, knownEqual) {
-		dst = t.resolveOrQueueLookup(dst, buf, e, c, e.old)
+	if c.Op == kafkasync.Deleted || c.Op == kafkasync.Updated && !slices.EqualFunc(e.now, e.old, areCertainlyEqual) {
+		dst = t.appendOrQueueAffectedDocuments(dst, buf, e, c, e.old)
 	}
 	return dst
 }
 
-func (t *Tracker) resolveOrQueueLookup(dst []kafkasync.Message, buf *route.Buffer, e *dependencyEdge, c *source.Change, inputs []source.Value) []kafkasync.Message {
+func (t *Tracker) appendOrQueueAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change, inputs []source.Value) []kafkasync.Message {
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
-		t.queue.requestReconciliation(e.to, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
+		t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
 			"affected documents")
 	case !e.lookup.Direct:
-		t.queue.addLookupRow(&e.lane, commitOf(c), inputs)
+		t.queue.addChangedRow(&e.lookupJobs, commitOf(c), inputs)
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
 		// A NULL refers to no document, because keys are never NULL.
 	default:
 		var err error
-		if dst, err = e.to.direct.Append(dst, buf, c, inputs); err != nil {
-			t.queue.requestReconciliation(e.to, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
+		if dst, err = e.index.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
+			t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}
 	return dst
@@ -265,17 +266,17 @@ type columnLayout struct {
 	lossy         bool   // the decoded value of an input may be wrong
 }
 
-func newColumnLayout(table *source.Table, e *dependencyEdge) columnLayout {
+func newColumnLayout(table *source.Table, e *tableDependency) columnLayout {
 	l := columnLayout{table: table}
 	reads := e.reads.Columns
 	if e.reads.All {
 		reads = table.Columns
 	}
-	for _, name := range slices.Concat(reads, e.lookupInputColumns()) {
+	for _, name := range slices.Concat(reads, e.joinColumns()) {
 		l.reads = append(l.reads, slices.Index(table.Columns, name))
 	}
 	l.inputs = l.reads[len(reads):]
-	l.lossy = slices.ContainsFunc(e.lookupInputColumns(), func(name string) bool { return slices.Contains(table.Lossy, name) })
+	l.lossy = slices.ContainsFunc(e.joinColumns(), func(name string) bool { return slices.Contains(table.Lossy, name) })
 	for _, name := range table.Columns {
 		l.oldUnknown = append(l.oldUnknown, slices.Contains(table.OldUnknown, name))
 	}
@@ -308,14 +309,14 @@ func (l *columnLayout) newAndOldValue(c *source.Change, column int) (now, old so
 // reads.
 func (l *columnLayout) watchedColumnChanged(c *source.Change) bool {
 	for _, column := range l.reads {
-		if !knownEqual(l.newAndOldValue(c, column)) {
+		if !areCertainlyEqual(l.newAndOldValue(c, column)) {
 			return true
 		}
 	}
 	return c.Concealed
 }
 
-func knownEqual(a, b source.Value) bool {
+func areCertainlyEqual(a, b source.Value) bool {
 	known := a.Kind != source.Absent && (a.Kind != source.Undecoded || len(a.Bytes) > 0)
 	return known && a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestHandleDDL_RequestsReconciliationOnceLoadHasStarted(t *testing.T) {
+func TestHandleDDL_RequestsFullIndexComparisonOnlyAfterIndexingHasBegun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.generations[0].Started = false
@@ -25,7 +25,7 @@ func TestHandleDDL_RequestsReconciliationOnceLoadHasStarted(t *testing.T) {
 		alter(products, "x")
 		r.pass(0)
 		alter(variants, "y")
-		if r.pass(0); r.Done(r.LastQueuedID()) {
+		if r.pass(0); r.JobsDoneUpTo(r.LastQueuedJobID()) {
 			t.Error("the checkpoint may pass DDL whose request is not stored")
 		}
 		r.pass(2 * time.Second)
@@ -33,19 +33,19 @@ func TestHandleDDL_RequestsReconciliationOnceLoadHasStarted(t *testing.T) {
 	})
 }
 
-func TestTracker_PropagatesUpdateIfEqualLoggedValuesMayHideAChange(t *testing.T) {
+func TestTracker_UpdatesDocumentsIfRowChangedButOldAndNewValuesDecodeAlike(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		touch := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
 		update.Table.PrimaryKey = []string{"id"}
 		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.Touch{touch}})
-		if _, err := touching.router.AppendRelatedRows(nil, &touching.buf, update); err != nil || len(touching.router.CombineRelatedRowQueries(&touching.buf.TouchQueries)) != 1 {
+		if _, err := touching.router.AppendFanOutMessages(nil, &touching.buf, update); err != nil || len(touching.router.CombineFanOutQueries(&touching.buf.TouchQueries)) != 1 {
 			t.Errorf("got %v, want that a touch in place of the lookup follows a concealed update", err)
 		}
 
 		r := newTrackerFixture(t)
 		r.start()
-		if got := r.Append(nil, &r.buf, update); len(got) != 1 {
+		if got := r.AppendDocumentMessages(nil, &r.buf, update); len(got) != 1 {
 			t.Errorf("got %d messages for a concealed update, want 1", len(got))
 		}
 		lossy := tableOf(variants)
@@ -60,7 +60,7 @@ func TestTracker_PropagatesUpdateIfEqualLoggedValuesMayHideAChange(t *testing.T)
 	})
 }
 
-func TestTracker_PropagatesUpdateOnlyIfQueryMentionsColumn(t *testing.T) {
+func TestTracker_RepublishesDocumentOnlyIfQueryMentionsUpdatedColumn(t *testing.T) {
 	for want, mentioned := range [][]string{nil, {"counter"}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newTrackerFixture(t)

@@ -21,7 +21,7 @@ func (r *trackerFixture) addGenerations(n int) {
 	})
 }
 
-func TestTracker_DescribesOnlyNewRootTablesInOneCall(t *testing.T) {
+func TestTracker_BatchesTableDefinitionReadsAndSkipsUnchangedIndexes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.addGenerations(2)
@@ -65,7 +65,7 @@ func TestTracker_RestartsOnceForStoresAddedTogether(t *testing.T) {
 	}
 }
 
-func TestLookup_ResultsOfSeveralStoresArePublishedTogether(t *testing.T) {
+func TestAffectedDocuments_OfSeveralStoresArePublishedInOneBatch(t *testing.T) {
 	for name, test := range map[string]struct {
 		rejected     string
 		sent, passes int
@@ -80,14 +80,14 @@ func TestLookup_ResultsOfSeveralStoresArePublishedTogether(t *testing.T) {
 				r.sendTakes, r.rejected = 10*time.Millisecond, test.rejected
 				r.start()
 				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
-				mark := r.LastQueuedID()
-				if r.pass(time.Millisecond); r.Done(mark) {
+				mark := r.LastQueuedJobID()
+				if r.pass(time.Millisecond); r.JobsDoneUpTo(mark) {
 					t.Error("the checkpoint may advance before the messages are durable")
 				}
 				r.pass(time.Second)
 				sent := slices.Compact(slices.Sorted(slices.Values(r.sent)))
-				if !r.Done(mark) || len(sent) != test.sent || len(r.passes) != test.passes {
-					t.Errorf("got done %t, %d messages and the passes %q, want done, %d and %d", r.Done(mark), len(sent), r.passes, test.sent, test.passes)
+				if !r.JobsDoneUpTo(mark) || len(sent) != test.sent || len(r.passes) != test.passes {
+					t.Errorf("got done %t, %d messages and the passes %q, want done, %d and %d", r.JobsDoneUpTo(mark), len(sent), r.passes, test.sent, test.passes)
 				}
 				if test.rejected == "" && r.sends > 2 {
 					t.Errorf("got %d publishes, want at most 2", r.sends)

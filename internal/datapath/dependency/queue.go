@@ -25,11 +25,11 @@ const (
 	maxWait = time.Minute
 )
 
-// lane is the state shared by the queued jobs that do the same work for the same index. Either they
-// all run the same query for affected documents, or they all request a reconciliation of the whole
-// index. queue.mu guards open and the fields below it.
-type lane struct {
-	to     *storeFollower
+// jobGroup is the state shared by the queued jobs that do the same work for the same index. Either
+// they all run the same query for affected documents, or they all request a reconciliation of the
+// whole index. queue.mu guards open and the fields below it.
+type jobGroup struct {
+	index  *trackedIndex
 	table  string
 	lookup *source.Lookup // nil: the jobs request a reconciliation
 
@@ -44,7 +44,7 @@ type lane struct {
 // queried, or a request to reconcile a whole index with the database.
 type job struct {
 	id      uint64
-	lane    *lane
+	group   *jobGroup
 	created time.Time
 	bytes   int
 
@@ -81,17 +81,17 @@ func (q *queue) reset() {
 	q.jobs, q.bytes = nil, 0
 }
 
-// addLookupRow queues a changed row, so that the worker queries the documents that the row affects.
-// inputs holds the row's values for the query's parameters.
-func (q *queue) addLookupRow(l *lane, commit source.Commit, inputs []source.Value) {
+// addChangedRow queues a changed row, so that the worker queries the documents that the row
+// affects. inputs holds the row's values for the query's parameters.
+func (q *queue) addChangedRow(l *jobGroup, commit source.Commit, inputs []source.Value) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.bytes >= maxBytes {
-		q.requestReconciliationLocked(l.to, commit, l.table, "has changed faster than the affected documents can be looked up")
+		q.queueIndexReconciliationLocked(l.index, commit, l.table, "has changed faster than the affected documents can be looked up")
 		return
 	}
 	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
-		q.requestReconciliationLocked(l.to, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
+		q.queueIndexReconciliationLocked(l.index, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
 		return
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
@@ -109,27 +109,27 @@ func (q *queue) addLookupRow(l *lane, commit source.Commit, inputs []source.Valu
 	j.bytes, q.bytes = j.bytes+size, q.bytes+size
 }
 
-// requestReconciliation queues a request to compare a whole index with its query and fix the
+// queueIndexReconciliation queues a request to compare a whole index with its query and fix the
 // differences. The reason shown to operators is table followed by whatHappened, as in "public.tags
 // was truncated".
-func (q *queue) requestReconciliation(index *storeFollower, commit source.Commit, table, whatHappened string) {
+func (q *queue) queueIndexReconciliation(index *trackedIndex, commit source.Commit, table, whatHappened string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.requestReconciliationLocked(index, commit, table, whatHappened)
+	q.queueIndexReconciliationLocked(index, commit, table, whatHappened)
 }
 
-func (q *queue) requestReconciliationLocked(index *storeFollower, commit source.Commit, table, whatHappened string) {
-	if index.passes.open == nil {
-		q.startNewJob(&index.passes).why = table + " " + whatHappened
+func (q *queue) queueIndexReconciliationLocked(index *trackedIndex, commit source.Commit, table, whatHappened string) {
+	if index.reconciliationJobs.open == nil {
+		q.startNewJob(&index.reconciliationJobs).why = table + " " + whatHappened
 	}
-	index.passes.open.commits = append(index.passes.open.commits[:0], commit)
+	index.reconciliationJobs.open.commits = append(index.reconciliationJobs.open.commits[:0], commit)
 }
 
 // startNewJob appends an empty job to the queue, and wakes the worker. Further rows or requests of
 // the group l are added to that job.
-func (q *queue) startNewJob(l *lane) *job {
+func (q *queue) startNewJob(l *jobGroup) *job {
 	q.last++
-	l.open = &job{id: q.last, lane: l, created: time.Now()}
+	l.open = &job{id: q.last, group: l, created: time.Now()}
 	q.jobs = append(q.jobs, l.open)
 	q.wakeWorker()
 	return l.open
@@ -142,14 +142,14 @@ func (q *queue) wakeWorker() {
 	}
 }
 
-// flushReconciliationRequests lets the worker write the queued requests for reconciling an index to
-// Raft at once, without the usual pause between two requests.
-func (q *queue) flushReconciliationRequests() {
+// makeReconciliationJobsDueNow lets the worker write the queued requests for reconciling an index
+// to Raft at once, without the usual pause between two requests.
+func (q *queue) makeReconciliationJobsDueNow() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, j := range q.jobs {
-		if j.lane.lookup == nil {
-			j.lane.readyAt = time.Time{}
+		if j.group.lookup == nil {
+			j.group.readyAt = time.Time{}
 			q.wakeWorker()
 		}
 	}
@@ -169,13 +169,13 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 		if j.sending {
 			continue
 		}
-		at := j.lane.readyAt
+		at := j.group.readyAt
 		if at.After(j.deadline()) {
 			at = j.deadline()
 		}
 		if !at.After(now) {
-			if q.newest = !q.newest; j.lane.open == j {
-				j.lane.open = nil
+			if q.newest = !q.newest; j.group.open == j {
+				j.group.open = nil
 			}
 			return j, time.Time{}
 		}
@@ -186,16 +186,17 @@ func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	return nil, next
 }
 
-// postponeLaneJobs keeps the jobs of a group from starting for the given time.
-func (q *queue) postponeLaneJobs(l *lane, d time.Duration) {
+// postponeJobGroup keeps the jobs of a group from starting for the given time.
+func (q *queue) postponeJobGroup(l *jobGroup, d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.readyAt = time.Now().Add(d)
 }
 
-// suspendLookups stops queueing rows for a failed query for affected documents, for the duration
-// suspendFor. Meanwhile a change that needs the query requests a reconciliation of the whole index.
-func (q *queue) suspendLookups(l *lane) {
+// suspendFailedQuery stops queueing rows for a failed query for affected documents, for the
+// duration suspendFor. Meanwhile a change that needs the query requests a reconciliation of the
+// whole index.
+func (q *queue) suspendFailedQuery(l *jobGroup) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.suspendedUntil = time.Now().Add(suspendFor)
@@ -219,7 +220,7 @@ func (q *queue) retryIndividually(jobs []*job) {
 	q.wakeWorker()
 }
 
-// finish removes jobs that are done, unless removeLaneJobsUpTo has removed them.
+// finish removes jobs that are done, unless removeJobAndEarlierInGroup has removed them.
 func (q *queue) finish(done ...*job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -236,23 +237,23 @@ func (q *queue) remove(selected func(*job) bool) {
 	})
 }
 
-// removeLaneJobsUpTo removes last from the queue, and the earlier jobs that do the same work for
-// the same index. It is called once Raft holds a request to reconcile the whole index, which makes
-// those jobs unnecessary.
-func (q *queue) removeLaneJobsUpTo(last *job) {
+// removeJobAndEarlierInGroup removes last from the queue, and the earlier jobs that do the same
+// work for the same index. It is called once Raft holds a request to reconcile the whole index,
+// which makes those jobs unnecessary.
+func (q *queue) removeJobAndEarlierInGroup(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.remove(func(j *job) bool { return j.lane == last.lane && j.id <= last.id })
+	q.remove(func(j *job) bool { return j.group == last.group && j.id <= last.id })
 }
 
-// stopAddingRowsToJob closes the group's current batch of changed rows, so that further rows start
+// closeCurrentBatch closes the group's current batch of changed rows, so that further rows start
 // a new batch. It returns the group's newest job.
-func (q *queue) stopAddingRowsToJob(l *lane) (newest *job) {
+func (q *queue) closeCurrentBatch(l *jobGroup) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.open = nil
 	for _, j := range q.jobs {
-		if j.lane == l {
+		if j.group == l {
 			newest = j
 		}
 	}

@@ -21,20 +21,21 @@ const (
 // each would otherwise wait for Kafka before the next could start.
 type sender struct {
 	queue   *queue
-	results chan result
+	results chan jobMessages
 
 	mu  wait.Mutex // serializes the use of out
 	out pipeline.Sender
 }
 
-// result holds the messages that a finished query for affected documents has not published yet.
-type result struct {
+// jobMessages holds the messages that a finished query for affected documents has not published
+// yet.
+type jobMessages struct {
 	job      *job
 	messages []kafkasync.Message
 }
 
 func newSender(q *queue, out pipeline.Sender) *sender {
-	return &sender{queue: q, out: out, results: make(chan result, maxResults)}
+	return &sender{queue: q, out: out, results: make(chan jobMessages, maxResults)}
 }
 
 // send returns once the messages are durable.
@@ -50,14 +51,14 @@ func (s *sender) send(ctx context.Context, messages []kafkasync.Message) error {
 func (s *sender) enqueueResult(ctx context.Context, j *job, messages []kafkasync.Message) {
 	s.queue.markSending(j)
 	select {
-	case s.results <- result{j, messages}:
+	case s.results <- jobMessages{j, messages}:
 	case <-ctx.Done():
 	}
 }
 
-// run publishes the messages passed to enqueueResult, until ctx ends. It combines all messages that
-// are waiting into one batch.
-func (s *sender) run(ctx context.Context) {
+// publishQueuedMessages publishes the messages passed to enqueueResult, until ctx ends. It combines
+// all messages that are waiting into one batch.
+func (s *sender) publishQueuedMessages(ctx context.Context) {
 	for {
 		select {
 		case first := <-s.results:

@@ -22,10 +22,10 @@ type Table struct {
 	Advice  []source.Advice
 }
 
-// ClassifyTables returns, for each table that a query reads, whether its changes can be mapped to
-// documents under the configured table rules, and if not, why. rootTable has one document per row.
-// whyNotCaptured returns why the pipeline does not capture a table, or "".
-func ClassifyTables(rules *route.Router, rootTable string, trace *source.Trace, whyNotCaptured func(table string) string) []Table {
+// ClassifyTablesByTrackability returns, for each table that a query reads, whether its changes can
+// be mapped to documents under the configured table rules, and if not, why. rootTable has one
+// document per row. whyNotCaptured returns why the pipeline does not capture a table, or "".
+func ClassifyTablesByTrackability(rules *route.Router, rootTable string, trace *source.Trace, whyNotCaptured func(table string) string) []Table {
 	rootRule, _ := rules.Rule(rootTable)
 	all := make([]Table, len(trace.Tables))
 	for i := range trace.Tables {
@@ -44,7 +44,7 @@ func ClassifyTables(rules *route.Router, rootTable string, trace *source.Trace, 
 		case len(t.Ignored) > 0:
 			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
 		default:
-			t.Unseen, t.Reason = false, whyChangesNeedReconciliation(d, rootRule.Tombstones)
+			t.Unseen, t.Reason = false, whyChangesCannotMapToDocuments(d, rootRule.Tombstones)
 		}
 		all[i] = t
 	}
@@ -60,10 +60,10 @@ func keyColumnsOf(table, rootTable string, analysis *source.Trace) []string {
 	return nil
 }
 
-// whyChangesNeedReconciliation returns why some changes of a captured table cannot be mapped to the
-// affected documents, so that the whole index must be compared with the query. It returns "" if all
-// can be mapped.
-func whyChangesNeedReconciliation(d *source.Dependency, tombstones bool) string {
+// whyChangesCannotMapToDocuments returns why some changes of a captured table cannot be mapped to
+// the affected documents, so that the whole index must be compared with the query. It returns "" if
+// all can be mapped.
+func whyChangesCannotMapToDocuments(d *source.Dependency, tombstones bool) string {
 	switch {
 	case d.Untraced != "":
 		return d.Untraced
@@ -76,10 +76,10 @@ func whyChangesNeedReconciliation(d *source.Dependency, tombstones bool) string 
 	return ""
 }
 
-// WhyReconcileContinuously returns why a query's result can change unnoticed, for example because
-// the query calls now(). Its index must then be compared with the query over and over. It returns
-// "" if the WAL or binlog shows every change to the result.
-func WhyReconcileContinuously(trace *source.Trace, tables []Table) string {
+// WhyResultCanChangeUnnoticed returns why a query's result can change unnoticed, for example
+// because the query calls now(). Its index must then be compared with the query over and over. It
+// returns "" if the WAL or binlog shows every change to the result.
+func WhyResultCanChangeUnnoticed(trace *source.Trace, tables []Table) string {
 	if len(trace.Volatile) > 0 {
 		return trace.Volatile[0]
 	}

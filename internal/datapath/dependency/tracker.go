@@ -49,17 +49,17 @@ type Records interface {
 	Generations() []Generation
 	// Changed returns a channel that is closed when the Raft state of any store next changes.
 	Changed() <-chan struct{}
-	// RequestPass requests a full comparison of an index with its query. The comparison starts only
-	// once the given commit is visible in the database. RequestPass returns when the request is
-	// stored in Raft. It is not an error if the index is no longer in use.
-	RequestPass(ctx context.Context, index *Generation, why string, after source.Commit) error
+	// RequestReconciliation requests a full comparison of an index with its query. The comparison
+	// starts only once the given commit is visible in the database. RequestReconciliation returns
+	// when the request is stored in Raft. It is not an error if the index is no longer in use.
+	RequestReconciliation(ctx context.Context, index *Generation, why string, after source.Commit) error
 }
 
 // Database reads table definitions, and runs the queries that find the documents affected by a
 // changed row.
 type Database interface {
 	source.Describer
-	NewFinder(checkpoint func() source.Position) source.Finder
+	NewAffectedDocumentFinder(checkpoint func() source.Position) source.Finder
 }
 
 // Config holds the dependencies of a Tracker.
@@ -79,11 +79,11 @@ type Config struct {
 type Tracker struct {
 	cfg      Config
 	queue    *queue
-	followed atomic.Pointer[storeFollowers] // nil before the first run
+	followed atomic.Pointer[trackedIndexes] // nil before the first run
 
 	// Prepare sets these each time the pipeline starts.
 	checkpoint func() source.Position
-	captured   route.Needs
+	captured   route.StoreRequirements
 }
 
 const (
@@ -100,13 +100,13 @@ const (
 // New returns a tracker; it starts nothing.
 func New(cfg Config) *Tracker { return &Tracker{cfg: cfg, queue: newQueue()} }
 
-// Prepare implements pipeline.Dependents. Before the pipeline starts, it tells the router which
-// tables and columns to capture for stores.
-func (t *Tracker) Prepare(ctx context.Context, run pipeline.StoreCaptureState) error {
+// SelectTablesToCapture implements pipeline.Dependents. Before the pipeline starts, it tells the
+// router which tables and columns to capture for stores.
+func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreCaptureState) error {
 	generations := t.cfg.Records.Generations()
 	// If the pipeline has never run and the config file selects no tables, wait until a store needs
 	// one. Starting now would create a replication slot that nobody reads, and that retains WAL.
-	for run.Position() == "" && !t.cfg.Router.HasRules() && !slices.ContainsFunc(generations, func(f Generation) bool { return f.Trace != nil }) {
+	for run.Position() == "" && !t.cfg.Router.HasRules() && !slices.ContainsFunc(generations, func(gen Generation) bool { return gen.Trace != nil }) {
 		if !wait.For(ctx, pollInterval) {
 			return context.Cause(ctx)
 		}
@@ -114,13 +114,13 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.StoreCaptureState) e
 	}
 	needs := t.tablesNeededByStores(generations)
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
-	implied = slices.DeleteFunc(implied, t.hasRule)
-	for _, table := range run.CapturedForStores() {
-		if isCaptured(run.CapturedTables(), table) && !t.hasRule(table) && !slices.Contains(implied, table) {
+	implied = slices.DeleteFunc(implied, t.matchesConfiguredTableRule)
+	for _, table := range run.QueryOnlyTables() {
+		if isCaptured(run.CapturedTables(), table) && !t.matchesConfiguredTableRule(table) && !slices.Contains(implied, table) {
 			needs.Released = append(needs.Released, table)
 		}
 	}
-	if err := run.SaveCapturedForStores(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(implied, needs.Released))))); err != nil {
+	if err := run.SaveQueryOnlyTables(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(implied, needs.Released))))); err != nil {
 		return err
 	}
 	t.cfg.Router.SetTablesNeededByStores(needs)
@@ -133,8 +133,8 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.StoreCaptureState) e
 	// tables must be compared in full with its query. Tracker.Gaps normally requests that for
 	// missed changes. It is not called for a skip, which the Raft state machine records by itself.
 	for i := range generations {
-		if f := &generations[i]; len(dependencyEdges(t.cfg.Router, f)) > 0 {
-			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
+		if gen := &generations[i]; len(tableDependenciesOf(t.cfg.Router, gen)) > 0 {
+			if err := t.cfg.Records.RequestReconciliation(ctx, gen, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
 				return err
 			}
 		}
@@ -142,8 +142,8 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.StoreCaptureState) e
 	return nil
 }
 
-// hasRule reports whether a rule in the config file matches a table.
-func (t *Tracker) hasRule(table string) bool {
+// matchesConfiguredTableRule reports whether a rule in the config file matches a table.
+func (t *Tracker) matchesConfiguredTableRule(table string) bool {
 	_, ok := t.cfg.Router.Rule(table)
 	return ok
 }
@@ -155,53 +155,53 @@ func isCaptured(covered []source.Coverage, table string) bool {
 // TablesNeededByStores returns the tables and columns that must be captured to keep the given
 // indexes up to date, besides those of the configured rules. cluster is the kafkasync cluster's
 // name from the config file, and becomes part of the topic names.
-func TablesNeededByStores(cluster string, rules *route.Router, generations []Generation) route.Needs {
-	needs := route.Needs{Rule: route.StoreRule(cluster), Reads: map[string]source.Reads{}}
+func TablesNeededByStores(cluster string, rules *route.Router, generations []Generation) route.StoreRequirements {
+	needs := route.StoreRequirements{Rule: route.DefaultRuleForStoreTables(cluster), Reads: map[string]source.Reads{}}
 	for i := range generations {
-		f := &generations[i]
-		if _, hasRule := rules.Rule(f.Table); !hasRule && !slices.Contains(needs.Roots, f.Table) {
-			needs.Roots = append(needs.Roots, f.Table)
+		gen := &generations[i]
+		if _, hasRule := rules.Rule(gen.Table); !hasRule && !slices.Contains(needs.Roots, gen.Table) {
+			needs.Roots = append(needs.Roots, gen.Table)
 		}
-		for _, e := range dependencyEdges(rules, f) {
+		for _, e := range tableDependenciesOf(rules, gen) {
 			reads := needs.Reads[e.table]
 			reads.All = reads.All || e.reads.All
-			reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, e.reads.Columns, e.lookupInputColumns()))))
+			reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, e.reads.Columns, e.joinColumns()))))
 			needs.Reads[e.table] = reads
 		}
 	}
 	return needs
 }
 
-func (t *Tracker) tablesNeededByStores(generations []Generation) route.Needs {
+func (t *Tracker) tablesNeededByStores(generations []Generation) route.StoreRequirements {
 	needs := TablesNeededByStores(t.cfg.Cluster, t.cfg.Router, generations)
 	if t.cfg.Targets != nil {
-		needs.Targets = TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), generations)
+		needs.Targets = DestinationTablesNoStoreReads(t.cfg.Router, t.cfg.Targets(), generations)
 	}
 	return needs
 }
 
-// tablesWrittenByStoresChanged reports whether the pipeline must restart because a store, of this
+// destinationTableSetChanged reports whether the pipeline must restart because a store, of this
 // or another pipeline, has started or stopped writing to a table of this database.
-func (t *Tracker) tablesWrittenByStoresChanged(generations []Generation) bool {
-	return t.cfg.Targets != nil && !slices.Equal(TablesOnlyWrittenByStores(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.needsRestart(generations)
+func (t *Tracker) destinationTableSetChanged(generations []Generation) bool {
+	return t.cfg.Targets != nil && !slices.Equal(DestinationTablesNoStoreReads(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.pipelineNeedsRestart(generations)
 }
 
-// TablesOnlyWrittenByStores returns the tables that are the destination of a store and that a rule
-// matches, but that no store's query reads. See route.StoreRequirements.Targets.
-func TablesOnlyWrittenByStores(rules *route.Router, targets []string, generations []Generation) []string {
+// DestinationTablesNoStoreReads returns the tables that are the destination of a store and that a
+// rule matches, but that no store's query reads. See route.StoreRequirements.Targets.
+func DestinationTablesNoStoreReads(rules *route.Router, targets []string, generations []Generation) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)
-		return !hasRule || slices.ContainsFunc(generations, func(f Generation) bool {
-			return f.Table == table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return d.Table == table })
+		return !hasRule || slices.ContainsFunc(generations, func(gen Generation) bool {
+			return gen.Table == table || gen.Trace != nil && slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return d.Table == table })
 		})
 	})
 }
 
-// needsRestart reports whether the pipeline must restart, because the given indexes need other
-// tables or columns than it captures. A table that is no longer needed causes a restart only once
-// the queries of all indexes have been analyzed, because a new index usually needs the tables of
-// the index that it replaces.
-func (t *Tracker) needsRestart(generations []Generation) bool {
+// pipelineNeedsRestart reports whether the pipeline must restart, because the given indexes need
+// other tables or columns than it captures. A table that is no longer needed causes a restart only
+// once the queries of all indexes have been analyzed, because a new index usually needs the tables
+// of the index that it replaces.
+func (t *Tracker) pipelineNeedsRestart(generations []Generation) bool {
 	has, wants := &t.captured, t.tablesNeededByStores(generations)
 	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
 		return true
@@ -211,11 +211,11 @@ func (t *Tracker) needsRestart(generations []Generation) bool {
 			return true
 		}
 	}
-	if slices.ContainsFunc(generations, func(f Generation) bool { return f.Trace == nil }) {
+	if slices.ContainsFunc(generations, func(gen Generation) bool { return gen.Trace == nil }) {
 		return false
 	}
 	for table := range has.Reads {
-		if _, needed := wants.Reads[table]; !needed && !t.hasRule(table) {
+		if _, needed := wants.Reads[table]; !needed && !t.matchesConfiguredTableRule(table) {
 			return true
 		}
 	}
@@ -226,28 +226,28 @@ func isSubset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
 }
 
-// Gaps implements pipeline.Dependents. For each index that joins a table with missed changes, it
-// requests a full comparison of the index with its query. It returns the missed changes that also
-// need a backfill: those of tables that have a configured rule, or one document per row.
-func (t *Tracker) Gaps(ctx context.Context, capturedBefore []source.Coverage, gaps []source.Gap) (needBackfill []source.Gap, err error) {
+// HandleMissedChanges implements pipeline.Dependents. For each index that joins a table with missed
+// changes, it requests a full comparison of the index with its query. It returns the missed changes
+// that also need a backfill: those of tables that have a configured rule, or one document per row.
+func (t *Tracker) HandleMissedChanges(ctx context.Context, capturedBefore []source.Coverage, gaps []source.Gap) (needBackfill []source.Gap, err error) {
 	generations := t.cfg.Records.Generations()
 	requested := map[string]bool{} // by group
 	for _, g := range gaps {
 		// The rows that existed before the table was first captured are also reported as missed
 		// changes. They matter only to an index that has already begun loading documents. An index
 		// that has not will read the current rows anyway.
-		first, keep := g.Cause == source.Existing || !isCaptured(capturedBefore, g.Table), t.hasRule(g.Table)
+		first, keep := g.Cause == source.Existing || !isCaptured(capturedBefore, g.Table), t.matchesConfiguredTableRule(g.Table)
 		for i := range generations {
-			f := &generations[i]
-			if first && !f.Started {
+			gen := &generations[i]
+			if first && !gen.Started {
 				continue
 			}
-			keep = keep || f.Table == g.Table
-			if requested[f.Group] || !slices.ContainsFunc(dependencyEdges(t.cfg.Router, f), func(e *dependencyEdge) bool { return e.table == g.Table }) {
+			keep = keep || gen.Table == g.Table
+			if requested[gen.Group] || !slices.ContainsFunc(tableDependenciesOf(t.cfg.Router, gen), func(e *tableDependency) bool { return e.table == g.Table }) {
 				continue
 			}
-			requested[f.Group] = true
-			if err := t.cfg.Records.RequestPass(ctx, f, "changes to "+g.Table+" may have been missed", source.Commit{}); err != nil {
+			requested[gen.Group] = true
+			if err := t.cfg.Records.RequestReconciliation(ctx, gen, "changes to "+g.Table+" may have been missed", source.Commit{}); err != nil {
 				return nil, err
 			}
 		}
@@ -264,8 +264,8 @@ func (t *Tracker) Gaps(ctx context.Context, capturedBefore []source.Coverage, ga
 // tables arrive until the restart.
 func (t *Tracker) BeginTracking(ctx context.Context) {
 	generations := t.cfg.Records.Generations()
-	next := t.newStoreFollowers(ctx, generations, nil)
-	next.partial = t.needsRestart(generations)
+	next := t.buildRowToDocumentMapping(ctx, generations, nil)
+	next.partial = t.pipelineNeedsRestart(generations)
 	t.followed.Store(next)
 }
 
@@ -274,44 +274,44 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	w := &worker{queue: t.queue, records: t.cfg.Records, sender: newSender(t.queue, out), log: t.cfg.Logger}
-	w.newFinder = func() source.Finder { return t.cfg.Database.NewFinder(t.checkpoint) }
+	w.newFinder = func() source.Finder { return t.cfg.Database.NewAffectedDocumentFinder(t.checkpoint) }
 	var working sync.WaitGroup
 	working.Go(func() { end(w.run(ctx)) })
-	working.Go(func() { w.sender.run(ctx) })
-	end(t.watchIndexGenerations(ctx))
+	working.Go(func() { w.sender.publishQueuedMessages(ctx) })
+	end(t.watchForAddedOrRemovedIndexes(ctx))
 	working.Wait()
 	// Keep the mapping from changes to documents, because the publisher may still be routing a
-	// batch. But mark it as partial, so that TrackedDependencies stops telling the leader that this
-	// pipeline is keeping the indexes up to date.
+	// batch. But mark it as partial, so that TablesTrackedForIndex stops telling the leader that
+	// this pipeline is keeping the indexes up to date.
 	last := *t.followed.Load()
 	last.partial = true
 	t.followed.Store(&last)
 	return context.Cause(ctx)
 }
 
-// watchIndexGenerations rebuilds the mapping from row changes to documents whenever an index is
-// added or removed, or the analysis of its query changes. It returns when the pipeline must
-// restart, or when ctx ends.
-func (t *Tracker) watchIndexGenerations(ctx context.Context) error {
+// watchForAddedOrRemovedIndexes rebuilds the mapping from row changes to documents whenever an
+// index is added or removed, or the analysis of its query changes. It returns when the pipeline
+// must restart, or when ctx ends.
+func (t *Tracker) watchForAddedOrRemovedIndexes(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {
 		changed := t.cfg.Records.Changed() // before the generations are read, so that no change is missed
 		generations, current := t.cfg.Records.Generations(), t.followed.Load()
 		switch {
-		case !current.partial && slices.EqualFunc(generations, current.generations, sameIndexGeneration) && !t.tablesWrittenByStoresChanged(generations) &&
-			(!current.describeFailed || time.Since(current.made) < describeInterval):
+		case !current.partial && slices.EqualFunc(generations, current.generations, sameIndexGeneration) && !t.destinationTableSetChanged(generations) &&
+			(!current.describeFailed || time.Since(current.builtAt) < describeInterval):
 			select {
 			case <-changed:
 			case <-time.After(describeInterval):
 			case <-ctx.Done():
 			}
-		case t.needsRestart(generations):
-			if !t.needsRestart(t.awaitDependencyAnalysis(ctx, generations)) || ctx.Err() != nil {
+		case t.pipelineNeedsRestart(generations):
+			if !t.pipelineNeedsRestart(t.awaitDependencyAnalysis(ctx, generations)) || ctx.Err() != nil {
 				continue
 			}
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
 			return pipeline.ErrRestart
 		default:
-			t.followed.Store(t.newStoreFollowers(ctx, generations, current))
+			t.followed.Store(t.buildRowToDocumentMapping(ctx, generations, current))
 		}
 	}
 	return context.Cause(ctx)
@@ -325,7 +325,7 @@ func sameIndexGeneration(a, b Generation) bool {
 // reveals the tables that they read. One start of the pipeline can then capture the tables of all
 // of them. It returns the indexes that are live or being built after the wait.
 func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Generation) []Generation {
-	untraced := func(f Generation) bool { return f.Trace == nil && !f.Started }
+	untraced := func(gen Generation) bool { return gen.Trace == nil && !gen.Started }
 	began := time.Now()
 	for changed := began; slices.ContainsFunc(generations, untraced) && time.Since(changed) < traceGap && time.Since(began) < maxTraceWait; {
 		if !wait.For(ctx, pollInterval/4) {
@@ -338,34 +338,35 @@ func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, generations []Gen
 	return generations
 }
 
-// TrackedDependencies returns the tables and columns whose changes the running pipeline maps to the
-// documents of one index, and since when. The index is identified by its consumer group. The result
-// is nil if the pipeline does not do that for the index.
-func (t *Tracker) TrackedDependencies(consumerGroup string) (*source.Trace, time.Time) {
+// TablesTrackedForIndex returns the tables and columns whose changes the running pipeline maps to
+// the documents of one index, and since when. The index is identified by its consumer group. The
+// result is nil if the pipeline does not do that for the index.
+func (t *Tracker) TablesTrackedForIndex(consumerGroup string) (*source.Trace, time.Time) {
 	current := t.followed.Load()
 	if current == nil || current.partial {
 		return nil, time.Time{}
 	}
 	for i := range current.generations {
-		if f := &current.generations[i]; f.Group == consumerGroup {
-			return f.Trace, current.made
+		if gen := &current.generations[i]; gen.Group == consumerGroup {
+			return gen.Trace, current.builtAt
 		}
 	}
 	return nil, time.Time{}
 }
 
-// LastQueuedID implements pipeline.Dependents.
-func (t *Tracker) LastQueuedID() uint64 { return t.queue.lastJobID() }
+// LastQueuedJobID implements pipeline.Dependents.
+func (t *Tracker) LastQueuedJobID() uint64 { return t.queue.lastJobID() }
 
-// Done implements pipeline.Dependents. It reports whether all work that was queued when
-// LastQueuedID returned jobID has finished.
-func (t *Tracker) Done(jobID uint64) bool { return t.queue.jobsAreDoneUpTo(jobID) }
+// JobsDoneUpTo implements pipeline.Dependents. It reports whether all work that was queued when
+// LastQueuedJobID returned jobID has finished.
+func (t *Tracker) JobsDoneUpTo(jobID uint64) bool { return t.queue.jobsAreDoneUpTo(jobID) }
 
-// Behind returns how long the oldest change has been waiting for its affected documents to be
-// published, or for a reconciliation to be requested in their place; 0 if none is waiting.
-func (t *Tracker) Behind() time.Duration { return t.queue.oldestJobAge() }
+// OldestQueuedChangeAge returns how long the oldest change has been waiting for its affected
+// documents to be published, or for a reconciliation to be requested in their place; 0 if none is
+// waiting.
+func (t *Tracker) OldestQueuedChangeAge() time.Duration { return t.queue.oldestJobAge() }
 
-// FlushReconciliationRequests has the queued requests for reconciling an index written to Raft
+// SaveQueuedReconciliationsNow has the queued requests for reconciling an index written to Raft
 // without the usual pause. A request that is only in memory would be lost in a crash, so the
 // checkpoint cannot advance past its change until then.
-func (t *Tracker) FlushReconciliationRequests() { t.queue.flushReconciliationRequests() }
+func (t *Tracker) SaveQueuedReconciliationsNow() { t.queue.makeReconciliationJobsDueNow() }

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTracker_MapsRowChangeToDocumentMessagesOrReconciliation(t *testing.T) {
+func TestRowChange_RepublishesAffectedDocumentsOrRequestsFullIndexComparison(t *testing.T) {
 	const c, u, d = kafkasync.Created, kafkasync.Updated, kafkasync.Deleted
 	touch := func(changed ...string) []route.Rule {
 		to := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
@@ -68,28 +68,28 @@ func TestTracker_MapsRowChangeToDocumentMessagesOrReconciliation(t *testing.T) {
 				// first before the second is queued.
 				r.with(func() { slices.Sort(r.sent) })
 				r.with(func() { got = slices.Concat(got, r.sent, slices.Repeat([]string{"pass"}, len(r.passes))) })
-				if text := strings.ReplaceAll(strings.Join(got, " "), " for a", ""); text != tt.want || !r.Done(r.LastQueuedID()) {
-					t.Errorf("got %q and done %t, want %q", text, r.Done(r.LastQueuedID()), tt.want)
+				if text := strings.ReplaceAll(strings.Join(got, " "), " for a", ""); text != tt.want || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
+					t.Errorf("got %q and done %t, want %q", text, r.JobsDoneUpTo(r.LastQueuedJobID()), tt.want)
 				}
 			})
 		})
 	}
 }
 
-func TestTracker_AddsIndexGenerationWithoutRestart(t *testing.T) {
+func TestNewIndex_ReceivesJoinedTableChangesWithoutPipelineRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.start()
 		r.with(func() {
 			r.generations = append(r.generations, dependency.Generation{Group: "b", Table: products, Trace: shopTrace()})
 		})
-		if trace, _ := r.TrackedDependencies("b"); trace != nil {
+		if trace, _ := r.TablesTrackedForIndex("b"); trace != nil {
 			t.Error("the new fill is followed before the tracker has seen it")
 		}
 		r.pass(time.Second)
 		direct := slices.Concat(r.change(tableOf(variants), kafkasync.Created, "", "1 7 0 0", "x"), r.change(tableOf(variants), kafkasync.Created, "", "2 7 0 0", "x"))
 		r.has("messages of a transaction", &direct, "7 for a", "7 for b")
-		if trace, _ := r.TrackedDependencies("b"); trace == nil || len(r.ended) > 0 {
+		if trace, _ := r.TablesTrackedForIndex("b"); trace == nil || len(r.ended) > 0 {
 			t.Errorf("got the trace %v and %d ended runs, want that the same run follows the new fill", trace, len(r.ended))
 		}
 	})
@@ -103,25 +103,25 @@ func TestQueue_SingleEditOvertakesBulkChange(t *testing.T) {
 		for id := range 20_000 {
 			r.change(table, kafkasync.Created, "", fmt.Sprint(id/2+1, " 0 0 0"), "bulk")
 		}
-		bulk := r.LastQueuedID()
+		bulk := r.LastQueuedJobID()
 		r.pass(2500 * time.Millisecond)
 		r.change(table, kafkasync.Created, "", "0 0 0 0", "edit")
 		r.pass(3 * time.Second)
 		r.with(func() {
-			if !slices.Contains(r.sent, "100 for a") || r.Done(bulk) {
-				t.Errorf("got %d messages and done %t, want that of the edit while the bulk change still holds the checkpoint", len(r.sent), r.Done(bulk))
+			if !slices.Contains(r.sent, "100 for a") || r.JobsDoneUpTo(bulk) {
+				t.Errorf("got %d messages and done %t, want that of the edit while the bulk change still holds the checkpoint", len(r.sent), r.JobsDoneUpTo(bulk))
 			}
 		})
 		r.pass(20 * time.Second)
 		r.with(func() {
-			if keys := slices.Compact(slices.Sorted(slices.Values(r.sent))); len(keys) != 10_001 || len(r.batches) > 12 || len(r.passes) > 0 || !r.Done(r.LastQueuedID()) {
+			if keys := slices.Compact(slices.Sorted(slices.Values(r.sent))); len(keys) != 10_001 || len(r.batches) > 12 || len(r.passes) > 0 || !r.JobsDoneUpTo(r.LastQueuedJobID()) {
 				t.Errorf("got %d keys from the batches %v and the passes %q, want 10001 from full batches and no pass", len(keys), r.batches, r.passes)
 			}
 		})
 	})
 }
 
-func TestLookup_BlocksCheckpointUntilPublishedOrReconciliationIsRequested(t *testing.T) {
+func TestCheckpoint_WaitsUntilAffectedDocumentsArePublishedOrQueryTimesOut(t *testing.T) {
 	const late = "finding the documents affected by a change to public.categories took longer than 1m0s @y"
 	for _, tt := range []struct {
 		name         string
@@ -140,11 +140,11 @@ func TestLookup_BlocksCheckpointUntilPublishedOrReconciliationIsRequested(t *tes
 				tt.lastError(r)
 				r.start()
 				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
-				first := r.LastQueuedID()
+				first := r.LastQueuedJobID()
 				r.pass(10 * time.Second)
 				r.change(tableOf(categories), kafkasync.Created, "", "2 0 0 0", "y")
-				if r.Done(first) || r.Behind() != 10*time.Second {
-					t.Errorf("got done %t and a lag of %s, want that the lookup has waited for 10s", r.Done(first), r.Behind())
+				if r.JobsDoneUpTo(first) || r.OldestQueuedChangeAge() != 10*time.Second {
+					t.Errorf("got done %t and a lag of %s, want that the lookup has waited for 10s", r.JobsDoneUpTo(first), r.OldestQueuedChangeAge())
 				}
 				if tt.mended {
 					r.with(func() { r.fails = nil })
@@ -153,7 +153,7 @@ func TestLookup_BlocksCheckpointUntilPublishedOrReconciliationIsRequested(t *tes
 				r.with(func() { slices.Sort(r.sent) })
 				r.has("messages", &r.sent, tt.sent...)
 				r.has("passes", &r.passes, tt.passes...)
-				if !r.Done(r.LastQueuedID()) {
+				if !r.JobsDoneUpTo(r.LastQueuedJobID()) {
 					t.Error("the checkpoint is still held")
 				}
 			})
@@ -161,7 +161,7 @@ func TestLookup_BlocksCheckpointUntilPublishedOrReconciliationIsRequested(t *tes
 	}
 }
 
-func TestLookup_IsSuspendedAfterFailure(t *testing.T) {
+func TestAffectedDocumentsQuery_IsSuspendedForAMinuteAfterItFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.fails = source.ErrLookupFailed
@@ -183,7 +183,7 @@ func TestLookup_IsSuspendedAfterFailure(t *testing.T) {
 	})
 }
 
-func TestLookup_IsThrottledIfItNeedsTableScan(t *testing.T) {
+func TestAffectedDocumentsQuery_IsThrottledIfItNeedsTableScan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.generations[0].Trace.Tables[0].Lookups[0].Scans, r.takes = true, 100*time.Millisecond
@@ -201,13 +201,13 @@ func TestLookup_IsThrottledIfItNeedsTableScan(t *testing.T) {
 	})
 }
 
-func TestQueue_RequestsReconciliationWhenFull(t *testing.T) {
+func TestChangedRowQueue_OverflowRequestsFullComparisonOfIndexWithQuery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, table, large := newTrackerFixture(t), tableOf(categories), strings.Repeat("1", 1<<20)
 		r.fails = errors.New("connection refused")
 		r.start()
 		for n := range 66 {
-			r.Append(nil, &r.buf, &source.Change{Table: table, Op: kafkasync.Created, New: []source.Value{{Kind: source.Text, Bytes: fmt.Append(nil, n, large)}}})
+			r.AppendDocumentMessages(nil, &r.buf, &source.Change{Table: table, Op: kafkasync.Created, New: []source.Value{{Kind: source.Text, Bytes: fmt.Append(nil, n, large)}}})
 		}
 		synctest.Wait()
 		r.with(func() {
@@ -230,7 +230,7 @@ func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 			if got := len(r.ended) > 0; got != restarts || got && !errors.Is(<-r.ended, pipeline.ErrRestart) {
 				t.Fatalf("got an ended run: %t, want a restart: %t", got, restarts)
 			}
-			if followed, _ := r.TrackedDependencies("a"); restarts && followed != nil {
+			if followed, _ := r.TablesTrackedForIndex("a"); restarts && followed != nil {
 				t.Error("the fill is followed between two runs")
 			}
 			if restarts {
@@ -276,14 +276,14 @@ func TestTracker_RequestsReconciliationIfJoinedTableMissedChanges(t *testing.T) 
 	} {
 		r := newTrackerFixture(t, route.Rule{Match: categories})
 		r.generations[0].Started = tt.started
-		kept, err := r.Gaps(t.Context(), before, []source.Gap{tt.gap})
+		kept, err := r.HandleMissedChanges(t.Context(), before, []source.Gap{tt.gap})
 		if err != nil || len(kept) > 0 != tt.kept || len(r.passes) > 0 != tt.pass {
 			t.Errorf("%s: got the gaps %v, the passes %q and %v, want a gap: %t, and a pass: %t", tt.name, kept, r.passes, err, tt.kept, tt.pass)
 		}
 	}
 	r := newTrackerFixture(t)
 	r.gaveUp = true
-	if err := r.Prepare(t.Context(), r); err != nil {
+	if err := r.SelectTablesToCapture(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
 	r.has("passes", &r.passes, "changes in the WAL or binlog were lost @")

@@ -57,12 +57,12 @@ func (w *worker) run(ctx context.Context) error {
 		var err error
 		switch {
 		case j == nil:
-			w.awaitJob(ctx, next)
-		case j.lane.lookup == nil:
-			err = w.requestReconciliation(ctx, j, j.why)
-			w.queue.postponeLaneJobs(j.lane, requestInterval)
+			w.waitForNewJobOrDeadline(ctx, next)
+		case j.group.lookup == nil:
+			err = w.replaceJobsWithReconciliation(ctx, j, j.why)
+			w.queue.postponeJobGroup(j.group, requestInterval)
 		default:
-			err = w.runLookupJob(ctx, j)
+			err = w.republishAffectedDocuments(ctx, j)
 		}
 		if err != nil {
 			return err
@@ -71,8 +71,8 @@ func (w *worker) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// awaitJob blocks until a job is added, or until the given time if that is not zero.
-func (w *worker) awaitJob(ctx context.Context, until time.Time) {
+// waitForNewJobOrDeadline blocks until a job is added, or until the given time if that is not zero.
+func (w *worker) waitForNewJobOrDeadline(ctx context.Context, until time.Time) {
 	var due <-chan time.Time
 	if !until.IsZero() {
 		timer := time.NewTimer(time.Until(until))
@@ -86,26 +86,26 @@ func (w *worker) awaitJob(ctx context.Context, until time.Time) {
 	}
 }
 
-// requestReconciliation writes to Raft a request to compare the whole index of j with its query.
-// That makes j unnecessary, so j is removed from the queue, with the earlier jobs that do the same
-// work for that index.
-func (w *worker) requestReconciliation(ctx context.Context, j *job, why string) error {
-	f := &j.lane.to.Generation
-	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {
-		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", f.Store, err)
+// replaceJobsWithReconciliation writes to Raft a request to compare the whole index of j with its
+// query. That makes j unnecessary, so j is removed from the queue, with the earlier jobs that do
+// the same work for that index.
+func (w *worker) replaceJobsWithReconciliation(ctx context.Context, j *job, why string) error {
+	gen := &j.group.index.Generation
+	if err := w.records.RequestReconciliation(ctx, gen, why, j.commits[len(j.commits)-1]); err != nil {
+		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", gen.Store, err)
 	}
-	w.queue.removeLaneJobsUpTo(j)
+	w.queue.removeJobAndEarlierInGroup(j)
 	return nil
 }
 
-// runLookupJob finds the affected documents for a batch of changed rows, and publishes a message
-// for each. After a transient error, the batch stays in the queue for a retry. After any other
-// error, or once the batch is overdue, it requests a reconciliation of the whole index, which
-// replaces all batches that wait for the same query.
-func (w *worker) runLookupJob(ctx context.Context, j *job) error {
-	l := j.lane
+// republishAffectedDocuments finds the affected documents for a batch of changed rows, and
+// publishes a message for each. After a transient error, the batch stays in the queue for a retry.
+// After any other error, or once the batch is overdue, it requests a reconciliation of the whole
+// index, which replaces all batches that wait for the same query.
+func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
+	l := j.group
 	if !time.Now().Before(j.deadline()) {
-		return w.requestReconciliation(ctx, w.queue.stopAddingRowsToJob(l),
+		return w.replaceJobsWithReconciliation(ctx, w.queue.closeCurrentBatch(l),
 			"finding the documents affected by a change to "+l.table+" took longer than "+maxWait.String())
 	}
 	w.buf.Reset()
@@ -114,7 +114,7 @@ func (w *worker) runLookupJob(ctx context.Context, j *job) error {
 	switch {
 	case err == nil:
 		if l.lookup.Scans {
-			w.queue.postponeLaneJobs(l, scanDelayFactor*took)
+			w.queue.postponeJobGroup(l, scanDelayFactor*took)
 		}
 		if len(w.messages) == 0 {
 			w.queue.finish(j)
@@ -125,17 +125,17 @@ func (w *worker) runLookupJob(ctx context.Context, j *job) error {
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case w.failed.Is(err):
+	case w.failed.IsNewError(err):
 		w.log.WarnContext(ctx, "the query for the documents affected by a change failed; "+
 			"kafkasync will retry the query or reconcile the whole store",
-			"store", l.to.Store, "table", l.table, "err", err)
+			"store", l.index.Store, "table", l.table, "err", err)
 	}
 	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {
-		w.queue.postponeLaneJobs(l, retryAfter)
+		w.queue.postponeJobGroup(l, retryAfter)
 		return nil
 	}
-	w.queue.suspendLookups(l)
-	return w.requestReconciliation(ctx, w.queue.stopAddingRowsToJob(l), "the query that finds the documents affected by a change to "+l.table+" failed")
+	w.queue.suspendFailedQuery(l)
+	return w.replaceJobsWithReconciliation(ctx, w.queue.closeCurrentBatch(l), "the query that finds the documents affected by a change to "+l.table+" failed")
 }
 
 // runLookupQuery runs a job's lookup, and publishes a message for each affected document. took is
@@ -151,18 +151,18 @@ func (w *worker) runLookupQuery(ctx context.Context, j *job) (took time.Duration
 	if err := w.finder.AwaitVisible(limited, j.commits); err != nil {
 		return 0, fmt.Errorf("waiting for committed transactions to become visible: %w", err)
 	}
-	to, began := j.lane.to, time.Now()
+	to, began := j.group.index, time.Now()
 	cause := &source.Change{Committed: j.commits[0].At}
 	var sending time.Duration
-	err = w.finder.Find(limited, to.Table, j.lane.lookup, j.decodeRows(), func(keys [][]source.Value) (err error) {
+	err = w.finder.Find(limited, to.Table, j.group.lookup, j.decodeRows(), func(keys [][]source.Value) (err error) {
 		defer func(since time.Time) { sending += time.Since(since) }(time.Now())
 		for _, key := range keys {
-			if w.messages, err = to.found.Append(w.messages, &w.buf, cause, key); err != nil {
+			if w.messages, err = to.workerBuilder.AppendUpdateForKey(w.messages, &w.buf, cause, key); err != nil {
 				return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
 			}
 		}
 		if len(w.messages) == 0 || len(w.messages) <= smallResult && !j.alone {
-			return nil // runLookupJob passes them to the sender
+			return nil // republishAffectedDocuments passes them to the sender
 		}
 		err = w.sender.send(ctx, w.messages)
 		w.buf.Reset()

@@ -34,21 +34,21 @@ const (
 // queue behind the rows. Its methods may be called until the run ends. Publish must not be called
 // concurrently.
 type BackfillPublisher struct {
-	open       func(context.Context) (sink.Sink, error)
-	lease      Lease
-	seq        *sequenceAllocator
-	tombstones *recentTombstones
-	changed    *rowsAwaitingDelayMessage
-	status     *Status
-	fail       func(error) // ends the run
+	open            func(context.Context) (sink.Sink, error)
+	lease           Lease
+	seq             *sequenceAllocator
+	tombstones      *recentTombstones
+	recentlyChanged *recentlyChangedRows
+	status          *Status
+	fail            func(error) // ends the run
 
-	sink  sink.Sink                     // opened for the first page
-	pairs *delayedTopicRegistry         // uses sink
-	parts [maxParts][]kafkasync.Message // reused
+	sink             sink.Sink                     // opened for the first page
+	redeliveryTopics *redeliveryTopicRegistry      // uses sink
+	parts            [maxParts][]kafkasync.Message // reused
 }
 
 func (p *Pipeline) newBackfillPublisher(lease Lease, stream *publisher, fail func(error)) *BackfillPublisher {
-	return &BackfillPublisher{open: p.cfg.OpenSink, lease: lease, seq: stream.seq, tombstones: stream.tombstones, changed: stream.changed, status: p.status, fail: fail}
+	return &BackfillPublisher{open: p.cfg.OpenSink, lease: lease, seq: stream.seq, tombstones: stream.tombstones, recentlyChanged: stream.recentlyChanged, status: p.status, fail: fail}
 }
 
 // Send assigns sequence numbers to messages, publishes them and returns once they are durable.
@@ -61,9 +61,9 @@ func (o *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Messa
 	return o.publishOrEndRun(ctx, messages)
 }
 
-// Number reserves n sequence numbers and returns the first. If they are reserved before a row is
-// read, each later change of the row is published with a higher number.
-func (o *BackfillPublisher) Number(ctx context.Context, n int64) (int64, error) {
+// ReserveSequenceNumbers reserves n sequence numbers and returns the first. If they are reserved
+// before a row is read, each later change of the row is published with a higher number.
+func (o *BackfillPublisher) ReserveSequenceNumbers(ctx context.Context, n int64) (int64, error) {
 	return o.seq.reserve(ctx, o.lease, n, time.Now())
 }
 
@@ -81,22 +81,22 @@ func (o *BackfillPublisher) Number(ctx context.Context, n int64) (int64, error) 
 // busy machine, sending in parts takes no longer. It also slows the read of the next page less, and
 // a slow read would make the backfill choose smaller pages.
 func (o *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
-	if minDuration == 0 && len(messages) < minSplitSize && o.Behind() == 0 {
-		return o.publishUndeletedRows(ctx, messages)
+	if minDuration == 0 && len(messages) < minSplitSize && o.ReplicationLag() == 0 {
+		return o.publishSkippingDeletedRows(ctx, messages)
 	}
 	began := time.Now()
 	parts := o.splitByPartition(messages)
 	for i, part := range parts {
 		partBegan := time.Now()
 		if partBegan.Sub(began) > minDuration+maxTotalPause {
-			return o.publishUndeletedRows(ctx, slices.Concat(parts[i:]...))
+			return o.publishSkippingDeletedRows(ctx, slices.Concat(parts[i:]...))
 		}
-		if err := o.publishUndeletedRows(ctx, part); err != nil {
+		if err := o.publishSkippingDeletedRows(ctx, part); err != nil {
 			return err
 		}
 		took, passed := time.Since(partBegan), time.Since(began)
 		pause := minDuration*time.Duration(i+1)/time.Duration(len(parts)) - passed
-		if i+1 < len(parts) && o.Behind() > 0 {
+		if i+1 < len(parts) && o.ReplicationLag() > 0 {
 			pause = max(pause, min(pauseFactor*took, minDuration+maxTotalPause-passed))
 		}
 		if !wait.For(ctx, pause) {
@@ -122,7 +122,7 @@ func (o *BackfillPublisher) splitByPartition(messages []kafkasync.Message) [][]k
 	return slices.DeleteFunc(slices.Clone(o.parts[:]), func(part []kafkasync.Message) bool { return len(part) == 0 })
 }
 
-func (o *BackfillPublisher) publishUndeletedRows(ctx context.Context, messages []kafkasync.Message) error {
+func (o *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.tombstones.lock(ctx); err != nil {
 		return err
 	}
@@ -158,9 +158,9 @@ func (o *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Me
 		if err != nil {
 			return err
 		}
-		o.sink, o.pairs = opened, newDelayedTopicRegistry(opened, o.lease)
+		o.sink, o.redeliveryTopics = opened, newRedeliveryTopicRegistry(opened, o.lease)
 	}
-	if err := o.pairs.registerNewTopics(ctx, messages); err != nil {
+	if err := o.redeliveryTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
 		return err
 	}
 	return o.sink.Publish(ctx, messages)
@@ -174,11 +174,11 @@ func (o *BackfillPublisher) Close() error {
 	return o.sink.Close()
 }
 
-// HasPendingDelayMessage reports whether m's row may have changed within the last few minutes. The
+// IsRowAwaitingRedelivery reports whether m's row may have changed within the last few minutes. The
 // message of a change is delivered a second time after a delay, and for such a row that redelivery
 // may not have happened yet.
-func (o *BackfillPublisher) HasPendingDelayMessage(m *kafkasync.Message) bool {
-	return o.changed.has(m)
+func (o *BackfillPublisher) IsRowAwaitingRedelivery(m *kafkasync.Message) bool {
+	return o.recentlyChanged.mayContain(m)
 }
 
 // PublishedInsertCount returns the number of inserts into a table that this process has published.
@@ -186,5 +186,5 @@ func (o *BackfillPublisher) PublishedInsertCount(table string) uint64 {
 	return o.status.insertCount(table)
 }
 
-// Behind returns the age of the oldest change that is not published; 0 if there is none.
-func (o *BackfillPublisher) Behind() time.Duration { return o.status.lagDuration(time.Now()) }
+// ReplicationLag returns the age of the oldest change that is not published; 0 if there is none.
+func (o *BackfillPublisher) ReplicationLag() time.Duration { return o.status.lagDuration(time.Now()) }

@@ -100,7 +100,7 @@ func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
 func TestBackfillPublisher_ChangeGetsHigherSequenceNumberThanRowReadBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
-			first, err := out.Number(t.Context(), 3)
+			first, err := out.ReserveSequenceNumbers(t.Context(), 3)
 			if err != nil {
 				t.Error(err)
 			}
@@ -133,7 +133,7 @@ func TestBackfillPublisher_DoesNotBlockChangeStream(t *testing.T) {
 	})
 }
 
-func TestBackfillPublisher_SplitsPageOfRowsWhileChangesArrive(t *testing.T) {
+func TestBackfillPublisher_PausesBetweenPartitionsWhileLiveChangesWait(t *testing.T) {
 	page := []string{"a", "bb", "c", "dd"}
 	for name, tt := range map[string]struct {
 		page, want []string
@@ -196,7 +196,7 @@ func TestBackfillPublisher_TombstoneWaitsForRowsInFlight(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			db.Commit(insert(2))
 			sleep(pageTime)
-			time.AfterFunc(pageTime/2, func() { db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(2, "item 2")}}) })
+			time.AfterFunc(pageTime/2, func() { db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.ItemRow(2, "item 2")}}) })
 			if err := out.Publish(t.Context(), rowsOf(1, "2"), 0); err != nil {
 				t.Error(err)
 			}
@@ -295,7 +295,7 @@ func TestBackfillPublisher_PublishesRowThatWasDeletedAndReinserted(t *testing.T)
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			for _, id := range []int64{2, 3} {
 				db.Commit(insert(id))
-				db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(id, fmt.Sprint("item ", id))}})
+				db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.ItemRow(id, fmt.Sprint("item ", id))}})
 			}
 			db.Commit(insert(3)) // the stream shows that row 3 exists again
 			sleep(time.Second)
@@ -328,12 +328,12 @@ func TestBackfillPublisher_PublishesRowThatWasDeletedAndReinserted(t *testing.T)
 	})
 }
 
-func TestHasPendingDelayMessage_IsTrueOnlyForRecentlyChangedRow(t *testing.T) {
+func TestIsRowAwaitingRedelivery_IsTrueOnlyForRecentlyChangedRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			changed := func(id string) bool {
 				m := rowsOf(1, id)[0]
-				return out.HasPendingDelayMessage(&m)
+				return out.IsRowAwaitingRedelivery(&m)
 			}
 			db.Commit(insert(2))
 			sleep(time.Second)
@@ -354,7 +354,7 @@ func TestHasPendingDelayMessage_IsTrueOnlyForRecentlyChangedRow(t *testing.T) {
 // In a compacted topic a row that follows its tombstone would stay for ever.
 func TestBackfillPublisher_OmitsRowDeletedSinceRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		deleted := sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(2, "item 2")}}
+		deleted := sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.ItemRow(2, "item 2")}}
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.BackfillPublisher) {
 			publish := func(page []kafkasync.Message, want error) {
 				t.Helper()

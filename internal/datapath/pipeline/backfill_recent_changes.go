@@ -156,7 +156,7 @@ func (g *recentTombstones) withoutDeleted(messages []kafkasync.Message, now time
 	return kept, nil
 }
 
-// rowsAwaitingDelayMessage is the set of recently changed rows whose message has not had its
+// recentlyChangedRows is the set of recently changed rows whose message has not had its
 // delayed redelivery yet. A backfill must request redelivery for these rows too. Otherwise this
 // could happen: a consumer gets the change, then the backfill's message, and both times loads a
 // stale row from a lagging replica. The redelivered change should correct that. But its sequence
@@ -164,7 +164,7 @@ func (g *recentTombstones) withoutDeleted(messages []kafkasync.Message, now time
 // it.
 //
 // A false positive only costs an extra redelivery. One goroutine calls add; any may call has.
-type rowsAwaitingDelayMessage struct {
+type recentlyChangedRows struct {
 	seed          maphash.Seed
 	recent, older atomic.Pointer[rowSet]
 	rotatedAt     time.Time
@@ -174,15 +174,15 @@ type rowsAwaitingDelayMessage struct {
 // rowSet is a bit set indexed by the hash of a row.
 type rowSet [1 << 16]atomic.Uint64
 
-func newRowsAwaitingDelayMessage() *rowsAwaitingDelayMessage {
-	c := &rowsAwaitingDelayMessage{seed: maphash.MakeSeed()}
+func newRecentlyChangedRows() *recentlyChangedRows {
+	c := &recentlyChangedRows{seed: maphash.MakeSeed()}
 	c.recent.Store(new(rowSet))
 	c.older.Store(new(rowSet))
 	return c
 }
 
 // add records the rows of messages that are about to get their sequence numbers.
-func (c *rowsAwaitingDelayMessage) add(messages []kafkasync.Message, now time.Time) {
+func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
 	for i := range messages {
 		delay := messages[i].Delay
 		if delay == 0 {
@@ -193,18 +193,18 @@ func (c *rowsAwaitingDelayMessage) add(messages []kafkasync.Message, now time.Ti
 			c.recent.Store(new(rowSet))
 			c.rotatedAt = now
 		}
-		word, bit := c.bitSetPositionOf(&messages[i])
+		word, bit := c.hashRowToBit(&messages[i])
 		c.recent.Load()[word].Or(bit)
 	}
 }
 
-// has reports whether m's row is in the set. Hash collisions can cause false positives.
-func (c *rowsAwaitingDelayMessage) has(m *kafkasync.Message) bool {
-	word, bit := c.bitSetPositionOf(m)
+// mayContain reports whether m's row is in the set. Hash collisions can cause false positives.
+func (c *recentlyChangedRows) mayContain(m *kafkasync.Message) bool {
+	word, bit := c.hashRowToBit(m)
 	return (c.recent.Load()[word].Load()|c.older.Load()[word].Load())&bit != 0
 }
 
-func (c *rowsAwaitingDelayMessage) bitSetPositionOf(m *kafkasync.Message) (word int, bit uint64) {
+func (c *recentlyChangedRows) hashRowToBit(m *kafkasync.Message) (word int, bit uint64) {
 	hash := maphash.Bytes(c.seed, m.Key) ^ 3*maphash.String(c.seed, m.Table)
 	return int(hash>>6) & (len(rowSet{}) - 1), 1 << (hash & 63)
 }

@@ -79,17 +79,17 @@ func (c *crash) begin(end context.CancelCauseFunc) {
 
 func scenario() []sourcetest.Tx {
 	step := func(kind sourcetest.Kind, id int64) sourcetest.Step {
-		return sourcetest.Step{Kind: kind, Row: sourcetest.Item(id, "text")}
+		return sourcetest.Step{Kind: kind, Row: sourcetest.ItemRow(id, "text")}
 	}
 	return []sourcetest.Tx{
 		{step(sourcetest.Insert, 1)},
 		{step(sourcetest.Insert, 2), step(sourcetest.Update, 1)},
 		{step(sourcetest.Delete, 1)},
-		{{Kind: sourcetest.Other, Row: sourcetest.Item(1, "")}},
+		{{Kind: sourcetest.Other, Row: sourcetest.ItemRow(1, "")}},
 		// Larger than a batch.
-		{{Kind: sourcetest.Fill, Row: sourcetest.Item(100, "many"), Count: 8}},
+		{{Kind: sourcetest.Fill, Row: sourcetest.ItemRow(100, "many"), Count: 8}},
 		{step(sourcetest.Update, 2), step(sourcetest.Insert, 1)},
-		{{Kind: sourcetest.Other, Row: sourcetest.Item(2, "")}},
+		{{Kind: sourcetest.Other, Row: sourcetest.ItemRow(2, "")}},
 		{step(sourcetest.Delete, 2), step(sourcetest.Delete, 1)},
 		{step(sourcetest.Insert, 3)},
 	}
@@ -143,8 +143,8 @@ func (w *crashFixture) checkConfirmed() {
 	committed := w.cluster.position
 	w.cluster.mu.Unlock()
 	confirmed := w.db.ConfirmedPosition()
-	have, err := w.db.Changes(committed)
-	want, err2 := w.db.Changes(confirmed)
+	have, err := w.db.CountChangesBefore(committed)
+	want, err2 := w.db.CountChangesBefore(confirmed)
 	if err != nil || err2 != nil || want > have {
 		w.ledger.mu.Lock()
 		defer w.ledger.mu.Unlock()
@@ -161,7 +161,7 @@ func (w *crashFixture) openSink(context.Context) (sink.Sink, error) {
 	}
 	return &ledgerSink{
 		ledger:  w.ledger,
-		ceiling: (&fakeLease{c: w.cluster}).SequenceLimit,
+		ceiling: (&fakeLease{c: w.cluster}).ReservedSequenceNumbersEnd,
 		knows:   w.cluster.knows,
 		point:   w.crash.point,
 		latency: func(ctx context.Context) error { return after(ctx, 70*time.Millisecond) },

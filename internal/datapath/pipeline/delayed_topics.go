@@ -9,21 +9,21 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// DelayedTopicStore records in Raft which topics use delayed redelivery, and with which delays.
+// RedeliveryTopicStore records in Raft which topics use delayed redelivery, and with which delays.
 // Such a topic's messages are sent a second time, for consumers that read from a lagging replica.
 // The component that resends them (package delayer) subscribes only to the recorded topics.
-type DelayedTopicStore interface {
-	// RegisterDelayedTopic returns once a quorum has stored the topic with its delay.
-	RegisterDelayedTopic(ctx context.Context, pair kafkasync.Pair) error
+type RedeliveryTopicStore interface {
+	// RegisterTopicForRedelivery returns once a quorum has stored the topic with its delay.
+	RegisterTopicForRedelivery(ctx context.Context, pair kafkasync.Pair) error
 }
 
-// delayedTopicRegistry records a topic and its redelivery delay in Raft, before the first message
-// with that delay is published to the topic. The order matters because package delayer resends
-// messages only from recorded topics, and must not miss one that Kafka has acknowledged. Each
-// Pipeline.Run records its topics again, because a topic may have been recreated.
-type delayedTopicRegistry struct {
-	sink  sink.Sink
-	pairs DelayedTopicStore
+// redeliveryTopicRegistry records a topic and its redelivery delay in Raft, before the first
+// message with that delay is published to the topic. The order matters because package delayer
+// resends messages only from recorded topics, and must not miss one that Kafka has acknowledged.
+// Each Pipeline.Run records its topics again, because a topic may have been recreated.
+type redeliveryTopicRegistry struct {
+	sink      sink.Sink
+	raftStore RedeliveryTopicStore
 
 	last   topicDelay // consecutive messages usually share a topic
 	stored map[topicDelay]bool
@@ -34,13 +34,13 @@ type topicDelay struct {
 	delay time.Duration
 }
 
-func newDelayedTopicRegistry(out sink.Sink, pairs DelayedTopicStore) *delayedTopicRegistry {
-	return &delayedTopicRegistry{sink: out, pairs: pairs, stored: map[topicDelay]bool{}}
+func newRedeliveryTopicRegistry(out sink.Sink, pairs RedeliveryTopicStore) *redeliveryTopicRegistry {
+	return &redeliveryTopicRegistry{sink: out, raftStore: pairs, stored: map[topicDelay]bool{}}
 }
 
-// registerNewTopics records in Raft the topic and redelivery delay of each message. It skips
+// saveNewTopicsInRaft records in Raft the topic and redelivery delay of each message. It skips
 // messages without a delay, and combinations that it has recorded before.
-func (p *delayedTopicRegistry) registerNewTopics(ctx context.Context, msgs []kafkasync.Message) error {
+func (p *redeliveryTopicRegistry) saveNewTopicsInRaft(ctx context.Context, msgs []kafkasync.Message) error {
 	for i := range msgs {
 		m := &msgs[i]
 		if m.Delay == 0 || m.Delay == p.last.delay && m.Topic == p.last.topic {
@@ -58,10 +58,10 @@ func (p *delayedTopicRegistry) registerNewTopics(ctx context.Context, msgs []kaf
 	return nil
 }
 
-func (p *delayedTopicRegistry) registerTopic(ctx context.Context, one topicDelay) error {
-	pair, err := p.sink.PrepareDelayedTopic(ctx, one.topic, one.delay)
+func (p *redeliveryTopicRegistry) registerTopic(ctx context.Context, one topicDelay) error {
+	pair, err := p.sink.PrepareTopicForRedelivery(ctx, one.topic, one.delay)
 	if err != nil {
 		return err
 	}
-	return p.pairs.RegisterDelayedTopic(ctx, pair)
+	return p.raftStore.RegisterTopicForRedelivery(ctx, pair)
 }

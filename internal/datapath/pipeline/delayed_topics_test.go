@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestDelayedTopicRegistry_RegistersOncePerRunWithEndOffsets(t *testing.T) {
+func TestPipeline_RegistersTopicForRedeliveryOncePerStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := sourcetest.NewMemory(10, nil)
 		topics := &sinktest.Memory{Partitions: 2}
@@ -50,7 +50,7 @@ func TestDelayedTopicRegistry_RegistersOncePerRunWithEndOffsets(t *testing.T) {
 	})
 }
 
-func TestDelayedTopicRegistry_FailureEndsRunBeforePublishing(t *testing.T) {
+func TestPipeline_PublishesNothingIfRegisteringTopicInRaftFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := sourcetest.NewMemory(10, nil)
 		topics := &sinktest.Memory{}

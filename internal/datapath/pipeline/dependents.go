@@ -19,29 +19,29 @@ var ErrRestart = errors.New("the tables or columns that the stores read have cha
 // Dependents maps row changes to the affected documents of stores (search indexes or caches that
 // mirror a SQL query). *dependency.Tracker implements it.
 type Dependents interface {
-	// Prepare tells the router which tables and columns the stores' queries need. It is called
-	// before the source is opened.
-	Prepare(ctx context.Context, run StoreCaptureState) error
-	// Gaps is called when changes were missed, before that is saved in Raft. Each store whose query
-	// reads an affected table is scheduled for a full comparison of its target with the query. That
-	// fully repairs a table that stores only join, so the result holds just the gaps that also need
-	// a backfill.
-	Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
+	// SelectTablesToCapture tells the router which tables and columns the stores' queries need. It
+	// is called before the source is opened.
+	SelectTablesToCapture(ctx context.Context, run StoreCaptureState) error
+	// HandleMissedChanges is called when changes were missed, before that is saved in Raft. Each
+	// store whose query reads an affected table is scheduled for a full comparison of its target
+	// with the query. That fully repairs a table that stores only join, so the result holds just
+	// the gaps that also need a backfill.
+	HandleMissedChanges(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
 	// BeginTracking is called once the source is open, before the first call of Append.
 	BeginTracking(ctx context.Context)
-	// Append appends a message for each affected document whose ID follows from the changed row
-	// itself. For the other documents it queues background work: a query that finds them, or a full
-	// comparison of the store's target with its query.
-	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
+	// AppendDocumentMessages appends a message for each affected document whose ID follows from the
+	// changed row itself. For the other documents it queues background work: a query that finds
+	// them, or a full comparison of the store's target with its query.
+	AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
 	// HandleDDL queues a full comparison of target and query for each store that a batch's DDL
 	// affects. It is called before Append.
 	HandleDDL(tables []source.Alteration)
 	// Run processes the queue until ctx is canceled, or returns ErrRestart.
 	Run(ctx context.Context, out Sender) error
-	// LastQueuedID returns an ID that covers everything Append and HandleDDL have queued so far.
+	// LastQueuedJobID returns an ID that covers everything Append and HandleDDL have queued so far.
 	// Done reports whether all work up to such an ID has been published or stored.
-	LastQueuedID() uint64
-	Done(mark uint64) bool
+	LastQueuedJobID() uint64
+	JobsDoneUpTo(mark uint64) bool
 }
 
 // Sender assigns sequence numbers to messages and publishes them outside the change stream.
@@ -54,33 +54,33 @@ type Sender interface {
 type StoreCaptureState interface {
 	Checkpoint
 	CapturedTables() []source.Coverage
-	// CapturedForStores returns the tables that were captured only for stores, and
-	// SaveCapturedForStores replaces that list. Without the list, a table that a store's query no
+	// QueryOnlyTables returns the tables that were captured only for stores, and
+	// SaveQueryOnlyTables replaces that list. Without the list, a table that a store's query no
 	// longer reads would look like a table whose rule was deleted by mistake.
-	CapturedForStores() []string
-	SaveCapturedForStores(ctx context.Context, tables []string) error
+	QueryOnlyTables() []string
+	SaveQueryOnlyTables(ctx context.Context, tables []string) error
 }
 
 // capturedPrefix marks a table that is captured only because a store's query reads it. Such tables
 // are saved in Raft as strings like "+ public.brands", in the list of TopicStateStore.
 const capturedPrefix = "+ "
 
-func isCapturedTableEntry(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
+func hasCapturedTablePrefix(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
 
-// CapturedTableEntries filters the strings saved in a TopicStateStore. It keeps those that name a
-// table captured only for a store's query, such as "+ public.brands", and drops those about Kafka
-// topics and offsets.
-func CapturedTableEntries(entries []string) []string {
-	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isCapturedTableEntry(text) })
+// FilterByCapturedTablePrefix filters the strings saved in a TopicStateStore. It keeps those that
+// name a table captured only for a store's query, such as "+ public.brands", and drops those about
+// Kafka topics and offsets.
+func FilterByCapturedTablePrefix(entries []string) []string {
+	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !hasCapturedTablePrefix(text) })
 }
 
-// CapturedForStores returns the tables that no rule in the config file lists, but that are captured
+// QueryOnlyTables returns the tables that no rule in the config file lists, but that are captured
 // because the SQL query of a search index or cache reads them. The list comes from Raft.
-func (l *runLease) CapturedForStores() []string { return TablesCapturedForStores(l.Topics()) }
+func (l *runLease) QueryOnlyTables() []string { return ParseQueryOnlyTables(l.Topics()) }
 
-// TablesCapturedForStores parses the strings saved in a TopicStateStore, and returns the tables
+// ParseQueryOnlyTables parses the strings saved in a TopicStateStore, and returns the tables
 // that are captured only because a store's query reads them.
-func TablesCapturedForStores(entries []string) (tables []string) {
+func ParseQueryOnlyTables(entries []string) (tables []string) {
 	for _, text := range entries {
 		if table, is := strings.CutPrefix(text, capturedPrefix); is {
 			tables = append(tables, table)
@@ -89,12 +89,12 @@ func TablesCapturedForStores(entries []string) (tables []string) {
 	return tables
 }
 
-// SaveCapturedForStores replaces the list of tables that are captured only for stores' queries.
-func (l *runLease) SaveCapturedForStores(ctx context.Context, tables []string) error {
-	if slices.Equal(tables, l.CapturedForStores()) {
+// SaveQueryOnlyTables replaces the list of tables that are captured only for stores' queries.
+func (l *runLease) SaveQueryOnlyTables(ctx context.Context, tables []string) error {
+	if slices.Equal(tables, l.QueryOnlyTables()) {
 		return nil
 	}
-	entries := slices.DeleteFunc(slices.Clone(l.Topics()), isCapturedTableEntry)
+	entries := slices.DeleteFunc(slices.Clone(l.Topics()), hasCapturedTablePrefix)
 	for _, table := range tables {
 		entries = append(entries, capturedPrefix+table)
 	}
@@ -107,17 +107,19 @@ func (l *runLease) SaveCapturedForStores(ctx context.Context, tables []string) e
 // noopDependencyTracker is the dependency tracker of a pipeline without stores. It does nothing.
 type noopDependencyTracker struct{}
 
-func (noopDependencyTracker) Prepare(context.Context, StoreCaptureState) error { return nil }
-func (noopDependencyTracker) HandleDDL([]source.Alteration)                    {}
-func (noopDependencyTracker) BeginTracking(context.Context)                    {}
-func (noopDependencyTracker) Run(context.Context, Sender) error                { return nil }
-func (noopDependencyTracker) LastQueuedID() uint64                             { return 0 }
-func (noopDependencyTracker) Done(uint64) bool                                 { return true }
+func (noopDependencyTracker) SelectTablesToCapture(context.Context, StoreCaptureState) error {
+	return nil
+}
+func (noopDependencyTracker) HandleDDL([]source.Alteration)     {}
+func (noopDependencyTracker) BeginTracking(context.Context)     {}
+func (noopDependencyTracker) Run(context.Context, Sender) error { return nil }
+func (noopDependencyTracker) LastQueuedJobID() uint64           { return 0 }
+func (noopDependencyTracker) JobsDoneUpTo(uint64) bool          { return true }
 
-func (noopDependencyTracker) Gaps(_ context.Context, _ []source.Coverage, gaps []source.Gap) ([]source.Gap, error) {
+func (noopDependencyTracker) HandleMissedChanges(_ context.Context, _ []source.Coverage, gaps []source.Gap) ([]source.Gap, error) {
 	return gaps, nil
 }
 
-func (noopDependencyTracker) Append(dst []kafkasync.Message, _ *route.Buffer, _ *source.Change) []kafkasync.Message {
+func (noopDependencyTracker) AppendDocumentMessages(dst []kafkasync.Message, _ *route.Buffer, _ *source.Change) []kafkasync.Message {
 	return dst
 }

@@ -21,16 +21,16 @@ type slowLookups struct {
 	remembered   []string // as loaded by the last run
 }
 
-func (s *slowLookups) Prepare(ctx context.Context, run pipeline.StoreCaptureState) error {
-	s.remembered = run.CapturedForStores()
-	return run.SaveCapturedForStores(ctx, []string{"public.order lines"})
+func (s *slowLookups) SelectTablesToCapture(ctx context.Context, run pipeline.StoreCaptureState) error {
+	s.remembered = run.QueryOnlyTables()
+	return run.SaveQueryOnlyTables(ctx, []string{"public.order lines"})
 }
 
-func (s *slowLookups) Gaps(context.Context, []source.Coverage, []source.Gap) ([]source.Gap, error) {
+func (s *slowLookups) HandleMissedChanges(context.Context, []source.Coverage, []source.Gap) ([]source.Gap, error) {
 	return nil, nil
 }
 
-func (s *slowLookups) Append(dst []kafkasync.Message, _ *route.Buffer, _ *source.Change) []kafkasync.Message {
+func (s *slowLookups) AppendDocumentMessages(dst []kafkasync.Message, _ *route.Buffer, _ *source.Change) []kafkasync.Message {
 	s.queued.Add(1)
 	return dst
 }
@@ -38,8 +38,8 @@ func (s *slowLookups) Append(dst []kafkasync.Message, _ *route.Buffer, _ *source
 func (s *slowLookups) HandleDDL([]source.Alteration)              { s.queued.Add(1) }
 func (s *slowLookups) BeginTracking(context.Context)              {}
 func (s *slowLookups) Run(context.Context, pipeline.Sender) error { return nil }
-func (s *slowLookups) LastQueuedID() uint64                       { return s.queued.Load() }
-func (s *slowLookups) Done(mark uint64) bool                      { return s.done.Load() >= mark }
+func (s *slowLookups) LastQueuedJobID() uint64                    { return s.queued.Load() }
+func (s *slowLookups) JobsDoneUpTo(mark uint64) bool              { return s.done.Load() >= mark }
 
 // ddlSource is a source whose transactions are DDL.
 type ddlSource struct {
@@ -60,7 +60,7 @@ func (a ddlSource) Next(ctx context.Context, b *source.Batch) error {
 	return err
 }
 
-func TestCheckpoint_WaitsForReconciliationRequestAfterDDL(t *testing.T) {
+func TestCheckpoint_WaitsUntilJobQueuedByDDLIsSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, requests := sourcetest.NewMemory(1, nil), &slowLookups{}
 		p, err := pipeline.New(pipeline.Config{

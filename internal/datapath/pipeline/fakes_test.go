@@ -101,13 +101,13 @@ func (l *fakeLease) read() (c fakeCluster) {
 	return fakeCluster{position: l.c.position, declared: l.c.declared, ceiling: l.c.ceiling, covered: l.c.covered, commits: l.c.commits}
 }
 
-func (l *fakeLease) Position() source.Position { return l.read().position }
-func (l *fakeLease) HasSkippedChanges() bool   { return false }
-func (l *fakeLease) SetupStarted() bool        { return l.read().declared }
-func (l *fakeLease) SequenceLimit() int64      { return l.read().ceiling }
-func (l *fakeLease) Epoch() uint64             { return l.epoch }
-func (l *fakeLease) FirstSequence() int64      { return l.floor }
-func (l *fakeLease) Cluster() string           { return "world" }
+func (l *fakeLease) Position() source.Position         { return l.read().position }
+func (l *fakeLease) HasSkippedChanges() bool           { return false }
+func (l *fakeLease) ServerSetupStarted() bool          { return l.read().declared }
+func (l *fakeLease) ReservedSequenceNumbersEnd() int64 { return l.read().ceiling }
+func (l *fakeLease) LeaseEpoch() uint64                { return l.epoch }
+func (l *fakeLease) FirstMessageSequenceNumber() int64 { return l.floor }
+func (l *fakeLease) ClusterID() string                 { return "world" }
 func (l *fakeLease) CapturedTables() []source.Coverage {
 	return l.read().covered
 }
@@ -116,37 +116,37 @@ func (l *fakeLease) SaveCapturedTables(ctx context.Context, covered []source.Cov
 	return l.apply(ctx, "Cover", func() { l.c.covered, l.c.gaps = covered, append(l.c.gaps, gaps...) })
 }
 
-func (l *fakeLease) SourceState() source.Position {
+func (l *fakeLease) SourceSpecificState() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.intact
 }
 
-func (l *fakeLease) EarlierPosition() source.Position { return l.read().position }
+func (l *fakeLease) PositionMinutesAgo() source.Position { return l.read().position }
 
-func (l *fakeLease) SetSourceState(p source.Position) {
+func (l *fakeLease) SetSourceSpecificState(p source.Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.intact = p
 }
 
-func (l *fakeLease) Verify(ctx context.Context) error { return l.apply(ctx, "Verify", func() {}) }
+func (l *fakeLease) VerifyLease(ctx context.Context) error { return l.apply(ctx, "Verify", func() {}) }
 
 func (l *fakeLease) Commit(ctx context.Context, p source.Position) error {
 	l.c.onCommits(p)
-	intact := l.SourceState()
+	intact := l.SourceSpecificState()
 	return l.apply(ctx, "Commit", func() { l.c.position, l.c.intact, l.c.commits = p, intact, l.c.commits+1 })
 }
 
-func (l *fakeLease) MarkSetupStarted(ctx context.Context) error {
+func (l *fakeLease) MarkServerSetupStarted(ctx context.Context) error {
 	return l.apply(ctx, "Declare", func() { l.c.declared = true })
 }
 
-func (l *fakeLease) RaiseSequenceLimit(ctx context.Context, ceiling int64) error {
+func (l *fakeLease) ReserveSequenceNumbersUpTo(ctx context.Context, ceiling int64) error {
 	return l.apply(ctx, "Raise", func() { l.c.ceiling = max(l.c.ceiling, ceiling) })
 }
 
-func (l *fakeLease) RegisterDelayedTopic(ctx context.Context, pair kafkasync.Pair) error {
+func (l *fakeLease) RegisterTopicForRedelivery(ctx context.Context, pair kafkasync.Pair) error {
 	return l.apply(ctx, "Use", func() { l.c.pairs = append(l.c.pairs, pair) })
 }
 
@@ -174,7 +174,7 @@ type router struct {
 	refuse string // the Place of the change at which it fails
 }
 
-func (router) HasRelatedRowRules() bool { return false }
+func (router) HasFanOutRules() bool { return false }
 
 func (r router) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if r.refuse != "" && c.Place == r.refuse {
@@ -211,14 +211,14 @@ var errRefused = errors.New("this change has no key")
 type sinkFunc func(context.Context, []kafkasync.Message) error
 
 func (f sinkFunc) Publish(ctx context.Context, msgs []kafkasync.Message) error { return f(ctx, msgs) }
-func (f sinkFunc) Prepare(context.Context, []string) error                     { return nil }
+func (f sinkFunc) EnsureTopicsExist(context.Context, []string) error           { return nil }
 func (f sinkFunc) Partition(*kafkasync.Message) int32                          { return -1 }
 func (f sinkFunc) SetKnownEndOffsets([]sink.Topic)                             {}
 func (f sinkFunc) AckedEndOffsets() []sink.Topic                               { return nil }
 func (f sinkFunc) FetchTopics(context.Context, []string) ([]sink.Topic, error) { return nil, nil }
 func (f sinkFunc) Close() error                                                { return nil }
 
-func (f sinkFunc) PrepareDelayedTopic(_ context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
+func (f sinkFunc) PrepareTopicForRedelivery(_ context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
 	return kafkasync.Pair{Topic: topic, Delay: delay}, nil
 }
 
@@ -234,5 +234,5 @@ func newPipeline(t testing.TB, src source.Source, open func(context.Context) (si
 }
 
 func insert(id int64) sourcetest.Tx {
-	return sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(id, fmt.Sprint("item ", id))}}
+	return sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.ItemRow(id, fmt.Sprint("item ", id))}}
 }

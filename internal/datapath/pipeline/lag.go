@@ -29,15 +29,15 @@ type unpublished struct {
 	size   int64
 }
 
-// beginRun resets the tracker when the pipeline starts or restarts. If the pipeline last ran on
-// this node too (sameNode), the age of its oldest unpublished change is kept, so that a restart
-// does not hide the lag.
-func (l *lagTracker) beginRun(sameNode bool, now time.Time) {
+// resetOnPipelineStart resets the tracker when the pipeline starts or restarts. If the pipeline
+// last ran on this node too (sameNode), the age of its oldest unpublished change is kept, so that a
+// restart does not hide the lag.
+func (l *lagTracker) resetOnPipelineStart(sameNode bool, now time.Time) {
 	if !l.leased || !sameNode {
 		*l = lagTracker{leased: true, caughtUpAt: now, behind: -1}
 		return
 	}
-	if oldest := l.oldestPendingCommit(); !oldest.IsZero() {
+	if oldest := l.oldestUnpublishedCommitTime(); !oldest.IsZero() {
 		l.leftover = oldest
 	}
 	l.pending, l.behind = l.pending[:0], -1
@@ -106,7 +106,7 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 	if !l.leased {
 		return -1
 	}
-	since := l.oldestPendingCommit()
+	since := l.oldestUnpublishedCommitTime()
 	if since.IsZero() {
 		since = l.leftover
 	}
@@ -128,12 +128,12 @@ func (l *lagTracker) lagSeconds(now time.Time) float64 {
 // the pipeline was caught up. If not, lagSeconds is only the time since this node took over the
 // pipeline, and the real lag may be much larger.
 func (l *lagTracker) isLagMeasured() bool {
-	return l.caughtUp || !l.leftover.IsZero() || !l.oldestPendingCommit().IsZero()
+	return l.caughtUp || !l.leftover.IsZero() || !l.oldestUnpublishedCommitTime().IsZero()
 }
 
-// oldestPendingCommit returns the commit time of the oldest change that this run has read and not
-// published.
-func (l *lagTracker) oldestPendingCommit() time.Time {
+// oldestUnpublishedCommitTime returns the commit time of the oldest change that this run has read
+// and not published.
+func (l *lagTracker) oldestUnpublishedCommitTime() time.Time {
 	for _, p := range l.pending {
 		if !p.oldest.IsZero() {
 			return p.oldest

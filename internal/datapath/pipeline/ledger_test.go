@@ -45,7 +45,7 @@ func newLedger(t *testing.T, txs []sourcetest.Tx) *ledger {
 	for _, tx := range txs {
 		db.Commit(tx)
 	}
-	stream, err := db.Open(t.Context(), head, sourcetest.NewResumedState())
+	stream, err := db.Open(t.Context(), head, sourcetest.NewStateAfterCrashInSetup())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func (l *ledger) accept(msgs []kafkasync.Message, ceiling int64) {
 
 // covers checks that all changes before p are in Kafka.
 func (l *ledger) covers(what string, db *sourcetest.Memory, p source.Position) {
-	n, err := db.Changes(p)
+	n, err := db.CountChangesBefore(p)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {

@@ -63,7 +63,7 @@ type Config struct {
 	// RunBackfills executes it. If QueueTouchQuery fails, the table is recorded as having missed
 	// changes (a gap) instead. An error of type Fault means that no such backfill can be queued at
 	// the moment.
-	QueueTouchQuery func(ctx context.Context, l route.RelatedRowQuery) error
+	QueueTouchQuery func(ctx context.Context, l route.FanOutQuery) error
 	Dependents      Dependents
 	CommitEvery     time.Duration // checkpoint interval; default 200 ms
 	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1
@@ -123,7 +123,7 @@ func (p *Pipeline) Status() *Status { return p.status }
 // lease ends. Reading then stops at once, the batch in flight gets 5 s to become durable, and the
 // final checkpoint another 2 s. Run must not be called concurrently.
 func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
-	p.status.beginRun(lease.Epoch(), lease.Position(), time.Now())
+	p.status.beginRun(lease.LeaseEpoch(), lease.Position(), time.Now())
 	p.status.setStarting()
 	err := p.run(ctx, lease)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
@@ -144,7 +144,7 @@ func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 
 func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	lease, fresh := &runLease{Lease: held, router: p.cfg.Router, dependents: p.cfg.Dependents}, held.Position() == ""
-	if err := p.cfg.Dependents.Prepare(ctx, lease); err != nil {
+	if err := p.cfg.Dependents.SelectTablesToCapture(ctx, lease); err != nil {
 		return err
 	}
 	out, err := p.cfg.OpenSink(ctx)
@@ -154,7 +154,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	defer p.closeAndLog("sink", out)
 	if fresh {
 		// Check Kafka before creating a slot. If Kafka is down, the unused slot would retain WAL.
-		if err := out.Prepare(ctx, nil); err != nil {
+		if err := out.EnsureTopicsExist(ctx, nil); err != nil {
 			return fmt.Errorf("preparing the topics: %w", err)
 		}
 	}
@@ -173,7 +173,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err != nil {
 		return fmt.Errorf("resolving the topic names: %w", err)
 	}
-	if err := out.Prepare(ctx, topics); err != nil {
+	if err := out.EnsureTopicsExist(ctx, topics); err != nil {
 		return fmt.Errorf("preparing the topics: %w", err)
 	}
 	known := p.newTopicMonitor(lease, out, fresh)
@@ -249,8 +249,8 @@ type Checkpoint interface {
 	// recorded as missed changes (gaps) of the tables. Committing the next position records the
 	// gaps.
 	HasSkippedChanges() bool
-	// Epoch returns the lease's fencing token, which grows each time the lease is granted.
-	Epoch() uint64
+	// LeaseEpoch returns the lease's fencing token, which grows each time the lease is granted.
+	LeaseEpoch() uint64
 	// Commit returns once a quorum has stored p. Committing the same position twice is harmless. It
 	// fails if another lease has been granted since.
 	Commit(ctx context.Context, p source.Position) error
@@ -258,13 +258,14 @@ type Checkpoint interface {
 
 // SequenceReservation holds the range of sequence numbers that is reserved for this lease.
 type SequenceReservation interface {
-	// FirstSequence returns the lowest sequence number (a message's seq header) that the holder of
-	// this lease may assign.
-	FirstSequence() int64
-	// SequenceLimit returns the exclusive upper bound of the reserved sequence numbers.
-	SequenceLimit() int64
-	// RaiseSequenceLimit returns once a quorum has stored the new upper limit.
-	RaiseSequenceLimit(ctx context.Context, ceiling int64) error
+	// FirstMessageSequenceNumber returns the lowest sequence number (a message's seq header) that
+	// the holder of this lease may assign.
+	FirstMessageSequenceNumber() int64
+	// ReservedSequenceNumbersEnd returns the exclusive upper bound of the reserved sequence
+	// numbers.
+	ReservedSequenceNumbersEnd() int64
+	// ReserveSequenceNumbersUpTo returns once a quorum has stored the new upper limit.
+	ReserveSequenceNumbersUpTo(ctx context.Context, ceiling int64) error
 }
 
 // Lease is the part of the cluster's state that a run uses. *raftstate.Lease implements it.
@@ -272,6 +273,6 @@ type Lease interface {
 	Checkpoint
 	source.Memory
 	SequenceReservation
-	DelayedTopicStore
+	RedeliveryTopicStore
 	TopicStateStore
 }

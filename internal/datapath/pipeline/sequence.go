@@ -65,7 +65,7 @@ func (s *sequenceAllocator) reserve(ctx context.Context, c SequenceReservation, 
 // allocate returns the first of the next n sequence numbers, after making sure that all of them are
 // reserved in Raft.
 func (s *sequenceAllocator) allocate(ctx context.Context, c SequenceReservation, n int64, now time.Time) (int64, error) {
-	first, raise := s.nextRangeAndLimit(n, c.SequenceLimit(), now)
+	first, raise := s.planNextRange(n, c.ReservedSequenceNumbersEnd(), now)
 	if first+n > sequenceEnd {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -74,20 +74,20 @@ func (s *sequenceAllocator) allocate(ctx context.Context, c SequenceReservation,
 		}
 	}
 	if raise > 0 {
-		if err := c.RaiseSequenceLimit(ctx, raise); err != nil {
+		if err := c.ReserveSequenceNumbersUpTo(ctx, raise); err != nil {
 			return 0, fmt.Errorf("reserving sequence numbers: %w", err)
 		}
-		if got := c.SequenceLimit(); got < first+n {
+		if got := c.ReservedSequenceNumbersEnd(); got < first+n {
 			return 0, fmt.Errorf("reserving sequence numbers: the cluster reserved numbers only up to %d, but %d was requested", got, raise)
 		}
 	}
 	return first, nil
 }
 
-// nextRangeAndLimit returns the first of the next n sequence numbers, and the value to which the
+// planNextRange returns the first of the next n sequence numbers, and the value to which the
 // upper limit of the reserved numbers must be raised before they are used; 0 if the limit is high
 // enough.
-func (s *sequenceAllocator) nextRangeAndLimit(n, limit int64, now time.Time) (first, newLimit int64) {
+func (s *sequenceAllocator) planNextRange(n, limit int64, now time.Time) (first, newLimit int64) {
 	first = max(s.last+1, now.UnixMicro())
 	if first+n+ceilingLow > limit {
 		newLimit = first + n + ceilingAhead

@@ -18,9 +18,9 @@ type fakeCeiling struct {
 	err    error
 }
 
-func (c *fakeCeiling) FirstSequence() int64 { return 0 }
-func (c *fakeCeiling) SequenceLimit() int64 { return c.now }
-func (c *fakeCeiling) RaiseSequenceLimit(_ context.Context, ceiling int64) error {
+func (c *fakeCeiling) FirstMessageSequenceNumber() int64 { return 0 }
+func (c *fakeCeiling) ReservedSequenceNumbersEnd() int64 { return c.now }
+func (c *fakeCeiling) ReserveSequenceNumbersUpTo(_ context.Context, ceiling int64) error {
 	if c.err != nil {
 		return c.err
 	}
@@ -53,7 +53,7 @@ func TestSequence_ReservesNumbersAheadOfUse(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			first, raise := newSequenceAllocator(tt.floor).nextRangeAndLimit(tt.n, tt.ceiling, time.UnixMicro(now))
+			first, raise := newSequenceAllocator(tt.floor).planNextRange(tt.n, tt.ceiling, time.UnixMicro(now))
 			if first != tt.first || raise != tt.raise {
 				t.Errorf("got first %d and raise %d, want %d and %d", first, raise, tt.first, tt.raise)
 			}
@@ -95,7 +95,7 @@ func TestSequence_TombstoneSharesNumberOfDelete(t *testing.T) {
 	}
 }
 
-func TestSequence_AssignsNoUnreservedNumbers(t *testing.T) {
+func TestSequenceAllocator_FailsIfRaftReservationFailsOrNumbersOverflow(t *testing.T) {
 	lost := errors.New("no quorum")
 	msgs := messages(1)
 	if err := newSequenceAllocator(0).assignNumbers(t.Context(), &fakeCeiling{err: lost}, msgs, time.UnixMicro(100)); !errors.Is(err, lost) {

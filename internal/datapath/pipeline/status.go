@@ -188,9 +188,9 @@ func (s *Status) SampleMetrics(now time.Time) MetricsSample {
 	return MetricsSample{Messages: s.messages, LagBytes: s.lag.unpublishedLogBytes(), LagSeconds: s.lag.lagSeconds(now)}
 }
 
-// Left records that another node will run the pipeline. The lag is no longer known, and the last
-// error is cleared.
-func (s *Status) Left() {
+// ResetAfterLosingLeadership records that another node will run the pipeline. The lag is no longer
+// known, and the last error is cleared.
+func (s *Status) ResetAfterLosingLeadership() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state, s.err, s.stall = Starting, nil, nil
@@ -201,14 +201,14 @@ func (s *Status) Left() {
 func (s *Status) beginRun(epoch uint64, at source.Position, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lag.beginRun(epoch == s.epoch+1, now)
+	s.lag.resetOnPipelineStart(epoch == s.epoch+1, now)
 	s.epoch, s.position, s.open = epoch, at, Transaction{}
 }
 
 // RecordPaused records that the pipeline is paused: it holds its lease without reading, and its lag
 // grows.
 func (s *Status) RecordPaused(l Lease, now time.Time, why error) {
-	s.beginRun(l.Epoch(), l.Position(), now)
+	s.beginRun(l.LeaseEpoch(), l.Position(), now)
 	s.SetState(Paused, why)
 }
 
@@ -255,7 +255,7 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	if len(msgs) > 0 {
 		s.publish.Observe(took.Seconds(), 1)
 	}
-	s.open = s.open.afterBatch(b)
+	s.open = s.open.withPublishedBatch(b)
 	s.messages += uint64(len(msgs))
 	// Consecutive changes usually share table, operation and transaction. Counting them in groups
 	// saves a map access and a histogram update per row.
@@ -286,9 +286,9 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.messages += uint64(len(msgs))
 }
 
-// afterBatch returns the open transaction after a batch was published. A batch without changes only
-// moves the position, so no transaction is open after it.
-func (t Transaction) afterBatch(b *source.Batch) Transaction {
+// withPublishedBatch returns the open transaction after a batch was published. A batch without
+// changes only moves the position, so no transaction is open after it.
+func (t Transaction) withPublishedBatch(b *source.Batch) Transaction {
 	if len(b.Changes) == 0 {
 		if b.Pos != "" {
 			return Transaction{}

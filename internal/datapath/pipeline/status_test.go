@@ -38,23 +38,23 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 		bytes   int64
 	}{
 		{"another node has it", func() {}, -1, -1},
-		{"a run begins", func() { l.beginRun(false, at(5)) }, 95, -1},
+		{"a run begins", func() { l.resetOnPipelineStart(false, at(5)) }, 95, -1},
 		{"a batch is read", func() { l.recordReadBatch(first) }, 90, 500 + 32},
 		{"and one without changes", func() { l.recordReadBatch(empty) }, 90, 32 + 32},
 		{"the first is published", func() { l.recordPublishedBatch(at(50)) }, 0, 32},
 		{"both are", func() { l.recordPublishedBatch(at(50)) }, 0, 0},
 		{"the server has more", func() { l.recordReadBatch(more); l.recordPublishedBatch(at(60)) }, 50, 700},
 		{"caught up but for one", func() { l.recordReadBatch(second) }, 70, 32},
-		{"that run ends, another begins", func() { l.beginRun(true, at(70)) }, 70, -1},
-		{"and another", func() { l.beginRun(true, at(75)) }, 70, -1},
+		{"that run ends, another begins", func() { l.resetOnPipelineStart(true, at(70)) }, 70, -1},
+		{"and another", func() { l.resetOnPipelineStart(true, at(75)) }, 70, -1},
 		{"its log is open", func() { l.setStream(stream, at(76)) }, 70, -1},
 		{"it is seen how much there is", func() { *stream = fakeWatched{900, at(78)} }, 70, 900},
 		{"it reads", func() { l.recordReadBatch(empty) }, 22, 900 + 32},
 		{"more is written", func() { stream.bytes = 2000 }, 22, 2000 + 32},
 		{"it is published", func() { l.recordPublishedBatch(at(80)); *stream = fakeWatched{0, at(81)} }, 0, 0},
 		{"the log is closed", func() { l.setStream(nil, at(82)) }, 18, -1},
-		{"another run cannot open it", func() { l.beginRun(true, at(90)) }, 18, -1},
-		{"another node had it meanwhile", func() { l.beginRun(false, at(95)) }, 5, -1},
+		{"another run cannot open it", func() { l.resetOnPipelineStart(true, at(90)) }, 18, -1},
+		{"another node had it meanwhile", func() { l.resetOnPipelineStart(false, at(95)) }, 5, -1},
 		{"its log was not read to the end", func() { l.setStream(stream, at(96)); *stream = fakeWatched{10, at(97)}; l.setStream(nil, at(99)) }, 3, -1},
 	}
 	for _, step := range steps {
@@ -101,7 +101,7 @@ func TestLag_KnownOnlyToLeaseHolder(t *testing.T) {
 	s.beginRun(3, "at", now)
 	s.SetState(Waiting, errors.New("this node no longer leads the cluster"))
 	lag(3600)
-	s.Left()
+	s.ResetAfterLosingLeadership()
 	lag(-1)
 	if got := s.Snapshot(later); got.State != Starting || got.Err != nil {
 		t.Errorf("got %s, %q, want it to start with the next lease", got.State, got.Err)
@@ -114,7 +114,7 @@ func TestLag_KnownOnlyToLeaseHolder(t *testing.T) {
 	lag(1)
 }
 
-func TestSnapshot_CountsChangesAndMessages(t *testing.T) {
+func TestStatus_CountsPublishedChangesAndMessages(t *testing.T) {
 	s := NewStatus("shop")
 	now := time.Unix(1_700_000_000, 0)
 	items, lines := &source.Table{Name: "public.items"}, &source.Table{Name: "public.lines"}
@@ -186,7 +186,7 @@ func TestStatus_ShowsWaitingWhileSinkIsStalled(t *testing.T) {
 	}
 }
 
-func TestSnapshot_CountsTransactionAcrossBatches(t *testing.T) {
+func TestStatus_CountsRowsOfTransactionThatSpansBatches(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	items := &source.Table{Name: "public.items"}
 	batch := func(pos source.Position, places ...string) *source.Batch {

@@ -27,10 +27,10 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
-		seq: newSequenceAllocator(lease.FirstSequence()), pairs: newDelayedTopicRegistry(out, lease), tombstones: newRecentTombstones(), changed: newRowsAwaitingDelayMessage(), touched: touched,
+		seq: newSequenceAllocator(lease.FirstMessageSequenceNumber()), redeliveryTopics: newRedeliveryTopicRegistry(out, lease), tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), relatedRows: touched,
 	}
 	commit := &committer{
-		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
+		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, relatedRows: touched,
 		// Opening the stream has already confirmed the start position to the database.
 		dependents: p.cfg.Dependents, committed: from, confirmed: from,
 	}
@@ -50,7 +50,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	}
 	start(func() error { return read.run(ctx, free, full) })
 	start(func() error {
-		if err := publish.run(ctx, publishCtx, full, free); err != nil {
+		if err := publish.publishBatches(ctx, publishCtx, full, free); err != nil {
 			return err
 		}
 		return read.stopped
@@ -144,26 +144,26 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 
 // publisher publishes batches one after the other.
 type publisher struct {
-	router     Router
-	dependents Dependents
-	sink       sink.Sink
-	lease      SequenceReservation
-	acked      *ackedPosition
-	status     *Status
-	seq        *sequenceAllocator
-	pairs      *delayedTopicRegistry
-	tombstones *recentTombstones
-	changed    *rowsAwaitingDelayMessage
-	touched    *relatedRowQueue
+	router           Router
+	dependents       Dependents
+	sink             sink.Sink
+	lease            SequenceReservation
+	acked            *ackedPosition
+	status           *Status
+	seq              *sequenceAllocator
+	redeliveryTopics *redeliveryTopicRegistry
+	tombstones       *recentTombstones
+	recentlyChanged  *recentlyChangedRows
+	relatedRows      *relatedRowQueue
 
 	msgs []kafkasync.Message
 	buf  route.Buffer
 }
 
-// run publishes each batch from filled, and hands it back to the reader through emptied. It returns
-// when filled is closed, ctx is canceled, or an error occurs. After ctx is canceled no new batch
-// starts, but the one in flight may continue until inFlightCtx is canceled.
-func (p *publisher) run(ctx, inFlightCtx context.Context, filled <-chan *source.Batch, emptied chan<- *source.Batch) error {
+// publishBatches publishes each batch from filled, and hands it back to the reader through emptied.
+// It returns when filled is closed, ctx is canceled, or an error occurs. After ctx is canceled no
+// new batch starts, but the one in flight may continue until inFlightCtx is canceled.
+func (p *publisher) publishBatches(ctx, inFlightCtx context.Context, filled <-chan *source.Batch, emptied chan<- *source.Batch) error {
 	for b := range filled {
 		if err := p.publish(ctx, inFlightCtx, b); err != nil {
 			return err
@@ -177,15 +177,15 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.buildMessages(b); err != nil {
 		return err
 	}
-	p.touched.add(&p.buf.TouchQueries)
+	p.relatedRows.add(&p.buf.TouchQueries)
 	began := time.Now()
-	if err := p.pairs.registerNewTopics(ctx, p.msgs); err != nil {
+	if err := p.redeliveryTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
 		return err
 	}
 	if len(p.msgs) > 0 {
 		// Record the rows as changed before assigning sequence numbers, so that a backfill whose
 		// message has a higher number is sure to know of the change.
-		p.changed.add(p.msgs, began)
+		p.recentlyChanged.add(p.msgs, began)
 		if err := p.seq.assignNumbers(ctx, p.lease, p.msgs, began); err != nil {
 			return err
 		}
@@ -223,7 +223,7 @@ func (p *publisher) buildMessages(b *source.Batch) error {
 		if p.msgs, err = p.router.Append(p.msgs, &p.buf, c); err != nil {
 			return fmt.Errorf("building the messages for a change to %s at %s: %w", c.Table.Name, c.Place, err)
 		}
-		p.msgs = p.dependents.Append(p.msgs, &p.buf, c)
+		p.msgs = p.dependents.AppendDocumentMessages(p.msgs, &p.buf, c)
 	}
 	return nil
 }
@@ -232,13 +232,13 @@ func (p *publisher) buildMessages(b *source.Batch) error {
 // which may discard its WAL up to there. Positions are opaque, so "newest" means the last to
 // arrive.
 type committer struct {
-	every   time.Duration
-	hurry   <-chan struct{}
-	lease   Checkpoint
-	stream  source.Stream
-	acked   *ackedPosition
-	status  *Status
-	touched *relatedRowQueue
+	every       time.Duration
+	hurry       <-chan struct{}
+	lease       Checkpoint
+	stream      source.Stream
+	acked       *ackedPosition
+	status      *Status
+	relatedRows *relatedRowQueue
 
 	dependents Dependents
 	held       heldPosition
@@ -250,15 +250,15 @@ type committer struct {
 // changes (queries for the affected documents) are done. The lookups are queued only in memory, so
 // after a crash those changes must be read again.
 type heldPosition struct {
-	pos  source.Position // "" if no position is held
-	mark uint64
+	pos       source.Position // "" if no position is held
+	lastJobID uint64
 }
 
 // newestCommittablePosition returns the newest acknowledged position whose lookups (queries for the
 // affected documents) are done, or "" while they are still running.
 func (c *committer) newestCommittablePosition() (pos source.Position) {
 	if c.held.pos != "" {
-		if !c.dependents.Done(c.held.mark) {
+		if !c.dependents.JobsDoneUpTo(c.held.lastJobID) {
 			return ""
 		}
 		pos = c.held.pos
@@ -267,7 +267,7 @@ func (c *committer) newestCommittablePosition() (pos source.Position) {
 	// before its position is acknowledged. So a queue ID that is read after the position includes
 	// all queries for the changes up to that position.
 	c.held.pos = c.acked.newest()
-	if c.held.mark = c.dependents.LastQueuedID(); c.dependents.Done(c.held.mark) {
+	if c.held.lastJobID = c.dependents.LastQueuedJobID(); c.dependents.JobsDoneUpTo(c.held.lastJobID) {
 		pos, c.held.pos = c.held.pos, ""
 	}
 	return pos
@@ -301,7 +301,7 @@ func (c *committer) run(ctx context.Context) error {
 // committed position to the source.
 func (c *committer) checkpoint(ctx context.Context) error {
 	if newest := c.newestCommittablePosition(); newest != "" && newest != c.committed {
-		if err := c.touched.queueBackfills(ctx, newest); err != nil {
+		if err := c.relatedRows.queueBackfills(ctx, newest); err != nil {
 			return err
 		}
 		if err := c.lease.Commit(ctx, newest); err != nil {

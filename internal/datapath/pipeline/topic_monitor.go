@@ -47,10 +47,10 @@ type TopicStateStore interface {
 // Raft until the gap is stored, so a crash cannot hide the loss. A topic without stored state
 // counts as intact.
 type topicMonitor struct {
-	sink    sink.Sink
-	lease   *runLease
-	carried func(tables []string) map[string][]string
-	log     *slog.Logger
+	sink          sink.Sink
+	lease         *runLease
+	tablesByTopic func(tables []string) map[string][]string
+	log           *slog.Logger
 
 	known  map[string]sink.Topic // expected ID and end offsets, by topic
 	routes map[string]string     // each table's topic in the previous run, or ""
@@ -60,7 +60,7 @@ type topicMonitor struct {
 // newTopicMonitor returns the monitor for a run. If the pipeline starts from scratch (fresh), the
 // stored state is ignored, because all rows are published anyway.
 func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, fresh bool) *topicMonitor {
-	m := &topicMonitor{sink: out, lease: lease, carried: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, routes: map[string]string{}, stored: lease.Topics()}
+	m := &topicMonitor{sink: out, lease: lease, tablesByTopic: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, routes: map[string]string{}, stored: lease.Topics()}
 	if fresh {
 		return m
 	}
@@ -112,7 +112,7 @@ func (m *topicMonitor) detectChangedTopics(ctx context.Context) error {
 	if err := m.lease.recordMissedChanges(ctx, gaps); err != nil {
 		return fmt.Errorf("recording the tables whose topic has changed: %w", err)
 	}
-	return m.saveExpectedState(ctx)
+	return m.saveTopicIDsAndOffsets(ctx)
 }
 
 // topicsByTable returns the topic of each captured table, or "" if it has none. A table whose
@@ -124,7 +124,7 @@ func (m *topicMonitor) topicsByTable() map[string]string {
 			routes[c.Table] = ""
 		}
 	}
-	for topic, tables := range m.carried(slices.Collect(maps.Keys(routes))) {
+	for topic, tables := range m.tablesByTopic(slices.Collect(maps.Keys(routes))) {
 		for _, table := range tables {
 			if _, read := routes[table]; read {
 				routes[table] = topic
@@ -158,10 +158,10 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 	for _, c := range m.lease.CapturedTables() {
 		covered = append(covered, c.Table)
 	}
-	tables := m.carried(covered)
+	tables := m.tablesByTopic(covered)
 	// Raise the expected offsets before querying Kafka, so that an intact topic ends at or after
 	// the expected offsets.
-	m.raiseExpectedOffsets(m.sink)
+	m.recordAckedEndOffsets(m.sink)
 	pollCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	found, err := m.fetchTopicStates(pollCtx, slices.Sorted(maps.Keys(tables)))
@@ -180,7 +180,7 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 			}
 			lost = fmt.Errorf("%w: %s", errTopicsLost, cause)
 		}
-		known[is.Name] = expectedStateAfterLoss(was, is)
+		known[is.Name] = mergeTopicIDAndOffsets(was, is)
 	}
 	for name := range tables {
 		if was, expected := m.known[name]; expected && known[name].Name == "" {
@@ -196,7 +196,7 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 		}
 	}
 	m.known = known
-	return cmp.Or(m.saveExpectedState(ctx), lost)
+	return cmp.Or(m.saveTopicIDsAndOffsets(ctx), lost)
 }
 
 // fetchTopicStates fetches the topics' state from Kafka. While a topic appears truncated, it
@@ -221,19 +221,19 @@ func (m *topicMonitor) saveAckedOffsets(ctx context.Context, outlets []*Backfill
 	if m.sink == nil {
 		return nil
 	}
-	m.raiseExpectedOffsets(m.sink)
+	m.recordAckedEndOffsets(m.sink)
 	for _, one := range outlets {
 		if one.sink != nil {
-			m.raiseExpectedOffsets(one.sink)
+			m.recordAckedEndOffsets(one.sink)
 		}
 	}
-	return m.saveExpectedState(ctx)
+	return m.saveTopicIDsAndOffsets(ctx)
 }
 
-// raiseExpectedOffsets advances the last known end offset of each partition to include the records
+// recordAckedEndOffsets advances the last known end offset of each partition to include the records
 // that Kafka has acknowledged to the producer. If Kafka later reports a lower end offset, it has
 // lost messages.
-func (m *topicMonitor) raiseExpectedOffsets(producer sink.Sink) {
+func (m *topicMonitor) recordAckedEndOffsets(producer sink.Sink) {
 	for _, t := range producer.AckedEndOffsets() {
 		was := m.known[t.Name]
 		ends := slices.Clone(was.Ends)
@@ -251,8 +251,8 @@ func (m *topicMonitor) raiseExpectedOffsets(producer sink.Sink) {
 	}
 }
 
-// saveExpectedState stores the expected state of the topics, and the topic of each table.
-func (m *topicMonitor) saveExpectedState(ctx context.Context) error {
+// saveTopicIDsAndOffsets stores the expected state of the topics, and the topic of each table.
+func (m *topicMonitor) saveTopicIDsAndOffsets(ctx context.Context) error {
 	entries := make([]string, 0, len(m.known))
 	for _, name := range slices.Sorted(maps.Keys(m.known)) {
 		entries = append(entries, formatTopic(m.known[name]))
@@ -261,7 +261,7 @@ func (m *topicMonitor) saveExpectedState(ctx context.Context) error {
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		entries = append(entries, routePrefix+routes[table]+" "+table)
 	}
-	entries = append(entries, CapturedTableEntries(m.stored)...)
+	entries = append(entries, FilterByCapturedTablePrefix(m.stored)...)
 	if slices.Equal(entries, m.stored) {
 		return nil
 	}
@@ -300,10 +300,10 @@ func describeMessageLoss(was, is sink.Topic) (to source.Position, cause string) 
 // some during an upgrade, report no topic IDs.
 func wasRecreated(was, is sink.Topic) bool { return was.ID != "" && is.ID != "" && was.ID != is.ID }
 
-// expectedStateAfterLoss returns the topic ID and end offsets that the next check compares against.
+// mergeTopicIDAndOffsets returns the topic ID and end offsets that the next check compares against.
 // They are the current ones (is), with the previous ones (was) filling in what Kafka did not
 // report.
-func expectedStateAfterLoss(was, is sink.Topic) sink.Topic {
+func mergeTopicIDAndOffsets(was, is sink.Topic) sink.Topic {
 	if wasRecreated(was, is) {
 		was = sink.Topic{}
 	}

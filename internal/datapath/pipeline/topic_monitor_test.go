@@ -216,7 +216,7 @@ func TestTopicMonitor_RecordsMissedChangesIfTableGetsAnotherTopic(t *testing.T) 
 
 // A store for a table that other stores only join gives that table a topic. The other stores have
 // missed nothing, and need no pass.
-func TestTopicMonitor_NewTopicOfJoinedTableDoesNotReconcileStores(t *testing.T) {
+func TestTopicMonitor_TableWithNewTopicIsMarkedOnlyForBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTopicLossFixture(&crash{mode: killing, at: "nowhere"})
 		w.stores = &slowLookups{} // it takes every gap that it is told of
@@ -231,7 +231,7 @@ func TestTopicMonitor_NewTopicOfJoinedTableDoesNotReconcileStores(t *testing.T) 
 }
 
 // The run that detects a loss is crashed at each of its calls to the cluster.
-func TestTopicMonitor_CrashDoesNotHideLoss(t *testing.T) {
+func TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash(t *testing.T) {
 	for _, m := range []crashMode{failing, ending, killing} {
 		for _, point := range []string{"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after"} {
 			synctest.Test(t, func(t *testing.T) {
@@ -254,8 +254,8 @@ func TestTopicMonitor_CrashDoesNotHideLoss(t *testing.T) {
 	}
 }
 
-func TestTopicMonitor_CrashTestFailsWithInjectedOrderingBug(t *testing.T) {
-	out := patch.AssertTestsFail(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_CrashDoesNotHideLoss")
+func TestTopicMonitor_SuiteCatchesMutantThatSavesTopicIDTooEarly(t *testing.T) {
+	out := patch.AssertTestsFail(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_DetectsRecreatedTopicDespitePipelineCrash")
 	if !strings.Contains(out, "want one of the topic that was recreated") {
 		t.Errorf("got\n%s\nwant the test to miss the gap", out)
 	}

@@ -16,10 +16,10 @@ import (
 // relatedRowRules are the rules under which a change to one row also counts as a change to related
 // rows in other tables.
 type relatedRowRules interface {
-	HasRelatedRowRules() bool
-	RelatedTables(table string) []string
-	PublishesOnlyRelatedRows(table string) bool
-	CombineRelatedRowQueries(l *route.RelatedRowQuerySet) []route.RelatedRowQuery
+	HasFanOutRules() bool
+	TablesRepublishedByChangeTo(table string) []string
+	IsUnpublishedTable(table string) bool
+	CombineFanOutQueries(l *route.FanOutQuerySet) []route.FanOutQuery
 }
 
 // relatedRowQueue implements the touches setting, by which a changed row republishes rows of
@@ -28,16 +28,16 @@ type relatedRowRules interface {
 // before the position is committed, so a crash cannot lose them. Queueing per checkpoint rather
 // than per batch saves work, because many changes select the same rows.
 type relatedRowQueue struct {
-	queueBackfill func(context.Context, route.RelatedRowQuery) error
+	queueBackfill func(context.Context, route.FanOutQuery) error
 	lease         *runLease
 	log           *slog.Logger
 	failed        wait.ErrorDeduper // deduplicates errors of queueBackfill; used only by flush
 
 	mu         sync.Mutex
-	conditions route.RelatedRowQuerySet
+	conditions route.FanOutQuerySet
 }
 
-func (t *relatedRowQueue) add(queries *route.RelatedRowQuerySet) {
+func (t *relatedRowQueue) add(queries *route.FanOutQuerySet) {
 	if queries.Empty() {
 		return
 	}
@@ -54,7 +54,7 @@ func (t *relatedRowQueue) add(queries *route.RelatedRowQuerySet) {
 func (t *relatedRowQueue) queueBackfills(ctx context.Context, checkpoint source.Position) error {
 	t.mu.Lock()
 	taken := t.conditions
-	t.conditions = route.RelatedRowQuerySet{}
+	t.conditions = route.FanOutQuerySet{}
 	t.mu.Unlock()
 	if taken.Empty() {
 		return nil
@@ -63,20 +63,20 @@ func (t *relatedRowQueue) queueBackfills(ctx context.Context, checkpoint source.
 	// After a Fault, such as an unresponsive node, queue no further backfills: each attempt would
 	// take just as long to fail.
 	var refused *kafkasync.Fault
-	for _, l := range t.lease.router.CombineRelatedRowQueries(&taken) {
+	for _, l := range t.lease.router.CombineFanOutQueries(&taken) {
 		if t.queueBackfill != nil && refused == nil {
 			err := t.queueBackfill(ctx, l)
 			if err == nil {
 				continue
 			}
 			errors.As(err, &refused)
-			if t.failed.Is(err) && ctx.Err() == nil { // it may fail again with each checkpoint
+			if t.failed.IsNewError(err) && ctx.Err() == nil { // it may fail again with each checkpoint
 				t.log.WarnContext(ctx, "cannot queue a backfill of the related rows (touches setting); "+
 					"recording a gap (missed changes) for the whole related table",
 					"table", l.Table, "err", err)
 			}
 		}
-		tables := t.lease.router.RelatedTables(l.Table)
+		tables := t.lease.router.TablesRepublishedByChangeTo(l.Table)
 		if !l.Through {
 			tables = append(tables, l.Table)
 		}
@@ -117,7 +117,7 @@ func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Cove
 	defer l.mu.Unlock()
 	if len(gaps) > 0 {
 		var err error
-		if gaps, err = l.dependents.Gaps(ctx, l.CapturedTables(), gaps); err != nil {
+		if gaps, err = l.dependents.HandleMissedChanges(ctx, l.CapturedTables(), gaps); err != nil {
 			return err
 		}
 	}
@@ -140,13 +140,13 @@ func isTableCaptured(covered []source.Coverage, table string) bool {
 }
 
 func (l *runLease) saveTablesAndMissedChanges(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	if !l.router.HasRelatedRowRules() {
+	if !l.router.HasFanOutRules() {
 		return l.Lease.SaveCapturedTables(ctx, covered, gaps)
 	}
 	var all []source.Gap
 	add := func(g source.Gap) {
 		known := slices.ContainsFunc(all, func(other source.Gap) bool { return other.Table == g.Table && other.From == g.From && other.To == g.To })
-		if !known && !l.router.PublishesOnlyRelatedRows(g.Table) {
+		if !known && !l.router.IsUnpublishedTable(g.Table) {
 			all = append(all, g)
 		}
 	}
@@ -159,7 +159,7 @@ func (l *runLease) saveTablesAndMissedChanges(ctx context.Context, covered []sou
 		if g.Cause == source.Existing {
 			continue
 		}
-		for _, table := range l.router.RelatedTables(g.Table) {
+		for _, table := range l.router.TablesRepublishedByChangeTo(g.Table) {
 			if isTableCaptured(covered, table) {
 				add(source.Gap{
 					Table: table, From: g.From, To: g.To, Cause: "changes to the related table " + g.Table + " were missed (touches)",

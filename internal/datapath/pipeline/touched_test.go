@@ -24,26 +24,26 @@ type touchingRouter struct{ router }
 
 func (r touchingRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if c.New != nil {
-		buf.TouchQueries.Add(route.RelatedRowQuery{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
+		buf.TouchQueries.Add(route.FanOutQuery{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
 	}
 	return r.router.Append(dst, buf, c)
 }
 
-func (touchingRouter) HasRelatedRowRules() bool             { return true }
-func (touchingRouter) PublishesOnlyRelatedRows(string) bool { return false }
+func (touchingRouter) HasFanOutRules() bool           { return true }
+func (touchingRouter) IsUnpublishedTable(string) bool { return false }
 
-func (touchingRouter) RelatedTables(table string) []string {
+func (touchingRouter) TablesRepublishedByChangeTo(table string) []string {
 	if table == sourcetest.Items {
 		return []string{sourcetest.Lines}
 	}
 	return nil
 }
 
-func (touchingRouter) CombineRelatedRowQueries(l *route.RelatedRowQuerySet) []route.RelatedRowQuery {
-	return new(route.Router).CombineRelatedRowQueries(l)
+func (touchingRouter) CombineFanOutQueries(l *route.FanOutQuerySet) []route.FanOutQuery {
+	return new(route.Router).CombineFanOutQueries(l)
 }
 
-func TestRelatedRows_BackfillIsQueuedBeforePositionIsCommitted(t *testing.T) {
+func TestCheckpoint_FirstQueuesRepublishingOfRowsRelatedToChangedRows(t *testing.T) {
 	for name, refused := range map[string]error{"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -52,7 +52,7 @@ func TestRelatedRows_BackfillIsQueuedBeforePositionIsCommitted(t *testing.T) {
 				var stored []string
 				p, err := pipeline.New(pipeline.Config{
 					Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger(),
-					QueueTouchQuery: func(_ context.Context, l route.RelatedRowQuery) error {
+					QueueTouchQuery: func(_ context.Context, l route.FanOutQuery) error {
 						if refused == nil {
 							stored = append(stored, l.Table+" "+l.Where)
 						}
@@ -104,7 +104,7 @@ func (l gapSource) Open(ctx context.Context, from source.Position, memory source
 	return l.Memory.Open(ctx, from, memory)
 }
 
-func TestRelatedRows_MissedChangesAreAlsoRecordedForRelatedTables(t *testing.T) {
+func TestMissedChanges_PropagateToTablesThatChangedTableRepublishes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
@@ -132,19 +132,19 @@ func TestRelatedRows_MissedChangesAreAlsoRecordedForRelatedTables(t *testing.T) 
 type manyTouches struct{ touchingRouter }
 
 func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	buf.TouchQueries.Add(route.RelatedRowQuery{Table: sourcetest.Items, Where: "(id = 1)"})
+	buf.TouchQueries.Add(route.FanOutQuery{Table: sourcetest.Items, Where: "(id = 1)"})
 	return r.touchingRouter.Append(dst, buf, c)
 }
 
 // Each request would wait for an unresponsive node again.
-func TestRelatedRows_NoMoreBackfillsAreQueuedAfterNodeDoesNotAnswer(t *testing.T) {
+func TestCheckpoint_StopsQueueingBackfillsOnceClusterNodeIsUnresponsive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
 		asked := 0
 		p, err := pipeline.New(pipeline.Config{
 			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: manyTouches{}, Logger: discardLogger(),
-			QueueTouchQuery: func(context.Context, route.RelatedRowQuery) error {
+			QueueTouchQuery: func(context.Context, route.FanOutQuery) error {
 				asked++
 				return &kafkasync.Fault{Class: kafkasync.Wait, What: "node b does not answer"}
 			},

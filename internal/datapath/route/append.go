@@ -20,7 +20,7 @@ import (
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
 // returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table.
 func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	p, err := buf.messagePlanFor(r, c.Table)
+	p, err := buf.messageLayoutFor(r, c.Table)
 	if err != nil {
 		return dst, err
 	}
@@ -34,7 +34,7 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 		}
 	}
 	if len(p.rule.Touches) > 0 {
-		if dst, err = p.appendRelatedRows(dst, buf, c); err != nil {
+		if dst, err = p.appendFanOutMessages(dst, buf, c); err != nil {
 			return dst[:before], err
 		}
 	}
@@ -42,7 +42,7 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 }
 
 // appendChangedRow appends the messages about the changed row itself.
-func (p *tableMessagePlan) appendChangedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change) (_ []kafkasync.Message, err error) {
+func (p *tableMessageLayout) appendChangedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change) (_ []kafkasync.Message, err error) {
 	before := len(dst)
 	switch c.Op {
 	case kafkasync.Created, kafkasync.Refreshed:
@@ -62,7 +62,7 @@ func (p *tableMessagePlan) appendChangedRow(dst []kafkasync.Message, buf *Buffer
 	default:
 		err = fmt.Errorf("a change to %s has the unknown operation %q", c.Table.Name, byte(c.Op))
 	}
-	if p.touched && err == nil && c.Op != kafkasync.Truncated {
+	if p.isFanOutTarget && err == nil && c.Op != kafkasync.Truncated {
 		for i := before; i < len(dst); i++ {
 			buf.recent.addIfNew(&dst[i])
 		}
@@ -72,7 +72,7 @@ func (p *tableMessagePlan) appendChangedRow(dst []kafkasync.Message, buf *Buffer
 
 // validateChange returns an error if a change lacks the rows that its operation requires, which
 // only a bug in the source can cause. Later code relies on the length of these rows.
-func (p *tableMessagePlan) validateChange(c *source.Change) error {
+func (p *tableMessageLayout) validateChange(c *source.Change) error {
 	columns := len(p.table.Columns)
 	hasNew, hasOld := len(c.New) == columns, len(c.Old) == columns
 	var ok bool
@@ -96,7 +96,7 @@ func (p *tableMessagePlan) validateChange(c *source.Change) error {
 // rowIdentityChanged reports whether an update changed an identity column, which makes the result a
 // different row. A column whose old or new value is missing from the WAL or binlog counts as
 // unchanged.
-func (p *tableMessagePlan) rowIdentityChanged(c *source.Change) bool {
+func (p *tableMessageLayout) rowIdentityChanged(c *source.Change) bool {
 	if c.Old == nil {
 		return false
 	}
@@ -112,7 +112,7 @@ func (p *tableMessagePlan) rowIdentityChanged(c *source.Change) bool {
 	return false
 }
 
-func (p *tableMessagePlan) appendDelete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+func (p *tableMessageLayout) appendDelete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	dst, err := p.appendRowMessage(dst, buf, c, kafkasync.Deleted, c.Old, nil)
 	if err != nil || !p.rule.Tombstones {
 		return dst, err
@@ -122,7 +122,7 @@ func (p *tableMessagePlan) appendDelete(dst []kafkasync.Message, buf *Buffer, c 
 	return append(dst, tombstone), nil
 }
 
-func (p *tableMessagePlan) appendTruncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) []kafkasync.Message {
+func (p *tableMessageLayout) appendTruncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) []kafkasync.Message {
 	if p.rule.Truncate == SkipTruncate {
 		return dst
 	}
@@ -137,7 +137,7 @@ func (p *tableMessagePlan) appendTruncate(dst []kafkasync.Message, buf *Buffer, 
 
 // appendRowMessage appends the message of one row. Columns that are absent in row are taken from
 // fallback.
-func (p *tableMessagePlan) appendRowMessage(dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, fallback []source.Value) ([]kafkasync.Message, error) {
+func (p *tableMessageLayout) appendRowMessage(dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, fallback []source.Value) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
 	if err := p.appendKey(buf, row, fallback); err != nil {
 		return dst, err
@@ -154,7 +154,7 @@ func (p *tableMessagePlan) appendRowMessage(dst []kafkasync.Message, buf *Buffer
 }
 
 // appendPayload appends the payload, omitting the columns that are missing from the WAL or binlog.
-func (p *tableMessagePlan) appendPayload(buf *Buffer, row, fallback []source.Value) error {
+func (p *tableMessageLayout) appendPayload(buf *Buffer, row, fallback []source.Value) error {
 	if p.encoder != nil {
 		return p.appendSchemaEncodedPayload(buf, row, fallback)
 	}
@@ -193,40 +193,40 @@ func columnValueOrFallback(column int, row, fallback []source.Value) *source.Val
 // A Buffer is not safe for concurrent use.
 type Buffer struct {
 	bytes []byte
-	last  *tableMessagePlan            // cached, because consecutive rows are mostly from one table
-	plans map[string]*tableMessagePlan // by table name; a schema change replaces the plan
+	last  *tableMessageLayout            // cached, because consecutive rows are mostly from one table
+	plans map[string]*tableMessageLayout // by table name; a schema change replaces the plan
 
 	recent rowsSentInTransaction
 	// TouchQueries holds the queries for related rows (see Touch) that were collected since the
 	// last Reset.
-	TouchQueries RelatedRowQuerySet
+	TouchQueries FanOutQuerySet
 }
 
 // Reset lets the Buffer reuse the bytes of all messages.
-func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], RelatedRowQuerySet{} }
+func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], FanOutQuerySet{} }
 
 // bytesFrom returns the bytes from offset at to the end. Their capacity is clipped, so that
 // appending to them cannot overwrite the next message. When b.bytes grows, earlier messages keep
 // the old array alive.
 func (b *Buffer) bytesFrom(at int) []byte { return b.bytes[at:len(b.bytes):len(b.bytes)] }
 
-// messagePlanFor returns the cached message layout of a table, and builds the layout if the table
+// messageLayoutFor returns the cached message layout of a table, and builds the layout if the table
 // or its schema is new.
-func (b *Buffer) messagePlanFor(r *Router, table *source.Table) (*tableMessagePlan, error) {
+func (b *Buffer) messageLayoutFor(r *Router, table *source.Table) (*tableMessageLayout, error) {
 	if p := b.last; p != nil && p.table == table && p.router == r {
 		return p, nil
 	}
 	p := b.plans[table.Name]
 	if p == nil || p.table != table || p.router != r {
 		var err error
-		if p, err = r.newMessagePlan(table); err != nil {
+		if p, err = r.newMessageLayout(table); err != nil {
 			return nil, err
 		}
 		if b.plans == nil {
-			b.plans = map[string]*tableMessagePlan{}
+			b.plans = map[string]*tableMessageLayout{}
 		}
 		b.plans[table.Name] = p
-		if p.touched || len(p.rule.Touches) > 0 {
+		if p.isFanOutTarget || len(p.rule.Touches) > 0 {
 			r.outdated.Store(true) // the table may have been altered
 		}
 	}

@@ -129,7 +129,7 @@ func TestBuffer_AppendingToOneMessageDoesNotOverwriteTheNext(t *testing.T) {
 	}
 }
 
-func TestAppend_EmptyKeyIsNotNil(t *testing.T) {
+func TestRouter_EmptyStringPrimaryKeyGivesEmptyButNonNilMessageKey(t *testing.T) {
 	var buf route.Buffer // a new buffer, with no memory allocated
 	empty := source.Value{Kind: source.Text}
 	msgs, err := router(t, route.Rule{Match: "public.*"}).Append(nil, &buf, created(table("a", "id", "id"), empty))
@@ -141,7 +141,7 @@ func TestAppend_EmptyKeyIsNotNil(t *testing.T) {
 	}
 }
 
-func TestAppend_UsesNewColumnsAfterSchemaChange(t *testing.T) {
+func TestRouter_BuildsMessagesFromNewColumnsAfterSchemaChange(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*", Payload: column("id", "title")})
 	before := table("a", "id", "id", "title")
 	after := &source.Table{Name: "public.a", Columns: []string{"title", "id"}, PrimaryKey: []string{"title"}}
@@ -192,7 +192,7 @@ func TestRouter_IsSafeForConcurrentUse(t *testing.T) {
 				if _, err := r.Append(nil, &buf, created(one, number("1"))); err != nil {
 					t.Error(err)
 				}
-				if _, err := r.Columns(one.Name, one.Columns, one.PrimaryKey); err != nil {
+				if _, err := r.WantedColumns(one.Name, one.Columns, one.PrimaryKey); err != nil {
 					t.Error(err)
 				}
 				if _, err := r.Topics([]string{one.Name}); err != nil {

@@ -40,7 +40,7 @@ func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (values []source.Value, err error) {
 	values = b.Row(len(kinds))
 	if len(kinds) == 1 {
-		values[0], err = r.parseKeyValue(b, key, kinds[0])
+		values[0], err = r.parseKeyColumn(b, key, kinds[0])
 		return values, err
 	}
 	rest, open := key, "["
@@ -53,7 +53,7 @@ func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (val
 		if open = ","; !ok || i == len(kinds)-1 && rest != "]" {
 			return nil, fmt.Errorf("the key must be a JSON array of %d values", len(kinds))
 		}
-		if values[i], err = r.parseKeyValue(b, part, kind); err != nil {
+		if values[i], err = r.parseKeyColumn(b, part, kind); err != nil {
 			return nil, err
 		}
 	}
@@ -87,8 +87,8 @@ func cutJSONArrayElement(text string) (element, rest string, ok bool) {
 	return "", "", false
 }
 
-// parseKeyValue is the inverse of appendUnquoted.
-func (r *Router) parseKeyValue(b *source.Batch, text string, kind source.Kind) (source.Value, error) {
+// parseKeyColumn is the inverse of appendUnquoted.
+func (r *Router) parseKeyColumn(b *source.Batch, text string, kind source.Kind) (source.Value, error) {
 	v := source.Value{Kind: kind, Bytes: b.CopyToArena([]byte(text))}
 	if kind != source.Binary {
 		var scratch [64]byte

@@ -155,7 +155,7 @@ func isNumber(b []byte) bool {
 
 // appendKey appends the message key of a row: a single column as a bare value, and several as a
 // JSON array.
-func (p *tableMessagePlan) appendKey(buf *Buffer, row, fallback []source.Value) error {
+func (p *tableMessageLayout) appendKey(buf *Buffer, row, fallback []source.Value) error {
 	if p.keyTexts != nil {
 		return p.appendKeyFromTemplate(buf, row, fallback)
 	}
@@ -190,7 +190,7 @@ func (p *tableMessagePlan) appendKey(buf *Buffer, row, fallback []source.Value) 
 
 // keyColumnValue returns the value of a key column, or a fault if it is absent or NULL. A key is
 // never guessed, because the row might be published under another row's key.
-func (p *tableMessagePlan) keyColumnValue(column int, row, fallback []source.Value) (*source.Value, error) {
+func (p *tableMessageLayout) keyColumnValue(column int, row, fallback []source.Value) (*source.Value, error) {
 	v := columnValueOrFallback(column, row, fallback)
 	switch v.Kind {
 	case source.Absent:
@@ -234,7 +234,7 @@ func appendUnquoted(dst []byte, v *source.Value, enc Encoding) (out []byte, prob
 // unusableKeyError returns the error for an unusable key column, which stops the pipeline. The
 // suggested remedy is to change the rule, because altering the table would not help the rows that
 // are already in the WAL or binlog.
-func (p *tableMessagePlan) unusableKeyError(column int, what, want string) error {
+func (p *tableMessageLayout) unusableKeyError(column int, what, want string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("%s key column %q of a changed row of %s", what, p.table.Columns[column], p.table.Name),
@@ -245,7 +245,7 @@ func (p *tableMessagePlan) unusableKeyError(column int, what, want string) error
 
 // unencodableValueError returns the error for a value that cannot be encoded, which stops the
 // pipeline. The error omits the value, which may contain anything.
-func (p *tableMessagePlan) unencodableValueError(column int, problem string) error {
+func (p *tableMessageLayout) unencodableValueError(column int, problem string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("column %q of a changed row of %s contains %s", p.table.Columns[column], p.table.Name, problem),

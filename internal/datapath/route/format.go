@@ -32,9 +32,9 @@ const (
 	SubjectTopicRecord = "topic_record"
 )
 
-// Payload describes the fields in the Kafka record values of a table that is published as Avro,
-// Protobuf or JSON Schema. The schema is generated from this description.
-type Payload struct {
+// PayloadLayout describes the fields in the Kafka record values of a table that is published as
+// Avro, Protobuf or JSON Schema. The schema is generated from this description.
+type PayloadLayout struct {
 	Format                 Format
 	Encoding               Encoding
 	Pipeline, Table, Topic string
@@ -52,33 +52,33 @@ type Encoder interface {
 // SetSchemaEncoderFactory sets the function that returns the encoder for a payload. Append calls
 // the function at the first change of a table whose rule has a Format, and after each schema
 // change. The function may block on a schema registry.
-func (r *Router) SetSchemaEncoderFactory(encoderOf func(Payload) (Encoder, error)) {
+func (r *Router) SetSchemaEncoderFactory(encoderOf func(PayloadLayout) (Encoder, error)) {
 	r.encoderOf.Store(&encoderOf)
 }
 
-// HasSchemaFormat reports whether the messages of a table have a Format.
-func (r *Router) HasSchemaFormat(table string) bool {
+// UsesSchemaRegistry reports whether the messages of a table have a Format.
+func (r *Router) UsesSchemaRegistry(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Format.Name != ""
 }
 
-// PayloadOf returns the payload of a captured table, given its current description.
-func (r *Router) PayloadOf(table string, now source.Description) (Payload, error) {
+// PayloadLayoutOf returns the payload of a captured table, given its current description.
+func (r *Router) PayloadLayoutOf(table string, now source.Description) (PayloadLayout, error) {
 	rule := r.findRule(table)
 	if rule == nil {
-		return Payload{}, fmt.Errorf("describing the payload of %s: no table rule matches the table", table)
+		return PayloadLayout{}, fmt.Errorf("describing the payload of %s: no table rule matches the table", table)
 	}
 	_, columns, err := rule.chooseKeyAndPayload(table, now.Columns, now.PrimaryKey)
 	if err != nil {
-		return Payload{}, err
+		return PayloadLayout{}, err
 	}
 	topic, err := r.topicName(table, rule)
-	return r.payloadOf(table, rule, topic, columns, now.Types), err
+	return r.newPayloadLayout(table, rule, topic, columns, now.Types), err
 }
 
-func (r *Router) payloadOf(table string, rule *rule, topic string, columns []Column, types map[string]source.Type) Payload {
-	result := Payload{Format: rule.Format, Encoding: r.enc, Pipeline: r.pipeline, Table: table, Topic: topic}
-	result.Event, _, _ = strings.Cut(r.keyFormatLiterals(table, rule)[0], "#")
+func (r *Router) newPayloadLayout(table string, rule *rule, topic string, columns []Column, types map[string]source.Type) PayloadLayout {
+	result := PayloadLayout{Format: rule.Format, Encoding: r.enc, Pipeline: r.pipeline, Table: table, Topic: topic}
+	result.Event, _, _ = strings.Cut(r.splitKeyTemplateAtColumns(table, rule)[0], "#")
 	for _, c := range columns {
 		result.Names, result.Types = append(result.Names, c.Name), append(result.Types, types[c.Source])
 	}
@@ -86,7 +86,7 @@ func (r *Router) payloadOf(table string, rule *rule, topic string, columns []Col
 }
 
 // initEncoder creates the table's Avro, Protobuf or JSON Schema encoder, if its rule has a Format.
-func (p *tableMessagePlan) initEncoder(columns []Column, types map[string]source.Type) (err error) {
+func (p *tableMessageLayout) initEncoder(columns []Column, types map[string]source.Type) (err error) {
 	if p.rule.Format.Name == "" {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (p *tableMessagePlan) initEncoder(columns []Column, types map[string]source
 	if encoderOf == nil {
 		return fmt.Errorf("preparing messages for table %s: the table rule sets format, but no schema registry is configured", p.table.Name)
 	}
-	if p.encoder, err = (*encoderOf)(p.router.payloadOf(p.table.Name, p.rule, p.blank.Topic, columns, types)); err != nil {
+	if p.encoder, err = (*encoderOf)(p.router.newPayloadLayout(p.table.Name, p.rule, p.blank.Topic, columns, types)); err != nil {
 		return err
 	}
 	p.values = slices.Repeat([]source.Value{{Kind: source.Null}}, len(columns))
@@ -103,7 +103,7 @@ func (p *tableMessagePlan) initEncoder(columns []Column, types map[string]source
 }
 
 // appendSchemaEncodedPayload appends the payload in the Format of the rule.
-func (p *tableMessagePlan) appendSchemaEncodedPayload(buf *Buffer, row, fallback []source.Value) error {
+func (p *tableMessageLayout) appendSchemaEncodedPayload(buf *Buffer, row, fallback []source.Value) error {
 	for i := range p.payload {
 		p.values[i] = *columnValueOrFallback(p.payload[i].column, row, fallback)
 	}
@@ -146,9 +146,9 @@ func ColumnsInKeyTemplate(format string) ([]string, error) {
 	return columns, nil
 }
 
-// keyFormatLiterals returns the literal parts of a KeyFormat: before, between and after the
+// splitKeyTemplateAtColumns returns the literal parts of a KeyFormat: before, between and after the
 // columns.
-func (r *Router) keyFormatLiterals(table string, rule *rule) []string {
+func (r *Router) splitKeyTemplateAtColumns(table string, rule *rule) []string {
 	schema, name := source.SplitName(table)
 	var texts []string
 	rest := rule.KeyFormat
@@ -161,7 +161,7 @@ func (r *Router) keyFormatLiterals(table string, rule *rule) []string {
 }
 
 // appendKeyFromTemplate appends the key of a rule with a KeyFormat.
-func (p *tableMessagePlan) appendKeyFromTemplate(buf *Buffer, row, fallback []source.Value) error {
+func (p *tableMessageLayout) appendKeyFromTemplate(buf *Buffer, row, fallback []source.Value) error {
 	for n, i := range p.key {
 		v, err := p.keyColumnValue(i, row, fallback)
 		if err != nil {

@@ -2,8 +2,8 @@ package route
 
 import "slices"
 
-// HasDelayMessages implements source.DelaySelector.
-func (r *Router) HasDelayMessages(table string) bool {
+// HasDelayedRedelivery implements source.DelaySelector.
+func (r *Router) HasDelayedRedelivery(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Delay > 0
 }
@@ -21,7 +21,7 @@ func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 		needed = append(needed, c.Source)
 	}
 	for i := range rule.Touches {
-		needed = slices.Concat(needed, rule.Touches[i].columnsIdentifyingRelatedRows(), rule.Touches[i].Changed)
+		needed = slices.Concat(needed, rule.Touches[i].joinColumnsOfChangedRow(), rule.Touches[i].Changed)
 	}
 	return slices.DeleteFunc(slices.Clone(rule.Ignore), func(column string) bool { return slices.Contains(needed, column) })
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-func TestIgnoredColumns_ExcludesColumnsThatMessagesNeed(t *testing.T) {
+func TestIgnoredColumns_KeyPayloadAndJoinColumnsAreNeverIgnored(t *testing.T) {
 	ignore := []string{"id", "sku", "name", "category_id", "updated_at"}
 	r, err := route.New("shop", []route.Rule{
 		{Match: "public.categories"},

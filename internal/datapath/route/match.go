@@ -67,9 +67,9 @@ func ParseTablePattern(match string) (schema, table string, literal bool) {
 	return p.schema, p.table, p.isLiteral()
 }
 
-// TableName returns the full name of a table from the name that a user wrote, possibly with quotes:
-// public.Product for public."Product". It returns any other text unchanged.
-func TableName(userInput string) string {
+// UnquoteTableName returns the full name of a table from the name that a user wrote, possibly with
+// quotes: public.Product for public."Product". It returns any other text unchanged.
+func UnquoteTableName(userInput string) string {
 	schema, table, ok := source.ParseName(userInput)
 	if !ok {
 		return userInput

@@ -8,9 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// tableMessagePlan is a rule applied to one table: the parts of its messages that are the same for
-// every row.
-type tableMessagePlan struct {
+// tableMessageLayout is a rule applied to one table: the parts of its messages that are the same
+// for every row.
+type tableMessageLayout struct {
 	router *Router
 	rule   *rule
 	table  *source.Table
@@ -28,8 +28,8 @@ type tableMessagePlan struct {
 	values   []source.Value // of the payload, for the encoder
 	keyTexts []string       // nil unless the rule has a KeyFormat
 
-	touched bool       // a rule touches the table
-	touches *touchPlan // nil until the first change
+	isFanOutTarget bool        // a rule touches the table
+	fanOut         *fanOutPlan // nil until the first change
 }
 
 // field is one column of the payload.
@@ -38,11 +38,11 @@ type field struct {
 	column int
 }
 
-// Columns returns those of a table's columns that the source must decode: the columns of the
+// WantedColumns returns those of a table's columns that the source must decode: the columns of the
 // payload and the message key, and those that decide which rows of other tables a change
 // republishes. It returns a Fault that stops the pipeline if the table lacks one of them, has no
 // key, or would get an invalid topic name.
-func (r *Router) Columns(table string, available, primaryKey []string) ([]string, error) {
+func (r *Router) WantedColumns(table string, available, primaryKey []string) ([]string, error) {
 	rule := r.findRule(table)
 	if rule == nil {
 		return nil, fmt.Errorf("choosing columns of %s: no table rule matches the table", table)
@@ -57,11 +57,11 @@ func (r *Router) Columns(table string, available, primaryKey []string) ([]string
 	return rule.requiredColumns(key, payload), nil
 }
 
-// newMessagePlan returns the message layout of a table, and reserves the table's topic so that no
+// newMessageLayout returns the message layout of a table, and reserves the table's topic so that no
 // other table uses it by accident. It runs at the table's first change. Reserving the topic
 // earlier, in Columns, would be wrong, because a source also calls Columns for tables that never
 // have a change of their own, such as partitions.
-func (r *Router) newMessagePlan(table *source.Table) (*tableMessagePlan, error) {
+func (r *Router) newMessageLayout(table *source.Table) (*tableMessageLayout, error) {
 	rule := r.findRule(table.Name)
 	if rule == nil {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule matches the table", table.Name)
@@ -70,26 +70,26 @@ func (r *Router) newMessagePlan(table *source.Table) (*tableMessagePlan, error) 
 	if err != nil {
 		return nil, err
 	}
-	topic, err := r.claimTopicForChange(table.Name, rule)
+	topic, err := r.reserveTopicForChangedTable(table.Name, rule)
 	if err != nil {
 		return nil, err
 	}
-	p, types := r.buildMessagePlan(table, rule, topic, key, payload), map[string]source.Type{}
+	p, types := r.buildMessageLayout(table, rule, topic, key, payload), map[string]source.Type{}
 	for i, t := range table.Types {
 		types[table.Columns[i]] = t
 	}
 	return p, p.initEncoder(payload, types)
 }
 
-// buildMessagePlan returns the message layout of a table whose topic, key and payload are chosen.
-func (r *Router) buildMessagePlan(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessagePlan {
-	p := &tableMessagePlan{router: r, rule: rule, table: table, touched: r.isRelatedTable(table.Name)}
+// buildMessageLayout returns the message layout of a table whose topic, key and payload are chosen.
+func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic string, key []string, payload []Column) *tableMessageLayout {
+	p := &tableMessageLayout{router: r, rule: rule, table: table, isFanOutTarget: r.isFanOutTarget(table.Name)}
 	p.blank = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
 	for _, name := range key {
 		p.key = append(p.key, slices.Index(table.Columns, name))
 	}
 	if rule.KeyFormat != "" {
-		p.keyTexts = r.keyFormatLiterals(table.Name, rule)
+		p.keyTexts = r.splitKeyTemplateAtColumns(table.Name, rule)
 	}
 	p.identity = slices.Clone(p.key)
 	for _, c := range payload {
@@ -106,7 +106,7 @@ func (r *Router) buildMessagePlan(table *source.Table, rule *rule, topic string,
 // appendTruncatePayload appends the JSON value of the message that announces a TRUNCATE, such as
 // {"id":null}. It sets each payload field that identifies a row to null. If the payload has no key
 // column, it sets all fields to null.
-func (p *tableMessagePlan) appendTruncatePayload(dst []byte) []byte {
+func (p *tableMessageLayout) appendTruncatePayload(dst []byte) []byte {
 	isID := func(f field) bool { return slices.Contains(p.identity, f.column) }
 	all := !slices.ContainsFunc(p.payload, isID)
 	open := byte('{')

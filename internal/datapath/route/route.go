@@ -30,21 +30,21 @@ type Router struct {
 	// above.
 	outdated atomic.Bool
 
-	encoderOf atomic.Pointer[func(Payload) (Encoder, error)] // see SetSchemaEncoderFactory
+	encoderOf atomic.Pointer[func(PayloadLayout) (Encoder, error)] // see SetSchemaEncoderFactory
 
 	named map[string]claim // by topic, the claims of tables that a rule names without wildcards
 
 	mu      sync.Mutex
 	claims  map[string]claim // of the current run, by topic
-	covered func() []string  // see BeginRun; nil before it
+	covered func() []string  // see ResetTopicReservations; nil before it
 }
 
 // New returns the router of a pipeline. The rules must already have been validated by package
 // config. New fails if a table that a rule names without wildcards has an invalid or conflicting
 // topic. Columns and Topics check later whether the tables fit their rules.
 func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
-	r := &Router{pipeline: pipeline, enc: enc, rules: compileRules(rules), named: map[string]claim{}}
-	err := r.claimNamedTablesTopics()
+	r := &Router{pipeline: pipeline, enc: enc, rules: compileTableRulePatterns(rules), named: map[string]claim{}}
+	err := r.reserveTopicsOfNonWildcardRules()
 	r.claims = maps.Clone(r.named)
 	return r, err
 }
@@ -70,8 +70,9 @@ func (r *Router) AnyRuleMatches(table string) bool {
 	return ok || r.ruleForStoreOnlyTable(table) != nil || r.IsNoLongerNeededByStores(table)
 }
 
-// Refresh returns the interval at which all rows of a table are republished; 0: never.
-func (r *Router) Refresh(table string) time.Duration {
+// PeriodicBackfillInterval returns the interval at which all rows of a table are republished; 0:
+// never.
+func (r *Router) PeriodicBackfillInterval(table string) time.Duration {
 	if rule := r.findRule(table); rule != nil {
 		return rule.Refresh
 	}

@@ -70,7 +70,7 @@ type rule struct {
 	observedOnly bool
 }
 
-func compileRules(configured []Rule) []*rule {
+func compileTableRulePatterns(configured []Rule) []*rule {
 	rules := make([]*rule, len(configured))
 	for i, r := range configured {
 		r.Topic = cmp.Or(r.Topic, "{table}")
@@ -136,7 +136,7 @@ func (r *rule) requiredColumns(key []string, payload []Column) []string {
 	}
 	need(key...)
 	for i := range r.Touches {
-		need(r.Touches[i].columnsIdentifyingRelatedRows()...)
+		need(r.Touches[i].joinColumnsOfChangedRow()...)
 		need(r.Touches[i].Changed...)
 	}
 	return all
@@ -161,23 +161,23 @@ func (r *rule) checkColumnsExist(table string, columns, key []string, payload []
 	}
 }
 
-// DelayRule says that messages on the topics that match a pattern may be delivered a second time,
-// after Delay.
-type DelayRule struct {
+// RedeliveryRule says that messages on the topics that match a pattern may be delivered a second
+// time, after Delay.
+type RedeliveryRule struct {
 	Topics string // a glob: * matches any text, and ? one character
 	Delay  time.Duration
 }
 
-// DelayRules returns the topic pattern and the redelivery delay of each table rule that has such a
-// delay, whether or not a matching table exists yet. Every delayed message that these rules can
-// produce matches one of the results.
-func (r *Router) DelayRules() []DelayRule {
-	var all []DelayRule
+// RedeliveryRules returns the topic pattern and the redelivery delay of each table rule that has
+// such a delay, whether or not a matching table exists yet. Every delayed message that these rules
+// can produce matches one of the results.
+func (r *Router) RedeliveryRules() []RedeliveryRule {
+	var all []RedeliveryRule
 	for _, rule := range r.rules {
 		if rule.Skip || rule.Unpublished || rule.Delay == 0 {
 			continue
 		}
-		all = append(all, DelayRule{Topics: expandTemplate(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
+		all = append(all, RedeliveryRule{Topics: expandTemplate(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
 	}
 	return all
 }

@@ -62,7 +62,7 @@ func TestKey_DefaultsToPrimaryKey(t *testing.T) {
 	}
 }
 
-func TestColumns_ReturnsPayloadAndKey(t *testing.T) {
+func TestRouter_SelectsTableColumnsNeededForMessageKeyAndValue(t *testing.T) {
 	all := []string{"title", "line", "tenant", "sku"}
 	tests := []struct {
 		name    string
@@ -86,7 +86,7 @@ func TestColumns_ReturnsPayloadAndKey(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.rule.Match = "public.*"
-			got, err := router(t, tt.rule).Columns("public.lines", all, tt.primary)
+			got, err := router(t, tt.rule).WantedColumns("public.lines", all, tt.primary)
 			wantStop(t, err, tt.problem)
 			if !slices.Equal(got, tt.want) {
 				t.Errorf("got %v, want %v", got, tt.want)
@@ -96,7 +96,7 @@ func TestColumns_ReturnsPayloadAndKey(t *testing.T) {
 }
 
 func TestColumns_FailsForTableThatNoRuleMatches(t *testing.T) {
-	if _, err := router(t, route.Rule{Match: "public.a"}).Columns("public.b", []string{"id"}, []string{"id"}); err == nil {
+	if _, err := router(t, route.Rule{Match: "public.a"}).WantedColumns("public.b", []string{"id"}, []string{"id"}); err == nil {
 		t.Error("got no error")
 	}
 }

@@ -19,10 +19,10 @@ var (
 	stateTable = regexp.MustCompile(`^` + StateSchema + `\.store_[a-z0-9_]*_[0-9a-f]{8}_(fill|versions)$`)
 )
 
-// StoreStateTablePrefix returns the schema-qualified prefix of the names of the tables that hold a
-// store's bookkeeping for one target table. The prefix needs no quotes, and leaves 18 of a name's
-// 63 bytes for a suffix.
-func StoreStateTablePrefix(schema, table string) string {
+// BookkeepingTableNamePrefix returns the schema-qualified prefix of the names of the tables that
+// hold a store's bookkeeping for one target table. The prefix needs no quotes, and leaves 18 of a
+// name's 63 bytes for a suffix.
+func BookkeepingTableNamePrefix(schema, table string) string {
 	return fmt.Sprintf("%s.store_%.30s_%08x", StateSchema, notPlain.ReplaceAllString(strings.ToLower(table), "_"),
 		crc32.ChecksumIEEE([]byte(source.FullName(schema, table))))
 }

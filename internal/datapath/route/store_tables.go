@@ -15,29 +15,29 @@ import (
 // another.
 const DefaultDelay = 5 * time.Minute
 
-// StoreRule returns the default rule for publishing a table that a store needs, but that the config
-// file has no rule for. cluster is the cluster name from the config file. The rule's pattern is
-// *.*, so a pipeline must apply it only to the tables in StoreRequirements.Roots.
-func StoreRule(cluster string) Rule {
+// DefaultRuleForStoreTables returns the default rule for publishing a table that a store needs, but
+// that the config file has no rule for. cluster is the cluster name from the config file. The
+// rule's pattern is *.*, so a pipeline must apply it only to the tables in StoreRequirements.Roots.
+func DefaultRuleForStoreTables(cluster string) Rule {
 	return Rule{Match: "*.*", Topic: cluster + ".store.{schema}.{table}", Delay: DefaultDelay}
 }
 
-// StoreDelayRule returns the topic pattern and the redelivery delay of the tables that are
-// published only because a store needs them. It corresponds to StoreRule.
-func StoreDelayRule(cluster string) DelayRule {
-	return DelayRule{Topics: cluster + ".store.*", Delay: DefaultDelay}
+// RedeliveryRuleForStoreTables returns the topic pattern and the redelivery delay of the tables
+// that are published only because a store needs them. It corresponds to DefaultRuleForStoreTables.
+func RedeliveryRuleForStoreTables(cluster string) RedeliveryRule {
+	return RedeliveryRule{Topics: cluster + ".store.*", Delay: DefaultDelay}
 }
 
-// NewForStores returns a router for loading documents, which applies StoreRule to every table
-// without a configured rule.
-func NewForStores(cluster, pipeline string, rules []Rule, enc Encoding) (*Router, error) {
-	return New(pipeline, append(slices.Clip(rules), StoreRule(cluster)), enc)
+// NewWithCatchAllRule returns a router for loading documents, which applies
+// DefaultRuleForStoreTables to every table without a configured rule.
+func NewWithCatchAllRule(cluster, pipeline string, rules []Rule, enc Encoding) (*Router, error) {
+	return New(pipeline, append(slices.Clip(rules), DefaultRuleForStoreTables(cluster)), enc)
 }
 
-// Needs is what the stores require of a pipeline in addition to its configured rules. A configured
-// rule takes precedence: a table that it skips is not captured.
-type Needs struct {
-	Rule  Rule                    // for the Roots: see StoreRule
+// StoreRequirements is what the stores require of a pipeline in addition to its configured rules. A
+// configured rule takes precedence: a table that it skips is not captured.
+type StoreRequirements struct {
+	Rule  Rule                    // for the Roots: see DefaultRuleForStoreTables
 	Roots []string                // the tables that have a document for each row
 	Reads map[string]source.Reads // by table, the columns whose changes are followed
 	// Released are tables that were captured only for stores, and that no store needs any more.
@@ -50,7 +50,7 @@ type Needs struct {
 
 // needs holds the tables that stores require, with the compiled rules for those tables.
 type needs struct {
-	Needs
+	StoreRequirements
 
 	root, other *rule
 }
@@ -58,10 +58,10 @@ type needs struct {
 // SetTablesNeededByStores replaces the set of tables and columns that are captured for stores. Call
 // it only while the pipeline is stopped, because a running source caches which tables and columns
 // the router has selected.
-func (r *Router) SetTablesNeededByStores(n Needs) {
-	rules := compileRules([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
+func (r *Router) SetTablesNeededByStores(n StoreRequirements) {
+	rules := compileTableRulePatterns([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].observedOnly = true
-	r.needs.Store(&needs{Needs: n, root: rules[0], other: rules[1]})
+	r.needs.Store(&needs{StoreRequirements: n, root: rules[0], other: rules[1]})
 }
 
 // ruleForStoreOnlyTable returns the rule of a table that only stores need, or nil if no store needs
@@ -115,17 +115,18 @@ func (r *Router) IsCapturedOnlyForStores(table string) bool {
 	return rule != nil && rule.observedOnly
 }
 
-// KeyWriter builds an update message for a row from the row's key alone. The messages are addressed
-// to one consumer group, and other consumers skip them. It is not safe for concurrent use.
-type KeyWriter struct {
-	plan  *tableMessagePlan
+// UpdateMessageBuilder builds an update message for a row from the row's key alone. The messages
+// are addressed to one consumer group, and other consumers skip them. It is not safe for concurrent
+// use.
+type UpdateMessageBuilder struct {
+	plan  *tableMessageLayout
 	kinds []source.Kind // by key column, the kind for an integer; 0: keep the value's kind
 	row   []source.Value
 }
 
-// NewKeyWriter returns a builder of update messages for the rows of a table, addressed to the given
-// consumer group. In the payload of these messages, only the key columns have values.
-func (r *Router) NewKeyWriter(table string, definition source.Description, consumer string) (*KeyWriter, error) {
+// NewUpdateMessageBuilder returns a builder of update messages for the rows of a table, addressed
+// to the given consumer group. In the payload of these messages, only the key columns have values.
+func (r *Router) NewUpdateMessageBuilder(table string, definition source.Description, consumer string) (*UpdateMessageBuilder, error) {
 	rule := r.findRule(table)
 	if rule == nil || rule.Unpublished {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule publishes the table", table)
@@ -134,23 +135,23 @@ func (r *Router) NewKeyWriter(table string, definition source.Description, consu
 	if err != nil {
 		return nil, err
 	}
-	topic, err := r.topicWithoutClaiming(table, rule)
+	topic, err := r.topicNameWithoutReserving(table, rule)
 	if err != nil {
 		return nil, err
 	}
 	layout := &source.Table{Name: table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: definition.PrimaryKey}
-	w := &KeyWriter{plan: r.buildMessagePlan(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
+	w := &UpdateMessageBuilder{plan: r.buildMessageLayout(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
 	w.plan.blank.For = consumer
 	for _, name := range key {
-		w.kinds = append(w.kinds, integerKind(definition.Forms[name]))
+		w.kinds = append(w.kinds, valueKindIfIntegerColumn(definition.Forms[name]))
 	}
 	return w, w.plan.initEncoder(payload, definition.Types)
 }
 
-// Append appends an update message for the row with the given key. trigger is the change that makes
-// the message necessary, and supplies only the transaction's position, ID and commit time. Nothing
-// is appended if that transaction already has a message for the row.
-func (w *KeyWriter) Append(dst []kafkasync.Message, buf *Buffer, trigger *source.Change, key []source.Value) ([]kafkasync.Message, error) {
+// AppendUpdateForKey appends an update message for the row with the given key. trigger is the
+// change that makes the message necessary, and supplies only the transaction's position, ID and
+// commit time. Nothing is appended if that transaction already has a message for the row.
+func (w *UpdateMessageBuilder) AppendUpdateForKey(dst []kafkasync.Message, buf *Buffer, trigger *source.Change, key []source.Value) ([]kafkasync.Message, error) {
 	if len(key) != len(w.kinds) {
 		return dst, fmt.Errorf("a row key for %s has %d columns, but the table's key has %d columns", w.plan.table.Name, len(key), len(w.kinds))
 	}
@@ -183,8 +184,9 @@ func keyAndPayloadColumns(key []string, payload []Column) []string {
 	return columns
 }
 
-// integerKind returns the kind of the values of an integer column; 0 for any other column.
-func integerKind(columnFormat source.Form) source.Kind {
+// valueKindIfIntegerColumn returns the kind of the values of an integer column; 0 for any other
+// column.
+func valueKindIfIntegerColumn(columnFormat source.TextFormat) source.Kind {
 	switch columnFormat {
 	case source.FormInt:
 		return source.Int
@@ -195,18 +197,18 @@ func integerKind(columnFormat source.Form) source.Kind {
 	}
 }
 
-// AlreadyRepublishesRootRows reports whether the config file's fan-out rules make a store's query
+// FanOutRuleCoversJoin reports whether the config file's fan-out rules make a store's query
 // for affected documents (l) unnecessary. That is so if a change to table already republishes every
 // row of root that l would find. root is the table that has one document per row, and key holds its
 // key columns.
-func (r *Router) AlreadyRepublishesRootRows(table, root string, key []string, l *source.Lookup) bool {
+func (r *Router) FanOutRuleCoversJoin(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals
 	if l.Direct {
 		equals = key
 	}
 	return slices.ContainsFunc(written.Touches, func(t Touch) bool {
-		pairs := t.equalityColumnPairs()
+		pairs := t.equiJoinColumns()
 		if t.Table != root || len(equals) == 0 || len(pairs) != len(equals) {
 			return false
 		}
@@ -215,7 +217,7 @@ func (r *Router) AlreadyRepublishesRootRows(table, root string, key []string, l 
 				return false
 			}
 		}
-		compared := slices.Concat(t.Changed, t.columnsIdentifyingRelatedRows())
+		compared := slices.Concat(t.Changed, t.joinColumnsOfChangedRow())
 		uncompared := func(name string) bool { return !slices.Contains(compared, name) }
 		return len(t.Changed) == 0 || !l.Reads.All && !slices.ContainsFunc(l.Reads.Columns, uncompared)
 	})
@@ -225,10 +227,10 @@ func (r *Router) AlreadyRepublishesRootRows(table, root string, key []string, l 
 // category_id = $id. See Touch.Where.
 var equality = regexp.MustCompile("^[\"`]?([a-z0-9_]+)[\"`]? ?= ?\\$([a-z0-9_]+)$")
 
-// equalityColumnPairs returns the columns on which the changed table is joined to the republished
+// equiJoinColumns returns the columns on which the changed table is joined to the republished
 // table. For category_id = $id, that is {Name: category_id, Source: id}. It returns nil if the
 // condition contains anything other than such equalities.
-func (t *Touch) equalityColumnPairs() (pairs []Column) {
+func (t *Touch) equiJoinColumns() (pairs []Column) {
 	if t.Where == "" {
 		return t.Columns
 	}

@@ -44,7 +44,7 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 		if rule == nil || rule.Unpublished {
 			continue
 		}
-		name, err := r.claimTopic(claims, table, rule)
+		name, err := r.reserveTopicIn(claims, table, rule)
 		if err != nil {
 			problems = append(problems, err)
 			continue
@@ -72,24 +72,24 @@ type claim struct {
 	rule  *rule
 }
 
-// BeginRun must be called before each start of the pipeline. It forgets which table reserved which
-// topic before, because tables may have been renamed or dropped since, possibly while another node
-// ran the pipeline. capturedTables returns the currently captured tables, and may be called until
-// the next BeginRun.
-func (r *Router) BeginRun(capturedTables func() []string) {
+// ResetTopicReservations must be called before each start of the pipeline. It forgets which table
+// reserved which topic before, because tables may have been renamed or dropped since, possibly
+// while another node ran the pipeline. capturedTables returns the currently captured tables, and
+// may be called until the next ResetTopicReservations.
+func (r *Router) ResetTopicReservations(capturedTables func() []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.claims, r.covered = maps.Clone(r.named), capturedTables
 }
 
-// claimNamedTablesTopics claims the topics of all tables that rules name without wildcards, so that
-// a table that appears later cannot take one of them.
-func (r *Router) claimNamedTablesTopics() error {
+// reserveTopicsOfNonWildcardRules claims the topics of all tables that rules name without
+// wildcards, so that a table that appears later cannot take one of them.
+func (r *Router) reserveTopicsOfNonWildcardRules() error {
 	var problems []error
 	for _, rule := range r.rules {
 		// A rule has no effect on a table that an earlier rule matches.
 		if rule.match.isLiteral() && r.findRule(rule.match.name()) == rule {
-			_, err := r.claimTopic(r.named, rule.match.name(), rule)
+			_, err := r.reserveTopicIn(r.named, rule.match.name(), rule)
 			problems = append(problems, err)
 		}
 	}
@@ -105,7 +105,7 @@ func (r *Router) ClaimTopic(table string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, err := r.claimTopic(r.claims, table, rule)
+	_, err := r.reserveTopicIn(r.claims, table, rule)
 	return err
 }
 
@@ -117,13 +117,13 @@ func (r *Router) Release(removedTable string) {
 	maps.DeleteFunc(r.claims, func(_ string, c claim) bool { return c.table == removedTable && !c.rule.match.isLiteral() })
 }
 
-// claimTopicForChange claims and returns the topic of a table whose rows are being routed. Another
-// table's claim is a conflict only if both tables are currently captured. Otherwise they may be one
-// renamed table, whose earlier changes still arrive under the old name.
-func (r *Router) claimTopicForChange(table string, rule *rule) (string, error) {
+// reserveTopicForChangedTable claims and returns the topic of a table whose rows are being routed.
+// Another table's claim is a conflict only if both tables are currently captured. Otherwise they
+// may be one renamed table, whose earlier changes still arrive under the old name.
+func (r *Router) reserveTopicForChangedTable(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	topic, err := r.claimTopic(r.claims, table, rule)
+	topic, err := r.reserveTopicIn(r.claims, table, rule)
 	if err == nil || r.covered == nil {
 		return topic, err
 	}
@@ -134,25 +134,26 @@ func (r *Router) claimTopicForChange(table string, rule *rule) (string, error) {
 	return topic, nil
 }
 
-// topicWithoutClaiming returns the topic of a table whose rows are republished because another
+// topicNameWithoutReserving returns the topic of a table whose rows are republished because another
 // table has changed. It does not reserve the topic. Suppose that shop.products and public.products
 // both map to the topic products, and the source has excluded public.products for that reason.
 // Republishing rows of public.products must not take the topic away from shop.products.
-func (r *Router) topicWithoutClaiming(table string, rule *rule) (string, error) {
+func (r *Router) topicNameWithoutReserving(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	claims := maps.Clone(r.claims)
 	r.mu.Unlock()
-	return r.claimTopic(claims, table, rule)
+	return r.reserveTopicIn(claims, table, rule)
 }
 
-// Refused returns the tables that cannot be published because of their topic, each with the reason.
-// Usually an earlier table in the list maps to the same topic name; the name may also be invalid.
-// Refused reserves no topics, so a source can use it to exclude a table before its first change.
-func (r *Router) Refused(tables []string) map[string]error {
+// TablesWithUnusableTopic returns the tables that cannot be published because of their topic, each
+// with the reason. Usually an earlier table in the list maps to the same topic name; the name may
+// also be invalid. Refused reserves no topics, so a source can use it to exclude a table before its
+// first change.
+func (r *Router) TablesWithUnusableTopic(tables []string) map[string]error {
 	claims, refused := maps.Clone(r.named), map[string]error{}
 	for _, table := range tables {
 		if rule := r.findRule(table); rule != nil {
-			if _, err := r.claimTopic(claims, table, rule); err != nil {
+			if _, err := r.reserveTopicIn(claims, table, rule); err != nil {
 				refused[table] = err
 			}
 		}
@@ -160,9 +161,9 @@ func (r *Router) Refused(tables []string) map[string]error {
 	return refused
 }
 
-// claimTopic claims the topic of a table in claims and returns it. Tables may share a topic if
+// reserveTopicIn claims the topic of a table in claims and returns it. Tables may share a topic if
 // their rules say so, but not with tombstones, which would remove rows of the other table.
-func (r *Router) claimTopic(claims map[string]claim, table string, rule *rule) (string, error) {
+func (r *Router) reserveTopicIn(claims map[string]claim, table string, rule *rule) (string, error) {
 	if rule.Unpublished {
 		return "", nil
 	}

@@ -55,7 +55,7 @@ func TestTopics_ReportsAllProblemsAtOnce(t *testing.T) {
 func TestTopic_IsReservedForFirstTableThatClaimsIt(t *testing.T) {
 	r := router(t, route.Rule{Match: "c.x"}, route.Rule{Match: "c.y", Skip: true}, route.Rule{Match: "*.*"})
 	for _, tables := range [][]string{{"b.y", "a.x", "a.y", "c.x", "c.y"}, {"a.y", "a.x", "b.y", "c.x", "c.y"}} {
-		got := r.Refused(tables)
+		got := r.TablesWithUnusableTopic(tables)
 		if len(got) != 2 || got["a.x"] == nil || got[tables[2]] == nil && got["b.y"] == nil {
 			t.Errorf("got %v refused, want a.x, whose topic a rule gives to c.x by name, and the second of a.y and b.y", got)
 		}
@@ -65,7 +65,7 @@ func TestTopic_IsReservedForFirstTableThatClaimsIt(t *testing.T) {
 	}
 }
 
-func TestTopics_ListingReservesNoTopic(t *testing.T) {
+func TestTopics_ListingATablesTopicDoesNotKeepOtherTablesFromUsingIt(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	if _, err := r.Topics([]string{"shop.products"}); err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestTopic_WithTombstonesIsNotShared(t *testing.T) {
 	wantStop(t, err, what)
 }
 
-func TestNew_DetectsTopicConflictOfNamedTables(t *testing.T) {
+func TestNew_FailsIfTwoRulesWithoutWildcardsMapToSameTopic(t *testing.T) {
 	_, err := route.New("p", []route.Rule{{Match: "public.products"}, {Match: "shop.products"}}, route.Encoding{})
 	wantStop(t, err, "topic products would be shared by public.products and shop.products, but tables can share a topic only if both table rules name the topic explicitly")
 
@@ -139,9 +139,9 @@ func TestTopic_IsReservedForTableThatRuleNamesWithoutWildcard(t *testing.T) {
 
 // A source asks for the columns of partition leaves as well, whose rows arrive under the root's
 // name.
-func TestRouter_ChoosingColumnsDoesNotReserveTablesTopic(t *testing.T) {
+func TestRouter_AskingForATablesColumnsLeavesItsTopicFreeForOtherTables(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
-	if _, err := r.Columns("archive.events", []string{"id"}, []string{"id"}); err != nil {
+	if _, err := r.WantedColumns("archive.events", []string{"id"}, []string{"id"}); err != nil {
 		t.Fatal(err)
 	}
 	var buf route.Buffer
@@ -153,7 +153,7 @@ func TestRouter_ChoosingColumnsDoesNotReserveTablesTopic(t *testing.T) {
 func TestTopic_InvalidNameIsRejectedEarly(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
 	const what = `the topic of public.größe would be "größe", which is not a valid Kafka topic name`
-	_, err := r.Columns("public.größe", []string{"id"}, []string{"id"})
+	_, err := r.WantedColumns("public.größe", []string{"id"}, []string{"id"})
 	wantStop(t, err, what)
 	var buf route.Buffer
 	_, err = r.Append(nil, &buf, created(table("größe", "id", "id"), number("1")))
@@ -190,7 +190,7 @@ func TestTopic_FollowsARenamedTable(t *testing.T) {
 		}
 		return nil
 	}
-	r.BeginRun(func() []string { return covered })
+	r.ResetTopicReservations(func() []string { return covered })
 	for _, covered = range [][]string{{"public.products"}, {"archive.products"}} {
 		// Before and after the rename is noticed.
 		if err := routed("public.products", "archive.products", "public.products"); err != nil {
@@ -205,7 +205,7 @@ func TestBeginRun_FreesTopicsClaimedInEarlierRun(t *testing.T) {
 	r := router(t, route.Rule{Match: "shop.items"}, route.Rule{Match: "*.*"})
 	for _, table := range []string{"shop.orders", "archive.orders"} {
 		// The table was renamed while another node was the leader.
-		r.BeginRun(func() []string { return []string{table} })
+		r.ResetTopicReservations(func() []string { return []string{table} })
 		if err := r.ClaimTopic(table); err != nil {
 			t.Errorf("got %v, want %s to have its topic", err, table)
 		}

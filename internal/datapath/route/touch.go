@@ -27,16 +27,16 @@ type Touch struct {
 	Changed []string
 }
 
-// MaxTouches is the maximum number of fan-out entries in one table rule. Each entry republishes
+// MaxFanOutRules is the maximum number of fan-out entries in one table rule. Each entry republishes
 // rows of another table, so this also limits how many messages one change produces.
-const MaxTouches = 15
+const MaxFanOutRules = 15
 
 // reference matches a $column in Touch.Where.
 var reference = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 
-// columnsIdentifyingRelatedRows returns the columns of the changed row whose values select the rows
+// joinColumnsOfChangedRow returns the columns of the changed row whose values select the rows
 // to republish, such as a foreign key to the parent row.
-func (t *Touch) columnsIdentifyingRelatedRows() []string {
+func (t *Touch) joinColumnsOfChangedRow() []string {
 	var names []string
 	for _, c := range t.Columns {
 		names = append(names, c.Source)
@@ -48,9 +48,9 @@ func (t *Touch) columnsIdentifyingRelatedRows() []string {
 	return slices.Compact(names)
 }
 
-// ValidateRelatedRowRule returns what is wrong with a related-row rule (an entry of the touches
+// ValidateFanOutRule returns what is wrong with a related-row rule (an entry of the touches
 // setting), and the suggested remedy. Both are "" if t is valid.
-func ValidateRelatedRowRule(rules []Rule, t Touch) (what, fix string) {
+func ValidateFanOutRule(rules []Rule, t Touch) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
 		return fmt.Sprintf("%q is not the name of a table", t.Table), "write the table name as schema.table, as in public.products: {id: product_id}"
@@ -71,7 +71,7 @@ func ValidateRelatedRowRule(rules []Rule, t Touch) (what, fix string) {
 			fmt.Sprintf("write %[1]s without quotes, because values are quoted automatically; to use the value inside a string, "+
 				"concatenate it, as in path LIKE concat(%[1]s, '%%')", name)
 	}
-	r := &Router{rules: compileRules(rules)}
+	r := &Router{rules: compileTableRulePatterns(rules)}
 	touched := r.findRule(t.Table)
 	switch {
 	case touched == nil:
@@ -83,7 +83,7 @@ func ValidateRelatedRowRule(rules []Rule, t Touch) (what, fix string) {
 		return fmt.Sprintf("the rule for %s sets tombstones: true", t.Table),
 			"remove tombstones: true from that rule, because a message that the touches setting sends after a tombstone " +
 				"would bring the deleted key back"
-	case slices.Contains(r.RelatedTables(t.Table), t.Table):
+	case slices.Contains(r.TablesRepublishedByChangeTo(t.Table), t.Table):
 		return fmt.Sprintf("the touches settings form a cycle that leads from %s back to %[1]s", t.Table), "remove one of the touches " +
 			"entries in the cycle"
 	}
@@ -111,9 +111,9 @@ func findQuotedColumnRef(where string) string {
 	return ""
 }
 
-// RelatedTables returns the tables whose rows a change to table republishes through the touches
-// setting, directly or indirectly.
-func (r *Router) RelatedTables(table string) []string {
+// TablesRepublishedByChangeTo returns the tables whose rows a change to table republishes through
+// the touches setting, directly or indirectly.
+func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 	var all []string
 	for next := []string{table}; len(next) > 0; next = next[1:] {
 		rule := r.findRule(next[0])
@@ -129,22 +129,23 @@ func (r *Router) RelatedTables(table string) []string {
 	return all
 }
 
-// ReferenceColumns returns the columns of a table that say which rows of other tables a change
-// republishes, such as the foreign key to a parent row. It implements source.ReferenceSelector.
-func (r *Router) ReferenceColumns(table string) []string {
-	return r.columnsOfRelatedRowRules(table, (*Touch).columnsIdentifyingRelatedRows)
+// ColumnsReferencingParents returns the columns of a table that say which rows of other tables a
+// change republishes, such as the foreign key to a parent row. It implements
+// source.ReferenceSelector.
+func (r *Router) ColumnsReferencingParents(table string) []string {
+	return r.collectFanOutRuleColumns(table, (*Touch).joinColumnsOfChangedRow)
 }
 
 // ColumnsNeedingOldValue returns the columns that an update must change in order to republish rows
 // of other tables (Touch.Changed). Detecting such a change requires the old row in the WAL or
 // binlog.
 func (r *Router) ColumnsNeedingOldValue(table string) []string {
-	return r.columnsOfRelatedRowRules(table, func(t *Touch) []string { return t.Changed })
+	return r.collectFanOutRuleColumns(table, func(t *Touch) []string { return t.Changed })
 }
 
-// columnsOfRelatedRowRules calls columnsOf for each fan-out rule of a table, and returns all the
+// collectFanOutRuleColumns calls columnsOf for each fan-out rule of a table, and returns all the
 // resulting column names, sorted and without duplicates.
-func (r *Router) columnsOfRelatedRowRules(table string, columnsOf func(*Touch) []string) []string {
+func (r *Router) collectFanOutRuleColumns(table string, columnsOf func(*Touch) []string) []string {
 	rule := r.findRule(table)
 	if rule == nil {
 		return nil
@@ -157,9 +158,9 @@ func (r *Router) columnsOfRelatedRowRules(table string, columnsOf func(*Touch) [
 	return slices.Compact(names)
 }
 
-// RelatedRowConditions returns the where conditions with which rules select rows of a table to
+// FanOutWhereClauses returns the where conditions with which rules select rows of a table to
 // republish (see Touch). Each $column is replaced by NULL, so that 'kafkasync check' can run them.
-func (r *Router) RelatedRowConditions(table string) []string {
+func (r *Router) FanOutWhereClauses(table string) []string {
 	var all []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
@@ -171,37 +172,37 @@ func (r *Router) RelatedRowConditions(table string) []string {
 	return all
 }
 
-// PublishesOnlyRelatedRows reports whether the table has no messages of its own. Such a table is
+// IsUnpublishedTable reports whether the table has no messages of its own. Such a table is
 // captured only so that its changes republish rows of other tables, or documents of stores.
-func (r *Router) PublishesOnlyRelatedRows(table string) bool {
+func (r *Router) IsUnpublishedTable(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Unpublished
 }
 
-// HasRelatedRowRules reports whether any rule makes a change to one table republish rows of
+// HasFanOutRules reports whether any rule makes a change to one table republish rows of
 // another.
-func (r *Router) HasRelatedRowRules() bool {
+func (r *Router) HasFanOutRules() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
 }
 
-// isRelatedTable reports whether any rule republishes rows of the table when another table changes
+// isFanOutTarget reports whether any rule republishes rows of the table when another table changes
 // (the touches setting).
-func (r *Router) isRelatedTable(table string) bool {
+func (r *Router) isFanOutTarget(table string) bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool {
 		return slices.ContainsFunc(rule.Touches, func(t Touch) bool { return t.Table == table })
 	})
 }
 
-// RepublishesRows reports whether unchanged rows of a table are republished, either periodically
-// (refresh) or when a related row changes (touches).
-func (r *Router) RepublishesRows(table string) bool {
-	return r.Refresh(table) > 0 || r.isRelatedTable(table)
+// RepublishesUnchangedRows reports whether unchanged rows of a table are republished, either
+// periodically (refresh) or when a related row changes (touches).
+func (r *Router) RepublishesUnchangedRows(table string) bool {
+	return r.PeriodicBackfillInterval(table) > 0 || r.isFanOutTarget(table)
 }
 
-// TablesInRelatedRowRules returns the tables that take part in fan-out. These are the tables whose
-// rows are republished, and the tables whose changes trigger that. A rule with wildcards does not
-// name its triggering tables, so those are picked from candidates.
-func (r *Router) TablesInRelatedRowRules(candidates []string) []string {
+// FanOutSourceAndTargetTables returns the tables that take part in fan-out. These are the tables
+// whose rows are republished, and the tables whose changes trigger that. A rule with wildcards does
+// not name its triggering tables, so those are picked from candidates.
+func (r *Router) FanOutSourceAndTargetTables(candidates []string) []string {
 	var related []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
@@ -212,7 +213,7 @@ func (r *Router) TablesInRelatedRowRules(candidates []string) []string {
 		}
 	}
 	for _, table := range candidates {
-		if len(r.ReferenceColumns(table)) > 0 {
+		if len(r.ColumnsReferencingParents(table)) > 0 {
 			related = append(related, table)
 		}
 	}
@@ -220,10 +221,10 @@ func (r *Router) TablesInRelatedRowRules(candidates []string) []string {
 	return slices.Compact(related)
 }
 
-// CheckRelatedRowRules checks the fan-out rules, by which a change republishes rows of another
+// CheckFanOutRules checks the fan-out rules, by which a change republishes rows of another
 // table, against the current table definitions. It returns nil if there are no such rules.
-func (r *Router) CheckRelatedRowRules(described map[string]source.Description) []kafkasync.Finding {
-	if !r.HasRelatedRowRules() {
+func (r *Router) CheckFanOutRules(described map[string]source.Description) []kafkasync.Finding {
+	if !r.HasFanOutRules() {
 		return nil
 	}
 	var found []kafkasync.Finding
@@ -248,7 +249,7 @@ func (r *Router) CheckRelatedRowRules(described map[string]source.Description) [
 				continue
 			}
 			if own, known := described[rule.match.name()]; known && t.Where == "" {
-				if why, fix := r.whyRelatedRowNeedsQuery(t, own, parent); why != "" {
+				if why, fix := r.whyParentRowMustBeQueried(t, own, parent); why != "" {
 					report(kafkasync.SeverityOK, why+", so kafkasync must query the database for the related rows, "+
 						"which takes up to a second", fix,
 						"a change to %s also publishes the related rows of %s (touches)", rule.match.name(), t.Table)
@@ -262,10 +263,10 @@ func (r *Router) CheckRelatedRowRules(described map[string]source.Description) [
 	return found
 }
 
-// whyRelatedRowNeedsQuery returns why the parent of a changed row cannot be republished from the
+// whyParentRowMustBeQueried returns why the parent of a changed row cannot be republished from the
 // changed row's values alone, and must be read from the database. It also returns the suggested
 // remedy. Both are "" if no query is needed.
-func (r *Router) whyRelatedRowNeedsQuery(t *Touch, child, parent source.Description) (why, fix string) {
+func (r *Router) whyParentRowMustBeQueried(t *Touch, child, parent source.Description) (why, fix string) {
 	key, payload, err := r.findRule(t.Table).chooseKeyAndPayload(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
 		return "", "" // the check T03 reports this
@@ -279,7 +280,7 @@ func (r *Router) whyRelatedRowNeedsQuery(t *Touch, child, parent source.Descript
 			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",
 				name, t.Table), "if the changed table has a column with that value, map the two columns under touches, as in {id: product_id}"
 		}
-		if from := t.Columns[at].Source; !child.Forms[from].HasSameTextFormat(parent.Forms[name]) {
+		if from := t.Columns[at].Source; !child.Forms[from].PrintsValuesLike(parent.Forms[name]) {
 			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),
 				"use the same type for both columns; for text columns, use a deterministic (binary) collation"
 		}

@@ -8,15 +8,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// touchPlan says which rows of other tables a change to one table republishes.
-type touchPlan struct {
+// fanOutPlan says which rows of other tables a change to one table republishes.
+type fanOutPlan struct {
 	described *map[string]source.Description // the definitions that the plan is based on
-	all       []relatedRowPlan
+	all       []fanOutRulePlan
 }
 
-// relatedRowPlan is one fan-out rule, such as "a changed variant republishes its product", with the
+// fanOutRulePlan is one fan-out rule, such as "a changed variant republishes its product", with the
 // column names resolved to indexes in the changed table's rows.
-type relatedRowPlan struct {
+type fanOutRulePlan struct {
 	table     string
 	columns   []int // the changed row's columns that identify the touched rows
 	changed   []int // see Touch.Changed
@@ -27,21 +27,24 @@ type relatedRowPlan struct {
 	// These fields are set if the parent row can be republished from the changed row's values,
 	// without a query. direct is the message layout of the parent table, and cells says where each
 	// of its column values comes from.
-	direct *tableMessagePlan
-	cells  []cell
+	direct *tableMessageLayout
+	cells  []parentColumnSource
 	row    []source.Value
 }
 
-// cell says which column of the changed row supplies one column of the republished parent row.
-type cell struct {
+// parentColumnSource says which column of the changed row supplies one column of the republished
+// parent row.
+type parentColumnSource struct {
 	column int         // of the changed row
 	kind   source.Kind // the kind for an integer; 0: keep the value's kind
 }
 
-// Describe gives the router the definitions of the tables that take part in fan-out. The router
-// needs them to build a parent row's message from the changed child row. If a definition is
+// SetTableDefinitions gives the router the definitions of the tables that take part in fan-out. The
+// router needs them to build a parent row's message from the changed child row. If a definition is
 // missing, the parent rows are queried from the database instead.
-func (r *Router) Describe(tables map[string]source.Description) { r.described.Store(&tables) }
+func (r *Router) SetTableDefinitions(tables map[string]source.Description) {
+	r.described.Store(&tables)
+}
 
 // ReadAndClearSchemaChanged reports whether a table that takes part in fan-out may have been
 // altered since the last call, so that its definition must be fetched again. Call it before
@@ -49,43 +52,43 @@ func (r *Router) Describe(tables map[string]source.Description) { r.described.St
 // fetched definitions, and must be reported by the next call.
 func (r *Router) ReadAndClearSchemaChanged() bool { return r.outdated.Swap(false) }
 
-// AppendRelatedRows appends the messages for the rows that a change republishes in other tables,
+// AppendFanOutMessages appends the messages for the rows that a change republishes in other tables,
 // such as the changed row's parent. Unlike Append, it appends none for the changed row itself.
-func (r *Router) AppendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	p, err := buf.messagePlanFor(r, c.Table)
+func (r *Router) AppendFanOutMessages(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+	p, err := buf.messageLayoutFor(r, c.Table)
 	if err != nil {
 		return dst, err
 	}
 	if err := p.validateChange(c); err != nil {
 		return dst, err
 	}
-	return p.appendRelatedRows(dst, buf, c)
+	return p.appendFanOutMessages(dst, buf, c)
 }
 
-func (p *tableMessagePlan) appendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	if described := p.router.described.Load(); p.touches == nil || p.touches.described != described {
-		p.touches = p.planRelatedRows(described)
+func (p *tableMessageLayout) appendFanOutMessages(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+	if described := p.router.described.Load(); p.fanOut == nil || p.fanOut.described != described {
+		p.fanOut = p.resolveFanOutRuleColumns(described)
 	}
 	before := len(dst)
 	var err error
-	for i := range p.touches.all {
-		t := &p.touches.all[i]
+	for i := range p.fanOut.all {
+		t := &p.fanOut.all[i]
 		if len(t.changed) > 0 && c.Op == kafkasync.Updated && c.Old != nil && !c.Concealed && !anyColumnChanged(c, t.changed) && !anyColumnChanged(c, t.columns) {
 			continue
 		}
 		switch c.Op {
 		case kafkasync.Created, kafkasync.Updated:
 			if c.Op == kafkasync.Updated && c.Old == nil && p.table.LacksOld {
-				buf.TouchQueries.Add(RelatedRowQuery{Table: t.table})
+				buf.TouchQueries.Add(FanOutQuery{Table: t.table})
 			}
-			dst, err = t.appendRelatedRow(dst, buf, c, c.New, c.Old)
+			dst, err = t.appendParentMessageOrQuery(dst, buf, c, c.New, c.Old)
 			if err == nil && c.Old != nil && anyColumnChanged(c, t.columns) {
-				dst, err = t.appendRelatedRow(dst, buf, c, c.Old, nil)
+				dst, err = t.appendParentMessageOrQuery(dst, buf, c, c.Old, nil)
 			}
 		case kafkasync.Deleted:
-			dst, err = t.appendRelatedRow(dst, buf, c, c.Old, nil)
+			dst, err = t.appendParentMessageOrQuery(dst, buf, c, c.Old, nil)
 		case kafkasync.Truncated:
-			buf.TouchQueries.Add(RelatedRowQuery{Table: t.table})
+			buf.TouchQueries.Add(FanOutQuery{Table: t.table})
 		default: // the row has not changed
 		}
 		if err != nil {
@@ -104,10 +107,10 @@ func anyColumnChanged(c *source.Change, columns []int) bool {
 	})
 }
 
-// appendRelatedRow appends a message that republishes the parent of the changed row. If the rows to
-// republish must be read from the database, it adds a query to buf instead. Columns that are absent
-// in row are taken from fallback.
-func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, fallback []source.Value) ([]kafkasync.Message, error) {
+// appendParentMessageOrQuery appends a message that republishes the parent of the changed row. If
+// the rows to republish must be read from the database, it adds a query to buf instead. Columns
+// that are absent in row are taken from fallback.
+func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, fallback []source.Value) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
 		switch columnValueOrFallback(i, row, fallback).Kind {
 		case source.Null:
@@ -118,13 +121,13 @@ func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, 
 				return dst, nil
 			}
 		case source.Absent: // the touched rows are unknown, so select all
-			buf.TouchQueries.Add(RelatedRowQuery{Table: t.table})
+			buf.TouchQueries.Add(FanOutQuery{Table: t.table})
 			return dst, nil
 		default:
 		}
 	}
 	if t.direct == nil {
-		t.addRelatedRowsQuery(buf, row, fallback, false)
+		t.addQueryForRowsToRepublish(buf, row, fallback, false)
 		return dst, nil
 	}
 	for i, from := range t.cells {
@@ -139,7 +142,7 @@ func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, 
 		return dst, err
 	}
 	if t.chained {
-		t.addRelatedRowsQuery(buf, row, fallback, true)
+		t.addQueryForRowsToRepublish(buf, row, fallback, true)
 	}
 	if last := len(dst) - 1; !buf.recent.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
@@ -148,27 +151,27 @@ func (t *relatedRowPlan) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, 
 	return dst, nil
 }
 
-// addRelatedRowsQuery adds to buf a query for the rows that a change to row republishes in the
-// other table, unless no row can match. alreadyPublished becomes RelatedRowQuery.Through.
-func (t *relatedRowPlan) addRelatedRowsQuery(buf *Buffer, row, fallback []source.Value, alreadyPublished bool) {
+// addQueryForRowsToRepublish adds to buf a query for the rows that a change to row republishes in
+// the other table, unless no row can match. alreadyPublished becomes FanOutQuery.Through.
+func (t *fanOutRulePlan) addQueryForRowsToRepublish(buf *Buffer, row, fallback []source.Value, alreadyPublished bool) {
 	if where, possible := t.where.sqlForChangedRow(row, fallback); possible {
-		buf.TouchQueries.Add(RelatedRowQuery{Table: t.table, Where: where, Through: alreadyPublished})
+		buf.TouchQueries.Add(FanOutQuery{Table: t.table, Where: where, Through: alreadyPublished})
 	}
 }
 
-// planRelatedRows prepares the table's fan-out rules, by which its changes republish rows of other
-// tables. It resolves the column names in the rules to indexes.
-func (p *tableMessagePlan) planRelatedRows(described *map[string]source.Description) *touchPlan {
-	result := &touchPlan{described: described}
+// resolveFanOutRuleColumns prepares the table's fan-out rules, by which its changes republish rows
+// of other tables. It resolves the column names in the rules to indexes.
+func (p *tableMessageLayout) resolveFanOutRuleColumns(described *map[string]source.Description) *fanOutPlan {
+	result := &fanOutPlan{described: described}
 	var tables map[string]source.Description
 	if described != nil {
 		tables = *described
 	}
 	for i := range p.rule.Touches {
 		given := &p.rule.Touches[i]
-		t := relatedRowPlan{table: given.Table, condition: given.Where != ""}
+		t := fanOutRulePlan{table: given.Table, condition: given.Where != ""}
 		t.where = newWhereTemplate(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.router.enc.MySQL)
-		for _, name := range given.columnsIdentifyingRelatedRows() {
+		for _, name := range given.joinColumnsOfChangedRow() {
 			t.columns = append(t.columns, slices.Index(p.table.Columns, name))
 		}
 		for _, name := range given.Changed {
@@ -178,38 +181,38 @@ func (p *tableMessagePlan) planRelatedRows(described *map[string]source.Descript
 			t.chained = len(touched.Touches) > 0
 		}
 		if given.Where == "" && described != nil {
-			p.planRelatedRowFromChange(&t, given, tables)
+			p.planParentMessageWithoutQuery(&t, given, tables)
 		}
 		result.all = append(result.all, t)
 	}
 	return result
 }
 
-// planRelatedRowFromChange prepares t to republish a parent row from the values of the changed
+// planParentMessageWithoutQuery prepares t to republish a parent row from the values of the changed
 // child row, without querying the database. The child row must contain every column of the parent's
 // message key and payload, each in the same text format as in the parent table. Otherwise t is left
 // unchanged.
-func (p *tableMessagePlan) planRelatedRowFromChange(t *relatedRowPlan, given *Touch, described map[string]source.Description) {
+func (p *tableMessageLayout) planParentMessageWithoutQuery(t *fanOutRulePlan, given *Touch, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
 	rule := p.router.findRule(t.table)
 	key, payload, err := rule.chooseKeyAndPayload(t.table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
 		return // the touched table cannot be published, which its source reports
 	}
-	topic, err := p.router.topicWithoutClaiming(t.table, rule)
+	topic, err := p.router.topicNameWithoutReserving(t.table, rule)
 	if err != nil {
 		return // as above
 	}
-	if why, _ := p.router.whyRelatedRowNeedsQuery(given, own, parent); why != "" {
+	if why, _ := p.router.whyParentRowMustBeQueried(given, own, parent); why != "" {
 		return
 	}
 	table := &source.Table{Name: t.table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: parent.PrimaryKey}
-	var cells []cell
+	var cells []parentColumnSource
 	for _, name := range table.Columns {
 		at := slices.IndexFunc(given.Columns, func(c Column) bool { return c.Name == name })
-		cells = append(cells, cell{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: integerKind(parent.Forms[name])})
+		cells = append(cells, parentColumnSource{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: valueKindIfIntegerColumn(parent.Forms[name])})
 	}
-	direct := p.router.buildMessagePlan(table, rule, topic, key, payload)
+	direct := p.router.buildMessageLayout(table, rule, topic, key, payload)
 	if direct.initEncoder(payload, parent.Types) != nil {
 		return // the backfill of the touched rows reports the error, and retries
 	}

@@ -18,10 +18,10 @@ const (
 	maxConditionBytes = 24 << 10
 )
 
-// RelatedRowQuery selects the rows to republish after a change to another table, when the changed
+// FanOutQuery selects the rows to republish after a change to another table, when the changed
 // row does not contain their keys. An example is all products of a renamed category. These queries
 // come from the config file (see Touch); stores derive their own, as source.Lookup.
-type RelatedRowQuery struct {
+type FanOutQuery struct {
 	Table string
 	Where string // a condition in the database's SQL; "": all rows
 	// Through is set for the middle table of a chained fan-out, such as image -> variant ->
@@ -30,8 +30,8 @@ type RelatedRowQuery struct {
 	Through bool
 }
 
-// RelatedRowQuerySet is a bounded set of RelatedRowQuery values. The zero value is an empty set.
-type RelatedRowQuerySet struct{ conditions map[target]*conditions }
+// FanOutQuerySet is a bounded set of FanOutQuery values. The zero value is an empty set.
+type FanOutQuerySet struct{ conditions map[target]*conditions }
 
 type target struct {
 	table   string
@@ -47,7 +47,7 @@ type conditions struct {
 
 // Add adds a query to the set. If the conditions for the query's table become too many or too long,
 // they are replaced by a query for all rows.
-func (l *RelatedRowQuerySet) Add(query RelatedRowQuery) {
+func (l *FanOutQuerySet) Add(query FanOutQuery) {
 	at := target{query.Table, query.Through}
 	c := l.conditions[at]
 	if c == nil {
@@ -68,47 +68,47 @@ func (l *RelatedRowQuerySet) Add(query RelatedRowQuery) {
 }
 
 // Merge adds all elements of another set.
-func (l *RelatedRowQuerySet) Merge(other *RelatedRowQuerySet) {
+func (l *FanOutQuerySet) Merge(other *FanOutQuerySet) {
 	for at, c := range other.conditions {
 		if c.texts == nil {
-			l.Add(RelatedRowQuery{Table: at.table, Through: at.through})
+			l.Add(FanOutQuery{Table: at.table, Through: at.through})
 		}
 		for where := range c.texts {
-			l.Add(RelatedRowQuery{at.table, where, at.through})
+			l.Add(FanOutQuery{at.table, where, at.through})
 		}
 	}
 }
 
 // Empty reports whether the set is empty.
-func (l *RelatedRowQuerySet) Empty() bool { return len(l.conditions) == 0 }
+func (l *FanOutQuerySet) Empty() bool { return len(l.conditions) == 0 }
 
-// CombineRelatedRowQueries merges the collected queries by joining the WHERE conditions for each
+// CombineFanOutQueries merges the collected queries by joining the WHERE conditions for each
 // table with OR, and returns them sorted. If a query selects all rows of a table, the result also
 // selects all rows of every table that it fans out to. That is cheaper than following the
 // references row by row.
-func (r *Router) CombineRelatedRowQueries(set *RelatedRowQuerySet) []RelatedRowQuery {
+func (r *Router) CombineFanOutQueries(set *FanOutQuerySet) []FanOutQuery {
 	whole := map[string]bool{}
 	for at, c := range set.conditions {
 		if c.texts != nil {
 			continue
 		}
 		whole[at.table] = whole[at.table] || !at.through
-		for _, table := range r.RelatedTables(at.table) {
+		for _, table := range r.TablesRepublishedByChangeTo(at.table) {
 			whole[table] = true
 		}
 	}
-	var all []RelatedRowQuery
+	var all []FanOutQuery
 	for table, is := range whole {
 		if is {
-			all = append(all, RelatedRowQuery{Table: table})
+			all = append(all, FanOutQuery{Table: table})
 		}
 	}
 	for at, c := range set.conditions {
 		if c.texts != nil && (at.through || !whole[at.table]) {
-			all = append(all, RelatedRowQuery{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
+			all = append(all, FanOutQuery{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
 		}
 	}
-	slices.SortFunc(all, func(a, b RelatedRowQuery) int { return strings.Compare(a.Table+a.Where, b.Table+b.Where) })
+	slices.SortFunc(all, func(a, b FanOutQuery) int { return strings.Compare(a.Table+a.Where, b.Table+b.Where) })
 	return all
 }
 
@@ -120,7 +120,7 @@ type whereTemplate struct {
 	padded  []bool // by index in columns: trailing spaces are insignificant
 	// forms[i] is the text format of the column that the value of columns[i] is compared with. It
 	// is FormUnknown in a condition that the user wrote, because that column is not known.
-	forms []source.Form
+	forms []source.TextFormat
 	mySQL bool
 }
 
@@ -128,10 +128,10 @@ type whereTemplate struct {
 // under a fan-out rule. columns are those of the changed row, and spacePadded are those among them
 // whose trailing spaces are insignificant. targetForms holds the text format of each column of the
 // republished table.
-func newWhereTemplate(fanOut *Touch, columns, spacePadded []string, targetForms map[string]source.Form, mySQL bool) whereTemplate {
+func newWhereTemplate(fanOut *Touch, columns, spacePadded []string, targetForms map[string]source.TextFormat, mySQL bool) whereTemplate {
 	c := whereTemplate{mySQL: mySQL}
 	text := "("
-	add := func(column string, equals source.Form) {
+	add := func(column string, equals source.TextFormat) {
 		c.texts, c.columns = append(c.texts, text), append(c.columns, slices.Index(columns, column))
 		c.padded, c.forms = append(c.padded, slices.Contains(spacePadded, column)), append(c.forms, equals)
 		text = ""
@@ -189,7 +189,7 @@ func (c *whereTemplate) sqlForChangedRow(row, fallback []source.Value) (sql stri
 // It reports false if the column cannot hold the value, as an integer cannot hold 'about-us'.
 // Postgres would reject the whole condition, including the parts for other changes. MySQL and
 // MariaDB convert such a text themselves.
-func convertTextToColumnType(v source.Value, to source.Form) (source.Value, bool) {
+func convertTextToColumnType(v source.Value, to source.TextFormat) (source.Value, bool) {
 	text := strings.TrimSpace(string(v.Bytes))
 	switch to {
 	case source.FormInt, source.FormBigInt:

@@ -15,11 +15,11 @@ import (
 
 // described returns the definition of a table whose columns are given as name:form.
 func described(primaryKey string, columns ...string) source.Description {
-	d := source.Description{Definition: source.Definition{PrimaryKey: strings.Fields(primaryKey)}, Forms: map[string]source.Form{}}
+	d := source.Description{Definition: source.Definition{PrimaryKey: strings.Fields(primaryKey)}, Forms: map[string]source.TextFormat{}}
 	for _, c := range columns {
 		name, form, _ := strings.Cut(c, ":")
 		d.Columns = append(d.Columns, name)
-		d.Forms[name] = source.Form(form)
+		d.Forms[name] = source.TextFormat(form)
 	}
 	return d
 }
@@ -44,7 +44,7 @@ func touchedBy(t *testing.T, r *route.Router, changes ...*source.Change) []strin
 			}
 		}
 	}
-	for _, l := range r.CombineRelatedRowQueries(&buf.TouchQueries) {
+	for _, l := range r.CombineFanOutQueries(&buf.TouchQueries) {
 		through := ""
 		if l.Through {
 			through = " (through)"
@@ -58,9 +58,9 @@ func touchProduct(id string) route.Touch {
 	return route.Touch{Table: "public.products", Columns: column("id=" + id)}
 }
 
-func TestRelatedRows_ChildChangePublishesParent(t *testing.T) {
+func TestFanOut_ChildChangePublishesParent(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
-	r.Describe(map[string]source.Description{
+	r.SetTableDefinitions(map[string]source.Description{
 		"public.products": described("id", "id:bigint", "name:text"),
 		"public.variants": described("id", "id:bigint", "product_id:int"),
 	})
@@ -98,21 +98,21 @@ func TestRelatedRows_ChildChangePublishesParent(t *testing.T) {
 	}
 }
 
-func TestRepublishesRows_TrueOnlyForPeriodicSnapshotOrRelatedTable(t *testing.T) {
+func TestUnchangedRows_AreRepublishedOnlyByPeriodicBackfillOrFanOut(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}},
 		route.Rule{Match: "public.prices", Refresh: time.Hour}, route.Rule{Match: "public.*"})
 	for table, want := range map[string]bool{"public.products": true, "public.prices": true, "public.variants": false, "public.orders": false, "other.prices": false} {
-		if got := r.RepublishesRows(table); got != want {
+		if got := r.RepublishesUnchangedRows(table); got != want {
 			t.Errorf("%s: got %t, want %t", table, got, want)
 		}
 	}
 }
 
-func TestRelatedRows_OneChangePublishesRowsOfSeveralParentTables(t *testing.T) {
+func TestFanOut_OneChangePublishesRowsOfSeveralParentTables(t *testing.T) {
 	touches := []route.Touch{touchProduct("product_id"), {Table: "public.shops", Columns: column("id=shop_id")}}
 	r := router(t, route.Rule{Match: "public.offers", Touches: touches}, route.Rule{Match: "public.*"})
-	r.Describe(map[string]source.Description{
+	r.SetTableDefinitions(map[string]source.Description{
 		"public.products": described("id", "id:bigint"),
 		"public.shops":    described("id", "id:int"),
 		"public.offers":   described("id", "id:bigint", "product_id:int", "shop_id:int"),
@@ -128,9 +128,9 @@ func TestRelatedRows_OneChangePublishesRowsOfSeveralParentTables(t *testing.T) {
 }
 
 // A transaction may touch any number of rows, so only a bounded number of them is remembered.
-func TestRelatedRows_ParentMayRepeatInLargeTransaction(t *testing.T) {
+func TestFanOut_ParentRowMayBePublishedTwiceInVeryLargeTransaction(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
-	r.Describe(map[string]source.Description{"public.products": described("id", "id:text"), "public.variants": described("id", "id:bigint", "product_id:text")})
+	r.SetTableDefinitions(map[string]source.Description{"public.products": described("id", "id:text"), "public.variants": described("id", "id:bigint", "product_id:text")})
 	variants := table("variants", "id", "id", "product_id")
 	const parents = 10_000
 	long := strings.Repeat("x", 300)
@@ -150,7 +150,7 @@ func TestRelatedRows_ParentMayRepeatInLargeTransaction(t *testing.T) {
 }
 
 // A touched row gets the same message as an updated one, for each kind of rule.
-func TestRelatedRows_ParentGetsSameMessageAsIfItWereUpdated(t *testing.T) {
+func TestFanOut_ParentGetsSameMessageAsIfItWereUpdated(t *testing.T) {
 	lines := &source.Table{Name: "public.lines", Columns: []string{"id", "product", "tenant"}, PrimaryKey: []string{"id"}}
 	parent := &source.Table{Name: "shop.products", Columns: []string{"tenant", "id"}, PrimaryKey: []string{"tenant", "id"}}
 	touches := []route.Touch{{Table: parent.Name, Columns: column("id=product", "tenant")}}
@@ -165,7 +165,7 @@ func TestRelatedRows_ParentGetsSameMessageAsIfItWereUpdated(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.Describe(map[string]source.Description{
+			r.SetTableDefinitions(map[string]source.Description{
 				"public.lines": described("id", "id:bigint", "product:int", "tenant:text"), "shop.products": described("tenant id", "id:bigint", "tenant:text"),
 			})
 			var buf route.Buffer
@@ -185,7 +185,7 @@ func TestRelatedRows_ParentGetsSameMessageAsIfItWereUpdated(t *testing.T) {
 	}
 }
 
-func TestRelatedRows_AreQueriedIfChangeDoesNotIdentifyThem(t *testing.T) {
+func TestFanOut_QueriesRowsToRepublishIfChangedRowLacksTheirKeys(t *testing.T) {
 	rules := []route.Rule{
 		{Match: "public.images", Touches: []route.Touch{{Table: "public.variants", Columns: column("id=variant_id")}}},
 		{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}},
@@ -237,7 +237,7 @@ func TestRelatedRows_AreQueriedIfChangeDoesNotIdentifyThem(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.Describe(tt.described)
+			r.SetTableDefinitions(tt.described)
 			if got := touchedBy(t, r, tt.change); !slices.Equal(got, tt.want) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
@@ -247,12 +247,12 @@ func TestRelatedRows_AreQueriedIfChangeDoesNotIdentifyThem(t *testing.T) {
 
 // Because of the changed setting, a change to the variant does not touch its product. A change to
 // its image must.
-func TestRelatedRows_RepublishedParentTriggersQueryForGrandparent(t *testing.T) {
+func TestFanOut_RepublishedParentTriggersQueryForGrandparent(t *testing.T) {
 	byName := touchProduct("product_id")
 	byName.Changed = []string{"name"}
 	r := router(t, route.Rule{Match: "public.images", Touches: []route.Touch{{Table: "public.variants", Columns: column("id=variant_id")}}},
 		route.Rule{Match: "public.variants", Touches: []route.Touch{byName}}, route.Rule{Match: "public.*"})
-	r.Describe(map[string]source.Description{
+	r.SetTableDefinitions(map[string]source.Description{
 		"public.images": described("id", "id:bigint", "variant_id:bigint"), "public.products": described("id", "id:bigint"),
 		"public.variants": described("id", "id:bigint", "product_id:bigint", "name:text"),
 	})
@@ -264,24 +264,24 @@ func TestRelatedRows_RepublishedParentTriggersQueryForGrandparent(t *testing.T) 
 	}
 }
 
-func TestRelatedRowQueries_TooManyConditionsSelectWholeTable(t *testing.T) {
+func TestFanOut_TooManyWhereConditionsBecomeQueryForWholeTable(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
-	var all route.RelatedRowQuerySet
+	var all route.FanOutQuerySet
 	for i := range 500 {
-		all.Add(route.RelatedRowQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
+		all.Add(route.FanOutQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
 	}
-	if got := r.CombineRelatedRowQueries(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
+	if got := r.CombineFanOutQueries(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
 		t.Errorf("got %+v, want one condition of 250 parts", got)
 	}
 	for i := range 1000 {
-		all.Add(route.RelatedRowQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
+		all.Add(route.FanOutQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
 	}
-	if got := r.CombineRelatedRowQueries(&all); len(got) != 1 || got[0].Where != "" {
+	if got := r.CombineFanOutQueries(&all); len(got) != 1 || got[0].Where != "" {
 		t.Errorf("got %+v, want all rows", got)
 	}
 }
 
-func TestValidateRelatedRowRule_RejectsInvalidRules(t *testing.T) {
+func TestValidateFanOutRule_RejectsBadTargetTablesCyclesAndUnsafeSQL(t *testing.T) {
 	variants := route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}
 	for want, rules := range map[string][]route.Rule{
 		"no table rule captures public.products":                                  {variants},
@@ -294,7 +294,7 @@ func TestValidateRelatedRowRule_RejectsInvalidRules(t *testing.T) {
 		"the where condition contains the unsupported quoting $$":                 {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = $$ $kind $$"}}}},
 		"the where condition contains a comment":                                  {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "true -- all"}}}},
 	} {
-		if what, fix := route.ValidateRelatedRowRule(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
+		if what, fix := route.ValidateFanOutRule(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
 			t.Errorf("got %q with the fix %q, want %q", what, fix, want)
 		}
 	}
@@ -302,11 +302,11 @@ func TestValidateRelatedRowRule_RejectsInvalidRules(t *testing.T) {
 
 // The source leaves out public.products, because shop.products has its topic. A change of a variant
 // must not stop the pipeline for it.
-func TestRelatedRows_TopicConflictDoesNotStopThePipeline(t *testing.T) {
+func TestFanOut_TopicConflictOfParentTableDoesNotStopThePipeline(t *testing.T) {
 	for name, claimed := range map[string]bool{"the topic is claimed": true, "the topic is not claimed yet": false} {
 		t.Run(name, func(t *testing.T) {
 			r := router(t, route.Rule{Match: "*.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "*.*"})
-			r.Describe(map[string]source.Description{"public.products": described("id", "id:bigint"), "public.variants": described("id", "id:bigint", "product_id:bigint")})
+			r.SetTableDefinitions(map[string]source.Description{"public.products": described("id", "id:bigint"), "public.variants": described("id", "id:bigint", "product_id:bigint")})
 			if claimed {
 				if err := r.ClaimTopic("shop.products"); err != nil {
 					t.Fatal(err)
@@ -330,16 +330,16 @@ func TestRouter_DetectsSchemaChangeWhileTableDefinitionsAreFetched(t *testing.T)
 	if !r.ReadAndClearSchemaChanged() {
 		t.Error("got false for a new table, want true")
 	}
-	touchedBy(t, r, created) // uses a new buffer, to which the table is new again
-	r.Describe(nil)          // these definitions predate that change
+	touchedBy(t, r, created)   // uses a new buffer, to which the table is new again
+	r.SetTableDefinitions(nil) // these definitions predate that change
 	if !r.ReadAndClearSchemaChanged() || r.ReadAndClearSchemaChanged() {
 		t.Error("want true, and then false")
 	}
 }
 
-func TestRelatedRows_JoinTableNeedsNoKey(t *testing.T) {
+func TestFanOut_UnpublishedJoinTableNeedsNoPrimaryKey(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.pairs", Unpublished: true, Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
-	wanted, err := r.Columns("public.pairs", []string{"category_id", "product_id"}, nil)
+	wanted, err := r.WantedColumns("public.pairs", []string{"category_id", "product_id"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -350,13 +350,13 @@ func TestRelatedRows_JoinTableNeedsNoKey(t *testing.T) {
 	}
 }
 
-func TestRelatedRows_RouterListsComparedColumnsAndWhereConditions(t *testing.T) {
+func TestRouter_ListsTriggerColumnsAndWhereClausesOfFanOutRules(t *testing.T) {
 	touches := []route.Touch{{Table: "public.products", Where: "category = $id", Changed: []string{"name"}}, touchProduct("featured")}
 	r := router(t, route.Rule{Match: "public.categories", Touches: touches}, route.Rule{Match: "public.*"})
 	if got, want := r.ColumnsNeedingOldValue("public.categories"), []string{"name"}; !slices.Equal(got, want) {
 		t.Errorf("got the compared columns %q, want %q", got, want)
 	}
-	if got, want := r.RelatedRowConditions("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {
+	if got, want := r.FanOutWhereClauses("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {
 		t.Errorf("got the conditions %q, want %q", got, want)
 	}
 }

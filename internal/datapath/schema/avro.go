@@ -94,7 +94,7 @@ func (s *Schema) avroSchemaText() string {
 		}
 		record.Fields = append(record.Fields, avroField{Name: f.name, Type: union})
 	}
-	return marshal(record)
+	return toCompactJSON(record)
 }
 
 func (s *Schema) parseAvroSchema(text string) bool {
@@ -106,14 +106,14 @@ func (s *Schema) parseAvroSchema(text string) bool {
 		var digits struct{ Precision, Scale int }
 		if len(f.Type) > branchTyped {
 			// Fails for types without precision and scale.
-			_ = json.Unmarshal([]byte(marshal(f.Type[branchTyped])), &digits)
+			_ = json.Unmarshal([]byte(toCompactJSON(f.Type[branchTyped])), &digits)
 		}
 		textBranch := len(f.Type) > branchText
-		t, ok := parseType(marshal(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string {
+		t, ok := parseType(toCompactJSON(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string {
 			if textBranch {
-				return marshal(avroUnion(t))
+				return toCompactJSON(avroUnion(t))
 			}
-			return marshal(avroUnion(t)[:branchText])
+			return toCompactJSON(avroUnion(t)[:branchText])
 		})
 		if !ok {
 			return false

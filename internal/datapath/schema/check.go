@@ -12,7 +12,7 @@ import (
 
 // Check checks that the registry responds and would accept the payloads' schemas. It registers
 // nothing.
-func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkasync.Finding {
+func (r *Registry) Check(ctx context.Context, payloads []route.PayloadLayout) []kafkasync.Finding {
 	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.wrapRequestError("querying supported formats", err))}
 	}
@@ -25,11 +25,11 @@ func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkas
 
 // findSubjectConflicts warns about tables that share a subject but cannot share its schema. The
 // registry cannot detect that while the subject is empty.
-func findSubjectConflicts(payloads []route.Payload) (found []kafkasync.Finding) {
+func findSubjectConflicts(payloads []route.PayloadLayout) (found []kafkasync.Finding) {
 	shared := map[string]*Schema{} // by subject, with the fields of the tables so far
 	for i := range payloads {
 		p := &payloads[i]
-		own, err := FromPayload(p)
+		own, err := FromPayloadLayout(p)
 		if err != nil { // check has reported it
 			continue
 		}
@@ -61,8 +61,8 @@ func findSubjectConflicts(payloads []route.Payload) (found []kafkasync.Finding) 
 	return found
 }
 
-func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.Payload) kafkasync.Finding {
-	wanted, err := FromPayload(p)
+func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.PayloadLayout) kafkasync.Finding {
+	wanted, err := FromPayloadLayout(p)
 	if err != nil {
 		return kafkasync.FindingOf("F02", err)
 	}

@@ -51,7 +51,7 @@ func TestAvro_NullableUnionsHaveTwoBranches(t *testing.T) {
 	g := newRegistryProxy(t)
 	p := payloadOf(route.Avro, devtest.Topic(t), typed(source.TypeDate), source.DecimalType(4, 2), typed(source.TypeUnsigned))
 	p.Format.Nullable = true
-	s, err := FromPayload(p)
+	s, err := FromPayloadLayout(p)
 	if err != nil || strings.Contains(s.Text(), `"string"`) {
 		t.Fatalf("got %s and %v, want no text branch", s.Text(), err)
 	}
@@ -103,14 +103,14 @@ func (c *fakeConfluent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // offered returns the findings for a payload, the bytes of a row without their header or its error,
 // and the subject's latest version then.
-func (c *fakeConfluent) offered(t *testing.T, p *route.Payload, row ...source.Value) (findings, written, latest string) {
+func (c *fakeConfluent) offered(t *testing.T, p *route.PayloadLayout, row ...source.Value) (findings, written, latest string) {
 	t.Helper()
 	server := httptest.NewServer(c)
 	r, err := New(Config{URL: server.URL}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, f := range r.Check(t.Context(), []route.Payload{*p}) {
+	for _, f := range r.Check(t.Context(), []route.PayloadLayout{*p}) {
 		findings += fmt.Sprintf("%s %s %s; %s\n", f.ID, f.Severity, f.What, f.Fix)
 	}
 	var out []byte
@@ -166,7 +166,7 @@ func TestProtobuf_ColumnRenamedToSnakeCaseKeepsFieldAndClashIsReported(t *testin
 }
 
 func TestRegistry_SuggestedRemedyMatchesReasonForRejectingSchema(t *testing.T) {
-	first, _ := FromPayload(payloadOf(route.Avro, "t", number))
+	first, _ := FromPayloadLayout(payloadOf(route.Avro, "t", number))
 	p := payloadOf(route.Avro, "t", number, words)
 	for code, fix := range map[int]string{40901: `"NONE"`, 42201: "rename or omit", 42205: "READWRITE", 42209: "fewer columns"} {
 		_, written, _ := (&fakeConfluent{latest: first.Text(), rejection: code}).offered(t, p, one, two)
@@ -180,7 +180,7 @@ func TestRegistry_SuggestedRemedyMatchesReasonForRejectingSchema(t *testing.T) {
 
 func TestRegistry_RejectsSubjectWithEncryptionRule(t *testing.T) {
 	p := payloadOf(route.Avro, "t", words)
-	s, _ := FromPayload(p)
+	s, _ := FromPayloadLayout(p)
 	for rule, want := range map[string]string{
 		`"kind":"TRANSFORM","mode":"WRITEREAD"`:                 `the schema registry rule "pii"`,
 		`"kind":"TRANSFORM","mode":"WRITEREAD","disabled":true`: "two",
@@ -199,7 +199,7 @@ func FuzzParseProtobuf_RoundTrips(f *testing.F) {
 		if !ok {
 			return
 		}
-		wanted, _ := FromPayload(payloadOf(route.Protobuf, "t", words, number))
+		wanted, _ := FromPayloadLayout(payloadOf(route.Protobuf, "t", words, number))
 		next := wanted.evolveFrom(latest)
 		if again, ok := Parse(route.Protobuf, next.Text()); !ok || wanted.describeChanges(again) != "" {
 			t.Errorf("cannot read back\n%s", next.Text())

@@ -39,7 +39,7 @@ func (s *Schema) jsonSchemaText() string {
 	for _, f := range s.fields {
 		object.Properties[f.name] = json.RawMessage(jsonType(f.Type))
 	}
-	return marshal(object)
+	return toCompactJSON(object)
 }
 
 func (s *Schema) parseJSONSchema(text string) bool {
@@ -48,7 +48,7 @@ func (s *Schema) parseJSONSchema(text string) bool {
 		return false
 	}
 	for _, name := range slices.Sorted(maps.Keys(object.Properties)) {
-		t, ok := parseType(marshal(object.Properties[name]), source.Type{}, jsonType)
+		t, ok := parseType(toCompactJSON(object.Properties[name]), source.Type{}, jsonType)
 		if !ok {
 			return false
 		}
@@ -100,8 +100,8 @@ func appendJSONPropertyName(dst []byte, name string) []byte {
 	return append(dst, ':')
 }
 
-// marshal returns a part of a schema as compact JSON, with the keys of maps sorted.
-func marshal(schemaPart any) string {
+// toCompactJSON returns a part of a schema as compact JSON, with the keys of maps sorted.
+func toCompactJSON(schemaPart any) string {
 	text, _ := json.Marshal(schemaPart) // cannot fail for strings, numbers and parsed JSON
 	return string(text)
 }

@@ -29,7 +29,7 @@ type Registry struct {
 	// Held during registry requests, so that the change stream and a backfill do not both create
 	// the next version.
 	mu    sync.Mutex
-	known map[string]*choice // by subject and the schema from FromPayload
+	known map[string]*choice // by subject and the schema from FromPayloadLayout
 
 	// rejections holds a *kafkasync.Fault for each table. It is not guarded by mu, because the
 	// status must not wait for the registry.
@@ -57,8 +57,8 @@ func New(cfg Config, log *slog.Logger) (*Registry, error) {
 // If the registry rejects the schema, as it may after a column's type has changed, rows are encoded
 // with the subject's latest version. The pipeline thus keeps running while the rows still fit that
 // version. The first row that does not fit causes a Fault that makes the pipeline wait.
-func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder, error) {
-	wanted, err := FromPayload(p)
+func (r *Registry) Encoder(ctx context.Context, p *route.PayloadLayout) (route.Encoder, error) {
+	wanted, err := FromPayloadLayout(p)
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (r *Registry) RejectedSchemas() (all []kafkasync.Fault) {
 
 // chooseSchemaVersion returns the schema version to encode a payload with, from the cache or else
 // from the registry.
-func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route.Payload, wanted *Schema) (*choice, error) {
+func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route.PayloadLayout, wanted *Schema) (*choice, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.known[key]
@@ -124,7 +124,7 @@ func (r *Registry) chooseSchemaVersion(ctx context.Context, key string, p *route
 // latest version if it already has the wanted fields. Otherwise registerIfChanged calls register
 // with a new version. If the new version is rejected, it falls back to the latest one, and returns
 // an error only if that is unusable too.
-func (r *Registry) registerIfChanged(ctx context.Context, p *route.Payload, wanted *Schema,
+func (r *Registry) registerIfChanged(ctx context.Context, p *route.PayloadLayout, wanted *Schema,
 	register func(context.Context, string, *Schema) (id int, rejected, err error),
 ) (*choice, error) {
 	subject := Subject(p)
@@ -160,7 +160,7 @@ func (r *Registry) registerIfChanged(ctx context.Context, p *route.Payload, want
 
 // checkSafeForConsumers returns a reason not to register a schema that the registry might accept
 // but that would break consumers.
-func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.Payload, wanted *Schema, latest *version) (rejected, err error) {
+func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.PayloadLayout, wanted *Schema, latest *version) (rejected, err error) {
 	switch {
 	case latest == nil:
 	case p.Format.Bare:
@@ -183,7 +183,7 @@ var errBare = errors.New("with schema_id: none, consumers decode with the subjec
 	"and would misread messages that were encoded with the previous schema")
 
 // rejectedSchemaError returns the Fault for a schema that cannot become a version of its subject.
-func (r *Registry) rejectedSchemaError(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
+func (r *Registry) rejectedSchemaError(p *route.PayloadLayout, wanted *Schema, changes string, why error) *kafkasync.Fault {
 	subject := Subject(p)
 	f := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the schema of %s cannot be registered under subject %s", p.Table, subject), Err: why,
@@ -203,7 +203,7 @@ func (r *Registry) rejectedSchemaError(p *route.Payload, wanted *Schema, changes
 		// old schema under the new subject. That subject would then reject the new schema too.
 		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
 			"then use %s_v2 as the event name in key_format (the part before the #), and make the consumers handle both event names",
-			marshal(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
+			toCompactJSON(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
 	}
 	return f
 }
@@ -211,7 +211,7 @@ func (r *Registry) rejectedSchemaError(p *route.Payload, wanted *Schema, changes
 // encoder encodes the rows of one table. While the registry rejects the table's new schema, the
 // encoder uses the previous version. It switches to the new schema once the registry accepts it.
 type encoder struct {
-	payload    *route.Payload
+	payload    *route.PayloadLayout
 	choose     func() (*choice, error)
 	forget     func() // makes the next choose ask the registry
 	retryAfter time.Duration

@@ -72,7 +72,7 @@ func (g *registryProxy) registry() *Registry {
 	return r
 }
 
-func (g *registryProxy) level(p *route.Payload, level sr.CompatibilityLevel) {
+func (g *registryProxy) level(p *route.PayloadLayout, level sr.CompatibilityLevel) {
 	g.t.Helper()
 	if got := g.registry().client.api.SetCompatibility(g.t.Context(), sr.SetCompatibility{Level: level}, Subject(p)); got[0].Err != nil {
 		g.t.Fatal(got[0].Err)
@@ -81,7 +81,7 @@ func (g *registryProxy) level(p *route.Payload, level sr.CompatibilityLevel) {
 
 // roundTrip encodes a row and decodes it with the schema that its value names. It returns the JSON,
 // or the error with its class.
-func (g *registryProxy) roundTrip(r *Registry, p *route.Payload, row ...source.Value) string {
+func (g *registryProxy) roundTrip(r *Registry, p *route.PayloadLayout, row ...source.Value) string {
 	g.t.Helper()
 	e, err := r.Encoder(g.t.Context(), p)
 	if err != nil {
@@ -107,8 +107,8 @@ func (g *registryProxy) written(e route.Encoder, row ...source.Value) string {
 	return string(text)
 }
 
-func (g *registryProxy) checked(p *route.Payload) (text string) {
-	for _, f := range g.registry().Check(g.t.Context(), []route.Payload{*p}) {
+func (g *registryProxy) checked(p *route.PayloadLayout) (text string) {
+	for _, f := range g.registry().Check(g.t.Context(), []route.PayloadLayout{*p}) {
 		text += fmt.Sprintf("%s %s %s; %s\n", f.ID, f.Severity, f.What, f.Fix)
 	}
 	return text
@@ -154,7 +154,7 @@ func TestRegistry_OrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 	}
 }
 
-func TestRegistry_RejectedMigrationBlocksOnlyValuesThatDoNotFit(t *testing.T) {
+func TestRegistry_AfterNewSchemaIsRejectedEncodesRowsThatFitTheOldSchema(t *testing.T) {
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
 			g, topic := newRegistryProxy(t), devtest.Topic(t)
@@ -189,7 +189,7 @@ func TestRegistry_RejectedMigrationBlocksOnlyValuesThatDoNotFit(t *testing.T) {
 	}
 }
 
-func TestRegistry_DoesNotEncodeWithSchemaOfAnotherProgram(t *testing.T) {
+func TestRegistry_FailsIfSubjectHoldsIncompatibleSchemaOfAnotherProducer(t *testing.T) {
 	g := newRegistryProxy(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
 	if _, err := r.client.api.RegisterSchema(t.Context(), Subject(p), sr.Schema{Schema: `{"type":"record","name":"other","fields":[{"name":"a","type":"string"}]}`}, -1, -1); err != nil {
@@ -201,7 +201,7 @@ func TestRegistry_DoesNotEncodeWithSchemaOfAnotherProgram(t *testing.T) {
 
 func TestRegistry_RegistersNoNewSchemaVersionIfMessagesLackSchemaID(t *testing.T) {
 	g, event := newRegistryProxy(t), devtest.Topic(t)
-	bare := func(types ...source.Type) *route.Payload {
+	bare := func(types ...source.Type) *route.PayloadLayout {
 		p := payloadOf(route.Avro, "events", types...)
 		p.Format.Bare, p.Event = true, event
 		return p

@@ -39,9 +39,9 @@ type field struct {
 	textBranch bool // Avro only: the union has a third branch
 }
 
-// FromPayload returns the schema of a payload for a subject that has no version yet. It leaves out
-// columns whose type is not known.
-func FromPayload(p *route.Payload) (*Schema, error) {
+// FromPayloadLayout returns the schema of a payload for a subject that has no version yet. It
+// leaves out columns whose type is not known.
+func FromPayloadLayout(p *route.PayloadLayout) (*Schema, error) {
 	s := &Schema{format: p.Format.Name, name: recordName(p)}
 	columns := map[string]string{}
 	for i, column := range p.Names {
@@ -65,7 +65,7 @@ func FromPayload(p *route.Payload) (*Schema, error) {
 
 // fieldForColumn returns the schema field for a column. It does not assign the Protobuf field
 // number.
-func (s *Schema) fieldForColumn(p *route.Payload, column int) field {
+func (s *Schema) fieldForColumn(p *route.PayloadLayout, column int) field {
 	f := field{name: s.fieldName(p.Names[column]), Type: typeInFormat(s.format, p.Types[column], p.Encoding)}
 	switch {
 	case s.format != route.Avro:
@@ -197,7 +197,7 @@ func typeName(t source.Type) string {
 }
 
 // Subject returns the subject under which the schema of a payload is registered.
-func Subject(p *route.Payload) string {
+func Subject(p *route.PayloadLayout) string {
 	switch {
 	case p.Format.Bare: // a reader has only the key to find the schema
 		return p.Event
@@ -212,7 +212,7 @@ func Subject(p *route.Payload) string {
 // recordName returns the full name of the Avro record or Protobuf message. The name must stay the
 // same within a subject, because a registry rejects a version with a different name. Tables can
 // share a topic or be renamed, so the name includes the table only if the subject's name does too.
-func recordName(p *route.Payload) string {
+func recordName(p *route.PayloadLayout) string {
 	switch {
 	case p.Format.Bare:
 		return "kafkasync." + sanitizeIdentifier(p.Event)

@@ -47,7 +47,7 @@ func (e *misfitError) Error() string {
 }
 
 // Writer returns the writer for a payload's rows. id is the schema's ID in the registry.
-func (s *Schema) Writer(p *route.Payload, id int) *Writer {
+func (s *Schema) Writer(p *route.PayloadLayout, id int) *Writer {
 	w := &Writer{format: s.format, table: p.Table, enc: p.Encoding}
 	if !p.Format.Bare {
 		w.header = binary.BigEndian.AppendUint32([]byte{0}, uint32(id))

@@ -21,17 +21,17 @@ func value(kind source.Kind, text string) source.Value {
 }
 
 // payloadOf returns a payload whose columns are named a, b, c and so on.
-func payloadOf(format, topic string, types ...source.Type) *route.Payload {
-	p := &route.Payload{Format: route.Format{Name: format}, Pipeline: "shop", Table: "public.products", Topic: topic, Types: types}
+func payloadOf(format, topic string, types ...source.Type) *route.PayloadLayout {
+	p := &route.PayloadLayout{Format: route.Format{Name: format}, Pipeline: "shop", Table: "public.products", Topic: topic, Types: types}
 	for i := range types {
 		p.Names = append(p.Names, string(rune('a'+i)))
 	}
 	return p
 }
 
-func schemaOf(t testing.TB, p *route.Payload) *Schema {
+func schemaOf(t testing.TB, p *route.PayloadLayout) *Schema {
 	t.Helper()
-	s, err := FromPayload(p)
+	s, err := FromPayloadLayout(p)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func schemaOf(t testing.TB, p *route.Payload) *Schema {
 
 // The bytes are worked out from the specifications. Those of Avro begin with the branch: 02 the
 // type, 04 text.
-func TestWriter_EncodesPerSpecification(t *testing.T) {
+func TestWriter_EncodesRowsAsAvroProtobufAndJSONSpecsRequire(t *testing.T) {
 	text := func(s string) string { return hex.EncodeToString(append([]byte{4, byte(2 * len(s))}, s...)) }
 	money, wide := source.DecimalType(10, 2), source.DecimalType(30, 0)
 	tests := []struct {
@@ -95,7 +95,7 @@ func TestWriter_EncodesPerSpecification(t *testing.T) {
 	}
 }
 
-func TestWriter_ConvertsOtherTypesOnlyLosslessly(t *testing.T) {
+func TestWriter_ConvertsValueToFieldTypeOnlyIfLossless(t *testing.T) {
 	tests := []struct {
 		field source.Base
 		value source.Value
@@ -152,7 +152,7 @@ func TestFindSubjectConflicts_NamesTablesThatCannotShareSchema(t *testing.T) {
 		{[]source.Type{number, words}, []source.Type{number}, true, "b is new"},
 		{[]source.Type{number}, []source.Type{typed(source.TypeInt)}, true, ""},
 	} {
-		all := []route.Payload{*payloadOf(route.Avro, "events", tt.first...), *payloadOf(route.Avro, "events", tt.second...), *payloadOf(route.Avro, "other", words)}
+		all := []route.PayloadLayout{*payloadOf(route.Avro, "events", tt.first...), *payloadOf(route.Avro, "events", tt.second...), *payloadOf(route.Avro, "other", words)}
 		all[0].Format.Bare, all[1].Format.Bare = tt.bare, tt.bare
 		if got := findSubjectConflicts(all); len(got) != min(1, len(tt.want)) || !strings.Contains(fmt.Sprint(got), tt.want) {
 			t.Errorf("%+v: got %v", tt, got)
@@ -169,7 +169,7 @@ func TestSchema_UnencodableDataStopsPipeline(t *testing.T) {
 	}
 	p := payloadOf(route.Avro, "products", typed(source.TypeText), typed(source.TypeText))
 	p.Names = []string{"unit price", "unit-price"}
-	if _, err := FromPayload(p); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "the field unit_price") {
+	if _, err := FromPayloadLayout(p); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "the field unit_price") {
 		t.Errorf("got %v, want a Fault of class Stop about unit_price", err)
 	}
 }
@@ -221,7 +221,7 @@ func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	router.SetSchemaEncoderFactory(func(p route.Payload) (route.Encoder, error) {
+	router.SetSchemaEncoderFactory(func(p route.PayloadLayout) (route.Encoder, error) {
 		e := &encoder{payload: &p, choose: func() (*choice, error) { return &choice{version: version{id: 1, schema: schemaOf(t, &p)}}, nil }}
 		return e, e.reloadSchemaVersion()
 	})

@@ -19,9 +19,9 @@ type database interface {
 	execChange(ctx context.Context, sql string) (*change, error)
 	// query runs a statement, and returns its rows as text. NULL is "".
 	query(ctx context.Context, sql string) ([][]string, error)
-	// publishedPosition returns the WAL or binlog position up to which the pipeline has published
-	// everything. position is the pipeline's checkpoint.
-	publishedPosition(ctx context.Context, position string) (uint64, error)
+	// logPositionPublishedUpTo returns the WAL or binlog position up to which the pipeline has
+	// published everything. position is the pipeline's checkpoint.
+	logPositionPublishedUpTo(ctx context.Context, position string) (uint64, error)
 	close() error
 }
 

@@ -134,9 +134,9 @@ func (d *demo) runDemoSteps(ctx context.Context, consume func()) error {
 		func(ctx context.Context) error { return d.initialLoad(ctx, consume) },
 		d.insertOneRow,
 		d.bulkUpdate,
-		d.showDelayMessages,
+		d.showDelayedRedeliveries,
 		d.killLeader,
-		d.awaitDelayMessagesAfterKill,
+		d.awaitRedeliveriesAfterLeaderKill,
 		d.restartKilledNode,
 	} {
 		if err := scene(ctx); err != nil {

@@ -313,7 +313,7 @@ func TestRun_RejectsUnknownStore(t *testing.T) {
 	}
 }
 
-func TestRun_RejectsTooFewRows(t *testing.T) {
+func TestDemo_RejectsTableSizeBelow1000Rows(t *testing.T) {
 	var out bytes.Buffer
 	err := demo.Run(t.Context(), demo.Config{Rows: 999, Out: &out})
 	if err == nil || !strings.Contains(err.Error(), "the row count 999 is too low: the minimum is 1000") || out.Len() != 0 {

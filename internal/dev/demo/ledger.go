@@ -18,13 +18,13 @@ const shown = 5
 type messageLog struct {
 	parsePosition func(pos string) (uint64, error) // parses a message's position
 
-	mu            sync.Mutex
-	arrivals      map[uint64]*arrival // by commit position
-	messages      int                 // instant messages, excluding the backfill's
-	delayMessages int                 // their delay messages
-	newest        map[string]*rowSeqs // by payload
-	behind        int                 // rows whose newest message has no delay message yet
-	existing      existing
+	mu                     sync.Mutex
+	arrivals               map[uint64]*receivedTransaction // by commit position
+	messages               int                             // instant messages, excluding the backfill's
+	delayMessages          int                             // their delay messages
+	newest                 map[string]*rowSeqs             // by payload
+	rowsAwaitingRedelivery int                             // rows whose newest message has no delay message yet
+	existing               backfillMessages
 
 	killed   uint64    // the end position when the leader was killed; 0 before that
 	failover time.Time // arrival of the first message that another node must have sent
@@ -34,15 +34,16 @@ type messageLog struct {
 // message (the second copy, sent later).
 type rowSeqs struct{ instant, delayMessage int64 }
 
-// existing records the backfill's messages, which announce the rows that the table already had.
-type existing struct {
+// backfillMessages records the backfill's messages, which announce the rows that the table already
+// had.
+type backfillMessages struct {
 	rows  map[string]bool // by payload
 	first []received
 	swept bool // the last message of the backfill has arrived
 }
 
-// arrival holds the messages of one transaction.
-type arrival struct {
+// receivedTransaction holds the messages of one transaction.
+type receivedTransaction struct {
 	times         map[string]int // how often each payload has arrived
 	first         []received     // the first instant messages
 	delayMessages []received     // the first delay messages
@@ -56,7 +57,7 @@ type received struct {
 }
 
 func newMessageLog(position func(pos string) (uint64, error)) *messageLog {
-	return &messageLog{parsePosition: position, arrivals: map[uint64]*arrival{}, newest: map[string]*rowSeqs{}, existing: existing{rows: map[string]bool{}}}
+	return &messageLog{parsePosition: position, arrivals: map[uint64]*receivedTransaction{}, newest: map[string]*rowSeqs{}, existing: backfillMessages{rows: map[string]bool{}}}
 }
 
 func (l *messageLog) add(m kafkasync.Message) error {
@@ -73,10 +74,10 @@ func (l *messageLog) add(m kafkasync.Message) error {
 	defer l.mu.Unlock()
 	a := l.arrivals[pos]
 	if a == nil {
-		a = &arrival{times: map[string]int{}}
+		a = &receivedTransaction{times: map[string]int{}}
 		l.arrivals[pos] = a
 	}
-	l.countRowsAwaitingDelayMessage(&m)
+	l.updatePendingRedeliveryCount(&m)
 	if m.Delayed != 0 {
 		l.delayMessages++
 		if len(a.delayMessages) < shown {
@@ -110,7 +111,7 @@ func (l *messageLog) addBackfillMessage(m received) {
 		e.swept = true // a sweep has no delay message
 		return
 	}
-	l.countRowsAwaitingDelayMessage(&m.Message)
+	l.updatePendingRedeliveryCount(&m.Message)
 	if m.Delayed != 0 {
 		return
 	}
@@ -144,13 +145,13 @@ func (l *messageLog) failoverTime() time.Time {
 	return l.failover
 }
 
-// countRowsAwaitingDelayMessage updates l.behind for a received message. kafkasync sends each
+// updatePendingRedeliveryCount updates l.behind for a received message. kafkasync sends each
 // message again after a delay, and l.behind is the number of rows whose newest message has not
 // arrived that second time yet. The second copy of an older message does not reduce the number.
 //
 // Messages that will not be sent again are ignored. A backfill sends such messages once it has run
 // for longer than the delay.
-func (l *messageLog) countRowsAwaitingDelayMessage(m *kafkasync.Message) {
+func (l *messageLog) updatePendingRedeliveryCount(m *kafkasync.Message) {
 	if m.Delay == 0 && m.Delayed == 0 {
 		return
 	}
@@ -167,18 +168,18 @@ func (l *messageLog) countRowsAwaitingDelayMessage(m *kafkasync.Message) {
 	}
 	switch is := p.delayMessage < p.instant; {
 	case is && !was:
-		l.behind++
+		l.rowsAwaitingRedelivery++
 	case was && !is:
-		l.behind--
+		l.rowsAwaitingRedelivery--
 	}
 }
 
-// delayMessageCounts returns how many delayed redeliveries have arrived, and how many rows still
+// redeliveryCounts returns how many delayed redeliveries have arrived, and how many rows still
 // wait for one.
-func (l *messageLog) delayMessageCounts() (arrived, rowsWaiting int) {
+func (l *messageLog) redeliveryCounts() (arrived, rowsWaiting int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.delayMessages, l.behind
+	return l.delayMessages, l.rowsAwaitingRedelivery
 }
 
 func (l *messageLog) messageCount() int {
@@ -211,8 +212,8 @@ func (l *messageLog) countArrivedRows(c *change) int {
 
 // receivedTransactionsFor returns the received messages of each transaction that committed between
 // the positions c.from and c.to.
-func (l *messageLog) receivedTransactionsFor(c *change) []*arrival {
-	var found []*arrival
+func (l *messageLog) receivedTransactionsFor(c *change) []*receivedTransaction {
+	var found []*receivedTransaction
 	for pos, a := range l.arrivals {
 		if c.from <= pos && pos < c.to {
 			found = append(found, a)
@@ -258,8 +259,8 @@ func (l *messageLog) compareWithChanges(changes ...*change) deliveryTally {
 	return total
 }
 
-// firstMessages returns the first few messages that arrived for a change, for display.
-func (l *messageLog) firstMessages(c *change) []received {
+// sampleMessagesOf returns the first few messages that arrived for a change, for display.
+func (l *messageLog) sampleMessagesOf(c *change) []received {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []received
@@ -269,9 +270,9 @@ func (l *messageLog) firstMessages(c *change) []received {
 	return all
 }
 
-// delayMessagesOf returns the first few delayed redeliveries that arrived for a change, for
+// sampleRedeliveriesOf returns the first few delayed redeliveries that arrived for a change, for
 // display.
-func (l *messageLog) delayMessagesOf(c *change) []received {
+func (l *messageLog) sampleRedeliveriesOf(c *change) []received {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []received

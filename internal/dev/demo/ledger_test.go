@@ -107,11 +107,11 @@ func TestMessageLog_DoesNotCountBackfillMessagesAsChanges(t *testing.T) {
 		t.Error("the last message of the backfill is there, want it over")
 	}
 	add(kafkasync.Message{Value: one, Seq: 1, Delayed: delay})
-	if delayMessages, behind := l.delayMessageCounts(); delayMessages != 0 || behind != 1 {
+	if delayMessages, behind := l.redeliveryCounts(); delayMessages != 0 || behind != 1 {
 		t.Errorf("got %d delay messages of changes and %d rows that wait, want 0 and 1", delayMessages, behind)
 	}
 	add(kafkasync.Message{Value: two, Seq: 3, Delayed: delay})
-	if _, behind := l.delayMessageCounts(); behind != 0 {
+	if _, behind := l.redeliveryCounts(); behind != 0 {
 		t.Errorf("got %d rows that wait, want none", behind)
 	}
 }
@@ -131,7 +131,7 @@ func TestMessageLog_LatencyIgnoresDuplicates(t *testing.T) {
 	if got := l.latencyOfLastRow(c); got < time.Hour || got > 90*time.Minute {
 		t.Errorf("got %s, want the hour of the last row that was new", got)
 	}
-	if got := len(l.firstMessages(c)); got != 2 {
+	if got := len(l.sampleMessagesOf(c)); got != 2 {
 		t.Errorf("got %d messages to show, want 2", got)
 	}
 }
@@ -167,7 +167,7 @@ func TestMessageLog_CountsRowsAwaitingDelayedRedelivery(t *testing.T) {
 	}
 	check := func(delayMessages, behind int) {
 		t.Helper()
-		if t1, b := l.delayMessageCounts(); t1 != delayMessages || b != behind {
+		if t1, b := l.redeliveryCounts(); t1 != delayMessages || b != behind {
 			t.Errorf("got %d delay messages and %d rows that wait, want %d and %d", t1, b, delayMessages, behind)
 		}
 	}

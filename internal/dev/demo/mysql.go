@@ -178,9 +178,9 @@ func (m *mysql) nextTransactionNumber(ctx context.Context) (uint64, error) {
 	return n + 1, err
 }
 
-// publishedPosition returns the number after the checkpoint's last transaction. Unlike Postgres,
-// these servers keep no confirmed position.
-func (m *mysql) publishedPosition(_ context.Context, checkpoint string) (uint64, error) {
+// logPositionPublishedUpTo returns the number after the checkpoint's last transaction. Unlike
+// Postgres, these servers keep no confirmed position.
+func (m *mysql) logPositionPublishedUpTo(_ context.Context, checkpoint string) (uint64, error) {
 	n, err := parseGTID(checkpoint)
 	return n + 1, err
 }

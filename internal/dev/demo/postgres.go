@@ -149,8 +149,8 @@ func walInsertPosition(ctx context.Context, conn *pgx.Conn) (uint64, error) {
 	return parseLSN(lsn)
 }
 
-// publishedPosition returns the position that is confirmed to Postgres.
-func (p *postgres) publishedPosition(ctx context.Context, _ string) (uint64, error) {
+// logPositionPublishedUpTo returns the position that is confirmed to Postgres.
+func (p *postgres) logPositionPublishedUpTo(ctx context.Context, _ string) (uint64, error) {
 	var lsn string
 	err := p.app.QueryRow(ctx, "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'kafkasync_shop'").Scan(&lsn)
 	if errors.Is(err, pgx.ErrNoRows) {

@@ -42,7 +42,7 @@ func (d *demo) initialLoad(ctx context.Context, consume func()) error {
 	if err := d.awaitInitialLoad(ctx); err != nil {
 		return err
 	}
-	return d.awaitDelayMessages(ctx) // their delay messages would disturb the next measurements
+	return d.awaitRedeliveries(ctx) // their delay messages would disturb the next measurements
 }
 
 // insertOneRow inserts one row.
@@ -55,7 +55,7 @@ func (d *demo) insertOneRow(ctx context.Context) error {
 	if err := d.awaitRows(ctx, c); err != nil {
 		return err
 	}
-	d.printFirstMessages(c, true)
+	d.printSampleMessages(c, true)
 	return d.screen.err
 }
 
@@ -69,27 +69,27 @@ func (d *demo) bulkUpdate(ctx context.Context) error {
 	if err := d.awaitRows(ctx, c); err != nil {
 		return err
 	}
-	d.printFirstMessages(c, true)
+	d.printSampleMessages(c, true)
 	d.screen.line("  ... and the rest: all %s rows arrived within %s of the commit",
 		human.WithCommas(len(c.rows)), formatDuration(d.ledger.latencyOfLastRow(c)))
 	return d.screen.err
 }
 
-// showDelayMessages waits for the delay messages, and prints the first ones.
-func (d *demo) showDelayMessages(ctx context.Context) error {
+// showDelayedRedeliveries waits for the delay messages, and prints the first ones.
+func (d *demo) showDelayedRedeliveries(ctx context.Context) error {
 	d.screen.title(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
-	if err := d.awaitDelayMessages(ctx); err != nil {
+	if err := d.awaitRedeliveries(ctx); err != nil {
 		return err
 	}
-	d.printMessages(d.ledger.delayMessagesOf(d.changes[len(d.changes)-1]), true)
-	delayMessages, _ := d.ledger.delayMessageCounts()
+	d.printMessages(d.ledger.sampleRedeliveriesOf(d.changes[len(d.changes)-1]), true)
+	delayMessages, _ := d.ledger.redeliveryCounts()
 	d.screen.line("  ... in total, %s delay messages for %s original messages", human.WithCommas(delayMessages), human.WithCommas(d.ledger.messageCount()))
 	return d.screen.err
 }
 
 // execAndPrint runs a statement, and prints it and its result as the database's client does.
 func (d *demo) execAndPrint(ctx context.Context, sql string) (*change, error) {
-	d.screen.line("  %s", d.screen.prompt(d.stack.kind.prompt, sql+";"))
+	d.screen.line("  %s", d.screen.formatCommandLine(d.stack.kind.prompt, sql+";"))
 	c, err := d.stack.db.execChange(ctx, sql)
 	if err != nil {
 		return nil, err
@@ -99,9 +99,9 @@ func (d *demo) execAndPrint(ctx context.Context, sql string) (*change, error) {
 	return c, d.screen.err
 }
 
-// printFirstMessages prints the first few messages that arrived for a change.
-func (d *demo) printFirstMessages(c *change, showLatency bool) {
-	d.printMessages(d.ledger.firstMessages(c), showLatency)
+// printSampleMessages prints the first few messages that arrived for a change.
+func (d *demo) printSampleMessages(c *change, showLatency bool) {
+	d.printMessages(d.ledger.sampleMessagesOf(c), showLatency)
 }
 
 func (d *demo) printMessages(messages []received, showLatency bool) {
@@ -146,7 +146,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 		return err
 	}
 	d.killed = leader
-	d.screen.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.screen.prompt("$", fmt.Sprintf("kill -9 %d", pid)),
+	d.screen.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.screen.formatCommandLine("$", fmt.Sprintf("kill -9 %d", pid)),
 		leader.Name(), human.WithCommas(inKafka), human.WithCommas(len(d.bulk.rows)))
 	return d.awaitTakeover(ctx, killed, held)
 }
@@ -206,11 +206,11 @@ func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64)
 	return d.screen.err
 }
 
-// awaitDelayMessagesAfterKill waits for the delayed redelivery of the bulk update's messages, which
-// may be late. The nodes share the resending through a consumer group, and Kafka reassigns the
-// killed node's partitions only after its session times out.
-func (d *demo) awaitDelayMessagesAfterKill(ctx context.Context) error {
-	if err := d.awaitDelayMessages(ctx); err != nil {
+// awaitRedeliveriesAfterLeaderKill waits for the delayed redelivery of the bulk update's messages,
+// which may be late. The nodes share the resending through a consumer group, and Kafka reassigns
+// the killed node's partitions only after its session times out.
+func (d *demo) awaitRedeliveriesAfterLeaderKill(ctx context.Context) error {
+	if err := d.awaitRedeliveries(ctx); err != nil {
 		return err
 	}
 	d.screen.line("  every row also got its delay message. Some took longer than %s, because Kafka reassigns a killed node's", delay)
@@ -233,7 +233,7 @@ func (d *demo) restartKilledNode(ctx context.Context) error {
 		as = "and is the leader again"
 	}
 	d.screen.line("  %s   process %d: up after %s, %s",
-		d.screen.prompt("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), formatDuration(time.Since(began)), as)
+		d.screen.formatCommandLine("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), formatDuration(time.Since(began)), as)
 	return d.screen.err
 }
 

@@ -56,8 +56,10 @@ func (s *screen) printRemark(format string, args ...any) {
 	s.line("%s", s.dim(fmt.Sprintf(format, args...)))
 }
 
-// prompt returns a command with its prompt, as a terminal shows it.
-func (s *screen) prompt(prompt, command string) string { return s.dim(prompt) + " " + s.bold(command) }
+// formatCommandLine returns a command with its prompt, as a terminal shows it.
+func (s *screen) formatCommandLine(prompt, command string) string {
+	return s.dim(prompt) + " " + s.bold(command)
+}
 
 func (s *screen) bold(text string) string  { return s.style("1", text) }
 func (s *screen) dim(text string) string   { return s.style("2", text) }
@@ -91,7 +93,7 @@ func (d *demo) printSummary() error {
 	}
 	d.printSummaryRow("rows changed", human.WithCommas(total.rows), plain, "as reported by "+d.stack.kind.name)
 	d.printSummaryRow("instant", human.WithCommas(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
-	delayMessages, behind := d.ledger.delayMessageCounts()
+	delayMessages, behind := d.ledger.redeliveryCounts()
 	d.printSummaryRow("delayed", human.WithCommas(delayMessages), plain, "delay messages, sent "+delay.String()+" later; changes to the same row may share one")
 	if behind > 0 {
 		d.printSummaryRow("not delayed", human.WithCommas(behind), verdict, "rows whose delay message did not arrive")

@@ -73,8 +73,8 @@ func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack
 	return s, nil
 }
 
-// storeQueryText returns the query of the store.
-func (s *stack) storeQueryText() string { return fmt.Sprintf(storeQuery, s.db.info().skus) }
+// documentQuerySQL returns the query of the store.
+func (s *stack) documentQuerySQL() string { return fmt.Sprintf(storeQuery, s.db.info().skus) }
 
 func (s *stack) brokers() string { return strings.Join(s.kafka.ListenAddrs(), ",") }
 
@@ -159,7 +159,7 @@ func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 		"  nodes:",
 	}
 	for i, p := range ports {
-		lines = append(lines, fmt.Sprintf("    - {id: %s, raft: %q, http: %q}", names[i], loopback(p[1]), loopback(p[0])))
+		lines = append(lines, fmt.Sprintf("    - {id: %s, raft: %q, http: %q}", names[i], loopbackHostPort(p[1]), loopbackHostPort(p[0])))
 	}
 	db := s.db.info()
 	lines = append(lines,
@@ -187,7 +187,7 @@ func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 		"  - name: "+storeName,
 		"    table: "+db.schema+".products",
 		"    query: |",
-		"      "+strings.ReplaceAll(s.storeQueryText(), "\n", "\n      "),
+		"      "+strings.ReplaceAll(s.documentQuerySQL(), "\n", "\n      "),
 		"    "+s.target.info().line,
 		"",
 	)
@@ -197,11 +197,11 @@ func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 	return nil
 }
 
-func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+func loopbackHostPort(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 // isNodeReady reports whether a node is part of the cluster. The pipeline may not run yet.
 func isNodeReady(ctx context.Context, ports []int) bool {
-	return get(ctx, loopback(ports[0]), "/readyz", nil) == nil
+	return get(ctx, loopbackHostPort(ports[0]), "/readyz", nil) == nil
 }
 
 // status is the part of a node's answer to /api/status that the demo needs.

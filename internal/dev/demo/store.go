@@ -139,7 +139,7 @@ func (d *demo) compareStore(ctx context.Context) (storeComparison, error) {
 // store with the tables.
 func (d *demo) awaitInitialLoad(ctx context.Context) error {
 	var last storeStatus
-	ok, err := pollUntilWithin(ctx, storeTimeout, 100*time.Millisecond, func() (bool, int) {
+	ok, err := pollUntilDoneOrStalled(ctx, storeTimeout, 100*time.Millisecond, func() (bool, int) {
 		if response, ok := d.stack.status(ctx); ok && len(response.Stores) == 1 {
 			last = response.Stores[0]
 		}
@@ -161,7 +161,7 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 	}
 	d.screen.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
 		d.stack.target.info().name, human.WithCommas(c.rows))
-	for line := range strings.SplitSeq(d.stack.storeQueryText(), "\n") {
+	for line := range strings.SplitSeq(d.stack.documentQuerySQL(), "\n") {
 		d.screen.printRemark("    %s", line)
 	}
 	return d.screen.err
@@ -178,7 +178,7 @@ func (d *demo) changeJoinedTables(ctx context.Context) (err error) {
 		if err != nil {
 			return fmt.Errorf("reading the store: %w", err)
 		}
-		d.screen.line("  %s\n  %s", d.screen.prompt("$", d.stack.target.info().read+id), d.screen.green(string(bodies[id])))
+		d.screen.line("  %s\n  %s", d.screen.formatCommandLine("$", d.stack.target.info().read+id), d.screen.green(string(bodies[id])))
 		return d.screen.err
 	}
 	// Stop at a difference without reporting it: the demo's final summary does that.
@@ -192,7 +192,7 @@ func (d *demo) changeJoinedTables(ctx context.Context) (err error) {
 		fmt.Sprintf("UPDATE categories SET name = 'teapots' WHERE id = %d", category),
 		fmt.Sprintf("INSERT INTO variants VALUES ('%d-blue', %[1]d)", product),
 	} {
-		d.screen.line("  %s", d.screen.prompt(d.stack.kind.prompt, sql+";"))
+		d.screen.line("  %s", d.screen.formatCommandLine(d.stack.kind.prompt, sql+";"))
 		if _, err := d.stack.db.query(ctx, sql); err != nil {
 			return fmt.Errorf("running %s: %w", sql, err)
 		}

@@ -50,11 +50,11 @@ func send(ctx context.Context, method, url string, body io.Reader, response any)
 // pollUntil calls ask until it returns done. It returns false if progress does not change for
 // stallTimeout.
 func pollUntil(ctx context.Context, ask func() (done bool, progress int)) (bool, error) {
-	return pollUntilWithin(ctx, stallTimeout, 2*time.Millisecond, ask)
+	return pollUntilDoneOrStalled(ctx, stallTimeout, 2*time.Millisecond, ask)
 }
 
-// pollUntilWithin is pollUntil with a custom timeout and poll interval.
-func pollUntilWithin(ctx context.Context, timeout, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
+// pollUntilDoneOrStalled is pollUntil with a custom timeout and poll interval.
+func pollUntilDoneOrStalled(ctx context.Context, timeout, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	last, moved := 0, time.Now()
@@ -76,11 +76,11 @@ func pollUntilWithin(ctx context.Context, timeout, every time.Duration, ask func
 	}
 }
 
-// awaitDelayMessages waits until the newest message of every row has arrived a second time, as a
+// awaitRedeliveries waits until the newest message of every row has arrived a second time, as a
 // delayed redelivery.
-func (d *demo) awaitDelayMessages(ctx context.Context) error {
+func (d *demo) awaitRedeliveries(ctx context.Context) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
-		_, behind := d.ledger.delayMessageCounts()
+		_, behind := d.ledger.redeliveryCounts()
 		d.screen.printWaiting("the delay messages of %s more rows", human.WithCommas(behind))
 		return behind == 0, behind
 	})
@@ -88,7 +88,7 @@ func (d *demo) awaitDelayMessages(ctx context.Context) error {
 		return fmt.Errorf("waiting for the delay messages: %w", err)
 	}
 	if !ok {
-		delayMessages, behind := d.ledger.delayMessageCounts()
+		delayMessages, behind := d.ledger.redeliveryCounts()
 		d.screen.line("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
 			human.WithCommas(delayMessages), human.WithCommas(behind), stallTimeout)
 		return errMissing
@@ -124,7 +124,7 @@ func (d *demo) awaitPublished(ctx context.Context) error {
 		if !ok {
 			return false, d.ledger.messageCount()
 		}
-		at, err := d.stack.db.publishedPosition(ctx, response.Pipelines[0].Position)
+		at, err := d.stack.db.logPositionPublishedUpTo(ctx, response.Pipelines[0].Position)
 		if err != nil {
 			failed = err
 			return true, 0

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 )
 
-// CondaProgram installs a package of conda-forge, and returns the path of the program that has its
-// name.
-func CondaProgram(ctx context.Context, log io.Writer, name, version string) (string, error) {
+// InstallCondaProgram installs a package of conda-forge, and returns the path of the program that
+// has its name.
+func InstallCondaProgram(ctx context.Context, log io.Writer, name, version string) (string, error) {
 	cache, err := cacheDir()
 	if err != nil {
 		return "", err

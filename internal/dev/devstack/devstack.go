@@ -31,7 +31,7 @@ type Component string
 // The components.
 const (
 	// ComponentPostgres is Debian's package, or the programs on the PATH. For other versions, see
-	// PostgresVersion.
+	// PostgresComponent.
 	ComponentPostgres  Component = "postgresql"
 	ComponentKafka     Component = "kafka"     // Apache Kafka's jars, and a Java runtime
 	ComponentKcat      Component = "kcat"      // a command-line client for Kafka
@@ -45,7 +45,7 @@ const (
 	// gem.
 	ComponentRuby Component = "ruby"
 
-	// ComponentOpenSearch comes from conda-forge. For Elasticsearch, see ElasticsearchVersion.
+	// ComponentOpenSearch comes from conda-forge. For Elasticsearch, see ElasticsearchComponent.
 	ComponentOpenSearch Component = "opensearch"
 	ComponentRegistry   Component = "registry" // Apicurio, a schema registry, from Maven
 
@@ -77,11 +77,11 @@ func installers() map[Component]installer {
 		ComponentRedis:      aptServerInstaller(func() bool { return onPath("redis-server") }, "redis-server"),
 	}
 	for _, r := range postgresReleases() {
-		all[PostgresVersion(r.version)] = installer{r.installed, r.install}
+		all[PostgresComponent(r.version)] = installer{r.installed, r.install}
 	}
 	for version := range elasticsearchReleases() {
 		install := func(ctx context.Context, log io.Writer) error { return installElasticsearch(ctx, log, version) }
-		all[ElasticsearchVersion(version)] = installer{elasticsearch(version).installed, install}
+		all[ElasticsearchComponent(version)] = installer{elasticsearch(version).installed, install}
 	}
 	return all
 }

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 
 func install(t *testing.T, what ...devstack.Component) {
 	t.Helper()
-	tier.Default(t, tier.Delivery)
+	tier.SetIfUnset(t, tier.Delivery)
 	if err := devstack.Install(t.Context(), os.Stderr, what...); err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func query(t *testing.T, url, sql string) string {
 
 func TestInstall_IsSilentWhenInstalled(t *testing.T) {
 	all := []devstack.Component{ // those that other tests of make test install as well
-		devstack.ComponentPostgres, devstack.PostgresVersion("18"), devstack.ComponentKafka, devstack.ComponentMySQL, devstack.ComponentMariaDB,
+		devstack.ComponentPostgres, devstack.PostgresComponent("18"), devstack.ComponentKafka, devstack.ComponentMySQL, devstack.ComponentMariaDB,
 		devstack.ComponentPgBouncer, devstack.ComponentPrometheus,
 	}
 	install(t, all...)

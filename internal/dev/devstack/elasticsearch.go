@@ -16,9 +16,9 @@ func elasticsearchReleases() map[string]string {
 	return map[string]string{"7.17": "7.17.28", "8.15": "8.15.0", "9.1": "9.1.0"}
 }
 
-// ElasticsearchVersion returns the component of a version of Elasticsearch: "7.17", "8.15" or
+// ElasticsearchComponent returns the component of a version of Elasticsearch: "7.17", "8.15" or
 // "9.1".
-func ElasticsearchVersion(version string) Component { return Component("elasticsearch-" + version) }
+func ElasticsearchComponent(version string) Component { return Component("elasticsearch-" + version) }
 
 func elasticsearch(version string) searchEngine {
 	dirName := "elasticsearch-" + elasticsearchReleases()[version]
@@ -56,7 +56,7 @@ func installElasticsearch(ctx context.Context, log io.Writer, version string) er
 	})
 }
 
-// StartElasticsearch is like StartOpenSearch, with a version that ElasticsearchVersion names.
+// StartElasticsearch is like StartOpenSearch, with a version that ElasticsearchComponent names.
 func StartElasticsearch(ctx context.Context, version string) (*OpenSearch, error) {
 	return elasticsearch(version).start(ctx, quickSearch)
 }

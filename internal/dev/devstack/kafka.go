@@ -70,14 +70,15 @@ func startKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, erro
 		return nil, err
 	}
 	k := &Kafka{serverInstance: inst, cfg: cfg, libs: libs}
-	if err := k.firstStart(ctx); err != nil {
+	if err := k.configureAndStartOnFreePorts(ctx); err != nil {
 		return nil, errors.Join(err, k.Close())
 	}
 	return k, nil
 }
 
-// firstStart starts the server on free ports, and on others if another process took one meanwhile.
-func (k *Kafka) firstStart(ctx context.Context) error {
+// configureAndStartOnFreePorts starts the server on free ports, and on others if another process
+// took one meanwhile.
+func (k *Kafka) configureAndStartOnFreePorts(ctx context.Context) error {
 	if err := os.WriteFile(k.filePath("log4j2.properties"), kafkaLogging, 0o644); err != nil {
 		return fmt.Errorf("configuring Kafka: %w", err)
 	}

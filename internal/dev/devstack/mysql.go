@@ -213,7 +213,7 @@ func (m *MySQL) Start(ctx context.Context) error {
 	if err := m.configure(); err != nil {
 		return err
 	}
-	line, err := m.tree.command(m.flavour.daemon, mysqlPaths(m.tree, m.dataDir(), "--defaults-file="+m.filePath("my.cnf"))...)
+	line, err := m.tree.command(m.flavour.daemon, mysqldDirectoryArgs(m.tree, m.dataDir(), "--defaults-file="+m.filePath("my.cnf"))...)
 	if err != nil {
 		return err
 	}

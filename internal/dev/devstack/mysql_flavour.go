@@ -113,7 +113,7 @@ func flavourMariaDB() mysqlFlavour {
 // of mysql and sys.
 func createMySQL(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
 	// A small redo log keeps the directory cheap to copy for every server.
-	args := append(mysqlPaths(tree, data, "--no-defaults"), "--initialize-insecure", "--innodb-redo-log-capacity=8M", "--auto-generate-certs=OFF", "--mysqlx=OFF")
+	args := append(mysqldDirectoryArgs(tree, data, "--no-defaults"), "--initialize-insecure", "--innodb-redo-log-capacity=8M", "--auto-generate-certs=OFF", "--mysqlx=OFF")
 	line, err := tree.command("mysqld", append(args, settings...)...)
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func createMariaDB(ctx context.Context, tree unpackedPackageDir, data string, se
 		sql = append(sql, text)
 	}
 	sql = append(sql, strings.NewReader("\nDELETE FROM mysql.global_priv WHERE User = 'root' AND Host <> 'localhost';\n"))
-	args := append(mysqlPaths(tree, data, "--no-defaults"), "--bootstrap", "--innodb-log-file-size=4M", "--max-allowed-packet=8M")
+	args := append(mysqldDirectoryArgs(tree, data, "--no-defaults"), "--bootstrap", "--innodb-log-file-size=4M", "--max-allowed-packet=8M")
 	line, err := tree.command("mariadbd", append(args, settings...)...)
 	if err != nil {
 		return err
@@ -158,8 +158,8 @@ func createMariaDB(ctx context.Context, tree unpackedPackageDir, data string, se
 	return runCommand(cmd)
 }
 
-// mysqlPaths returns the arguments with the paths of a server's files.
-func mysqlPaths(tree unpackedPackageDir, data, defaults string) []string {
+// mysqldDirectoryArgs returns the arguments with the paths of a server's files.
+func mysqldDirectoryArgs(tree unpackedPackageDir, data, defaults string) []string {
 	args := []string{
 		defaults, // must come first
 		"--basedir=" + tree.filePath("usr"), "--lc-messages-dir=" + tree.filePath("usr/share/mysql"),

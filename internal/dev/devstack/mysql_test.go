@@ -137,7 +137,7 @@ func TestMySQL_AppliesSettingsAndPasswords(t *testing.T) {
 	})
 }
 
-func TestMySQL_CommandRunsBinlogTool(t *testing.T) {
+func TestMySQL_BundledMysqlbinlogCanReadServersBinlog(t *testing.T) {
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		if err := m.CreateDatabase(t.Context(), "shop"); err != nil {
 			t.Fatal(err)

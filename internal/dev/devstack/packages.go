@@ -19,10 +19,10 @@ func packagesDir(name string, list []byte) (string, error) {
 	return filepath.Join(cache, fmt.Sprintf("%s-%x", name, sha256.Sum256(list))[:len(name)+9]), nil
 }
 
-// PythonPackages installs the packages of a requirements.txt, which must also list all of their
-// dependencies. It returns the path of a Python that has them. name becomes part of the name of
-// their directory in the cache.
-func PythonPackages(ctx context.Context, log io.Writer, name string, requirements []byte) (python string, err error) {
+// InstallPythonPackages installs the packages of a requirements.txt, which must also list all of
+// their dependencies. It returns the path of a Python that has them. name becomes part of the name
+// of their directory in the cache.
+func InstallPythonPackages(ctx context.Context, log io.Writer, name string, requirements []byte) (python string, err error) {
 	dir, err := packagesDir(name, requirements)
 	if err != nil {
 		return "", err

@@ -85,9 +85,9 @@ func postgresUser() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-// PostgresVersion returns the name to pass to Install for a Postgres version. The versions "14" to
-// "18" are unpacked into the cache directory. "" selects the default, ComponentPostgres.
-func PostgresVersion(version string) Component {
+// PostgresComponent returns the name to pass to Install for a Postgres version. The versions "14"
+// to "18" are unpacked into the cache directory. "" selects the default, ComponentPostgres.
+func PostgresComponent(version string) Component {
 	if version == "" {
 		return ComponentPostgres
 	}
@@ -186,18 +186,18 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 		if err := packages.unpack(ctx, work, staged); err != nil {
 			return err
 		}
-		if err := r.writeLoaderScripts(unpackedPackageDir{staged}, unpackedPackageDir{dir}); err != nil {
+		if err := r.wrapBinariesInShellScripts(unpackedPackageDir{staged}, unpackedPackageDir{dir}); err != nil {
 			return err
 		}
 		return makeWorldReadable(ctx, staged)
 	})
 }
 
-// writeLoaderScripts replaces each program of the unpacked packages (tree) with a script that runs
-// it with their dynamic loader and libraries, at their final location dir. Scripts are needed
-// because Postgres programs start each other, and find their files by the path that they were
-// started with.
-func (r postgresRelease) writeLoaderScripts(tree, dir unpackedPackageDir) error {
+// wrapBinariesInShellScripts replaces each program of the unpacked packages (tree) with a script
+// that runs it with their dynamic loader and libraries, at their final location dir. Scripts are
+// needed because Postgres programs start each other, and find their files by the path that they
+// were started with.
+func (r postgresRelease) wrapBinariesInShellScripts(tree, dir unpackedPackageDir) error {
 	loader, libs, err := tree.dynamicLoader()
 	if err != nil {
 		return err

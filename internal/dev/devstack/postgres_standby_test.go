@@ -55,7 +55,7 @@ func TestStandby_ReplicatesAndIsPromoted(t *testing.T) {
 }
 
 func TestStandby_KeepsFailoverSlotAfterPromotion(t *testing.T) {
-	install(t, devstack.PostgresVersion("18"))
+	install(t, devstack.PostgresComponent("18"))
 	p := startPostgres(t, devstack.PostgresConfig{Version: "18"})
 	if got := query(t, p.URL("postgres"), "SHOW server_version"); !strings.HasPrefix(got, "18.") {
 		t.Errorf("got version %s, want 18", got)

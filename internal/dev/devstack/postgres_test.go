@@ -102,7 +102,7 @@ func TestPostgres_StartErrorIncludesLog(t *testing.T) {
 	}
 }
 
-func TestPostgres_ReusesPermanentDir(t *testing.T) {
+func TestPostgres_KeepsDataWhenRestartedInSameDirectory(t *testing.T) {
 	install(t, devstack.ComponentPostgres)
 	parent := t.TempDir()
 	dir := filepath.Join(parent, "pg")

@@ -81,7 +81,7 @@ func TestOverlay_BuildsWithPatchedFiles(t *testing.T) {
 
 // Builds with these patches are slow, so make test skips most of them. This test still catches a
 // patch that no longer applies.
-func TestPatches_AllApply(t *testing.T) {
+func TestPatchFiles_AllApplyToCurrentSource(t *testing.T) {
 	root, err := moduleRoot(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -64,9 +64,9 @@ func Set(t testing.TB, tier Tier) {
 	t.Cleanup(func() { declared.Delete(t.Name()) })
 }
 
-// Default puts a test into a tier, unless the test or one of its parents has already chosen one
+// SetIfUnset puts a test into a tier, unless the test or one of its parents has already chosen one
 // with Set. Like Set, it skips the test if the run does not select that tier. Test helpers call it.
-func Default(t testing.TB, tier Tier) {
+func SetIfUnset(t testing.TB, tier Tier) {
 	t.Helper()
 	for name := t.Name(); name != ""; name = name[:max(strings.LastIndexByte(name, '/'), 0)] {
 		if _, ok := declared.Load(name); ok {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-func TestSet_SkipsUnselectedTiers(t *testing.T) {
-	helper := func(t *testing.T) { Default(t, Integration) }
+func TestSet_SkipsTestUnlessEnvironmentSelectsItsTier(t *testing.T) {
+	helper := func(t *testing.T) { SetIfUnset(t, Integration) }
 	tests := []struct {
 		name, list string
 		short      bool

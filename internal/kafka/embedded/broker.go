@@ -90,7 +90,7 @@ func (b *Broker) start(ctx context.Context, dir string) error {
 	if err := os.Mkdir(run, 0o700); err != nil {
 		return err
 	}
-	mutual, err := writeCredentials(run)
+	mutual, err := setUpSelfSignedTLS(run)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (b *Broker) start(ctx context.Context, dir string) error {
 	if b.client, err = kgo.NewClient(kgo.SeedBrokers(address), kgo.DialTLSConfig(clientTLSConfig(mutual))); err != nil {
 		return err
 	}
-	b.Endpoint = endpointOf(run, address)
+	b.Endpoint = newTLSEndpoint(run, address)
 	return os.WriteFile(filepath.Join(run, addressFile), []byte(address), 0o600)
 }
 

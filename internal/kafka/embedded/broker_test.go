@@ -71,7 +71,7 @@ func TestBroker_AcceptsOnlyClientsWithItsOwnCertificate(t *testing.T) {
 			t.Errorf("%s: got %v, %v, want it private", path, info, err)
 		}
 	}
-	foreign, err := writeCredentials(t.TempDir())
+	foreign, err := setUpSelfSignedTLS(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestRun_EndsOnDiskError(t *testing.T) {
 	}
 }
 
-func TestDeleteExpired_FailsBrokerIfUnconsumedMessagesAreUnreadable(t *testing.T) {
+func TestBroker_ReportsFatalErrorIfUnconsumedSegmentIsUnreadable(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	produce(t, b)

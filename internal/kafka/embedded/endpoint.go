@@ -45,7 +45,7 @@ func brokerDirPath(dataDir string) (string, error) {
 	return dir, nil
 }
 
-func endpointOf(certDir, address string) Endpoint {
+func newTLSEndpoint(certDir, address string) Endpoint {
 	return Endpoint{Brokers: []string{address}, Properties: map[string]string{
 		"security.protocol":        "ssl",
 		"ssl.ca.location":          filepath.Join(certDir, certFile),
@@ -76,7 +76,7 @@ func Find(dataDir string) (Endpoint, error) {
 	case err != nil:
 		return Endpoint{}, fmt.Errorf("reading the address of the embedded broker: %w", err)
 	}
-	return endpointOf(run, string(address)), nil
+	return newTLSEndpoint(run, string(address)), nil
 }
 
 // WasKilled reports whether a broker ran on a data_dir and was killed.
@@ -95,9 +95,9 @@ func isDirLocked(dir string) bool {
 	return errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK)
 }
 
-// writeCredentials creates one self-signed certificate, which the broker and its clients both
+// setUpSelfSignedTLS creates one self-signed certificate, which the broker and its clients both
 // present and trust. It returns the broker's TLS settings.
-func writeCredentials(certDir string) (*tls.Config, error) {
+func setUpSelfSignedTLS(certDir string) (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("generating a key: %w", err)

@@ -42,7 +42,7 @@ func TestRetention_ExpiresOldMessagesUnlessAdvancingConsumerNeedsThem(t *testing
 
 // A backfill outruns a slow target by days. If its rows expired, the store would start another
 // backfill, and never be complete.
-func TestRetention_KeepsBackfillWhileItIsRead(t *testing.T) {
+func TestRetention_KeepsUnreadMessagesWhileSlowGroupAdvances(t *testing.T) {
 	const rows, readPerMinute, changesPerMinute = 10_000_000, 3000, 100
 	p, r, start := partition{"products", 0}, newRetention(time.Hour), time.Unix(0, 0)
 	var expired, end int64

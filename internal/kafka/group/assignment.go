@@ -21,7 +21,7 @@ type Work[P any] struct {
 	// of found.
 	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Position, []P, error)
 	// Open gives a partition its record stream, which begins at the chosen start offset.
-	Open func(p P, feed Feed)
+	Open func(p P, feed PartitionReader)
 	// Done returns each partition's offset to commit, with metadata. A negative offset is not
 	// committed.
 	Done func(partitions []P) []rdkafka.Position
@@ -350,7 +350,7 @@ func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64,
 			a.log.Warn("a broker has returned no records for a partition; waiting longer, in case the broker is reading from tiered storage",
 				"topic", at.Topic, "partition", at.Partition, "offset", at.Offset, "end", end)
 		}
-		a.member.ExtendFetchWait()
+		a.member.AllowSlowTieredStorageReads()
 		return nil
 	}
 	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, although its end offset is %d: "+

@@ -28,18 +28,18 @@ func (m *silentMember) FetchOffsets(ctx context.Context, topics []string) ([]gro
 	return m.Member.FetchOffsets(ctx, topics)
 }
 
-func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
+func TestAssignment_StartsPartitionThatWasStillWaitingDuringRebalance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := grouptest.New()
 		k.Create("t", 2, false)
 		g := k.Group("g")
-		g.AssignToExternalMember(rdkafka.KeyOf("t", 1), false)
+		g.AssignToOtherProcess(rdkafka.KeyOf("t", 1), false)
 		m := &silentMember{g.Join(2, func(string) error { return nil }), true}
 		defer m.Close()
 		if err := m.Subscribe([]string{"t"}); err != nil {
 			t.Fatal(err)
 		}
-		feeds := map[int32]group.Feed{}
+		feeds := map[int32]group.PartitionReader{}
 		var shown error
 		a := group.NewAssignment(m, group.Work[int32]{
 			Begin: func(_ context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, numbers []int32, err error) {
@@ -48,7 +48,7 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 				}
 				return positions, numbers, nil
 			},
-			Open: func(p int32, feed group.Feed) { feeds[p] = feed },
+			Open: func(p int32, feed group.PartitionReader) { feeds[p] = feed },
 			Done: func(partitions []int32) (positions []rdkafka.Position) {
 				for _, p := range partitions {
 					positions = append(positions, rdkafka.Position{Topic: "t", Partition: p})
@@ -74,7 +74,7 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 			}
 		}
 		turn(time.Minute)
-		g.ReturnFromExternalMember(rdkafka.KeyOf("t", 1))
+		g.ReclaimFromOtherProcess(rdkafka.KeyOf("t", 1))
 		turn(time.Minute)
 		if len(a.Partitions) > 0 || shown == nil {
 			t.Fatalf("got %v and the error %v, want none before Kafka answers, and why", a.Partitions, shown)

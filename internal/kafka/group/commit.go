@@ -10,8 +10,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// IsIdle reports whether all assigned partitions are being read and no commit is pending.
-func (a *Assignment[P]) IsIdle() bool { return a.waiting == nil && !a.Committing && !a.all }
+// HasNoPendingAssignOrCommit reports whether all assigned partitions are being read and no commit
+// is pending.
+func (a *Assignment[P]) HasNoPendingAssignOrCommit() bool {
+	return a.waiting == nil && !a.Committing && !a.all
+}
 
 // Commit asynchronously commits the changed offsets, if Work.Every has elapsed and no commit is in
 // flight. If all is true, it includes the unchanged offsets.

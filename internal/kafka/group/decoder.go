@@ -27,9 +27,9 @@ const (
 // ErrForeign is the error for a record written by another program.
 var ErrForeign = errors.New("the record is not a kafkasync message: it has none of the headers op, pipeline, table, seq and ts")
 
-// Read sets the fields of m from headers, and calls onUnknown for each header that has no field.
-// After an error, m holds what could be decoded.
-func (d *Decoder) Read(m *kafkasync.Message, headers []Header, onUnknown func(name string, value []byte)) error {
+// DecodeHeaders sets the fields of m from headers, and calls onUnknown for each header that has no
+// field. After an error, m holds what could be decoded.
+func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknown func(name string, value []byte)) error {
 	found := 0
 	var errs error
 	for i := range headers {
@@ -51,9 +51,9 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, onUnknown func(na
 		case "xid":
 			err = m.SetHeader("xid", h.Value)
 		case "pipeline":
-			is, m.Pipeline = hasPipeline, d.internCached(&d.pipeline, h.Value)
+			is, m.Pipeline = hasPipeline, d.internUnlessSameAsPrevious(&d.pipeline, h.Value)
 		case "table":
-			is, m.Table = hasTable, d.internCached(&d.table, h.Value)
+			is, m.Table = hasTable, d.internUnlessSameAsPrevious(&d.table, h.Value)
 		case "for":
 			m.For = d.intern(h.Value)
 		case "pos":
@@ -81,9 +81,9 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, onUnknown func(na
 	return errs
 }
 
-// internCached returns b as an interned string, and stores it in *previous. It skips the map lookup
-// in the common case that b equals *previous.
-func (d *Decoder) internCached(previous *string, b []byte) string {
+// internUnlessSameAsPrevious returns b as an interned string, and stores it in *previous. It skips
+// the map lookup in the common case that b equals *previous.
+func (d *Decoder) internUnlessSameAsPrevious(previous *string, b []byte) string {
 	if string(b) != *previous {
 		*previous = d.intern(b)
 	}

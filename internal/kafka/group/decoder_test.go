@@ -25,7 +25,7 @@ func TestDecoder_BoundsInternedStrings(t *testing.T) {
 		}
 		var m kafkasync.Message
 		var others []string
-		if err := d.Read(&m, headers, func(name string, _ []byte) { others = append(others, name) }); err != nil {
+		if err := d.DecodeHeaders(&m, headers, func(name string, _ []byte) { others = append(others, name) }); err != nil {
 			t.Fatal(err)
 		}
 		if m.Table != table || len(others) != 2 || others[0] != "h"+table || others[1] != long {
@@ -54,7 +54,7 @@ func TestDecoder_ReadsEveryHeaderIntoItsField(t *testing.T) {
 		headers = append(headers, Header{[]byte(h.Key), h.Value})
 	}
 	var got kafkasync.Message
-	err := new(Decoder).Read(&got, headers, func(name string, _ []byte) { t.Errorf("got the header %s as an unknown one", name) })
+	err := new(Decoder).DecodeHeaders(&got, headers, func(name string, _ []byte) { t.Errorf("got the header %s as an unknown one", name) })
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v and the error %v, want %+v", got, err, want)
 	}

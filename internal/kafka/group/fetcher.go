@@ -19,7 +19,7 @@ type fetcher struct {
 	client *Kafka
 
 	// Guarded by fetcherSet.mu.
-	users []*Standalone
+	consumers []*StandaloneConsumer
 	// topics holds every topic that this fetcher has ever read, so that acquire never gives it the
 	// same topic twice. Two consumers of a topic need separate clients, because a client reads a
 	// partition at only one offset. And a consumer that restarts after a stall must not get the
@@ -36,11 +36,11 @@ type fetcherSet struct {
 // acquire finds or creates a fetcher for a consumer, and adds the consumer to it. It skips fetchers
 // that are full or have ever read one of the consumer's topics (see fetcher.topics). A new fetcher
 // takes this consumer's settings.
-func (s *fetcherSet) acquire(user *Standalone, log *slog.Logger) (*fetcher, error) {
+func (s *fetcherSet) acquire(user *StandaloneConsumer, log *slog.Logger) (*fetcher, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.open, func(f *fetcher) bool {
-		return len(f.users) < maxFetcherUsers && !slices.ContainsFunc(user.topics, func(topic string) bool { return f.topics[topic] })
+		return len(f.consumers) < maxFetcherUsers && !slices.ContainsFunc(user.topics, func(topic string) bool { return f.topics[topic] })
 	})
 	if i < 0 {
 		admin := user.admin
@@ -50,25 +50,25 @@ func (s *fetcherSet) acquire(user *Standalone, log *slog.Logger) (*fetcher, erro
 		}
 		f := &fetcher{client: client, topics: map[string]bool{}}
 		i, s.open = len(s.open), append(s.open, f)
-		go s.pollUntilUnused(f)
+		go s.pollWhileFetcherHasConsumers(f)
 	}
 	f := s.open[i]
-	f.users = append(f.users, user)
+	f.consumers = append(f.consumers, user)
 	for _, topic := range user.topics {
 		f.topics[topic] = true
 	}
 	return f, nil
 }
 
-// release detaches a consumer from the Kafka client that it shares with others. The client is
-// closed once its last consumer is gone.
-func (s *fetcherSet) release(consumer *Standalone) {
+// detachConsumer detaches a consumer from the Kafka client that it shares with others. The client
+// is closed once its last consumer is gone.
+func (s *fetcherSet) detachConsumer(consumer *StandaloneConsumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := consumer.fetcher
-	if f.users = slices.DeleteFunc(f.users, func(u *Standalone) bool { return u == consumer }); len(f.users) == 0 {
+	if f.consumers = slices.DeleteFunc(f.consumers, func(u *StandaloneConsumer) bool { return u == consumer }); len(f.consumers) == 0 {
 		s.stopOffering(f)
-		f.client.Wake()
+		f.client.InterruptPoll()
 	}
 }
 
@@ -77,13 +77,13 @@ func (s *fetcherSet) stopOffering(f *fetcher) {
 	s.open = slices.DeleteFunc(s.open, func(other *fetcher) bool { return other == f })
 }
 
-// pollUntilUnused passes the client's errors to its users, and adapts its fetch wait.
-func (s *fetcherSet) pollUntilUnused(f *fetcher) {
+// pollWhileFetcherHasConsumers passes the client's errors to its users, and adapts its fetch wait.
+func (s *fetcherSet) pollWhileFetcherHasConsumers(f *fetcher) {
 	defer f.client.Close()
 	for {
 		event, fatal := f.client.Poll(wait.ClockAlignedPause(time.Second))
 		s.mu.Lock()
-		users := f.users
+		users := f.consumers
 		if fatal != nil { // librdkafka reports it only once, so a later user would never find out
 			s.stopOffering(f)
 		}

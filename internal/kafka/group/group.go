@@ -24,8 +24,8 @@ type Member interface {
 	Events
 	Holder
 	Offsets
-	// Wake makes the current Poll return, or the next one if none is running.
-	Wake()
+	// InterruptPoll makes the current Poll return, or the next one if none is running.
+	InterruptPoll()
 	// Close leaves the group. All partition readers must have been closed.
 	Close()
 }
@@ -38,15 +38,16 @@ type Events interface {
 	// rdkafka.Assigned (answer it with Assign), an rdkafka.Revoked (answer it with Unassign), an
 	// rdkafka.Committed, or an error to show in the status. A non-nil err ends the membership.
 	Poll(limit time.Duration) (event any, err error)
-	// Size returns the number of partitions that the member's prefetch buffers were sized for.
-	Size() int
+	// ExpectedPartitionCount returns the number of partitions that the member's prefetch buffers
+	// were sized for.
+	ExpectedPartitionCount() int
 }
 
 // Holder assigns and unassigns partitions, and commits their offsets.
 type Holder interface {
 	// Assign answers an rdkafka.Assigned. It returns one reader per position, in order, each
 	// starting at that position's offset.
-	Assign(positions []rdkafka.Position) ([]Feed, error)
+	Assign(positions []rdkafka.Position) ([]PartitionReader, error)
 	// Unassign answers an rdkafka.Revoked. The partitions' readers must have been closed.
 	Unassign(positions []rdkafka.Position) error
 	// Commit stores offsets with their metadata. It fails if the group has fenced this member. If
@@ -54,9 +55,9 @@ type Holder interface {
 	Commit(positions []rdkafka.Position, wait bool) error
 }
 
-// Feed delivers the records of one partition, in order. One goroutine at a time may use it, which
-// need not be the Member's goroutine.
-type Feed interface {
+// PartitionReader delivers the records of one partition, in order. One goroutine at a time may use
+// it, which need not be the Member's goroutine.
+type PartitionReader interface {
 	// Take calls each for the records already fetched, without waiting, up to maxRecords records
 	// and about size bytes. The first record always fits. The records' bytes are stored in buffer
 	// and are valid until its next use; a Record is valid only during the call. If the partition
@@ -93,20 +94,20 @@ type Offsets interface {
 // Client is a Member that can also diagnose stalled partitions.
 type Client interface {
 	Member
-	Claims
-	// ExtendFetchWait raises the fetch wait for some minutes, so that brokers have time to read
-	// from tiered storage.
-	ExtendFetchWait()
+	PartitionOwnership
+	// AllowSlowTieredStorageReads raises the fetch wait for some minutes, so that brokers have time
+	// to read from tiered storage.
+	AllowSlowTieredStorageReads()
 	// FetchedEndOffset returns a partition's end offset as of the last fetch, or -1 if it was never
 	// fetched. Any goroutine may call it.
 	FetchedEndOffset(topic string, partition int32) int64
 }
 
-// Claims asks the group coordinator who owns partitions. It is safe for concurrent use.
-type Claims interface {
-	// UnassignedPartitions filters positions: it drops each one whose partition is assigned to
+// PartitionOwnership asks the group coordinator who owns partitions. It is safe for concurrent use.
+type PartitionOwnership interface {
+	// ExcludePartitionsOfOthers filters positions: it drops each one whose partition is assigned to
 	// another member of the group. It drops all of them while the group is rebalancing.
-	UnassignedPartitions(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error)
+	ExcludePartitionsOfOthers(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error)
 }
 
 // Partition holds a partition's start, end and committed offsets.
@@ -147,7 +148,7 @@ type LostBrokerDetector struct{ unanswered int }
 const unansweredPolls = 3
 
 // Check takes the result of an offset poll, and returns an error if the member must be replaced.
-func (c *LostBrokerDetector) Check(ctx context.Context, member Claims, polled error) error {
+func (c *LostBrokerDetector) Check(ctx context.Context, member PartitionOwnership, polled error) error {
 	if !errors.Is(polled, rdkafka.ErrNoCommits) {
 		c.unanswered = 0
 		return nil
@@ -157,7 +158,7 @@ func (c *LostBrokerDetector) Check(ctx context.Context, member Claims, polled er
 	}
 	// This call contacts the group coordinator through a new client. If it succeeds, only the
 	// member's own client is broken. If it fails too, Kafka or the coordinator is down.
-	if _, err := member.UnassignedPartitions(ctx, nil); err == nil {
+	if _, err := member.ExcludePartitionsOfOthers(ctx, nil); err == nil {
 		return errors.New("this consumer's Kafka client has lost its broker connections, " +
 			"although Kafka responds to other clients; the consumer will rejoin its group")
 	}
@@ -173,10 +174,10 @@ var ErrOutgrown = errors.New("the consumer has been assigned many more partition
 // were sized for.
 const outgrown = 4
 
-// CheckPartitionsFitBuffers returns ErrOutgrown if the member now has far more partitions than its
-// prefetch buffers were sized for when it joined.
-func CheckPartitionsFitBuffers(member Events, assigned int) error {
-	if assigned > outgrown*member.Size() {
+// CheckPrefetchBuffersSuffice returns ErrOutgrown if the member now has far more partitions than
+// its prefetch buffers were sized for when it joined.
+func CheckPrefetchBuffersSuffice(member Events, assigned int) error {
+	if assigned > outgrown*member.ExpectedPartitionCount() {
 		return ErrOutgrown
 	}
 	return nil

@@ -90,7 +90,7 @@ type Kafka struct {
 	name       string
 	properties map[string]string
 	size       int
-	pace       *fetchWaitTuner
+	fetchWait  *fetchWaitTuner
 	backoff    time.Duration // fetch.queue.backoff.ms during a backlog
 }
 
@@ -100,7 +100,7 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 	properties := s.properties(brokers, group)
 	consumer, err := rdkafka.NewConsumer(properties)
 	if err != nil {
-		rdkafka.Release(admin.Close)
+		rdkafka.CloseWithTimeout(admin.Close)
 		return nil, err
 	}
 	consumer.UseTokens(s.Token)
@@ -114,16 +114,16 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 	}
 	return &Kafka{
 		Consumer: consumer, Offsets: offsets, log: log, name: group, size: size,
-		admin: admin, token: s.Token, properties: properties, pace: newFetchWaitTuner(time.Duration(ms)*time.Millisecond, chosen),
+		admin: admin, token: s.Token, properties: properties, fetchWait: newFetchWaitTuner(time.Duration(ms)*time.Millisecond, chosen),
 		backoff: time.Duration(backoff) * time.Millisecond,
 	}, nil
 }
 
 // Poll implements Events. It drops the events of librdkafka that do not concern a member.
 func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
-	if wait, changed := k.pace.nextFetchWait(time.Now()); changed {
+	if wait, changed := k.fetchWait.nextFetchWait(time.Now()); changed {
 		backoff := k.backoff
-		if k.pace.isIdle() {
+		if k.fetchWait.isIdle() {
 			backoff = max(backoff, idleBackoff)
 		}
 		if err := k.SetFetchWaitAndBackoff(wait, backoff); err != nil {
@@ -146,16 +146,16 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 	}
 }
 
-// ExtendFetchWait implements Client.
-func (k *Kafka) ExtendFetchWait() { k.pace.remoteUntil = time.Now().Add(remoteFor) }
+// AllowSlowTieredStorageReads implements Client.
+func (k *Kafka) AllowSlowTieredStorageReads() { k.fetchWait.remoteUntil = time.Now().Add(remoteFor) }
 
-// Size implements Events.
-func (k *Kafka) Size() int { return k.size }
+// ExpectedPartitionCount implements Events.
+func (k *Kafka) ExpectedPartitionCount() int { return k.size }
 
-// UnassignedPartitions returns positions without the partitions that other members of the group
-// own. It asks the coordinator through a new Kafka client, because calls are rare and are made when
-// k's own client may be broken.
-func (k *Kafka) UnassignedPartitions(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
+// ExcludePartitionsOfOthers returns positions without the partitions that other members of the
+// group own. It asks the coordinator through a new Kafka client, because calls are rare and are
+// made when k's own client may be broken.
+func (k *Kafka) ExcludePartitionsOfOthers(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
 	admin, err := rdkafka.NewGroupAdmin(k.properties, k.token)
 	if err != nil {
 		return nil, err
@@ -175,45 +175,45 @@ func (k *Kafka) UnassignedPartitions(ctx context.Context, positions []rdkafka.Po
 	}), nil
 }
 
-// Wake implements Member.
-func (k *Kafka) Wake() { k.Interrupt() }
+// InterruptPoll implements Member.
+func (k *Kafka) InterruptPoll() { k.Interrupt() }
 
 // Close implements Member.
 func (k *Kafka) Close() {
-	rdkafka.Release(func() {
+	rdkafka.CloseWithTimeout(func() {
 		k.admin.Close()
 		k.Consumer.Close()
 	})
 }
 
 // Assign implements Holder.
-func (k *Kafka) Assign(positions []rdkafka.Position) ([]Feed, error) {
+func (k *Kafka) Assign(positions []rdkafka.Position) ([]PartitionReader, error) {
 	partitions, err := k.Consumer.Assign(positions)
 	if err != nil {
 		return nil, err
 	}
-	return k.newFeeds(partitions), nil
+	return k.newPartitionReaders(partitions), nil
 }
 
-func (k *Kafka) newFeeds(partitions []*rdkafka.Partition) []Feed {
-	feeds := make([]Feed, len(partitions))
+func (k *Kafka) newPartitionReaders(partitions []*rdkafka.Partition) []PartitionReader {
+	feeds := make([]PartitionReader, len(partitions))
 	for i, p := range partitions {
-		feeds[i] = &kafkaFeed{Partition: p, pace: k.pace}
+		feeds[i] = &kafkaPartitionReader{Partition: p, fetchWait: k.fetchWait}
 	}
 	return feeds
 }
 
-// kafkaFeed implements PartitionReader with librdkafka.
-type kafkaFeed struct {
+// kafkaPartitionReader implements PartitionReader with librdkafka.
+type kafkaPartitionReader struct {
 	*rdkafka.Partition
 
-	pace   *fetchWaitTuner
-	record Record // reused, so that its headers are allocated only once
+	fetchWait *fetchWaitTuner
+	record    Record // reused, so that its headers are allocated only once
 }
 
 // Take implements PartitionReader.
-func (f *kafkaFeed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
-	if err := f.Partition.Take(buffer, maxRecords, size); err != nil {
+func (f *kafkaPartitionReader) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
+	if err := f.Partition.ReadFetchedRecords(buffer, maxRecords, size); err != nil {
 		return err
 	}
 	r, taken := &f.record, 0
@@ -227,7 +227,7 @@ func (f *kafkaFeed) Take(buffer *rdkafka.Records, maxRecords, size int, each fun
 		each(r)
 	}
 	if taken > 0 {
-		f.pace.taken.Add(int64(taken))
+		f.fetchWait.taken.Add(int64(taken))
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 
 // Users may set producer properties, or a shorter poll interval, which librdkafka would reject
 // together with a member's own.
-func TestJoin_AcceptsProducerProperties(t *testing.T) {
+func TestJoinGroup_ToleratesUserPropertiesThatConflictWithConsumerDefaults(t *testing.T) {
 	for name, value := range map[string]string{"message.max.bytes": "20000000", "max.poll.interval.ms": "6000"} {
 		t.Run(name, func(t *testing.T) {
 			brokers := []string{"127.0.0.1:1"}
@@ -39,7 +39,7 @@ func TestJoin_AcceptsProducerProperties(t *testing.T) {
 
 // librdkafka aborts the process if an admin request times out while the coordinator is looked up
 // (confluentinc/librdkafka#4605).
-func TestUnassignedPartitions_TimeoutDoesNotCrashLibrdkafka(t *testing.T) {
+func TestExcludePartitionsOfOthers_TimeoutDoesNotCrashLibrdkafka(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(3), kfake.SeedTopics(1, "products"))
 	if err != nil {
 		t.Fatal(err)
@@ -66,11 +66,11 @@ func TestUnassignedPartitions_TimeoutDoesNotCrashLibrdkafka(t *testing.T) {
 	positions := []rdkafka.Position{{Topic: "products"}, {Topic: "orders"}}
 	for timeout := time.Millisecond; timeout < 100*time.Millisecond; timeout += timeout / 2 { // the deadline passes in every phase
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
-		_, _ = m.UnassignedPartitions(ctx, positions)
+		_, _ = m.ExcludePartitionsOfOthers(ctx, positions)
 		cancel()
 	}
 	hurry()
-	if got, err := m.UnassignedPartitions(t.Context(), positions); err != nil || !slices.Equal(got, positions[1:]) {
+	if got, err := m.ExcludePartitionsOfOthers(t.Context(), positions); err != nil || !slices.Equal(got, positions[1:]) {
 		t.Errorf("got %v, %v, want only the partition that the other member does not have", got, err)
 	}
 }

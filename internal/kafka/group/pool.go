@@ -35,7 +35,7 @@ type Pool struct {
 	// Buffers holds the *rdkafka.Records that the members read into.
 	Buffers sync.Pool
 	// Exclusive is set if no other process consumes for the Pool's groups. Their consumers then
-	// use OpenStandalone instead of joining the group.
+	// use OpenStandaloneConsumer instead of joining the group.
 	Exclusive bool
 
 	fetchers fetcherSet
@@ -158,8 +158,9 @@ func (a *PoolAdmin) Commit(ctx context.Context, positions []rdkafka.Position) er
 	return a.withGroupAdmin(ctx, func(admin *rdkafka.GroupAdmin) error { return admin.Commit(ctx, a.group, positions) })
 }
 
-// Delete deletes the group. It fails if the group has members. A missing group is not an error.
-func (a *PoolAdmin) Delete(ctx context.Context) error {
+// DeleteGroup deletes the group. It fails if the group has members. A missing group is not an
+// error.
+func (a *PoolAdmin) DeleteGroup(ctx context.Context) error {
 	err := a.withGroupAdmin(ctx, func(admin *rdkafka.GroupAdmin) error { return admin.Delete(ctx, a.group) })
 	if rdkafka.IsCode(err, ck.ErrGroupIDNotFound) {
 		return nil

@@ -52,6 +52,8 @@ func (r *MessageIndexByRow) Find(messages []kafkasync.Message, m *kafkasync.Mess
 	return at, o.Value != nil && o.Pipeline == m.Pipeline && o.Table == m.Table && bytes.Equal(o.Key, m.Key) && bytes.Equal(o.Value, m.Value)
 }
 
-// Put records the list index of the message that was last passed to Find. That message becomes the
-// newest one for its row.
-func (r *MessageIndexByRow) Put(index int) { r.newest[r.last], r.end = index, index+1 }
+// RecordNewestMessageIndex records the list index of the message that was last passed to Find. That
+// message becomes the newest one for its row.
+func (r *MessageIndexByRow) RecordNewestMessageIndex(index int) {
+	r.newest[r.last], r.end = index, index+1
+}

@@ -10,15 +10,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Standalone implements Client for the only consumer of a group. It assigns itself all partitions,
-// and uses the group only to store offsets. A group member needs a librdkafka client of its own,
-// with four threads and a heartbeat; standalone consumers share their clients (see fetcher).
-type Standalone struct {
+// StandaloneConsumer implements Client for the only consumer of a group. It assigns itself all
+// partitions, and uses the group only to store offsets. A group member needs a librdkafka client of
+// its own, with four threads and a heartbeat; standalone consumers share their clients (see
+// fetcher).
+type StandaloneConsumer struct {
 	admin   *PoolAdmin
 	topics  []string
 	size    int
 	fetcher *fetcher
-	waiter  *rdkafka.Waiter
+	waiter  *rdkafka.RecordWaiter
 	commit  sync.WaitGroup // the asynchronous commit
 
 	sendCommit func([]rdkafka.Position) error
@@ -32,13 +33,14 @@ type Standalone struct {
 	committed map[rdkafka.PartitionKey]rdkafka.Position
 }
 
-// OpenStandalone returns the group's only consumer, which reads the given partitions of the topics.
-func (a *PoolAdmin) OpenStandalone(ctx context.Context, topics []string, partitions []Partition, log *slog.Logger) (*Standalone, error) {
-	waiter, err := rdkafka.NewWaiter()
+// OpenStandaloneConsumer returns the group's only consumer, which reads the given partitions of the
+// topics.
+func (a *PoolAdmin) OpenStandaloneConsumer(ctx context.Context, topics []string, partitions []Partition, log *slog.Logger) (*StandaloneConsumer, error) {
+	waiter, err := rdkafka.NewRecordWaiter()
 	if err != nil {
 		return nil, err
 	}
-	s := &Standalone{
+	s := &StandaloneConsumer{
 		admin: a, topics: topics, size: max(1, len(partitions)), waiter: waiter,
 		assigned: map[rdkafka.PartitionKey]bool{}, committed: map[rdkafka.PartitionKey]rdkafka.Position{},
 	}
@@ -57,7 +59,7 @@ func (a *PoolAdmin) OpenStandalone(ctx context.Context, topics []string, partiti
 }
 
 // assignNewPartitions queues an rdkafka.Assigned for the partitions that were not assigned before.
-func (s *Standalone) assignNewPartitions(found []Partition) {
+func (s *StandaloneConsumer) assignNewPartitions(found []Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var added []rdkafka.Position
@@ -69,25 +71,25 @@ func (s *Standalone) assignNewPartitions(found []Partition) {
 	}
 	if len(added) > 0 {
 		s.events = append(s.events, rdkafka.Assigned{Places: added})
-		s.Wake()
+		s.InterruptPoll()
 	}
 }
 
 // reportError makes Poll return an error of the shared client.
-func (s *Standalone) reportError(err, fatal error) {
+func (s *StandaloneConsumer) reportError(err, fatal error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err = err; fatal != nil {
 		s.fatal = fatal
 	}
-	s.Wake()
+	s.InterruptPoll()
 }
 
-// Subscribe implements Events. The topics are those of OpenStandalone.
-func (s *Standalone) Subscribe([]string) error { return nil }
+// Subscribe implements Events. The topics are those of OpenStandaloneConsumer.
+func (s *StandaloneConsumer) Subscribe([]string) error { return nil }
 
 // Poll implements Events. It also returns when records arrive.
-func (s *Standalone) Poll(limit time.Duration) (event any, err error) {
+func (s *StandaloneConsumer) Poll(limit time.Duration) (event any, err error) {
 	if event, err = s.nextEvent(); event != nil || err != nil {
 		return event, err
 	}
@@ -95,7 +97,7 @@ func (s *Standalone) Poll(limit time.Duration) (event any, err error) {
 	return s.nextEvent()
 }
 
-func (s *Standalone) nextEvent() (event any, fatal error) {
+func (s *StandaloneConsumer) nextEvent() (event any, fatal error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -108,16 +110,16 @@ func (s *Standalone) nextEvent() (event any, fatal error) {
 }
 
 // WakeOnRecords does nothing, because Poll always returns when records arrive.
-func (s *Standalone) WakeOnRecords(time.Duration) error { return nil }
+func (s *StandaloneConsumer) WakeOnRecords(time.Duration) error { return nil }
 
-// Wake implements Member.
-func (s *Standalone) Wake() { s.waiter.Wake() }
+// InterruptPoll implements Member.
+func (s *StandaloneConsumer) InterruptPoll() { s.waiter.Wake() }
 
-// Size implements Events.
-func (s *Standalone) Size() int { return s.size }
+// ExpectedPartitionCount implements Events.
+func (s *StandaloneConsumer) ExpectedPartitionCount() int { return s.size }
 
 // Assign implements Holder.
-func (s *Standalone) Assign(positions []rdkafka.Position) ([]Feed, error) {
+func (s *StandaloneConsumer) Assign(positions []rdkafka.Position) ([]PartitionReader, error) {
 	client := s.fetcher.client
 	partitions, err := client.Consumer.Assign(positions)
 	if err != nil {
@@ -126,36 +128,36 @@ func (s *Standalone) Assign(positions []rdkafka.Position) ([]Feed, error) {
 	for _, p := range partitions {
 		s.waiter.Watch(p)
 	}
-	s.Wake() // for records that arrived before Watch
-	return client.newFeeds(partitions), nil
+	s.InterruptPoll() // for records that arrived before Watch
+	return client.newPartitionReaders(partitions), nil
 }
 
 // Unassign implements Holder.
-func (s *Standalone) Unassign(positions []rdkafka.Position) error {
+func (s *StandaloneConsumer) Unassign(positions []rdkafka.Position) error {
 	return s.fetcher.client.Unassign(positions)
 }
 
 // Commit implements Holder.
-func (s *Standalone) Commit(positions []rdkafka.Position, wait bool) error {
+func (s *StandaloneConsumer) Commit(positions []rdkafka.Position, wait bool) error {
 	s.commit.Wait() // otherwise the earlier commit could overwrite this one
 	if wait {
-		return s.commitChanged(positions)
+		return s.commitChangedOffsets(positions)
 	}
 	s.commit.Go(func() {
-		err := s.commitChanged(positions)
+		err := s.commitChangedOffsets(positions)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.events = append(s.events, rdkafka.Committed{Err: err})
-		s.Wake()
+		s.InterruptPoll()
 	})
 	return nil
 }
 
-// commitChanged commits only the offsets that differ from the last committed ones. This keeps a
-// stopping consumer from recreating a deleted group: Kafka sees no members in the group, so it
-// allows the deletion while the consumer still runs, and any later commit would create the group
+// commitChangedOffsets commits only the offsets that differ from the last committed ones. This
+// keeps a stopping consumer from recreating a deleted group: Kafka sees no members in the group, so
+// it allows the deletion while the consumer still runs, and any later commit would create the group
 // again.
-func (s *Standalone) commitChanged(positions []rdkafka.Position) error {
+func (s *StandaloneConsumer) commitChangedOffsets(positions []rdkafka.Position) error {
 	s.mu.Lock()
 	changed := slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool { return s.committed[p.Key()] == p })
 	s.mu.Unlock()
@@ -174,7 +176,7 @@ func (s *Standalone) commitChanged(positions []rdkafka.Position) error {
 }
 
 // Committed implements rdkafka.CommitReader. It sends a request only if an offset is not cached.
-func (s *Standalone) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
+func (s *StandaloneConsumer) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
 	found, cached := make([]rdkafka.Position, len(positions)), true
 	s.mu.Lock()
 	for i := 0; cached && i < len(positions); i++ {
@@ -195,13 +197,13 @@ func (s *Standalone) Committed(ctx context.Context, positions []rdkafka.Position
 	return found, err
 }
 
-func (s *Standalone) offsets() *rdkafka.Offsets {
+func (s *StandaloneConsumer) offsets() *rdkafka.Offsets {
 	return &rdkafka.Offsets{Admin: s.admin, Consumer: s, KeepLeaderless: true}
 }
 
 // FetchOffsets implements Offsets. It also assigns the partitions that were created since the last
 // call.
-func (s *Standalone) FetchOffsets(ctx context.Context, topics []string) ([]Partition, error) {
+func (s *StandaloneConsumer) FetchOffsets(ctx context.Context, topics []string) ([]Partition, error) {
 	found, err := s.offsets().FetchOffsets(ctx, topics)
 	if err == nil {
 		s.assignNewPartitions(found)
@@ -210,27 +212,27 @@ func (s *Standalone) FetchOffsets(ctx context.Context, topics []string) ([]Parti
 }
 
 // OffsetAtTime implements Offsets.
-func (s *Standalone) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error) {
+func (s *StandaloneConsumer) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error) {
 	return s.offsets().OffsetAtTime(ctx, topic, partition, t)
 }
 
-// UnassignedPartitions implements PartitionOwnership. No other consumer can own a partition.
-func (s *Standalone) UnassignedPartitions(_ context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
+// ExcludePartitionsOfOthers implements PartitionOwnership. No other consumer can own a partition.
+func (s *StandaloneConsumer) ExcludePartitionsOfOthers(_ context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
 	return positions, nil
 }
 
-// ExtendFetchWait implements Client. It does nothing: only the embedded broker has standalone
-// consumers, and that broker has no tiered storage.
-func (s *Standalone) ExtendFetchWait() {}
+// AllowSlowTieredStorageReads implements Client. It does nothing: only the embedded broker has
+// standalone consumers, and that broker has no tiered storage.
+func (s *StandaloneConsumer) AllowSlowTieredStorageReads() {}
 
 // FetchedEndOffset implements Client.
-func (s *Standalone) FetchedEndOffset(topic string, partition int32) int64 {
+func (s *StandaloneConsumer) FetchedEndOffset(topic string, partition int32) int64 {
 	return s.fetcher.client.FetchedEndOffset(topic, partition)
 }
 
 // Close implements Member.
-func (s *Standalone) Close() {
+func (s *StandaloneConsumer) Close() {
 	s.commit.Wait()
-	s.admin.pool.fetchers.release(s)
+	s.admin.pool.fetchers.detachConsumer(s)
 	s.waiter.Close()
 }

@@ -28,7 +28,7 @@ var ErrAlone = errors.New("waiting for Kafka to acknowledge the producer's first
 type Batch struct {
 	records []C.ks_record
 	bytes   []byte
-	// Byte positions within the last record, for AddWithSameHeaders:
+	// Byte positions within the last record, for AddReusingPreviousHeaders:
 	headers int // start of its headers
 	size    int // the length field of its last header's value
 	last    int // start of that value
@@ -52,9 +52,10 @@ func (b *Batch) Add(t *Topic, partition int32, memoryBytes int64, key, value []b
 	}
 }
 
-// AddWithSameHeaders appends a record with the previous record's headers, except for the value of
-// the last header. The previous record must have headers. AddWithSameHeaders is faster than Add.
-func (b *Batch) AddWithSameHeaders(t *Topic, partition int32, memoryBytes int64, key, value, lastHeaderValue []byte) {
+// AddReusingPreviousHeaders appends a record with the previous record's headers, except for the
+// value of the last header. The previous record must have headers. AddReusingPreviousHeaders is
+// faster than Add.
+func (b *Batch) AddReusingPreviousHeaders(t *Topic, partition int32, memoryBytes int64, key, value, lastHeaderValue []byte) {
 	b.add(t, partition, memoryBytes, key, value, int(b.records[len(b.records)-1].headers))
 	shift := len(b.bytes) - b.headers
 	b.bytes = append(b.bytes, b.bytes[b.headers:b.last]...)
@@ -85,8 +86,9 @@ func (b *Batch) Len() int { return len(b.records) }
 // Size is how many bytes the records take in the batch.
 func (b *Batch) Size() int { return len(b.bytes) }
 
-// MemoryCostFrom returns the total memoryBytes (see Add) of the records from firstIndex onward.
-func (b *Batch) MemoryCostFrom(firstIndex int) int64 {
+// MemoryBytesFromIndex returns the total memoryBytes (see Add) of the records from firstIndex
+// onward.
+func (b *Batch) MemoryBytesFromIndex(firstIndex int) int64 {
 	var sum int64
 	for i := range b.records[firstIndex:] {
 		sum += int64(b.records[firstIndex+i].cost)

@@ -70,9 +70,9 @@ func GrantACLCommand(brokers []string, properties map[string]string, rights stri
 	return ToolCommand("kafka-acls.sh", brokers, properties) + " --add --allow-principal 'User:" + user + "' " + rights
 }
 
-// Fault returns a retryable error (class Wait) with a suggested remedy for a connection, TLS or
-// authentication error, and nil for any other error.
-func (c Client) Fault(err error) *kafkasync.Fault {
+// ExplainConnectionError returns a retryable error (class Wait) with a suggested remedy for a
+// connection, TLS or authentication error, and nil for any other error.
+func (c Client) ExplainConnectionError(err error) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case isTokenMissing(err):

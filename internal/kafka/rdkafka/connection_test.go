@@ -15,7 +15,7 @@ func TestFault_SuggestsIAMPolicyChangeOnlyIfAccessIsDenied(t *testing.T) {
 		"Access denied": "kafka-cluster:Connect",
 		"Cannot change principals during re-authentication from IAM.a: IAM.b": "role_session_name",
 	} {
-		fault := client.Fault(ck.NewError(ck.ErrAuthentication, "SASL authentication error: "+reason, false))
+		fault := client.ExplainConnectionError(ck.NewError(ck.ErrAuthentication, "SASL authentication error: "+reason, false))
 		if !strings.Contains(fault.Fix, want) {
 			t.Errorf("%s: got the fix %q, want %q", reason, fault.Fix, want)
 		}

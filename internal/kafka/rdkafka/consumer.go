@@ -92,7 +92,7 @@ func NewConsumer(properties map[string]string) (*Consumer, error) {
 func (c *Consumer) Close() {
 	c.shutDown()
 	c.arrivals.setDeadline(time.Now()) // ends the goroutine of WakeOnRecords
-	Release(func() {
+	CloseWithTimeout(func() {
 		// Nothing reads the log queue now, so lines would go to stderr.
 		C.rd_kafka_set_log_level(c.handle, 0)
 		c.calls.Wait()
@@ -135,7 +135,7 @@ func (c *Consumer) Poll(limit time.Duration) any {
 		c.lost = C.rd_kafka_assignment_lost(c.handle) != 0
 		return Revoked{positions, c.lost}
 	case C.RD_KAFKA_EVENT_OFFSET_COMMIT:
-		c.commitErr = cmp.Or(c.commitErr, committedError(event))
+		c.commitErr = cmp.Or(c.commitErr, offsetCommitEventError(event))
 		if c.parts--; c.parts > 0 {
 			return nil
 		}
@@ -170,7 +170,7 @@ func (c *Consumer) Assign(positions []Position) ([]*Partition, error) {
 	}
 	list := toPartitionList(positions)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
-	if err := takeError(C.rd_kafka_incremental_assign(c.handle, list)); err != nil {
+	if err := toGoErrorAndFree(C.rd_kafka_incremental_assign(c.handle, list)); err != nil {
 		closeAll(partitions)
 		return nil, fmt.Errorf("assigning partitions: %w", err)
 	}
@@ -181,7 +181,7 @@ func (c *Consumer) Assign(positions []Position) ([]*Partition, error) {
 func (c *Consumer) Unassign(positions []Position) error {
 	list := toPartitionList(positions)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
-	if err := takeError(C.rd_kafka_incremental_unassign(c.handle, list)); err != nil {
+	if err := toGoErrorAndFree(C.rd_kafka_incremental_unassign(c.handle, list)); err != nil {
 		return fmt.Errorf("unassigning partitions: %w", err)
 	}
 	return nil
@@ -214,7 +214,7 @@ func (c *Consumer) Commit(positions []Position, wait bool) error {
 		if event == nil {
 			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded to an offset commit within %s", Patience), false)
 		}
-		err = cmp.Or(err, committedError(event))
+		err = cmp.Or(err, offsetCommitEventError(event))
 		C.rd_kafka_event_destroy(event)
 	}
 	return err
@@ -330,8 +330,8 @@ func committedPositions(list *C.rd_kafka_topic_partition_list_t) ([]Position, er
 	return found, nil
 }
 
-// committedError returns the error of a whole commit, or else its first partition error.
-func committedError(event *C.rd_kafka_event_t) error {
+// offsetCommitEventError returns the error of a whole commit, or else its first partition error.
+func offsetCommitEventError(event *C.rd_kafka_event_t) error {
 	code, list := C.rd_kafka_event_error(event), C.rd_kafka_event_topic_partition_list(event)
 	if ck.ErrorCode(code) == ck.ErrNoOffset {
 		return nil // there was nothing to commit
@@ -382,8 +382,8 @@ func partitionListElements(list *C.rd_kafka_topic_partition_list_t) []C.rd_kafka
 	return unsafe.Slice(list.elems, int(list.cnt))
 }
 
-// takeError converts a librdkafka error object and destroys it.
-func takeError(e *C.rd_kafka_error_t) error {
+// toGoErrorAndFree converts a librdkafka error object and destroys it.
+func toGoErrorAndFree(e *C.rd_kafka_error_t) error {
 	if e == nil {
 		return nil
 	}

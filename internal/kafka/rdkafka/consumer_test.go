@@ -96,7 +96,7 @@ func assigned(t *testing.T, c *rdkafka.Consumer) []*rdkafka.Partition {
 func take(t *testing.T, c *rdkafka.Consumer, p *rdkafka.Partition, r *rdkafka.Records, maxRecords, size int) {
 	t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
-		if err := p.Take(r, maxRecords, size); err != nil {
+		if err := p.ReadFetchedRecords(r, maxRecords, size); err != nil {
 			t.Fatal(err)
 		}
 		if r.Len() > 0 {
@@ -251,7 +251,7 @@ func TestConsumer_RebalancesToNewMember(t *testing.T) {
 			// The first member may have to answer one more rebalance, which assigns no partitions
 			// to it. librdkafka returns no records before that answer.
 			for deadline := time.Now().Add(30 * time.Second); r.Len() == 0 && time.Now().Before(deadline); m.serve(t) {
-				if err := p.Take(&r, 1, 100); err != nil {
+				if err := p.ReadFetchedRecords(&r, 1, 100); err != nil {
 					t.Fatal(err)
 				}
 			}

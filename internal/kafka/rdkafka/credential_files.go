@@ -9,15 +9,15 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Files holds the hashes of the files that a client's properties name, such as certificates.
-// librdkafka reads these files only when a client is created, so replacing a rejected client helps
-// only if they have changed.
-type Files map[string][sha256.Size]byte // by path; zero if unreadable
+// CredentialFiles holds the hashes of the files that a client's properties name, such as
+// certificates. librdkafka reads these files only when a client is created, so replacing a rejected
+// client helps only if they have changed.
+type CredentialFiles map[string][sha256.Size]byte // by path; zero if unreadable
 
 // HashCredentialFiles hashes the files. Call it before creating the client, so that no later change
 // is missed.
-func HashCredentialFiles(properties map[string]string) Files {
-	files := Files{}
+func HashCredentialFiles(properties map[string]string) CredentialFiles {
+	files := CredentialFiles{}
 	for name, path := range properties {
 		if !strings.HasSuffix(name, ".location") && !strings.HasSuffix(name, ".file") && !strings.HasSuffix(name, ".keytab") {
 			continue
@@ -34,7 +34,7 @@ func HashCredentialFiles(properties map[string]string) Files {
 
 // Changed reports whether the files' contents have changed. It returns false while a file is
 // missing, because the replacement is still in progress.
-func (f Files) Changed() bool {
+func (f CredentialFiles) Changed() bool {
 	changed := false
 	for path, held := range f {
 		text, err := os.ReadFile(path)
@@ -48,19 +48,19 @@ func (f Files) Changed() bool {
 	return changed
 }
 
-// RestartErrorIfChanged returns an error that asks for a new client if the files have changed, and
+// ErrorIfChangedOnDisk returns an error that asks for a new client if the files have changed, and
 // nil otherwise. cause is the error that the current client is failing with.
-func (f Files) RestartErrorIfChanged(cause error) error {
+func (f CredentialFiles) ErrorIfChangedOnDisk(cause error) error {
 	if !f.Changed() {
 		return nil
 	}
 	return fmt.Errorf("the Kafka client must restart, because its certificate or key files have changed: %w", cause)
 }
 
-// Refused returns the Fault for properties that librdkafka rejected. If they name files, the Fault
-// is retryable (class Wait), because a certificate and its key do not match halfway through a
-// renewal.
-func (f Files) Refused(what string, err error) error {
+// InvalidConfigError returns the Fault for properties that librdkafka rejected. If they name files,
+// the Fault is retryable (class Wait), because a certificate and its key do not match halfway
+// through a renewal.
+func (f CredentialFiles) InvalidConfigError(what string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct the Kafka client properties in the config file", Err: err}
 	if len(f) > 0 {
 		fault.Class, fault.Fix = kafkasync.Wait, "correct the Kafka client properties in the config file, "+

@@ -64,10 +64,10 @@ func IsRetriedFetchError(err error) bool {
 	return IsTransient(err) || errors.As(err, &e) && e.Code() >= ck.ErrUnknown && !IsOutOfRange(err)
 }
 
-// ErrorToShow chooses which of two consecutive errors a status should show. That is the latest,
-// unless it would hide an authentication failure, after which librdkafka also reports that all
-// brokers are down and every request times out.
-func ErrorToShow(previous, latest error) error {
+// MoreInformativeError chooses which of two consecutive errors a status should show. That is the
+// latest, unless it would hide an authentication failure, after which librdkafka also reports that
+// all brokers are down and every request times out.
+func MoreInformativeError(previous, latest error) error {
 	if IsLoginRefused(previous) && IsTransient(latest) {
 		return previous
 	}

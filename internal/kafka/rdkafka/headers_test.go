@@ -62,7 +62,7 @@ func TestProduce_NeverMixesUpReusedHeaders(t *testing.T) {
 		for _, shape := range shapes {
 			headers, value := shape(len(want)), fmt.Append(nil, len(want))
 			if alike(headers, before) {
-				batch.AddWithSameHeaders(products, 0, 1, nil, value, headers[len(headers)-1].Value)
+				batch.AddReusingPreviousHeaders(products, 0, 1, nil, value, headers[len(headers)-1].Value)
 			} else {
 				batch.Add(products, 0, 1, nil, value, headers)
 			}

@@ -132,7 +132,7 @@ func (o *Offsets) FetchOffsets(ctx context.Context, topics []string) (_ []Partit
 	if err != nil || len(partitions) == 0 {
 		return nil, err
 	}
-	return partitions, o.Refresh(ctx, partitions)
+	return partitions, o.FetchCommittedOffsets(ctx, partitions)
 }
 
 // FetchEndOffsets is FetchOffsets without the committed offsets.
@@ -170,8 +170,8 @@ func (o *Offsets) FetchStartAndEnd(ctx context.Context, partitions []PartitionOf
 // to fetch the committed offsets.
 var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
 
-// Refresh updates the committed offsets and metadata of partitions.
-func (o *Offsets) Refresh(ctx context.Context, partitions []PartitionOffsets) (err error) {
+// FetchCommittedOffsets updates the committed offsets and metadata of partitions.
+func (o *Offsets) FetchCommittedOffsets(ctx context.Context, partitions []PartitionOffsets) (err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	positions := make([]Position, len(partitions))

@@ -45,7 +45,7 @@ func counted(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
 		}
 	}()
 	t.Cleanup(func() {
-		rdkafka.Release(admin.Close)
+		rdkafka.CloseWithTimeout(admin.Close)
 		producer.Close()
 		<-inspections
 	})

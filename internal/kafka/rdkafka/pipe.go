@@ -95,30 +95,30 @@ func (c *Consumer) WakeOnRecords(minInterval time.Duration) (err error) {
 	return nil
 }
 
-// Waiter waits for the records of some partitions of a Consumer that several readers share.
-type Waiter struct{ pipe *wakeupPipe }
+// RecordWaiter waits for the records of some partitions of a Consumer that several readers share.
+type RecordWaiter struct{ pipe *wakeupPipe }
 
-// NewWaiter returns a RecordWaiter without partitions.
-func NewWaiter() (*Waiter, error) {
+// NewRecordWaiter returns a RecordWaiter without partitions.
+func NewRecordWaiter() (*RecordWaiter, error) {
 	pipe, err := newPipe()
 	if err != nil {
 		return nil, err
 	}
-	return &Waiter{pipe}, nil
+	return &RecordWaiter{pipe}, nil
 }
 
 // Watch makes Wait return when records arrive in the partition's empty queue. The caller must read
 // the partition afterwards, because records that arrived before Watch signal nothing.
-func (w *Waiter) Watch(p *Partition) { w.pipe.watch(p.queue.queue) }
+func (w *RecordWaiter) Watch(p *Partition) { w.pipe.watch(p.queue.queue) }
 
 // Wait blocks until records arrive, Wake is called, or the timeout expires.
-func (w *Waiter) Wait(timeout time.Duration) {
+func (w *RecordWaiter) Wait(timeout time.Duration) {
 	w.pipe.setDeadline(time.Now().Add(timeout))
 	w.pipe.await()
 }
 
 // Wake makes the current Wait return, or the next one if there is none. Any goroutine may call it.
-func (w *Waiter) Wake() { w.pipe.signal() }
+func (w *RecordWaiter) Wake() { w.pipe.signal() }
 
 // Close must be called after the watched partitions are closed.
-func (w *Waiter) Close() { w.pipe.close() }
+func (w *RecordWaiter) Close() { w.pipe.close() }

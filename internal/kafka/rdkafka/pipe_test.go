@@ -26,7 +26,7 @@ func TestWakeOnRecords_InterruptsPoll(t *testing.T) {
 			if c.Poll(limit); time.Since(began) >= limit {
 				t.Fatal("Poll has waited until its limit")
 			}
-			if err := partition.Take(&r, 10, 1<<10); err != nil {
+			if err := partition.ReadFetchedRecords(&r, 10, 1<<10); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -57,7 +57,7 @@ func NewProducer(properties map[string]string) (*Producer, error) {
 // CloseWithTimeout. No other call may run concurrently or afterwards.
 func (p *Producer) Close() {
 	p.shutDown()
-	Release(func() {
+	CloseWithTimeout(func() {
 		p.calls.Wait()
 		// Without a purge, librdkafka would first try to deliver the records. With these flags the
 		// purge cannot fail.
@@ -90,9 +90,9 @@ func (p *Producer) Topic(name string) (*Topic, error) {
 	return t, nil
 }
 
-// Place returns the partition of a key, or -1 if the partitions are not known yet. It must not run
-// concurrently with Produce.
-func (t *Topic) Place(key []byte) int32 {
+// PartitionForKey returns the partition of a key, or -1 if the partitions are not known yet. It
+// must not run concurrently with Produce.
+func (t *Topic) PartitionForKey(key []byte) int32 {
 	return int32(C.ks_place(t.handle, unsafe.Pointer(unsafe.SliceData(key)), C.size_t(len(key))))
 }
 

@@ -33,11 +33,11 @@ type Records struct {
 	ended bool
 }
 
-// Take replaces the contents of dst with the records already fetched, without waiting. It takes at
-// most maxRecords records and maxBytes bytes, but always takes the first record, however large. An
-// error is a ck.Error that librdkafka queued in place of a record; earlier calls have returned all
-// records before it.
-func (p *Partition) Take(dst *Records, maxRecords, maxBytes int) error {
+// ReadFetchedRecords replaces the contents of dst with the records already fetched, without
+// waiting. It takes at most maxRecords records and maxBytes bytes, but always takes the first
+// record, however large. An error is a ck.Error that librdkafka queued in place of a record;
+// earlier calls have returned all records before it.
+func (p *Partition) ReadFetchedRecords(dst *Records, maxRecords, maxBytes int) error {
 	if len(dst.taken) < maxRecords {
 		dst.taken = make([]C.ks_taken, maxRecords)
 	}

@@ -6,10 +6,10 @@ import "time"
 // makes several such calls in a row, and must finish before the service manager kills the process.
 const Patience = 3 * time.Second
 
-// Release calls free, which destroys librdkafka objects and may block indefinitely on an
+// CloseWithTimeout calls free, which destroys librdkafka objects and may block indefinitely on an
 // unreachable broker or DNS server. It returns after Patience at the latest, and leaves free
 // running in its goroutine.
-func Release(free func()) {
+func CloseWithTimeout(free func()) {
 	freed := make(chan struct{})
 	go func() {
 		defer close(freed)

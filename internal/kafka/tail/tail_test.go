@@ -73,7 +73,7 @@ func TestRun_FromBeginningReturnsMessagesAsPublished(t *testing.T) {
 	}
 }
 
-func TestRun_RewindStartsBeforeEachPartitionEnd(t *testing.T) {
+func TestRun_RewindOptionShowsLastNMessagesOfEachPartition(t *testing.T) {
 	opts := options(t)
 	msgs := sinktest.Messages(opts.Topic, 1, 50)
 	for i := range msgs {

@@ -95,8 +95,8 @@ func (p MariaPosition) String() string { return formatMariaIDs(slices.Collect(ma
 // Empty reports whether p is the start of the binlog.
 func (p MariaPosition) Empty() bool { return len(p.newest) == 0 }
 
-// Len returns the number of domains in the position.
-func (p MariaPosition) Len() int { return len(p.newest) }
+// DomainCount returns the number of domains in the position.
+func (p MariaPosition) DomainCount() int { return len(p.newest) }
 
 // Clone returns an independent copy of p.
 func (p MariaPosition) Clone() MariaPosition { return MariaPosition{maps.Clone(p.newest)} }
@@ -131,10 +131,10 @@ func (p *MariaPosition) Add(id MariaID) {
 	p.newest[id.Domain] = id
 }
 
-// RewindDomain moves p back in one replication domain, that of current. The domain's GTID becomes
+// RewindDomainTo moves p back in one replication domain, that of current. The domain's GTID becomes
 // the one that target has for it. If target has none, or one that is not older than current,
-// RewindDomain does nothing and returns false.
-func (p *MariaPosition) RewindDomain(target MariaPosition, current MariaID) bool {
+// RewindDomainTo does nothing and returns false.
+func (p *MariaPosition) RewindDomainTo(target MariaPosition, current MariaID) bool {
 	id, known := target.newest[current.Domain]
 	if !known || id.Sequence >= current.Sequence {
 		return false
@@ -164,10 +164,11 @@ func ParseMariaHistory(text string) (MariaHistory, error) {
 	return h, nil
 }
 
-// MissingFrom returns the transactions of p that were never in the binlog, because the server is
-// unrelated or was promoted before it received them. An empty result does not prove that the binlog
-// had all earlier transactions: only sequence numbers of the same server and domain are compared.
-func (h MariaHistory) MissingFrom(p MariaPosition) []MariaID {
+// GTIDsNeverInBinlog returns the transactions of p that were never in the binlog, because the
+// server is unrelated or was promoted before it received them. An empty result does not prove that
+// the binlog had all earlier transactions: only sequence numbers of the same server and domain are
+// compared.
+func (h MariaHistory) GTIDsNeverInBinlog(p MariaPosition) []MariaID {
 	var lacking []MariaID
 	for _, id := range p.newest {
 		newest, known := h.newest[origin{id.Domain, id.Server}]
@@ -195,9 +196,9 @@ func (h MariaHistory) HasServerAndDomain(id MariaID) bool {
 	return known
 }
 
-// CountMissing estimates from the sequence numbers how many transactions of id's domain lie between
-// p and id.
-func (p MariaPosition) CountMissing(id MariaID) uint64 {
+// TransactionsBehind estimates from the sequence numbers how many transactions of id's domain lie
+// between p and id.
+func (p MariaPosition) TransactionsBehind(id MariaID) uint64 {
 	return id.Sequence - min(p.newest[id.Domain].Sequence, id.Sequence)
 }
 

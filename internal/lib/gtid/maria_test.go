@@ -55,7 +55,7 @@ func mustParsePosition(t *testing.T, text string) gtid.MariaPosition {
 	return p
 }
 
-func TestMariaPosition_AddReplacesNewestOfDomain(t *testing.T) {
+func TestMariaPosition_AddReplacesGTIDOfSameDomain(t *testing.T) {
 	p := mustParsePosition(t, "0-1-100,3-1-7")
 	before := p.Clone()
 	for _, tt := range []struct {
@@ -117,7 +117,7 @@ func TestMariaHistory_FindsMissingTransactions(t *testing.T) {
 			t.Fatal(err)
 		}
 		var lacks []string
-		for _, id := range h.MissingFrom(mustParsePosition(t, tt.ours)) {
+		for _, id := range h.GTIDsNeverInBinlog(mustParsePosition(t, tt.ours)) {
 			lacks = append(lacks, id.String())
 		}
 		if got := strings.Join(lacks, " "); got != tt.lacks {
@@ -146,11 +146,11 @@ func TestMariaGTID_FindsServerInHistoryAndCountsMissingTransactions(t *testing.T
 	for id, want := range map[gtid.MariaID]uint64{
 		{Domain: 0, Server: 2, Sequence: 130}: 30, {Domain: 0, Server: 3, Sequence: 60}: 0, {Domain: 2, Server: 1, Sequence: 9}: 9,
 	} {
-		if got := p.CountMissing(id); got != want {
+		if got := p.TransactionsBehind(id); got != want {
 			t.Errorf("%s: got %d missing transactions, want %d", id, got, want)
 		}
 	}
-	if got := p.Len(); got != 2 {
+	if got := p.DomainCount(); got != 2 {
 		t.Errorf("got %d domains, want 2", got)
 	}
 }

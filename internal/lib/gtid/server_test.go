@@ -31,7 +31,7 @@ func queryRow(t *testing.T, m *devstack.MySQL, sql string) []string {
 	return rows[0]
 }
 
-func TestSet_StringMatchesServer(t *testing.T) {
+func TestGTIDSet_IsFormattedLikeMySQLFormatsIt(t *testing.T) {
 	m := devtest.MySQL(t)
 	for text, want := range written {
 		got := queryRow(t, m, "SELECT GTID_SUBTRACT('"+text+"', '')")[0]
@@ -74,7 +74,7 @@ func TestSet_ArithmeticMatchesServer(t *testing.T) {
 
 // The GTIDs in the binlog add up to gtid_executed. A go-mysql reader that starts there receives the
 // next transaction first.
-func TestSet_BinlogAddsUpToGTIDExecuted(t *testing.T) {
+func TestGTIDSet_EqualsGTIDExecutedAfterAddingEachBinlogGTID(t *testing.T) {
 	m := devtest.MySQL(t)
 	db := devtest.DatabaseOnMySQL(t, m)
 	executed := func() gtid.Set { return mustParseSet(t, queryRow(t, m, "SELECT @@global.gtid_executed")[0]) }
@@ -111,7 +111,7 @@ func TestSet_BinlogAddsUpToGTIDExecuted(t *testing.T) {
 	}
 }
 
-func TestMariaPosition_BinlogAddsUpToServerPosition(t *testing.T) {
+func TestMariaPosition_EqualsServerPositionAfterAddingEachBinlogGTID(t *testing.T) {
 	m := devtest.MariaDB(t)
 	db := devtest.DatabaseOnMySQL(t, m)
 	place := func() gtid.MariaPosition {
@@ -133,7 +133,7 @@ func TestMariaPosition_BinlogAddsUpToServerPosition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if lacks := history.MissingFrom(end); lacks != nil || !end.Reached(from) || from.Reached(end) {
+	if lacks := history.GTIDsNeverInBinlog(end); lacks != nil || !end.Reached(from) || from.Reached(end) {
 		t.Errorf("from %s to %s: the server lacks %v, want a place that is further on and nothing", from, end, lacks)
 	}
 }

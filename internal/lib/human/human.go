@@ -105,16 +105,16 @@ func PerSecond(rate float64) string {
 	}
 }
 
-// Count returns a number with its noun, whose plural ends in s.
-func Count(n int, noun string) string {
+// Pluralize returns a number with its noun, whose plural ends in s.
+func Pluralize(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
 	return WithCommas(n) + " " + noun + "s"
 }
 
-// PlainCount is Pluralize without thousands separators.
-func PlainCount(n int, noun string) string {
+// PluralizeWithoutCommas is Pluralize without thousands separators.
+func PluralizeWithoutCommas(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
@@ -144,8 +144,8 @@ func ListUpTo(names []string, maxListed int) string {
 // List formats all names as "a, b and c".
 func List(names []string) string { return ListUpTo(names, len(names)) }
 
-// Secret says whether a secret is set, without showing it.
-func Secret(secret string) string {
+// RedactSecret says whether a secret is set, without showing it.
+func RedactSecret(secret string) string {
 	if secret == "" {
 		return "(none)"
 	}

@@ -36,9 +36,9 @@ func TestWithCommas_SeparatesThousands(t *testing.T) {
 	}
 }
 
-func TestPlainCount_HasNoSeparators(t *testing.T) {
+func TestPluralizeWithoutCommas_HasNoThousandsSeparators(t *testing.T) {
 	for n, want := range map[int]string{0: "0 tables", 1: "1 table", 1000: "1000 tables"} {
-		if got := human.PlainCount(n, "table"); got != want {
+		if got := human.PluralizeWithoutCommas(n, "table"); got != want {
 			t.Errorf("%d: got %q, want %q", n, got, want)
 		}
 	}

@@ -3,8 +3,9 @@ package renewed
 
 import "sync"
 
-// Files caches the last successfully read content of a set of files. It is safe for concurrent use.
-type Files[T any] struct {
+// FileCache caches the last successfully read content of a set of files. It is safe for concurrent
+// use.
+type FileCache[T any] struct {
 	read func() (T, error)
 	warn func(error)
 
@@ -15,13 +16,13 @@ type Files[T any] struct {
 
 // New returns a cache that starts with the content initial, and calls read to reload the files. If
 // read fails several times in a row, warn receives only the first error.
-func New[T any](initial T, read func() (T, error), warn func(error)) *Files[T] {
-	return &Files[T]{read: read, warn: warn, last: initial}
+func New[T any](initial T, read func() (T, error), warn func(error)) *FileCache[T] {
+	return &FileCache[T]{read: read, warn: warn, last: initial}
 }
 
-// Get rereads the files and returns their content. If that fails, as in the middle of a renewal, it
-// returns the previous content.
-func (f *Files[T]) Get() T {
+// Reload rereads the files and returns their content. If that fails, as in the middle of a renewal,
+// it returns the previous content.
+func (f *FileCache[T]) Reload() T {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now, err := f.read()

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
-func TestGet_KeepsLastContentAndWarnsOnceWhileFilesAreUnreadable(t *testing.T) {
+func TestFileCache_KeepsLastContentAndWarnsOnceWhileFilesAreUnreadable(t *testing.T) {
 	var now string
 	var unreadable error
 	told := 0
@@ -25,7 +25,7 @@ func TestGet_KeepsLastContentAndWarnsOnceWhileFilesAreUnreadable(t *testing.T) {
 		{"third", nil, "third", 2},
 	} {
 		now, unreadable = step.now, step.err
-		if got := files.Get(); got != step.want || told != step.told {
+		if got := files.Reload(); got != step.want || told != step.told {
 			t.Errorf("got %q and %d warnings, want %q and %d", got, told, step.want, step.told)
 		}
 	}

@@ -123,8 +123,9 @@ func WithGracePeriod(ctx context.Context, d time.Duration) (late context.Context
 // ErrorDeduper deduplicates consecutive errors, so that a recurring error is logged once.
 type ErrorDeduper struct{ last string }
 
-// Is reports whether err differs from the error of the previous call. It returns false for nil.
-func (n *ErrorDeduper) Is(err error) bool {
+// IsNewError reports whether err differs from the error of the previous call. It returns false for
+// nil.
+func (n *ErrorDeduper) IsNewError(err error) bool {
 	before := n.last
 	n.last = ""
 	if err != nil {
@@ -153,8 +154,8 @@ const (
 // Attempts computes the exponential backoff for a task that is restarted after each failure. The
 // zero value is ready to use.
 type Attempts struct {
-	pause time.Duration
-	news  ErrorDeduper
+	pause   time.Duration
+	deduper ErrorDeduper
 }
 
 // RecordFailure records the error and the start time of an attempt. It returns how long to wait
@@ -166,7 +167,7 @@ func (a *Attempts) RecordFailure(err error, began time.Time) (pause time.Duratio
 	pause = max(a.pause, FirstPause)
 	a.pause = min(2*pause, MaxPause)
 	// Jitter keeps nodes and pipelines from reconnecting to a server all at once.
-	return pause/2 + rand.N(pause/2+1), a.news.Is(err)
+	return pause/2 + rand.N(pause/2+1), a.deduper.IsNewError(err)
 }
 
 // DutyCycle limits a periodic task, such as listing a large number of tables, to about 2% of the

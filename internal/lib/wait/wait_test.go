@@ -69,7 +69,7 @@ func TestErrorDeduper_ReportsRepeatedErrorOnce(t *testing.T) {
 		err  error
 		want bool
 	}{{failed(1), true}, {failed(2), false}, {io.EOF, true}, {io.EOF, false}, {nil, false}, {io.EOF, true}} {
-		if got := news.Is(step.err); got != step.want {
+		if got := news.IsNewError(step.err); got != step.want {
 			t.Errorf("step %d, %v: got %v, want %v", i, step.err, got, step.want)
 		}
 	}
@@ -90,7 +90,7 @@ func TestAttempts_BackoffGrowsAndResets(t *testing.T) {
 	})
 }
 
-func TestDutyCycle_SingleSlowRunDoesNotLengthenPause(t *testing.T) {
+func TestDutyCycle_OneSlowTaskDoesNotLengthenIntervalBetweenTasks(t *testing.T) {
 	var share wait.DutyCycle
 	for i, run := range []struct{ took, want time.Duration }{
 		{time.Minute, 0},

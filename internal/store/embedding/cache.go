@@ -26,13 +26,13 @@ type inFlightText struct {
 	done <-chan struct{}
 }
 
-func (c *cache) get(textHash string) []byte {
+func (c *cache) cachedVector(textHash string) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.getLocked(textHash)
+	return c.cachedVectorLocked(textHash)
 }
 
-func (c *cache) getLocked(textHash string) []byte {
+func (c *cache) cachedVectorLocked(textHash string) []byte {
 	if values := c.fresh[textHash]; values != nil {
 		return values
 	}
@@ -46,7 +46,7 @@ func (c *cache) getLocked(textHash string) []byte {
 func (c *cache) joinOrStartEmbedding(t *text, done <-chan struct{}) (f inFlightText, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if t.values = c.getLocked(t.source); t.values != nil {
+	if t.values = c.cachedVectorLocked(t.source); t.values != nil {
 		return inFlightText{t, done}, false
 	}
 	if f, ok := c.inFlight[t.source]; ok {

@@ -75,9 +75,9 @@ func httpStatusOf(err error) (status int, retryAfter time.Duration) {
 	return 0, 0
 }
 
-// mayBeCausedByText reports whether one text of a request can have caused err. llama.cpp answers a
-// text that is too long with 500.
-func mayBeCausedByText(err error) bool {
+// mayBeCausedByInputText reports whether one text of a request can have caused err. llama.cpp
+// answers a text that is too long with 500.
+func mayBeCausedByInputText(err error) bool {
 	status, _ := httpStatusOf(err)
 	return slices.Contains([]int{
 		http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity, http.StatusInternalServerError,

@@ -51,11 +51,12 @@ type Config struct {
 // Format omits the URL and the API key.
 func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.From+" to "+c.To) }
 
-// Embed returns the part of the settings that is stored in Raft with the store's definition.
+// ReplicatedSettings returns the part of the settings that is stored in Raft with the store's
+// definition.
 //
 // The way in which the model's hash is computed must never change. The hash is stored with every
 // vector, so a different hash would make every installation embed all texts again.
-func (c Config) Embed() record.Embed {
+func (c Config) ReplicatedSettings() record.Embed {
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %d %q", c.Model, c.Dimensions, c.Revision))
 	return record.Embed{From: c.From, To: c.To, Model: hex.EncodeToString(hash[:4]), MaxBytes: cmp.Or(c.MaxBytes, DefaultMaxBytes)}
 }

@@ -30,7 +30,7 @@ type fixture struct {
 
 	t        *testing.T
 	cfg      Config
-	step     *Step
+	step     *Embedder
 	provider *devembed.Provider
 	latency  func(texts int) time.Duration
 
@@ -46,7 +46,7 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 	cfg.From, cfg.To, cfg.URL, cfg.APIKey, cfg.Model = "text", "embedding", "http://provider/v1", apiKey, "small"
 	f := &fixture{t: t, cfg: cfg, provider: &devembed.Provider{Dimensions: dimensions, APIKey: apiKey}, generations: map[string]map[string]store.Document{}}
 	f.latency = func(int) time.Duration { return 0 }
-	f.record.StartReindexIfNeeded(record.Definition{Embeds: []record.Embed{cfg.Embed()}}, time.Now())
+	f.record.StartReindexIfNeeded(record.Definition{Embeds: []record.Embed{cfg.ReplicatedSettings()}}, time.Now())
 	f.restart()
 	return f
 }
@@ -62,8 +62,8 @@ func (f *fixture) restart() {
 
 // reindex serves the newest generation, and starts another with the current config.
 func (f *fixture) reindex() (served *record.Generation) {
-	f.record.Apply(&record.Event{Generation: f.record.Next.Name, Served: true}, time.Now())
-	f.record.StartReindexIfNeeded(record.Definition{Hash: "new", Embeds: []record.Embed{f.cfg.Embed()}}, time.Now())
+	f.record.ApplyStoreEvent(&record.Event{Generation: f.record.Next.Name, Served: true}, time.Now())
+	f.record.StartReindexIfNeeded(record.Definition{Hash: "new", Embeds: []record.Embed{f.cfg.ReplicatedSettings()}}, time.Now())
 	f.restart()
 	return f.record.Served
 }
@@ -84,7 +84,7 @@ func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func (f *fixture) Answer() *record.Answer {
+func (f *fixture) CachedState() *record.Answer {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	answer := &record.Answer{Now: time.Now(), Processes: f.processes}
@@ -97,7 +97,7 @@ func (f *fixture) Answer() *record.Answer {
 func (f *fixture) Send(_ context.Context, e record.Event) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.record.Apply(&e, time.Now())
+	f.record.ApplyStoreEvent(&e, time.Now())
 	return nil
 }
 
@@ -154,7 +154,7 @@ func documents(n int, name string, price int) (docs []store.Document) {
 
 func (f *fixture) writeTo(generation *record.Generation, docs ...store.Document) map[string]error {
 	f.t.Helper()
-	refused, err := f.step.Write(f.t.Context(), f, generation.Name, generation.Definition.Embeds, docs)
+	refused, err := f.step.EmbedAndWrite(f.t.Context(), f, generation.Name, generation.Definition.Embeds, docs)
 	if err != nil {
 		f.t.Error(err)
 	}
@@ -163,17 +163,17 @@ func (f *fixture) writeTo(generation *record.Generation, docs ...store.Document)
 
 func (f *fixture) write(docs ...store.Document) map[string]error {
 	f.t.Helper()
-	return f.writeTo(f.Answer().Record.NewestGeneration(), docs...)
+	return f.writeTo(f.CachedState().Record.NewestIndex(), docs...)
 }
 
 func (f *fixture) stored(id int) store.Document {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.generations[f.record.NewestGeneration().Name][strconv.Itoa(id)]
+	return f.generations[f.record.NewestIndex().Name][strconv.Itoa(id)]
 }
 
 func (f *fixture) countPending() int {
-	ids, _, _ := f.ListPending(f.t.Context(), f.Answer().Record.NewestGeneration().Name, 0)
+	ids, _, _ := f.ListPending(f.t.Context(), f.CachedState().Record.NewestIndex().Name, 0)
 	return len(ids)
 }
 
@@ -184,7 +184,7 @@ func (f *fixture) embedAllPending(docs []store.Document) {
 		if time.Since(began) > 48*time.Hour {
 			f.t.Fatalf("got %d pending vectors, want none", f.countPending())
 		}
-		if f.step.Maintain(f.t.Context(), f) == nil {
+		if f.step.CheckProvidersAndSaveUsage(f.t.Context(), f) == nil {
 			f.write(docs...)
 		}
 	}
@@ -209,7 +209,7 @@ func (f *fixture) wantCurrentVectors(docs ...store.Document) {
 		}
 		_ = json.Unmarshal(d.Body, &row)
 		got := f.stored(row.ID)
-		if got.VectorState != store.VectorsCurrent || got.StoredHash() != store.Hash(d.Body) {
+		if got.VectorState != store.VectorsCurrent || got.ContentHashForTarget() != store.Hash(d.Body) {
 			f.t.Fatalf("got %s in the state %d, want %s with a current vector", got.Body, got.VectorState, d.Body)
 		}
 		f.wantVector(got, row.Text)

@@ -17,10 +17,10 @@ const (
 	// requestsPerMinute limits the size of a request: one request may use at most
 	// 1/requestsPerMinute of the tokens_per_minute limit.
 	requestsPerMinute = 20
-	// editLead is how much earlier than the rate limit allows a write of a few documents may send
-	// its request. It is twice the delay that one full-size request causes, so such a write never
-	// waits behind bulk writes.
-	editLead = 2 * time.Minute / requestsPerMinute
+	// smallWriteHeadStart is how much earlier than the rate limit allows a write of a few documents
+	// may send its request. It is twice the delay that one full-size request causes, so such a
+	// write never waits behind bulk writes.
+	smallWriteHeadStart = 2 * time.Minute / requestsPerMinute
 	// maxRequestTokens is a third of OpenAI's limit, because tokens are only estimated.
 	maxRequestTokens = 100_000
 	maxBackoff       = 30 * time.Second
@@ -43,7 +43,7 @@ type rateLimiter struct {
 
 // tokensPerMinuteShare returns this process's share of tokens_per_minute; 0 if there is no limit.
 func (l *rateLimiter) tokensPerMinuteShare(leader store.Leader) float64 {
-	return float64(l.cfg.TokensPerMinute) / float64(max(leader.Answer().Processes, 1))
+	return float64(l.cfg.TokensPerMinute) / float64(max(leader.CachedState().Processes, 1))
 }
 
 // tokenLimitPerRequest returns how many tokens one request may have.
@@ -64,7 +64,7 @@ func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, t
 		l.mu.Lock()
 		now, turn := time.Now(), l.paidUntil
 		if isSmallWrite {
-			turn = turn.Add(-editLead)
+			turn = turn.Add(-smallWriteHeadStart)
 		}
 		if turn.Before(l.pausedTo) {
 			turn = l.pausedTo
@@ -125,7 +125,7 @@ func (l *rateLimiter) whyBlocked(leader store.Leader) error {
 }
 
 func (l *rateLimiter) whyBlockedLocked(leader store.Leader) error {
-	answer, spent := leader.Answer(), l.unreported
+	answer, spent := leader.CachedState(), l.unreported
 	if state := &answer.Record.Embedding; state.Day == record.DayOf(answer.Now) {
 		spent += state.Spent[l.cfg.To]
 	}

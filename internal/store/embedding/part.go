@@ -19,7 +19,7 @@ import (
 
 // documentChunk is a chunk of one write's documents, whose vectors are in memory together.
 type documentChunk struct {
-	step       *Step
+	step       *Embedder
 	call       writeContext
 	generation string
 	embeds     []record.Embed
@@ -37,22 +37,22 @@ type missingVector struct {
 	text  *text
 }
 
-func (g missingVector) vectorInDocument() *store.Vector { return &g.doc.Vectors[g.embed] }
+func (g missingVector) destination() *store.Vector { return &g.doc.Vectors[g.embed] }
 
 func (g missingVector) setValues(values []byte) {
-	g.vectorInDocument().Values, g.vectorInDocument().Source = values, g.text.source
+	g.destination().Values, g.destination().Source = values, g.text.source
 }
 
-// write gets a vector for each text in the chunk's documents, and then writes the documents to the
-// target. loadedAt is when they were read from the database; the write fails if that is more than
-// maxAge ago.
-func (p *documentChunk) write(ctx context.Context, loadedAt time.Time) error {
+// embedAndWriteToTarget gets a vector for each text in the chunk's documents, and then writes the
+// documents to the target. loadedAt is when they were read from the database; the write fails if
+// that is more than maxAge ago.
+func (p *documentChunk) embedAndWriteToTarget(ctx context.Context, loadedAt time.Time) error {
 	p.findMissingVectors()
 	if err := p.reuseStoredVectors(ctx, p.generation); err != nil {
 		return err
 	}
-	known := &p.call.leader.Answer().Record
-	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == p.generation && !served.Lost() &&
+	known := &p.call.leader.CachedState().Record
+	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == p.generation && !served.HasLostData() &&
 		served.Definition.Place == next.Definition.Place {
 		if err := p.reuseStoredVectors(ctx, served.Name); err != nil && !errors.Is(err, store.ErrLost) {
 			return err
@@ -86,7 +86,7 @@ func (p *documentChunk) findMissingVectors() {
 				continue
 			}
 			g := missingVector{doc, n, t}
-			if values := p.step.cache.get(t.source); values != nil {
+			if values := p.step.cache.cachedVector(t.source); values != nil {
 				g.setValues(values)
 				p.step.counts.reused.Add(1)
 			} else {
@@ -121,8 +121,8 @@ func (p *documentChunk) reuseStoredVectors(ctx context.Context, generation strin
 				p.step.counts.reused.Add(1)
 				return true
 			}
-			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.vectorInDocument().Values == nil {
-				*g.vectorInDocument() = v
+			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.destination().Values == nil {
+				*g.destination() = v
 			}
 		}
 		return false
@@ -141,7 +141,7 @@ func (p *documentChunk) embedField(ctx context.Context, embed int) {
 			own = append(own, g.text)
 		}
 	}
-	if provider := p.step.providerOf(p.embeds[embed]); provider != nil {
+	if provider := p.step.providerForField(p.embeds[embed]); provider != nil {
 		provider.embed(ctx, p.call, own)
 	}
 	p.step.cache.storeResults(own)
@@ -158,7 +158,7 @@ func (p *documentChunk) embedField(ctx context.Context, embed int) {
 				p.step.counts.reused.Add(1)
 			}
 		case result.refusal != nil:
-			*g.vectorInDocument() = store.Vector{Field: g.vectorInDocument().Field}
+			*g.destination() = store.Vector{Field: g.destination().Field}
 			g.doc.VectorState, p.refused[g.doc.ID] = store.VectorsRefused, result.refusal
 		default:
 			g.doc.VectorState = max(g.doc.VectorState, store.VectorsPending)
@@ -178,7 +178,7 @@ func extractTexts(body []byte, embeds []record.Embed) []*text {
 			whole = string(fields[e.From])
 		}
 		if content := truncateUTF8(whole, e.MaxBytes); strings.TrimSpace(content) != "" {
-			texts[i] = &text{source: vectorSourceHash(e, content), content: content, wasCut: len(content) < len(whole)}
+			texts[i] = &text{source: hashOfModelAndText(e, content), content: content, wasCut: len(content) < len(whole)}
 		}
 	}
 	return texts
@@ -192,9 +192,9 @@ func TextToEmbed(body []byte, e record.Embed) (content string, wasCut bool) {
 	return "", false
 }
 
-// vectorSourceHash returns the hash of the model followed by the hash of the text. It is stored
+// hashOfModelAndText returns the hash of the model followed by the hash of the text. It is stored
 // with each vector, to tell later whether the vector can be reused.
-func vectorSourceHash(e record.Embed, content string) string {
+func hashOfModelAndText(e record.Embed, content string) string {
 	hash := sha256.Sum256([]byte(content))
 	return e.Model + hex.EncodeToString(hash[:16])
 }

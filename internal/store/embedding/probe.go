@@ -59,12 +59,12 @@ func (p *provider) checkModel(ctx context.Context, leader store.Leader, vector [
 	seen := fingerprint(vector)
 	first := p.firstProbe.Load()
 	if first == nil {
-		if leader.Answer().Record.Embedding.Probes[p.model] == nil {
+		if leader.CachedState().Record.Embedding.Probes[p.model] == nil {
 			if err := leader.Send(ctx, record.Event{Embedding: &record.Embedding{Probes: map[string][]byte{p.model: seen}}}); err != nil {
 				return err
 			}
 		}
-		recorded := leader.Answer().Record.Embedding.Probes[p.model]
+		recorded := leader.CachedState().Record.Embedding.Probes[p.model]
 		if recorded == nil { // the leader runs an earlier release
 			recorded = seen
 		}

@@ -25,9 +25,9 @@ type provider struct {
 	model  string // see record.Embed.Model
 	counts *counts
 
-	// slots is a semaphore for the requests in flight, and editSlot is an extra slot for small
-	// writes.
-	slots, editSlot chan struct{}
+	// slots is a semaphore for the requests in flight, and smallWriteSlot is an extra slot for
+	// small writes.
+	slots, smallWriteSlot chan struct{}
 	// batchSize is halved after a failure, because a slow server may need smaller requests.
 	batchSize  atomic.Int64
 	dimensions atomic.Int64 // 0 until they are known
@@ -40,8 +40,8 @@ func newProvider(cfg Config, counts *counts) (*provider, error) {
 		return nil, err
 	}
 	p := &provider{
-		client: c, limits: rateLimiter{cfg: cfg}, model: cfg.Embed().Model, counts: counts,
-		slots: make(chan struct{}, cmp.Or(cfg.Concurrency, DefaultConcurrency)), editSlot: make(chan struct{}, 1),
+		client: c, limits: rateLimiter{cfg: cfg}, model: cfg.ReplicatedSettings().Model, counts: counts,
+		slots: make(chan struct{}, cmp.Or(cfg.Concurrency, DefaultConcurrency)), smallWriteSlot: make(chan struct{}, 1),
 	}
 	p.batchSize.Store(p.maxBatchSize())
 	p.dimensions.Store(int64(cfg.Dimensions))
@@ -68,9 +68,9 @@ type text struct {
 
 // writeContext holds what the provider requests of one EmbedAndWrite call share.
 type writeContext struct {
-	leader   store.Leader
-	edit     bool      // the write is small, and has priority over large writes
-	deadline time.Time // no request starts later
+	leader       store.Leader
+	isSmallWrite bool      // the write is small, and has priority over large writes
+	deadline     time.Time // no request starts later
 }
 
 // embed asks the provider for the vectors of texts, and stores each outcome in its text. It splits
@@ -101,7 +101,7 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 			return
 		}
 		outage := err
-		if mayBeCausedByText(err) {
+		if mayBeCausedByInputText(err) {
 			outage = p.sendWithinLimits(ctx, c, nil)
 		}
 		switch status, _ := httpStatusOf(err); {
@@ -136,12 +136,12 @@ func (p *provider) sendWithinLimits(ctx context.Context, c writeContext, texts [
 	for _, t := range texts {
 		tokens += EstimateTokens(t.content)
 	}
-	release, ok := acquireSemaphore(ctx, p.slots, p.editSlot, c.edit)
+	release, ok := acquireSemaphore(ctx, p.slots, p.smallWriteSlot, c.isSmallWrite)
 	if !ok {
 		return errNoTurn
 	}
 	defer release()
-	for p.limits.awaitRateLimit(ctx, c.leader, tokens, c.edit, c.deadline) {
+	for p.limits.awaitRateLimit(ctx, c.leader, tokens, c.isSmallWrite, c.deadline) {
 		err := p.send(ctx, c.leader, texts, tokens)
 		status, retryAfter := httpStatusOf(err)
 		if status != http.StatusTooManyRequests || p.limits.delayRequests(retryAfter).After(c.deadline) {

@@ -23,40 +23,41 @@ const (
 	// maxAge is the longest allowed time between loading a document and writing it. A later write
 	// could resurrect a deleted document. Package store has the same limit.
 	maxAge = time.Minute
-	// editDocuments is the most documents that a write may have to count as small (an edit), and
-	// get priority.
-	editDocuments = 10
-	// partBytes bounds the size of the vectors in one chunk of documents.
-	partBytes = 2 << 20
+	// maxSmallWriteDocuments is the most documents that a write may have to count as small (an
+	// edit), and get priority.
+	maxSmallWriteDocuments = 10
+	// maxChunkBytes bounds the size of the vectors in one chunk of documents.
+	maxChunkBytes = 2 << 20
 	// assumedDimensions is the vector length used to size chunks of documents until the provider
 	// has answered.
 	assumedDimensions = 1536
 )
 
-// Step computes the vector embeddings of documents, and writes the documents to a target. It
+// Embedder computes the vector embeddings of documents, and writes the documents to a target. It
 // implements store.Embedder.
-type Step struct {
+type Embedder struct {
 	writer    store.Writer
 	reader    store.VectorReader
 	providers []*provider
 	cache     cache
 	counts    counts
-	// parts is a semaphore with one slot for each chunk of documents in progress, which bounds the
-	// memory for vectors. editPart is one more slot, reserved for writes of only a few documents.
-	parts, editPart chan struct{}
-	maintaining     atomic.Bool
+	// chunkSlots is a semaphore with one slot for each chunk of documents in progress, which bounds
+	// the memory for vectors. smallWriteSlot is one more slot, reserved for writes of only a few
+	// documents.
+	chunkSlots, smallWriteSlot chan struct{}
+	maintaining                atomic.Bool
 }
 
 type counts struct{ tokens, embedded, reused, cut atomic.Uint64 }
 
 // New returns an embedder that writes to target, with one vector field for each of configs. It
 // connects to nothing.
-func New(target store.Target, configs []Config) (*Step, error) {
+func New(target store.Target, configs []Config) (*Embedder, error) {
 	reader, ok := target.Reader.(store.VectorReader)
 	if !ok {
 		return nil, errors.New("the target cannot store vectors and read them back")
 	}
-	s := &Step{writer: target.Writer, reader: reader, editPart: make(chan struct{}, 1)}
+	s := &Embedder{writer: target.Writer, reader: reader, smallWriteSlot: make(chan struct{}, 1)}
 	concurrency := 0
 	for _, cfg := range configs {
 		p, err := newProvider(cfg, &s.counts)
@@ -65,13 +66,14 @@ func New(target store.Target, configs []Config) (*Step, error) {
 		}
 		s.providers, concurrency = append(s.providers, p), max(concurrency, cap(p.slots))
 	}
-	s.parts = make(chan struct{}, concurrency)
+	s.chunkSlots = make(chan struct{}, concurrency)
 	return s, nil
 }
 
-// providerOf returns the provider that computes the vector field e. It returns nil if the config
-// file no longer has e's model, as happens for the old index during a reindex with a new model.
-func (s *Step) providerOf(e record.Embed) (found *provider) {
+// providerForField returns the provider that computes the vector field e. It returns nil if the
+// config file no longer has e's model, as happens for the old index during a reindex with a new
+// model.
+func (s *Embedder) providerForField(e record.Embed) (found *provider) {
 	for _, p := range s.providers {
 		if p.model == e.Model && (found == nil || p.client.cfg.To == e.To) {
 			found = p
@@ -80,16 +82,16 @@ func (s *Step) providerOf(e record.Embed) (found *provider) {
 	return found
 }
 
-// Available implements store.Embedder.
-func (s *Step) Available(leader store.Leader, embeds []record.Embed) bool {
+// CanEmbedNow implements store.Embedder.
+func (s *Embedder) CanEmbedNow(leader store.Leader, embeds []record.Embed) bool {
 	return !slices.ContainsFunc(embeds, func(e record.Embed) bool {
-		p := s.providerOf(e)
+		p := s.providerForField(e)
 		return p == nil || p.limits.whyBlocked(leader) != nil
 	})
 }
 
-// Maintain implements store.Embedder.
-func (s *Step) Maintain(ctx context.Context, leader store.Leader) (err error) {
+// CheckProvidersAndSaveUsage implements store.Embedder.
+func (s *Embedder) CheckProvidersAndSaveUsage(ctx context.Context, leader store.Leader) (err error) {
 	if !s.maintaining.CompareAndSwap(false, true) { // the task of a replaced generation is still running
 		return nil
 	}
@@ -101,17 +103,17 @@ func (s *Step) Maintain(ctx context.Context, leader store.Leader) (err error) {
 }
 
 // Counts implements store.Embedder.
-func (s *Step) Counts() record.EmbedCounts {
+func (s *Embedder) Counts() record.EmbedCounts {
 	c := &s.counts
 	return record.EmbedCounts{Tokens: c.tokens.Load(), Embedded: c.embedded.Load(), Reused: c.reused.Load(), Cut: c.cut.Load()}
 }
 
-// Write implements store.Embedder. It splits docs into groups, embeds the groups concurrently, and
-// writes each group as soon as it has its vectors. After an error, the groups in progress still
-// complete, because the provider has already billed their texts.
-func (s *Step) Write(ctx context.Context, leader store.Leader, generation string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
+// EmbedAndWrite implements store.Embedder. It splits docs into groups, embeds the groups
+// concurrently, and writes each group as soon as it has its vectors. After an error, the groups in
+// progress still complete, because the provider has already billed their texts.
+func (s *Embedder) EmbedAndWrite(ctx context.Context, leader store.Leader, generation string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
 	began := time.Now()
-	c := writeContext{leader: leader, edit: len(docs) <= editDocuments, deadline: began.Add(requestWindow)}
+	c := writeContext{leader: leader, isSmallWrite: len(docs) <= maxSmallWriteDocuments, deadline: began.Add(requestWindow)}
 	var (
 		running  sync.WaitGroup
 		mu       sync.Mutex
@@ -119,7 +121,7 @@ func (s *Step) Write(ctx context.Context, leader store.Leader, generation string
 	)
 	refused := map[string]error{}
 	for len(docs) > 0 {
-		release, ok := acquireSemaphore(ctx, s.parts, s.editPart, c.edit)
+		release, ok := acquireSemaphore(ctx, s.chunkSlots, s.smallWriteSlot, c.isSmallWrite)
 		if !ok {
 			break
 		}
@@ -132,7 +134,7 @@ func (s *Step) Write(ctx context.Context, leader store.Leader, generation string
 		docs = docs[n:]
 		running.Go(func() {
 			defer release()
-			if err := p.write(ctx, began); err != nil {
+			if err := p.embedAndWriteToTarget(ctx, began); err != nil {
 				firstErr.CompareAndSwap(nil, &err)
 			}
 			mu.Lock()
@@ -148,24 +150,24 @@ func (s *Step) Write(ctx context.Context, leader store.Leader, generation string
 }
 
 // documentsPerChunk returns how many documents are embedded and written together.
-func (s *Step) documentsPerChunk(embeds []record.Embed) int {
+func (s *Embedder) documentsPerChunk(embeds []record.Embed) int {
 	var dimensions, batch int64 = 0, DefaultBatchSize - 1
 	for _, e := range embeds {
-		if p := s.providerOf(e); p != nil {
+		if p := s.providerForField(e); p != nil {
 			dimensions, batch = dimensions+cmp.Or(p.dimensions.Load(), assumedDimensions), max(batch, p.maxBatchSize())
 		} else {
 			dimensions += assumedDimensions
 		}
 	}
-	return int(max(min(batch, partBytes/(bytesPerValue*dimensions)), 1))
+	return int(max(min(batch, maxChunkBytes/(bytesPerValue*dimensions)), 1))
 }
 
-// EmbedSample adds vectors to one document, with one request to each provider, so that 'kafkasync
-// check' and 'kafkasync init' can test the settings. If the document has no text, it gets the
-// vector of the fixed text Probe instead.
-func (s *Step) EmbedSample(ctx context.Context, doc *store.Document) error {
+// EmbedTrialDocument adds vectors to one document, with one request to each provider, so that
+// 'kafkasync check' and 'kafkasync init' can test the settings. If the document has no text, it
+// gets the vector of the fixed text Probe instead.
+func (s *Embedder) EmbedTrialDocument(ctx context.Context, doc *store.Document) error {
 	for _, p := range s.providers {
-		e, input := p.client.cfg.Embed(), []string{Probe}
+		e, input := p.client.cfg.ReplicatedSettings(), []string{Probe}
 		if texts := extractTexts(doc.Body, []record.Embed{e}); texts[0] != nil {
 			input = append(input, texts[0].content)
 		}
@@ -174,7 +176,7 @@ func (s *Step) EmbedSample(ctx context.Context, doc *store.Document) error {
 			return fmt.Errorf("embedding a sample text: %w", p.client.wrapWithFix(err))
 		}
 		last := len(input) - 1
-		doc.Vectors = append(doc.Vectors, store.Vector{Field: e.To, Values: encodeVector(vectors[last]), Source: vectorSourceHash(e, input[last])})
+		doc.Vectors = append(doc.Vectors, store.Vector{Field: e.To, Values: encodeVector(vectors[last]), Source: hashOfModelAndText(e, input[last])})
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func TestWrite_SendsEachTextToProviderOnce(t *testing.T) {
 		f.provider.Fail(devembed.Reordered)
 		docs := documents(500, "cup", 1)
 		f.writeErr = errors.New("the target is down")
-		if _, err := f.step.Write(t.Context(), f, f.record.Next.Name, f.record.Next.Definition.Embeds, docs); !errors.Is(err, f.writeErr) {
+		if _, err := f.step.EmbedAndWrite(t.Context(), f, f.record.Next.Name, f.record.Next.Definition.Embeds, docs); !errors.Is(err, f.writeErr) {
 			t.Fatalf("got %v, want the target's error", err)
 		}
 		f.writeErr = nil
@@ -80,10 +80,10 @@ func TestWrite_TextRejectedByProviderDoesNotBlockOtherTexts(t *testing.T) {
 		f.write(docs[37])
 		docs[37] = document(37, devembed.Poison, 2)
 		refused, got := f.write(docs...), f.stored(37)
-		if len(refused) != 1 || !strings.Contains(fmt.Sprint(refused["37"]), "cannot process the input") || f.step.Maintain(t.Context(), f) != nil {
+		if len(refused) != 1 || !strings.Contains(fmt.Sprint(refused["37"]), "cannot process the input") || f.step.CheckProvidersAndSaveUsage(t.Context(), f) != nil {
 			t.Errorf("got the refusals %v, want one for document 37, and no outage", refused)
 		}
-		if got.Vectors[0].Values != nil || string(got.Body) != string(docs[37].Body) || got.StoredHash() == store.Hash(got.Body) {
+		if got.Vectors[0].Values != nil || string(got.Body) != string(docs[37].Body) || got.ContentHashForTarget() == store.Hash(got.Body) {
 			t.Errorf("got %+v, want the new price, no vector, and a hash that differs", got)
 		}
 		f.wantCurrentVectors(slices.Delete(docs, 37, 38)...)
@@ -106,7 +106,7 @@ func TestWrite_StoresDocumentsWithoutNewVectorsDuringProviderOutage(t *testing.T
 					t.Fatalf("got %d refused and %d pending after %s, want all pending within 30s", len(refused), f.countPending(), time.Since(began))
 				}
 				f.wantVector(f.stored(7), fmt.Sprintf("%-30s%10d", "cup", 7))
-				if err := f.step.Maintain(t.Context(), f); !strings.Contains(fmt.Sprint(err), want) {
+				if err := f.step.CheckProvidersAndSaveUsage(t.Context(), f); !strings.Contains(fmt.Sprint(err), want) {
 					t.Errorf("got %v, want %q", err, want)
 				}
 
@@ -156,7 +156,7 @@ func TestWrite_ShrinksBatchesForSlowProvider(t *testing.T) {
 	})
 }
 
-func TestWrite_SharesRateLimitAndPrioritizesSmallWrites(t *testing.T) {
+func TestWrite_SplitsRateLimitAmongProcessesAndPrioritizesSmallWrites(t *testing.T) {
 	withFixture(t, Config{TokensPerMinute: 8000}, func(t *testing.T, f *fixture) {
 		f.processes = 2
 		docs, began := documents(1000, "cup", 1), time.Now()
@@ -183,7 +183,7 @@ func TestWrite_DailyTokenLimitSurvivesRestart(t *testing.T) {
 		docs := documents(300, "cup", 1)
 		for range 2 {
 			f.write(docs...)
-			if err := f.step.Maintain(t.Context(), f); !strings.Contains(fmt.Sprint(err), "daily limit of 2,000 tokens") {
+			if err := f.step.CheckProvidersAndSaveUsage(t.Context(), f); !strings.Contains(fmt.Sprint(err), "daily limit of 2,000 tokens") {
 				t.Errorf("got %v, want the daily limit", err)
 			}
 			f.restart()
@@ -210,7 +210,7 @@ func TestWrite_NeverMixesVectorsOfDifferentModels(t *testing.T) {
 		f.cfg.Model = "small"
 		f.wantVector(f.generations[served.Name]["1"], "cup")
 		f.wantVector(f.generations[served.Name]["2"], "pot")
-		if f.step.Available(f, served.Definition.Embeds) {
+		if f.step.CanEmbedNow(f, served.Definition.Embeds) {
 			t.Error("the previous model counts as available")
 		}
 	})
@@ -220,14 +220,14 @@ func TestWrite_BoundsVectorsInMemory(t *testing.T) {
 	withFixture(t, Config{Dimensions: 3072, BatchSize: 2048}, func(t *testing.T, f *fixture) {
 		f.provider.Dimensions = 3072
 		f.write(documents(120, "cup", 1)...)
-		if f.largest > partBytes || f.largest < partBytes/2 {
-			t.Errorf("got %d bytes of vectors in one write, want almost %d", f.largest, partBytes)
+		if f.largest > maxChunkBytes || f.largest < maxChunkBytes/2 {
+			t.Errorf("got %d bytes of vectors in one write, want almost %d", f.largest, maxChunkBytes)
 		}
 		var c cache
 		for i := range 100 {
 			c.storeResults([]*text{{source: fmt.Sprint(i), values: make([]byte, 0, 1<<20)}})
 		}
-		if n := len(c.fresh) + len(c.stale); n > 2*cacheBytes>>20 || c.get("85") == nil {
+		if n := len(c.fresh) + len(c.stale); n > 2*cacheBytes>>20 || c.cachedVector("85") == nil {
 			t.Errorf("got %d MiB in the cache, want the last 16 to 32", n)
 		}
 	})
@@ -235,9 +235,9 @@ func TestWrite_BoundsVectorsInMemory(t *testing.T) {
 
 func TestWrite_FailsIfDocumentsWereLoadedTooLongAgo(t *testing.T) {
 	withFixture(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
-		f.step.parts <- struct{}{}
-		time.AfterFunc(2*maxAge, func() { <-f.step.parts })
-		if _, err := f.step.Write(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(20, "cup", 1)); err == nil || len(f.generations) > 0 {
+		f.step.chunkSlots <- struct{}{}
+		time.AfterFunc(2*maxAge, func() { <-f.step.chunkSlots })
+		if _, err := f.step.EmbedAndWrite(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(20, "cup", 1)); err == nil || len(f.generations) > 0 {
 			t.Errorf("got %v and %d fills, want an error and no write", err, len(f.generations))
 		}
 	})
@@ -253,7 +253,7 @@ func TestEmbedSample_ExplainsFailuresWithoutSecrets(t *testing.T) {
 		withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 			change(f)
 			f.restart()
-			err := f.step.EmbedSample(t.Context(), &store.Document{})
+			err := f.step.EmbedTrialDocument(t.Context(), &store.Document{})
 			if got := fmt.Sprintf("%v %+v %#v", err, f.cfg, f.cfg); !strings.Contains(got, want) || strings.Contains(got, apiKey) {
 				t.Errorf("got %s, want %q and no key", got, want)
 			}
@@ -272,8 +272,8 @@ func TestEncodeVector_FormatsEveryNumberAsFloat(t *testing.T) {
 }
 
 // A change of these values would make every installation pay for all of its texts again.
-func TestVectorSourceHash_IsStableAcrossReleases(t *testing.T) {
-	if got := vectorSourceHash(Config{Model: "text-embedding-3-small"}.Embed(), Probe); got != "79277a9870c7e5b0222016f76f18a16c3fc2310a" {
+func TestHashOfModelAndText_IsStableAcrossReleases(t *testing.T) {
+	if got := hashOfModelAndText(Config{Model: "text-embedding-3-small"}.ReplicatedSettings(), Probe); got != "79277a9870c7e5b0222016f76f18a16c3fc2310a" {
 		t.Errorf("got %s", got)
 	}
 }

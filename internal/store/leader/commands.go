@@ -19,7 +19,7 @@ import (
 // storeCommand is one 'kafkasync store' command, with the store's Raft state and the latest status
 // reports of the processes that run the store.
 type storeCommand struct {
-	api.SteerStore
+	api.ManageStore
 	leader *Leader
 	known  record.Record
 	live   []record.Report
@@ -27,7 +27,7 @@ type storeCommand struct {
 
 // ExecuteStoreCommand executes a store command. Every command except drop only changes the Raft
 // state, and a store process does the rest.
-func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.SteerStore) (api.Result, error) {
+func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (api.Result, error) {
 	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
 	}
@@ -40,13 +40,13 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.SteerStore) (api
 	h, live := s.stateOf(o.Store, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	known, err := decodeRecord(s.records.Store(o.Store))
-	if err != nil || known.NewestGeneration() == nil {
+	known, err := decodeRecord(s.records.EncodedStoreState(o.Store))
+	if err != nil || known.NewestIndex() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
 	command := &storeCommand{o, s, known, live}
 	do := map[string]func(context.Context) (api.Result, error){
-		"rebuild": command.rebuild, "verify": command.verify, "retry": command.retryRejected, "adopt": command.confirmBlockedAction, "drop": command.drop,
+		"rebuild": command.rebuild, "verify": command.startVerification, "retry": command.retryRejectedDocuments, "adopt": command.approveRiskyAction, "drop": command.drop,
 	}[o.Do]
 	if do == nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown store command %q", o.Do), "", "use rebuild, verify, retry, adopt or drop")
@@ -63,25 +63,25 @@ func (o *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 	if len(o.live) == 0 && o.Do != "drop" {
 		text += " No process is running the store: the command takes effect once 'kafkasync stores' runs."
 	}
-	_, err := o.leader.updateRecord(ctx, o.Store, edit)
+	_, err := o.leader.updateStoreRaftState(ctx, o.Store, edit)
 	return api.Result{Done: err == nil, Text: text}, err
 }
 
 func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	text := "Store %s is being reindexed into a new index. Until the new index is complete, searches use the current index, which stays up to date."
-	if d := &o.known.NewestGeneration().Definition; d.Queue {
+	if d := &o.known.NewestIndex().Definition; d.Queue {
 		text = "The ids of all rows will be resent to the consumers of store %s."
 	} else if d.InPlace {
 		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
 	}
 	return o.applyUnlessDryRun(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
-		newest := r.NewestGeneration()
+		newest := r.NewestIndex()
 		newest.Outdated = record.Ordered
 		r.StartReindexIfNeeded(newest.Definition, time.Now())
 	})
 }
 
-func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
+func (o *storeCommand) startVerification(ctx context.Context) (api.Result, error) {
 	switch {
 	case len(o.live) > 0 && !o.live[0].Verifiable:
 		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
@@ -99,73 +99,73 @@ func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
 	return result, err
 }
 
-// retryRejected makes the rejected documents due for a retry. If more were rejected than the Raft
-// state can list, a successful retry clears the list, and resendAfterMassRejection then resends all
-// rows.
-func (o *storeCommand) retryRejected(ctx context.Context) (api.Result, error) {
+// retryRejectedDocuments makes the rejected documents due for a retry. If more were rejected than
+// the Raft state can list, a successful retry clears the list, and backfillIfManyDocsRejected then
+// resends all rows.
+func (o *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
-	for _, f := range o.known.Generations() {
+	for _, gen := range o.known.ActiveIndexes() {
 		switch {
-		case f.MoreRefused:
+		case gen.MoreRefused:
 			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are resent.",
-				o.Store, f.Definition.Table)
-		case len(f.Refused) > 0:
+				o.Store, gen.Definition.Table)
+		case len(gen.Refused) > 0:
 			text = fmt.Sprintf("The rejected documents of store %s are being retried. 'kafkasync store list' shows any that are still rejected.", o.Store)
 		}
 	}
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
-		for _, f := range r.Generations() {
-			if f.Retried = (time.Time{}); f.MoreRefused {
-				f.Refused = nil
+		for _, gen := range r.ActiveIndexes() {
+			if gen.Retried = (time.Time{}); gen.MoreRefused {
+				gen.Refused = nil
 			}
 		}
 	})
 }
 
-// confirmBlockedAction implements 'store adopt', with which an operator approves the risky action
+// approveRiskyAction implements 'store adopt', with which an operator approves the risky action
 // that the status shows as blocked, such as a mass delete. If nothing is blocked yet, the command
 // approves in advance the outcome of a running load: the switch to a new index, or the deletes
 // after all rows were resent.
-func (o *storeCommand) confirmBlockedAction(ctx context.Context) (api.Result, error) {
-	if o.awaitsTakeover() {
-		return o.takeOver(ctx)
+func (o *storeCommand) approveRiskyAction(ctx context.Context) (api.Result, error) {
+	if o.isTargetOwnedByOther() {
+		return o.approveTargetTakeover(ctx)
 	}
 	if at := slices.IndexFunc(o.live, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
 		text := fmt.Sprintf("Store %s is being reindexed with the new query. Documents that the new query does not return will be deleted.", o.Store)
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Adopted = o.live[at].Definition.Hash })
 	}
 	text := fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
-	f, served, held := o.known.NewestGeneration(), o.known.Served, o.leader.pendingConfirmation(o.Store, &o.known) != nil
+	gen, served, held := o.known.NewestIndex(), o.known.Served, o.leader.errorAwaitingApproval(o.Store, &o.known) != nil
 	switch {
-	case !held && served != nil && served.Passes.WithheldDeletes() > 0:
-		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveWithheldDeletes(time.Now().UTC().Truncate(time.Millisecond)) })
-	case served != nil && served.Resending && (f == served || held && !served.Adopt && served.Stage == record.Backfilling):
-		f = served
-	case f == served || f.Definition.InPlace && !held:
+	case !held && served != nil && served.Passes.DeletesAwaitingApproval() > 0:
+		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveBlockedMassDelete(time.Now().UTC().Truncate(time.Millisecond)) })
+	case served != nil && served.Resending && (gen == served || held && !served.Adopt && served.Stage == record.Backfilling):
+		gen = served
+	case gen == served || gen.Definition.InPlace && !held:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is not waiting for a confirmation", "",
 			"'kafkasync store list' shows the state of the store")
-	case !f.Definition.InPlace:
+	case !gen.Definition.InPlace:
 		text = fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, regardless of how many documents it has. "+
 			"If an existing index has the same name as the store's alias (the index setting), that index is deleted.", o.Store)
 	}
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) {
-		if same := r.Generation(f.Name); same != nil {
+		if same := r.Generation(gen.Name); same != nil {
 			same.Adopt = true
 		}
 	})
 }
 
-// pendingConfirmation returns the error of an action, such as a mass delete, that waits for an
+// errorAwaitingApproval returns the error of an action, such as a mass delete, that waits for an
 // operator to confirm it with 'store adopt'; nil if there is none.
-func (s *Leader) pendingConfirmation(name string, known *record.Record) *kafkasync.Fault {
+func (s *Leader) errorAwaitingApproval(name string, known *record.Record) *kafkasync.Fault {
 	h, live := s.stateOf(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// The stored errors are refreshed only by a process's next status report. Until then, ignore
 	// the errors of actions that the operator has already approved.
-	foreign := known.Next != nil && !s.mayTakeOver(name, known)
-	adopted := known.NewestGeneration() != nil && known.NewestGeneration().Adopt
-	if hold, ok := errors.AsType[record.HoldError](h.lastError); ok && !adopted {
+	foreign := known.Next != nil && !s.mayOverwriteForeignTarget(name, known)
+	adopted := known.NewestIndex() != nil && known.NewestIndex().Adopt
+	if hold, ok := errors.AsType[record.NeedsApprovalError](h.lastError); ok && !adopted {
 		return hold.Fault
 	}
 	for _, r := range live {
@@ -184,29 +184,29 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 			"remove the store from the config file, and run 'kafkasync reload'; in a cluster, also send SIGHUP to each 'kafkasync stores' process")
 	}
 	generations := o.known.Retired
-	for _, f := range o.known.Generations() {
-		generations = append(generations, f.Name)
+	for _, gen := range o.known.ActiveIndexes() {
+		generations = append(generations, gen.Name)
 	}
 	if !o.DryRun {
-		if err := o.leader.allowTakeover(ctx, o.Store, ""); err != nil {
+		if err := o.leader.allowOverwritingTarget(ctx, o.Store, ""); err != nil {
 			return api.Result{}, err
 		}
-		o.cleanUpGenerations(ctx, generations)
+		o.removeBackfillsAndGroups(ctx, generations)
 	}
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
-		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestGeneration().Definition.Place)
+		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.NewestIndex().Definition.Place)
 	return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { *r = record.Record{} })
 }
 
-// cleanUpGenerations cancels the backfills of generations and deletes their consumer groups.
+// removeBackfillsAndGroups cancels the backfills of generations and deletes their consumer groups.
 // Failures are only logged, because backfills finish and groups expire eventually.
-func (o *storeCommand) cleanUpGenerations(ctx context.Context, generations []string) {
+func (o *storeCommand) removeBackfillsAndGroups(ctx context.Context, generations []string) {
 	var errs []error
 	for i := range o.leader.pipelines {
 		errs = append(errs, o.leader.cancelBackfills(ctx, o.Store, generations, &o.leader.pipelines[i]))
 	}
 	for _, generation := range generations {
-		errs = append(errs, o.leader.deleteGroup(ctx, o.Store, generation))
+		errs = append(errs, o.leader.deleteConsumerGroup(ctx, o.Store, generation))
 	}
 	if err := errors.Join(errs...); err != nil {
 		o.leader.log.WarnContext(ctx, "a backfill or a consumer group of a dropped store could not be removed yet", "store", o.Store, "err", err)

@@ -18,10 +18,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// coverTimeout is how long an initial load or reindex waits for the pipeline to capture the tables
-// that its query joins. If the load starts earlier, it can miss changes to those tables, so all
-// documents must be compared with the query afterwards.
-const coverTimeout = 10 * time.Second
+// tableCaptureTimeout is how long an initial load or reindex waits for the pipeline to capture the
+// tables that its query joins. If the load starts earlier, it can miss changes to those tables, so
+// all documents must be compared with the query afterwards.
+const tableCaptureTimeout = 10 * time.Second
 
 // decodedRecords caches the stores' records for readers that do not change them. The pipeline reads
 // all records after each change of any.
@@ -48,16 +48,16 @@ func (d *decodedRecords) decodeAll(texts map[string]string) map[string]*record.R
 	return byName
 }
 
-// Generations returns the live indexes and the indexes being built of a pipeline's stores, sorted
-// by store. The caller must not modify their Trace, which is shared with a cache.
-func (s *Leader) Generations(pipeline string) (all []dependency.Generation) {
+// IndexesOfPipeline returns the live indexes and the indexes being built of a pipeline's stores,
+// sorted by store. The caller must not modify their Trace, which is shared with a cache.
+func (s *Leader) IndexesOfPipeline(pipeline string) (all []dependency.Generation) {
 	records := s.decoded.decodeAll(s.records.Stores())
 	for _, name := range slices.Sorted(maps.Keys(records)) {
 		known := records[name]
-		for _, f := range known.Generations() {
-			if f.Definition.Pipeline == pipeline {
+		for _, gen := range known.ActiveIndexes() {
+			if gen.Definition.Pipeline == pipeline {
 				all = append(all, dependency.Generation{
-					Store: name, Name: f.Name, Group: record.GroupName(s.cfg.Name, name, f.Name), Table: f.Definition.Table, Started: f.HasStartedLoading(), Trace: f.Trace,
+					Store: name, Name: gen.Name, Group: record.GroupName(s.cfg.Name, name, gen.Name), Table: gen.Definition.Table, Started: gen.HasStartedLoading(), Trace: gen.Trace,
 				})
 			}
 		}
@@ -65,92 +65,95 @@ func (s *Leader) Generations(pipeline string) (all []dependency.Generation) {
 	return all
 }
 
-// Targets returns the tables of a pipeline's database that the configured stores write.
-func (s *Leader) Targets(pipeline string) []string {
+// TablesWrittenByStores returns the tables of a pipeline's database that the configured stores
+// write.
+func (s *Leader) TablesWrittenByStores(pipeline string) []string {
 	cfg := config.Config{Pipelines: s.cfg.Pipelines, Stores: s.currentConfig().Stores} // a reload has only stores
-	return cfg.TargetTablesIn(pipeline)
+	return cfg.TablesWrittenByStores(pipeline)
 }
 
-// Changed returns a channel that is closed when this node has changed the record of a store.
-func (s *Leader) Changed() <-chan struct{} { return s.changed.Next() }
+// StoreStateChanged returns a channel that is closed when this node has changed the record of a
+// store.
+func (s *Leader) StoreStateChanged() <-chan struct{} { return s.changed.Next() }
 
-// RequestPass requests a full comparison of an index with its query. The comparison starts once the
-// source transaction after is visible to queries. RequestPass returns when the request is stored in
-// Raft.
-func (s *Leader) RequestPass(ctx context.Context, f *dependency.Generation, why string, after source.Commit) error {
-	h, _ := s.stateOf(f.Store, nil)
+// RequestReconciliation requests a full comparison of an index with its query. The comparison
+// starts once the source transaction after is visible to queries. RequestReconciliation returns
+// when the request is stored in Raft.
+func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, after source.Commit) error {
+	h, _ := s.stateOf(gen.Store, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	_, err := s.updateRecord(ctx, f.Store, func(known *record.Record) {
-		if same := known.Generation(f.Name); same != nil {
-			same.RequestPass(why, after)
+	_, err := s.updateStoreRaftState(ctx, gen.Store, func(known *record.Record) {
+		if same := known.Generation(gen.Name); same != nil {
+			same.RequestReconciliation(why, after)
 		}
 	})
 	return err
 }
 
-// dropDependenciesIfNodeTooOld discards the list of the query's tables (e.Trace) that a store
+// dropQueryTablesIfOldRelease discards the list of the query's tables (e.Trace) that a store
 // process has reported, if any node runs a release that cannot use the list. If such a node became
 // leader, it would wait for the config file to have rules for tables that are captured only because
 // a store reads them. Until all nodes are upgraded, periodic reconciliation keeps a new index up to
 // date.
-func (s *Leader) dropDependenciesIfNodeTooOld(ctx context.Context, name string, e *record.Event) {
+func (s *Leader) dropQueryTablesIfOldRelease(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
 	}
-	known, _ := decodeRecord(s.records.Store(name))
-	f := known.Generation(e.Generation)
-	if f == nil || f.Trace != nil {
+	known, _ := decodeRecord(s.records.EncodedStoreState(name))
+	gen := known.Generation(e.Generation)
+	if gen == nil || gen.Trace != nil {
 		return
 	}
 	replies := cluster.Poll[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelf, nil)
 	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", replies); older != nil {
-		if e.Trace = nil; !f.HasStartedLoading() {
+		if e.Trace = nil; !gen.HasStartedLoading() {
 			e.Regular = &older.What
 		}
 	}
 }
 
-// recordTrackedDependencies notes in the store's state when the running pipeline has switched to
-// the latest analysis of the query. From then on, the pipeline maps changes in the query's tables
-// to the affected documents.
-func (s *Leader) recordTrackedDependencies(name string, known *record.Record) {
-	for _, f := range known.Generations() {
-		if m := s.pipelines.Find(f.Definition.Pipeline); m != nil && f.Trace != nil {
-			if followed, _ := m.Dependencies.TrackedDependencies(record.GroupName(s.cfg.Name, name, f.Name)); record.SameQueryDependencies(followed, f.Trace) {
-				f.MarkDependenciesTracked(dependency.WhyReconcileContinuously(f.Trace, s.classifyQueryTables(f, m)))
+// recordIfPipelineTracksQueryTables notes in the store's state when the running pipeline has
+// switched to the latest analysis of the query. From then on, the pipeline maps changes in the
+// query's tables to the affected documents.
+func (s *Leader) recordIfPipelineTracksQueryTables(name string, known *record.Record) {
+	for _, gen := range known.ActiveIndexes() {
+		if m := s.pipelines.Find(gen.Definition.Pipeline); m != nil && gen.Trace != nil {
+			if followed, _ := m.Dependencies.TablesTrackedForIndex(record.GroupName(s.cfg.Name, name, gen.Name)); record.SameQueryDependencies(followed, gen.Trace) {
+				gen.MarkPipelineTracksQueryTables(dependency.WhyResultCanChangeUnnoticed(gen.Trace, s.syncModesOfQueryTables(gen, m)))
 			}
 		}
 	}
 }
 
-// mustWaitForTableTracking reports whether an index must not start loading yet, because the
+// mustWaitForQueryTableCapture reports whether an index must not start loading yet, because the
 // pipeline does not yet map changes in the query's tables to the affected documents. A change that
 // the pipeline reads before then would never reach a document that is already loaded. r is the
 // status report of the process that runs the store's singleton tasks.
-func (s *Leader) mustWaitForTableTracking(name string, f *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
-	if f.Trace == nil {
-		return r.Derives && f.Passes.Regular == ""
+func (s *Leader) mustWaitForQueryTableCapture(name string, gen *record.Generation, r *record.Report, m *supervisor.Pipeline) bool {
+	if gen.Trace == nil {
+		return r.Derives && gen.Passes.Regular == ""
 	}
-	followed, since := m.Dependencies.TrackedDependencies(record.GroupName(s.cfg.Name, name, f.Name))
-	if !record.SameQueryDependencies(followed, f.Trace) || f.Followed == "" {
+	followed, since := m.Dependencies.TablesTrackedForIndex(record.GroupName(s.cfg.Name, name, gen.Name))
+	if !record.SameQueryDependencies(followed, gen.Trace) || gen.Followed == "" {
 		return true
 	}
 	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
-	joining := joins(f.Definition.Table) || slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
+	joining := joins(gen.Definition.Table) || slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
 	// Also wait until the store's Raft state shows the tables as captured. If that were recorded
-	// after the load has started, MarkDependenciesTracked would request a needless reconciliation.
-	outdated := f.Passes.Regular != dependency.WhyReconcileContinuously(f.Trace, s.classifyQueryTables(f, m))
-	return (joining || outdated) && time.Since(since) < coverTimeout
+	// after the load has started, MarkPipelineTracksQueryTables would request a needless
+	// reconciliation.
+	outdated := gen.Passes.Regular != dependency.WhyResultCanChangeUnnoticed(gen.Trace, s.syncModesOfQueryTables(gen, m))
+	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }
 
-// classifyQueryTables returns, for each table that the index's query reads, whether a change is
-// mapped directly to the affected documents, or is found only by reconciliation. f.Trace must not
+// syncModesOfQueryTables returns, for each table that the index's query reads, whether a change is
+// mapped directly to the affected documents, or is found only by reconciliation. gen.Trace must not
 // be nil.
-func (s *Leader) classifyQueryTables(f *record.Generation, m *supervisor.Pipeline) []dependency.Table {
+func (s *Leader) syncModesOfQueryTables(gen *record.Generation, m *supervisor.Pipeline) []dependency.Table {
 	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.CaptureProblems()
-	return dependency.ClassifyTables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
+	return dependency.ClassifyTablesByTrackability(m.Router, gen.Definition.Table, gen.Trace, func(table string) string {
 		switch {
 		case slices.Contains(covered, table):
 			return ""
@@ -168,7 +171,7 @@ func warnIfQueryTablesUntracked(one *api.Store, known *record.Record, live []rec
 	// Warn only if some process analyzes the query. Processes of earlier releases do not, and send
 	// their own warning about joined tables.
 	derives := slices.ContainsFunc(live, func(r record.Report) bool { return r.Derives })
-	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {
+	if gen := known.Served; derives && gen != nil && gen.Followed == "" && gen.Passes.Regular == "" && !gen.Definition.Queue {
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
 			What: "the pipeline does not track the joined tables of the store's query yet", Risk: "a change to a joined table reaches the store " +
 				"only if that table's rule has a touches setting",

@@ -23,28 +23,28 @@ type storeCoordinator struct {
 	*Leader
 
 	name     string
-	known    *record.Record // updateGeneration keeps it up to date
+	known    *record.Record // updateIndexState keeps it up to date
 	report   *record.Report
 	pipeline *supervisor.Pipeline
 }
 
-// runSteps runs all steps, and returns the first error. A failing step does not block the next
-// step.
-func (d *storeCoordinator) runSteps(ctx context.Context) error {
+// advanceBackfills runs all steps, and returns the first error. A failing step does not block the
+// next step.
+func (d *storeCoordinator) advanceBackfills(ctx context.Context) error {
 	err := d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline)
-	for _, f := range d.known.Generations() {
-		if f.Definition.Pipeline == d.pipeline.Name {
-			err = cmp.Or(err, d.resendAfterMassRejection(ctx, f), d.advanceIndexLoadStage(ctx, d.known.Generation(f.Name)))
+	for _, gen := range d.known.ActiveIndexes() {
+		if gen.Definition.Pipeline == d.pipeline.Name {
+			err = cmp.Or(err, d.backfillIfManyDocsRejected(ctx, gen), d.advanceIndexLoadStage(ctx, d.known.Generation(gen.Name)))
 		}
 	}
-	return cmp.Or(err, d.reconcileByResending(ctx))
+	return cmp.Or(err, d.reconcileWriteOnlyTarget(ctx))
 }
 
-// updateGeneration changes the Raft state of one index generation.
-func (d *storeCoordinator) updateGeneration(ctx context.Context, generation string, edit func(*record.Record, *record.Generation)) error {
-	changed, err := d.updateRecord(ctx, d.name, func(stored *record.Record) {
-		if f := stored.Generation(generation); f != nil {
-			edit(stored, f)
+// updateIndexState changes the Raft state of one index generation.
+func (d *storeCoordinator) updateIndexState(ctx context.Context, generation string, edit func(*record.Record, *record.Generation)) error {
+	changed, err := d.updateStoreRaftState(ctx, d.name, func(stored *record.Record) {
+		if gen := stored.Generation(generation); gen != nil {
+			edit(stored, gen)
 		}
 	})
 	if err == nil {
@@ -56,13 +56,13 @@ func (d *storeCoordinator) updateGeneration(ctx context.Context, generation stri
 // advanceIndexLoadStage takes the next step for an index that needs all rows: a new index, or the
 // live index after a broker restart. In the stage Created it starts the backfill. In the stage
 // Backfilling it checks whether the backfill has finished.
-func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, f *record.Generation) error {
+func (d *storeCoordinator) advanceIndexLoadStage(ctx context.Context, gen *record.Generation) error {
 	switch {
-	case f != d.known.Next && !f.Resending:
-	case f.Stage == record.Created && !d.mustWaitForTableTracking(d.name, f, d.report, d.pipeline):
-		return d.resetOffsetsAndStartBackfill(ctx, f)
-	case f.Stage == record.Backfilling:
-		return d.finishBackfill(ctx, f)
+	case gen != d.known.Next && !gen.Resending:
+	case gen.Stage == record.Created && !d.mustWaitForQueryTableCapture(d.name, gen, d.report, d.pipeline):
+		return d.resetOffsetsAndStartBackfill(ctx, gen)
+	case gen.Stage == record.Backfilling:
+		return d.finishBackfill(ctx, gen)
 	}
 	return nil
 }
@@ -79,8 +79,8 @@ const (
 // resetOffsetsAndStartBackfill sets the offsets of the consumer group that loads an index, and then
 // starts the backfill. In the opposite order, the group would skip the messages published in
 // between.
-func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *record.Generation) error {
-	m, table := d.pipeline, f.Definition.Table
+func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen *record.Generation) error {
+	m, table := d.pipeline, gen.Definition.Table
 	view := m.Backfills.View()
 	if !slices.Contains(cluster.TableNames(view.Covered), table) {
 		return &kafkasync.Fault{
@@ -96,20 +96,20 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	if f.Resending {
-		return d.resumeOnNewBroker(ctx, f)
+	if gen.Resending {
+		return d.recoverIndexOnNewBroker(ctx, gen)
 	}
-	group, topic := record.GroupName(d.cfg.Name, d.name, f.Name), f.Definition.Topic
+	group, topic := record.GroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
 	// A new pipeline publishes a snapshot of all rows anyway. If the topic still has that snapshot
 	// from its first message on, read the topic from the beginning. Starting a backfill as well
 	// would only make the store load each row twice.
-	if snapshotPending(m, &view, table) && !f.ReadsInheritingTables() && !startedOnPreviousBroker(d.known, &view, table) {
+	if isInitialSnapshotPending(m, &view, table) && !gen.ReadsInheritingTables() && !snapshotPredatesBrokerRestart(d.known, &view, table) {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil {
 			return err
 		}
 		if !firstMessagesExpired(lags) {
-			return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { f.Stage = record.Backfilling })
+			return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Stage = record.Backfilling })
 		}
 	}
 	if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
@@ -117,35 +117,35 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, f *
 	}
 	// The embedded broker loses its messages in a restart. If a backfill for this index began
 	// before a restart, its first rows are gone, so cancel it and start again.
-	if err := d.cancelBackfills(ctx, d.name, []string{f.Name}, m); err != nil {
+	if err := d.cancelBackfills(ctx, d.name, []string{gen.Name}, m); err != nil {
 		return err
 	}
-	return d.resendAllRows(ctx, f, (*record.Generation).RecordResendBackfill)
+	return d.backfillAllRowsToIndex(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
 // finishBackfill checks whether the backfill has published all rows of an index to Kafka. If so, it
 // sets the stage record.Sent, which lets the store purge its stale documents.
-func (d *storeCoordinator) finishBackfill(ctx context.Context, f *record.Generation) error {
-	view, table, id := d.pipeline.Backfills.View(), f.Definition.Table, f.Backfill
+func (d *storeCoordinator) finishBackfill(ctx context.Context, gen *record.Generation) error {
+	view, table, id := d.pipeline.Backfills.View(), gen.Definition.Table, gen.Backfill
 	if id == 0 { // the generation relies on the pipeline's initial snapshot, unless that has ended early
 		at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
 			return b.Table == table && slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause == source.Existing })
 		})
 		switch {
-		case at < 0 && snapshotPending(d.pipeline, &view, table):
+		case at < 0 && isInitialSnapshotPending(d.pipeline, &view, table):
 			return nil
 		case at >= 0 && slices.Contains([]backfill.State{backfill.Running, backfill.Paused, backfill.Done}, view.Backfills[at].State):
 			id = view.Backfills[at].ID
 		}
 	}
-	b, err := d.awaitResend(ctx, f, id, (*record.Generation).RecordResendBackfill)
+	b, err := d.checkOrRestartBackfill(ctx, gen, id, (*record.Generation).RecordBackfillStarted)
 	if b == nil {
 		return err
 	}
-	if ok, err := d.mayPurgeStaleDocuments(f, b.Rows); !ok {
+	if ok, err := d.mayPurgeStaleDocuments(gen, b.Rows); !ok {
 		return err
 	}
-	return d.updateGeneration(ctx, f.Name, func(r *record.Record, f *record.Generation) { f.Stage, r.Rows = record.Sent, b.Rows })
+	return d.updateIndexState(ctx, gen.Name, func(r *record.Record, gen *record.Generation) { gen.Stage, r.Rows = record.Sent, b.Rows })
 }
 
 // mayPurgeStaleDocuments reports whether the documents that a backfill did not resend may be
@@ -153,35 +153,36 @@ func (d *storeCoordinator) finishBackfill(ctx context.Context, f *record.Generat
 // number, an operator must confirm the deletes. For an in-place reindex, the target's current size
 // counts if it is known and smaller, so a store that has already applied a TRUNCATE needs no
 // confirmation.
-func (d *storeCoordinator) mayPurgeStaleDocuments(f *record.Generation, rows int64) (bool, error) {
+func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
-	p, runs := d.report.Generations[f.Name]
+	p, runs := d.report.Generations[gen.Name]
 	counted := runs && p.Documents >= 0
 	switch {
-	case f.Resending:
+	case gen.Resending:
 		minimum = record.MinGuarded
-	case !f.Definition.InPlace || f.Definition.Queue:
+	case !gen.Definition.InPlace || gen.Definition.Queue:
 		return true, nil
 	case counted:
 		had = min(had, p.Documents)
 	}
-	if f.Adopt || d.cfg.Ephemeral || !record.WouldDeleteMost(had, rows, minimum) {
+	if gen.Adopt || d.cfg.Ephemeral || !record.WouldDeleteMost(had, rows, minimum) {
 		return true, nil
 	}
-	return false, record.NewDeleteGuardError(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
-		f.Definition.Table, human.WithCommas(had), human.WithCommas(rows)))
+	return false, record.NewMassDeleteBlockedError(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
+		gen.Definition.Table, human.WithCommas(had), human.WithCommas(rows)))
 }
 
-// snapshotPending reports whether the pipeline's initial snapshot of a table is still incomplete.
-func snapshotPending(m *supervisor.Pipeline, view *backfill.View, table string) bool {
+// isInitialSnapshotPending reports whether the pipeline's initial snapshot of a table is still
+// incomplete.
+func isInitialSnapshotPending(m *supervisor.Pipeline, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Gaps, func(g source.Gap) bool {
-		return g.Table == table && g.Cause == source.Existing && m.Backfills.Mode.BackfillsGap(g)
+		return g.Table == table && g.Cause == source.Existing && m.Backfills.Mode.StartsBackfillFor(g)
 	})
 }
 
-// startedOnPreviousBroker reports whether the pipeline's unfinished snapshot of a table began
+// snapshotPredatesBrokerRestart reports whether the pipeline's unfinished snapshot of a table began
 // before the embedded broker was restarted. The rows that it sent before the restart are lost.
-func startedOnPreviousBroker(known *record.Record, view *backfill.View, table string) bool {
+func snapshotPredatesBrokerRestart(known *record.Record, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Backfills, func(b backfill.Backfill) bool {
 		return b.Table == table && b.Why == backfill.Closing && b.Since != 0 && b.State != backfill.Done && b.Began.Before(known.BrokerSince)
 	})

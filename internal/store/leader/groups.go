@@ -37,18 +37,18 @@ func (k KafkaGroups) Reset(ctx context.Context, name, topic string, to consumer.
 
 // Delete implements Groups.
 func (k KafkaGroups) Delete(ctx context.Context, name string) error {
-	if err := k.pool.Admin(k.cfg.Brokers, name, group.Settings{User: k.cfg.Properties, Token: k.cfg.Token}).Delete(ctx); err != nil {
+	if err := k.pool.Admin(k.cfg.Brokers, name, group.Settings{User: k.cfg.Properties, Token: k.cfg.Token}).DeleteGroup(ctx); err != nil {
 		return fmt.Errorf("deleting group %s: %w", name, err)
 	}
 	return nil
 }
 
-// tryDeleteRetiredGroup deletes the consumer group of a replaced index generation, and
+// tryDeleteOldConsumerGroup deletes the consumer group of a replaced index generation, and
 // reports whether it has succeeded or given up. Kafka rejects the deletion while the group has
 // members, and always if the ACL is missing.
-func (s *Leader) tryDeleteRetiredGroup(ctx context.Context, h *storeState, name, generation string) bool {
+func (s *Leader) tryDeleteOldConsumerGroup(ctx context.Context, h *storeState, name, generation string) bool {
 	const tries = 60
-	err := s.deleteGroup(ctx, name, generation)
+	err := s.deleteConsumerGroup(ctx, name, generation)
 	if h.groupDeleteAttempts[generation]++; err != nil && h.groupDeleteAttempts[generation] < tries {
 		return false
 	}
@@ -60,7 +60,7 @@ func (s *Leader) tryDeleteRetiredGroup(ctx context.Context, h *storeState, name,
 	return true
 }
 
-func (s *Leader) deleteGroup(ctx context.Context, name, generation string) error {
+func (s *Leader) deleteConsumerGroup(ctx context.Context, name, generation string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	return s.groups.Delete(ctx, record.GroupName(s.cfg.Name, name, generation))

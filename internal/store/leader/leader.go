@@ -33,7 +33,7 @@ type Records interface {
 	// Ready returns nil once this node has applied the Raft log.
 	Ready() error
 	Stores() map[string]string
-	Store(name string) string
+	EncodedStoreState(name string) string
 	ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error
 }
 
@@ -126,7 +126,7 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 			h.written += latest.Written - before.Written
 		}
 		if known {
-			h.embedded.AddIncrease(before.Embedded, latest.Embedded)
+			h.embedded.AddDelta(before.Embedded, latest.Embedded)
 		}
 		// A new or changed process can alter which process is in charge of the store. Wake the long
 		// polls, because an idle process would otherwise not ask the leader for a while.
@@ -135,7 +135,7 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 		}
 		h.reports[latest.Process] = receivedReport{*latest, time.Now(), time.Now()}
 	}
-	s.expireReports(h)
+	s.forgetDeadProcesses(h)
 	var live []record.Report
 	for _, process := range slices.Sorted(maps.Keys(h.reports)) {
 		live = append(live, h.reports[process].Report)
@@ -143,9 +143,9 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 	return h, live
 }
 
-// allProcessesKnown reports whether this node has been the leader for long enough to have a report
-// from every live process.
-func (s *Leader) allProcessesKnown() bool {
+// heardFromAllStoreProcesses reports whether this node has been the leader for long enough to have
+// a report from every live process.
+func (s *Leader) heardFromAllStoreProcesses() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.since.IsZero() && time.Since(s.since) > record.ProcessTimeout
@@ -161,39 +161,39 @@ func decodeRecord(text string) (r record.Record, err error) {
 	return r, nil
 }
 
-// updateRecord applies edit to a store's record, and returns the result. edit may be called twice.
-// The caller holds storeState.recordMu.
-func (s *Leader) updateRecord(ctx context.Context, name string, edit func(*record.Record)) (r record.Record, err error) {
+// updateStoreRaftState applies edit to a store's record, and returns the result. edit may be called
+// twice. The caller holds storeState.recordMu.
+func (s *Leader) updateStoreRaftState(ctx context.Context, name string, edit func(*record.Record)) (r record.Record, err error) {
 	edited := func(text string) (string, error) {
 		if r, err = decodeRecord(text); err != nil {
 			return "", err
 		}
 		edit(&r)
-		if r.NewestGeneration() == nil {
+		if r.NewestIndex() == nil {
 			return "", nil
 		}
 		data, err := json.Marshal(r)
 		return string(data), err
 	}
 	// Most reports change nothing, and must not cause a Raft write.
-	before := s.records.Store(name)
+	before := s.records.EncodedStoreState(name)
 	if after, err := edited(before); err != nil || after == before {
 		return r, err
 	}
 	err = s.records.ChangeStore(ctx, name, edited)
 	s.changed.Broadcast() // also after an error: the change may have been stored
 	s.wakeLongPolls(name)
-	return r, cluster.RefusalIfNoLeader(err)
+	return r, cluster.MapNoLeaderToUnavailable(err)
 }
 
 // Report handles the periodic status report of a process that runs a store. The result holds a
 // record.Answer with the store's current state and the leader's instructions.
-func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, error) {
+func (s *Leader) Report(ctx context.Context, o api.StoreHeartbeat) (api.Result, error) {
 	var r record.Report
 	if err := json.Unmarshal(o.Report, &r); err != nil {
 		return api.Result{}, fmt.Errorf("decoding the status report of store %s: %w", o.Store, err)
 	}
-	m, err := s.pipelines.Require(s.records, r.Definition.Pipeline)
+	m, err := s.pipelines.FindOrNotFoundError(s.records, r.Definition.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -201,11 +201,11 @@ func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, err
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return api.Result{}, err
 	}
-	answer, err := s.answerReport(ctx, o.Store, &r, m)
+	answer, err := s.handleStatusReport(ctx, o.Store, &r, m)
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := s.addOwner(ctx, o.Store, &answer); err != nil {
+	if err := s.addTargetOwnership(ctx, o.Store, &answer); err != nil {
 		return api.Result{}, err
 	}
 	answer.Position = cluster.PipelineState(s.records, m.Name).Position
@@ -214,52 +214,52 @@ func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, err
 	return result, err
 }
 
-func (s *Leader) answerReport(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
+func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
 	h, live := s.stateOf(name, r)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true, Processes: len(live)}
 	if e := r.Event; e != nil && e.Removed {
-		e.Removed = s.tryDeleteRetiredGroup(ctx, h, name, e.Generation)
+		e.Removed = s.tryDeleteOldConsumerGroup(ctx, h, name, e.Generation)
 	}
-	s.dropDependenciesIfNodeTooOld(ctx, name, r.Event)
+	s.dropQueryTablesIfOldRelease(ctx, name, r.Event)
 	// Reindex with a changed definition only when all processes have it. During a deployment,
 	// processes with the old and the new config file would otherwise keep canceling each other's
 	// reindex. A new leader first waits until it has heard from every process, unless the store has
 	// no index yet.
-	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Store(name) == "")
+	agreed := !configsDiffer(live) && (s.heardFromAllStoreProcesses() || s.cfg.Ephemeral || s.records.EncodedStoreState(name) == "")
 	var err error
-	answer.Record, err = s.updateRecord(ctx, name, func(known *record.Record) {
+	answer.Record, err = s.updateStoreRaftState(ctx, name, func(known *record.Record) {
 		s.recordCurrentBroker(known)
 		if r.Event != nil {
-			known.Apply(r.Event, answer.Now)
+			known.ApplyStoreEvent(r.Event, answer.Now)
 		}
-		if newest := known.NewestGeneration(); s.cfg.Ephemeral && newest != nil && newest.Lost() {
+		if newest := known.NewestIndex(); s.cfg.Ephemeral && newest != nil && newest.HasLostData() {
 			newest.Losses = 0 // no backoff: tests empty their targets repeatedly
 		}
 		if agreed && r.Ready {
 			known.StartReindexIfNeeded(r.Definition, answer.Now)
-		} else if newest := known.NewestGeneration(); newest != nil {
+		} else if newest := known.NewestIndex(); newest != nil {
 			known.StartReindexIfNeeded(newest.Definition, answer.Now)
 		}
 		if r.Verifiable {
-			known.VerifyIfDue(answer.Now)
+			known.StartIndexVerificationIfDue(answer.Now)
 		}
-		s.recordTrackedDependencies(name, known)
+		s.recordIfPipelineTracksQueryTables(name, known)
 	})
 	if err != nil {
 		return answer, err
 	}
-	answer.InCharge = chooseSingletonTaskProcess(live, &answer.Record) == r.Process
+	answer.InCharge = chooseProcessInChargeOfStore(live, &answer.Record) == r.Process
 	if answer.InCharge {
-		lastError := (&storeCoordinator{s, name, &answer.Record, r, m}).runSteps(ctx)
+		lastError := (&storeCoordinator{s, name, &answer.Record, r, m}).advanceBackfills(ctx)
 		s.mu.Lock()
 		h.lastError = lastError
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
 	answer.News, answer.CatchUp, answer.Drain, answer.Analyze = h.news, h.waits.catchUp, h.waits.drain, h.waits.analyze
-	if answer.Hurry = h.waits.urgentReconciliationID(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
+	if answer.Hurry = h.waits.lastAwaitedReconciliationID(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
 		h.waits.traced = time.Now()
 	}
 	s.mu.Unlock()
@@ -272,12 +272,12 @@ func configsDiffer(live []record.Report) bool {
 	return slices.ContainsFunc(live, func(r record.Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
 }
 
-// chooseSingletonTaskProcess returns the process that is in charge of the store: it runs the tasks
-// that only one process should run, such as reconciliation. The first choice is a process whose
-// config matches the newest index, then a process that is ready, then the first by name.
-func chooseSingletonTaskProcess(live []record.Report, known *record.Record) string {
+// chooseProcessInChargeOfStore returns the process that is in charge of the store: it runs the
+// tasks that only one process should run, such as reconciliation. The first choice is a process
+// whose config matches the newest index, then a process that is ready, then the first by name.
+func chooseProcessInChargeOfStore(live []record.Report, known *record.Record) string {
 	rank := func(r record.Report) (n int) {
-		if newest := known.NewestGeneration(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
+		if newest := known.NewestIndex(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
 			n += 2
 		}
 		if r.Ready {
@@ -294,7 +294,7 @@ func chooseSingletonTaskProcess(live []record.Report, known *record.Record) stri
 // document version.
 func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, reserveSeq bool) {
 	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
-		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.Behind()
+		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.OldestQueuedChangeAge()
 	}
 	for _, j := range m.Backfills.View().Backfills {
 		if j.Why == backfill.Touched && j.State == backfill.Running {
@@ -304,6 +304,6 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 	if out := m.Outlet.Load(); out != nil && reserveSeq {
 		// The error can be ignored, because it also stops the pipeline. answer.Seq then stays 0,
 		// and the store process requests a number again.
-		answer.Seq, _ = out.Number(ctx, 1)
+		answer.Seq, _ = out.ReserveSequenceNumbers(ctx, 1)
 	}
 }

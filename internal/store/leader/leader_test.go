@@ -60,7 +60,7 @@ func (w *leaderFixture) startLeader() {
 			w.t.Error(err)
 		}
 	})
-	if err := raft.HoldLease(ctx, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.MarkSetupStarted(ctx) }); err != nil {
+	if err := raft.HoldLease(ctx, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.MarkServerSetupStarted(ctx) }); err != nil {
 		w.t.Fatal(err)
 	}
 	devtest.Until(w.t, 20*time.Second, "the node to be ready", func() bool { return raft.Ready() == nil })
@@ -79,7 +79,7 @@ func definitionWith(query string) record.Definition {
 func (w *leaderFixture) sendReport(r record.Report) record.Answer {
 	w.t.Helper()
 	text, err := json.Marshal(r)
-	result, failed := w.Report(w.t.Context(), api.ReportStore{Store: "search", Report: text})
+	result, failed := w.Report(w.t.Context(), api.StoreHeartbeat{Store: "search", Report: text})
 	var answer record.Answer
 	if err := errors.Join(err, failed, json.Unmarshal(result.Answer, &answer)); err != nil {
 		w.t.Fatal(err)
@@ -91,12 +91,12 @@ func (w *leaderFixture) sendReport(r record.Report) record.Answer {
 func (w *leaderFixture) reportQuery(process, query string) string {
 	w.t.Helper()
 	answer := w.sendReport(record.Report{Process: process, Definition: definitionWith(query), Ready: true})
-	return answer.Record.NewestGeneration().Definition.Hash
+	return answer.Record.NewestIndex().Definition.Hash
 }
 
 func (w *leaderFixture) editRecord(change func(*record.Record)) {
 	w.t.Helper()
-	if _, err := w.updateRecord(w.t.Context(), "search", change); err != nil {
+	if _, err := w.updateStoreRaftState(w.t.Context(), "search", change); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -114,10 +114,10 @@ func (w *leaderFixture) expectFault(want string) {
 	}
 }
 
-func TestNewQuery_IsAppliedOnceAllProcessesReportIt(t *testing.T) {
+func TestChangedStoreQuery_StartsReindexOnlyOnceAllProcessesHaveNewConfig(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.expectFault("no process is running the store")
-	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.NewestGeneration() != nil {
+	if got := w.sendReport(record.Report{Process: "1", Definition: definitionWith("typo")}); got.Record.NewestIndex() != nil {
 		t.Errorf("got %+v, want no fill of a query that does not work", got.Record)
 	}
 	steps := []string{w.reportQuery("1", "old"), w.reportQuery("2", "new"), w.reportQuery("1", "old")}
@@ -246,14 +246,14 @@ func (w *leaderFixture) startReloadAfterLoss() backfill.Backfill {
 	return w.startGeneration("redis")
 }
 
-func TestDeleteGuard_BlocksReloadFromEmptiedTable(t *testing.T) {
+func TestInPlaceReindex_BlocksMassDeleteAfterSourceTableWasEmptied(t *testing.T) {
 	w := newLeaderFixture(t)
 	b := w.startReloadAfterLoss()
 	if got := w.setBackfillState(&b, "redis", backfill.Done, 3, nil); got != record.Backfilling {
 		t.Errorf("got the stage %s, want that the sweep waits", got)
 	}
 	w.expectFault("public.t has shrunk from 1,000 to 3 rows")
-	if _, err := w.ExecuteStoreCommand(t.Context(), api.SteerStore{Store: "search", Do: "rebuild"}); err != nil {
+	if _, err := w.ExecuteStoreCommand(t.Context(), api.ManageStore{Store: "search", Do: "rebuild"}); err != nil {
 		t.Fatal(err)
 	}
 	b = w.startGeneration("redis")
@@ -262,9 +262,9 @@ func TestDeleteGuard_BlocksReloadFromEmptiedTable(t *testing.T) {
 	}
 }
 
-func TestAdoptCommand_AllowsMassDeleteByInPlaceReindex(t *testing.T) {
+func TestOperatorApproval_UnblocksMassDeleteAfterRedisReindex(t *testing.T) {
 	w := newLeaderFixture(t)
-	b, adopt := w.startReloadAfterLoss(), api.SteerStore{Store: "search", Do: "adopt"}
+	b, adopt := w.startReloadAfterLoss(), api.ManageStore{Store: "search", Do: "adopt"}
 	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while no hold is displayed")
 	}
@@ -278,7 +278,7 @@ func TestAdoptCommand_AllowsMassDeleteByInPlaceReindex(t *testing.T) {
 	}
 }
 
-func TestDeleteGuard_AllowsReloadOfAlreadyShrunkCache(t *testing.T) {
+func TestMassDeleteLimit_AllowsReindexIfTargetHasAlreadyShrunkWithTable(t *testing.T) {
 	w := newLeaderFixture(t)
 	b := w.startReloadAfterLoss()
 	w.setBackfillState(&b, "redis", backfill.Done, 300, nil)
@@ -301,7 +301,7 @@ func TestStatus_ReportsStaleStore(t *testing.T) {
 	served := ""
 	w.editRecord(func(r *record.Record) {
 		served = r.Next.Name
-		r.Apply(&record.Event{Generation: served, Served: true}, time.Now())
+		r.ApplyStoreEvent(&record.Event{Generation: served, Served: true}, time.Now())
 	})
 	w.expectFault("following[]")
 	if got := w.storeStatus(api.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300}); got.BehindSeconds != 300 {

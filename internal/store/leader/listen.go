@@ -16,7 +16,7 @@ import (
 // Listen is a long poll by a store process. It returns when the leader's state of one store has
 // changed, or after the timeout. Processes of earlier releases use it, and current processes fall
 // back to it while ListenAll fails.
-func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, error) {
+func (s *Leader) Listen(ctx context.Context, o api.StoreLongPoll) (api.Result, error) {
 	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
 	}
@@ -42,19 +42,19 @@ func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, err
 // number that the process last saw for each store. ListenAll returns when one of those numbers is
 // outdated, or after record.ReportEvery. The poll also counts as a heartbeat, so the process need
 // not keep repeating the status of an idle store.
-func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.Result, err error) {
+func (s *Leader) ListenAll(ctx context.Context, o api.AllStoresLongPoll) (result api.Result, err error) {
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return result, err
 	}
 	timeout := time.NewTimer(wait.ClockAlignedPause(record.ReportEvery))
 	defer timeout.Stop()
 	announced := s.announced.Next()
-	answer := record.Bulletin{News: s.keepProcessReportsAlive(o), Positions: map[string]source.Position{}}
+	answer := record.Bulletin{News: s.heartbeatAndListChangedStores(o), Positions: map[string]source.Position{}}
 	for waiting := true; waiting && len(answer.News) == 0; {
 		select {
 		case <-announced:
 			announced = s.announced.Next()
-			answer.News = s.keepProcessReportsAlive(o)
+			answer.News = s.heartbeatAndListChangedStores(o)
 		case <-timeout.C:
 			waiting = false
 		case <-ctx.Done():
@@ -68,17 +68,17 @@ func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.
 	return result, err
 }
 
-// keepProcessReportsAlive records a heartbeat of the polling process for each of its stores, so
-// that the process does not count as dead. It returns the current revision number of each store for
-// which the process has sent an outdated number.
-func (s *Leader) keepProcessReportsAlive(o api.ListenStores) map[string]int64 {
+// heartbeatAndListChangedStores records a heartbeat of the polling process for each of its stores,
+// so that the process does not count as dead. It returns the current revision number of each store
+// for which the process has sent an outdated number.
+func (s *Leader) heartbeatAndListChangedStores(o api.AllStoresLongPoll) map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	differing, now := map[string]int64{}, time.Now()
 	for name, known := range o.News {
 		var news int64
 		if h := s.stores[name]; h != nil {
-			s.expireReports(h)
+			s.forgetDeadProcesses(h)
 			// A store whose reports keep failing must not look alive forever.
 			if r, live := h.reports[o.Process]; live && now.Sub(r.received) < 2*record.IdleReportEvery {
 				r.at, news = now, h.news
@@ -92,8 +92,8 @@ func (s *Leader) keepProcessReportsAlive(o api.ListenStores) map[string]int64 {
 	return differing
 }
 
-// expireReports forgets the processes that count as dead. The caller holds s.mu.
-func (s *Leader) expireReports(h *storeState) {
+// forgetDeadProcesses forgets the processes that count as dead. The caller holds s.mu.
+func (s *Leader) forgetDeadProcesses(h *storeState) {
 	for process, r := range h.reports {
 		if time.Since(r.at) > record.ProcessTimeout {
 			delete(h.reports, process)

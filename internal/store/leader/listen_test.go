@@ -27,27 +27,27 @@ func TestLongPoll_ReturnsOnStoreChangeOrTimeout(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
 		h, _ := s.stateOf("search", nil)
 		news := h.news
-		takes := func(what string, o api.ListenStore, want time.Duration) {
+		takes := func(what string, o api.StoreLongPoll, want time.Duration) {
 			t.Helper()
 			began := time.Now()
 			if _, err := s.Listen(t.Context(), o); err != nil || time.Since(began) != want {
 				t.Errorf("%s: got %v after %v, want a return after %v", what, err, time.Since(began), want)
 			}
 		}
-		takes("no news", api.ListenStore{Store: "search", News: news, Timeout: time.Millisecond}, time.Millisecond)
+		takes("no news", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Millisecond}, time.Millisecond)
 		// The timeout is aligned to the report interval.
-		takes("a long timeout", api.ListenStore{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond)
-		takes("the news of a former leader", api.ListenStore{Store: "search", News: news - 1, Timeout: time.Second}, 0)
+		takes("a long timeout", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond)
+		takes("the news of a former leader", api.StoreLongPoll{Store: "search", News: news - 1, Timeout: time.Second}, 0)
 		time.AfterFunc(time.Millisecond, func() { s.wakeLongPolls("other") })
 		time.AfterFunc(2*time.Millisecond, func() { s.wakeLongPolls("search") })
-		takes("news", api.ListenStore{Store: "search", News: news, Timeout: time.Second}, 2*time.Millisecond)
-		takes("news before the call", api.ListenStore{Store: "search", News: news, Timeout: time.Second}, 0)
+		takes("news", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 2*time.Millisecond)
+		takes("news before the call", api.StoreLongPoll{Store: "search", News: news, Timeout: time.Second}, 0)
 	})
 }
 
 func (leaderRecords) Ready() error { return nil }
 
-func TestLongPoll_CountsAsHeartbeatAndReturnsWhenProcessesChange(t *testing.T) {
+func TestStoreLongPoll_CountsAsHeartbeatAndReturnsWhenProcessJoinsOrDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
 		s.stateOf("search", &record.Report{Process: "dead"})
@@ -59,7 +59,7 @@ func TestLongPoll_CountsAsHeartbeatAndReturnsWhenProcessesChange(t *testing.T) {
 			var bulletin record.Bulletin
 			began := time.Now()
 			for len(bulletin.News) == 0 && time.Since(began) < time.Hour {
-				result, err := s.ListenAll(t.Context(), api.ListenStores{Process: "idle", News: known})
+				result, err := s.ListenAll(t.Context(), api.AllStoresLongPoll{Process: "idle", News: known})
 				if err := errors.Join(err, json.Unmarshal(result.Answer, &bulletin)); err != nil {
 					t.Fatal(err)
 				}

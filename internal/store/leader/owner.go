@@ -17,8 +17,8 @@ import (
 // record.Record, because a leader of an earlier release drops unknown fields there, and 'store
 // drop' deletes the whole Record. Ownership is implemented by *raftstate.Node.
 type Ownership interface {
-	Ownership(key string) string
-	ChangeOwnership(ctx context.Context, key string, change func(value string) string) error
+	IndexOwnershipValue(key string) string
+	UpdateIndexOwnershipValue(ctx context.Context, key string, change func(value string) string) error
 }
 
 const (
@@ -34,44 +34,44 @@ const (
 
 // installationID returns the installation's id, which the first call creates.
 func (s *Leader) installationID(ctx context.Context) (string, error) {
-	if id := s.records.Ownership(installationKey); id != "" {
+	if id := s.records.IndexOwnershipValue(installationKey); id != "" {
 		return id, nil
 	}
 	s.installationMu.Lock()
 	defer s.installationMu.Unlock()
-	err := s.records.ChangeOwnership(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
-	return s.records.Ownership(installationKey), cluster.RefusalIfNoLeader(err)
+	err := s.records.UpdateIndexOwnershipValue(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
+	return s.records.IndexOwnershipValue(installationKey), cluster.MapNoLeaderToUnavailable(err)
 }
 
-// mayTakeOver reports whether an operator has allowed the store's new index to replace documents
-// that another store or another kafkasync installation has written.
-func (s *Leader) mayTakeOver(name string, known *record.Record) bool {
-	place := s.records.Ownership(takeoverKey + name)
+// mayOverwriteForeignTarget reports whether an operator has allowed the store's new index to
+// replace documents that another store or another kafkasync installation has written.
+func (s *Leader) mayOverwriteForeignTarget(name string, known *record.Record) bool {
+	place := s.records.IndexOwnershipValue(takeoverKey + name)
 	return !s.cfg.Ephemeral && known.Next != nil && (place == anyPlace || place == known.Next.Definition.Place)
 }
 
-// allowTakeover records that a store may overwrite a target that belongs to another store or
-// installation. targetName is a Definition.Place, such as "index products"; "" revokes the
+// allowOverwritingTarget records that a store may overwrite a target that belongs to another store
+// or installation. targetName is a Definition.Place, such as "index products"; "" revokes the
 // permission.
-func (s *Leader) allowTakeover(ctx context.Context, name, targetName string) error {
-	if s.records.Ownership(takeoverKey+name) == targetName {
+func (s *Leader) allowOverwritingTarget(ctx context.Context, name, targetName string) error {
+	if s.records.IndexOwnershipValue(takeoverKey+name) == targetName {
 		return nil
 	}
-	err := s.records.ChangeOwnership(ctx, takeoverKey+name, func(string) string { return targetName })
+	err := s.records.UpdateIndexOwnershipValue(ctx, takeoverKey+name, func(string) string { return targetName })
 	s.wakeLongPolls(name)
-	return cluster.RefusalIfNoLeader(err)
+	return cluster.MapNoLeaderToUnavailable(err)
 }
 
-// addOwner tells a store process which installation id to record as the owner of its target, and
-// whether it may overwrite a target that someone else owns. It revokes that permission once the
-// store's index is live.
-func (s *Leader) addOwner(ctx context.Context, name string, answer *record.Answer) (err error) {
+// addTargetOwnership tells a store process which installation id to record as the owner of its
+// target, and whether it may overwrite a target that someone else owns. It revokes that permission
+// once the store's index is live.
+func (s *Leader) addTargetOwnership(ctx context.Context, name string, answer *record.Answer) (err error) {
 	if known := &answer.Record; known.Served != nil && known.Next == nil {
-		if err := s.allowTakeover(ctx, name, ""); err != nil {
+		if err := s.allowOverwritingTarget(ctx, name, ""); err != nil {
 			return err
 		}
 	}
-	answer.Ephemeral, answer.TakeOver = s.cfg.Ephemeral, s.mayTakeOver(name, &answer.Record)
+	answer.Ephemeral, answer.TakeOver = s.cfg.Ephemeral, s.mayOverwriteForeignTarget(name, &answer.Record)
 	answer.Installation, err = s.installationID(ctx)
 	return err
 }
@@ -94,21 +94,21 @@ func (s *Leader) AdoptTargets(ctx context.Context, pipeline string) error {
 		}
 	}
 	for name, place := range places {
-		if err := s.allowTakeover(ctx, name, place); err != nil {
+		if err := s.allowOverwritingTarget(ctx, name, place); err != nil {
 			return fmt.Errorf("letting store %s take over its target: %w", name, err)
 		}
 	}
 	return nil
 }
 
-// awaitsTakeover reports whether the store is blocked because its target has another owner.
-func (o *storeCommand) awaitsTakeover() bool {
+// isTargetOwnedByOther reports whether the store is blocked because its target has another owner.
+func (o *storeCommand) isTargetOwnedByOther() bool {
 	return o.known.Next != nil && slices.ContainsFunc(o.live, func(r record.Report) bool { return r.Foreign })
 }
 
-// takeOver records the operator's permission ('store adopt') for the store to overwrite a target
-// that belongs to another store or installation.
-func (o *storeCommand) takeOver(ctx context.Context) (api.Result, error) {
+// approveTargetTakeover records the operator's permission ('store adopt') for the store to
+// overwrite a target that belongs to another store or installation.
+func (o *storeCommand) approveTargetTakeover(ctx context.Context) (api.Result, error) {
 	if o.leader.cfg.Ephemeral {
 		return api.Result{}, api.Refuse(api.Conflict, "an ephemeral run never replaces a normal run's documents", "",
 			"give store "+o.Store+" its own index or prefix in the config file")
@@ -122,7 +122,7 @@ func (o *storeCommand) takeOver(ctx context.Context) (api.Result, error) {
 	if o.DryRun {
 		return result, nil
 	}
-	err := o.leader.allowTakeover(ctx, o.Store, d.Place)
+	err := o.leader.allowOverwritingTarget(ctx, o.Store, d.Place)
 	result.Done = err == nil
 	return result, err
 }

@@ -19,11 +19,11 @@ func TestInstallationID_SurvivesStoreDropAndRestart(t *testing.T) {
 	}
 }
 
-func TestIndexTakeover_PermissionIsSingleUseAndAllowsNoMassDelete(t *testing.T) {
+func TestApprovalToOverwriteForeignIndex_AppliesOnceAndKeepsMassDeleteLimit(t *testing.T) {
 	for name, allow := range map[string]func(*leaderFixture, record.Report) error{
 		"store adopt": func(w *leaderFixture, r record.Report) error {
 			w.sendReport(r)
-			_, err := w.ExecuteStoreCommand(t.Context(), api.SteerStore{Store: "search", Do: "adopt"})
+			_, err := w.ExecuteStoreCommand(t.Context(), api.ManageStore{Store: "search", Do: "adopt"})
 			return err
 		},
 		"recover --adopt-slot before the first report": func(w *leaderFixture, _ record.Report) error {

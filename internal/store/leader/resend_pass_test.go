@@ -22,51 +22,51 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 		r.Served, r.Next, r.Rows = r.Next, nil, 1000
 		r.Served.Passes.Regular = "now()"
 	})
-	if f := report(0); f.Passes.Current != nil {
-		t.Fatalf("got %+v, want no regular pass within an hour of the fill", f.Passes)
+	if gen := report(0); gen.Passes.Current != nil {
+		t.Fatalf("got %+v, want no regular pass within an hour of the fill", gen.Passes)
 	}
-	w.editRecord(func(r *record.Record) { r.Served.RequestPass("public.tags has changed", source.Commit{}) })
-	f, backfills := report(time.Minute), w.pipelines[0].Backfills
+	w.editRecord(func(r *record.Record) { r.Served.RequestReconciliation("public.tags has changed", source.Commit{}) })
+	gen, backfills := report(time.Minute), w.pipelines[0].Backfills
 	b := backfills.View().Backfills[0]
-	if b.ID != f.Passes.Current.Backfill || b.For != record.GroupName("k", "search", f.Name) || !f.Passes.BlocksStaleDocumentPurge() {
-		t.Fatalf("got %+v for %+v, want a backfill for this fill alone, whose sweep waits", b, f.Passes.Current)
+	if b.ID != gen.Passes.Current.Backfill || b.For != record.GroupName("k", "search", gen.Name) || !gen.Passes.BlocksStaleDocumentPurge() {
+		t.Fatalf("got %+v for %+v, want a backfill for this fill alone, whose sweep waits", b, gen.Passes.Current)
 	}
 	b.State, b.Rows = backfill.Done, 3
 	if _, err := backfills.Save(t.Context(), b, nil); err != nil {
 		t.Fatal(err)
 	}
-	if f = report(0); f.Passes.WithheldDeletes() != 997 || !f.Passes.BlocksStaleDocumentPurge() {
-		t.Errorf("got %+v, want that an emptied table holds the sweep", f.Passes.Last)
+	if gen = report(0); gen.Passes.DeletesAwaitingApproval() != 997 || !gen.Passes.BlocksStaleDocumentPurge() {
+		t.Errorf("got %+v, want that an emptied table holds the sweep", gen.Passes.Last)
 	}
 	w.expectFault("kafkasync store adopt search")
-	if _, err := w.ExecuteStoreCommand(t.Context(), api.SteerStore{Store: "search", Do: "adopt"}); err != nil {
+	if _, err := w.ExecuteStoreCommand(t.Context(), api.ManageStore{Store: "search", Do: "adopt"}); err != nil {
 		t.Fatal(err)
 	}
-	if f = report(0); f.Passes.BlocksStaleDocumentPurge() {
-		t.Errorf("got %+v after adopt, want the sweep released", f.Passes.Last)
+	if gen = report(0); gen.Passes.BlocksStaleDocumentPurge() {
+		t.Errorf("got %+v after adopt, want the sweep released", gen.Passes.Last)
 	}
 }
 
-func TestFullResend_PausesToStayWithinConfiguredShareOfTime(t *testing.T) {
+func TestResendOfAllRows_PausesInProportionToDurationOfLastResend(t *testing.T) {
 	ended := time.Now()
-	f := &record.Generation{Passes: record.Passes{Requested: &record.Request{}, Last: &record.Pass{Began: ended.Add(-time.Minute), Ended: ended}}}
-	f.Passes.Last.Checked = 1000
-	if !isFullResendDue(f, 0.05, ended.Add(time.Minute)) {
+	gen := &record.Generation{Passes: record.ReconciliationState{Requested: &record.Request{}, Last: &record.Pass{Began: ended.Add(-time.Minute), Ended: ended}}}
+	gen.Passes.Last.Checked = 1000
+	if !isTimeToResendAllRows(gen, 0.05, ended.Add(time.Minute)) {
 		t.Error("want no long pause after a pass of few rows that has waited for its receiver")
 	}
-	f.Passes.Last.Checked = 100_000
-	if isFullResendDue(f, 0.05, ended.Add(18*time.Minute)) || !isFullResendDue(f, 0.05, ended.Add(20*time.Minute)) {
+	gen.Passes.Last.Checked = 100_000
+	if isTimeToResendAllRows(gen, 0.05, ended.Add(18*time.Minute)) || !isTimeToResendAllRows(gen, 0.05, ended.Add(20*time.Minute)) {
 		t.Error("want a pause of 19 minutes after a pass of one")
 	}
-	if f.Sweep = 1; isFullResendDue(f, 0.05, ended.Add(time.Hour)) {
+	if gen.Sweep = 1; isTimeToResendAllRows(gen, 0.05, ended.Add(time.Hour)) {
 		t.Error("want no pass before the last one's sweep")
 	}
 }
 
-func TestAdoptCommand_AllowsNewQueryThatDeletesMostDocuments(t *testing.T) {
+func TestOperatorApproval_AllowsNewQueryThatDeletesMostDocuments(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "redis")
-	adopt := api.SteerStore{Store: "search", Do: "adopt"}
+	adopt := api.ManageStore{Store: "search", Do: "adopt"}
 	if _, err := w.ExecuteStoreCommand(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while nothing waits")
 	}

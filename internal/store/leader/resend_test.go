@@ -9,30 +9,30 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestNewEmbeddedBroker_RestartsIndexLoadFromOffsetReset(t *testing.T) {
+func TestBrokerChange_ResetsLoadStageOfLiveAndUnfinishedIndexes(t *testing.T) {
 	known := record.Record{
 		Served: &record.Generation{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
 		Next:   &record.Generation{Name: "2", Stage: record.Backfilling, Backfill: 5},
 	}
-	if known.UseBroker("", time.Now(), nil); known.Served.Stage != record.Sent || !known.BrokerSince.IsZero() {
+	if known.ResetIfBrokerChanged("", time.Now(), nil); known.Served.Stage != record.Sent || !known.BrokerSince.IsZero() {
 		t.Fatalf("got %+v, want no change while a real Kafka stays", known)
 	}
 	for _, id := range []string{"first", "second", ""} {
-		known.UseBroker(id, time.Now(), nil)
-		for _, f := range known.Generations() {
-			if f.Stage != record.Created || f.Backfill != 0 || f.Adopt || f.Resending != (f == known.Served) {
-				t.Fatalf("broker %q: got %+v, want its rows ordered again", id, f)
+		known.ResetIfBrokerChanged(id, time.Now(), nil)
+		for _, gen := range known.ActiveIndexes() {
+			if gen.Stage != record.Created || gen.Backfill != 0 || gen.Adopt || gen.Resending != (gen == known.Served) {
+				t.Fatalf("broker %q: got %+v, want its rows ordered again", id, gen)
 			}
-			f.Stage = record.Sent
+			gen.Stage = record.Sent
 		}
-		known.Apply(&record.Event{Generation: "1", Swept: 1}, time.Now())
-		if known.UseBroker(id, time.Now(), nil); known.Served.Resending || known.Served.Stage != record.Sent {
+		known.ApplyStoreEvent(&record.Event{Generation: "1", Swept: 1}, time.Now())
+		if known.ResetIfBrokerChanged(id, time.Now(), nil); known.Served.Resending || known.Served.Stage != record.Sent {
 			t.Fatalf("broker %q: got %+v, want one resend, which ends with its sweep", id, known.Served)
 		}
 	}
 }
 
-func TestDeleteGuard_AppliesToResendAfterRestart(t *testing.T) {
+func TestBackfillAfterRestart_NeedsApprovalToDeleteMostDocuments(t *testing.T) {
 	for name, tt := range map[string]struct {
 		rows         int64
 		sweeps, asks bool
@@ -47,13 +47,13 @@ func TestDeleteGuard_AppliesToResendAfterRestart(t *testing.T) {
 	}
 }
 
-func TestInitialLoad_IgnoresSnapshotSentToPreviousBroker(t *testing.T) {
+func TestInitialLoad_DoesNotRelyOnSnapshotBegunBeforeBrokerRestart(t *testing.T) {
 	start := time.Now()
 	for began, want := range map[time.Duration]bool{-time.Second: true, time.Second: false} {
 		view := &backfill.View{Backfills: []backfill.Backfill{
 			{Table: "a.b", Why: backfill.Closing, State: backfill.Running, Since: 1, Began: start.Add(began)},
 		}}
-		if got := startedOnPreviousBroker(&record.Record{BrokerSince: start}, view, "a.b"); got != want {
+		if got := snapshotPredatesBrokerRestart(&record.Record{BrokerSince: start}, view, "a.b"); got != want {
 			t.Errorf("began %s after the start: got %t, want %t", began, got, want)
 		}
 	}

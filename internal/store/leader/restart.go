@@ -23,16 +23,16 @@ import (
 //     the query, and writes those that differ.
 //   - Otherwise a backfill resends all rows.
 
-// UseBroker records in each store's Raft state that the node has started a new embedded broker, and
-// decides whether the store can resume without a repair. It must return before a pipeline acquires
-// its lease. A new lease raises the pipeline's epoch, which invalidates the note of a clean
-// shutdown (record.CleanStop), so every store would need a repair.
-func (s *Leader) UseBroker(ctx context.Context) error {
-	return s.forEachStore(func(name string) error { return s.lockAndUpdateRecord(ctx, name, s.recordCurrentBroker) })
+// RecordBrokerRestart records in each store's Raft state that the node has started a new embedded
+// broker, and decides whether the store can resume without a repair. It must return before a
+// pipeline acquires its lease. A new lease raises the pipeline's epoch, which invalidates the note
+// of a clean shutdown (record.CleanStop), so every store would need a repair.
+func (s *Leader) RecordBrokerRestart(ctx context.Context) error {
+	return s.forEachStore(func(name string) error { return s.lockAndUpdateStoreRaftState(ctx, name, s.recordCurrentBroker) })
 }
 
 func (s *Leader) recordCurrentBroker(known *record.Record) {
-	known.UseBroker(s.cfg.BrokerID, s.started, s.pipelineEpoch)
+	known.ResetIfBrokerChanged(s.cfg.BrokerID, s.started, s.pipelineEpoch)
 }
 
 func (s *Leader) pipelineEpoch(pipeline string) uint64 {
@@ -54,29 +54,31 @@ func (s *Leader) forEachStore(do func(name string) error) error {
 	return errors.Join(errs...)
 }
 
-// lockAndUpdateRecord is like updateRecord, for a caller that does not hold storeState.recordMu.
-func (s *Leader) lockAndUpdateRecord(ctx context.Context, name string, edit func(*record.Record)) error {
+// lockAndUpdateStoreRaftState is like updateStoreRaftState, for a caller that does not hold
+// storeState.recordMu.
+func (s *Leader) lockAndUpdateStoreRaftState(ctx context.Context, name string, edit func(*record.Record)) error {
 	h, _ := s.stateOf(name, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	_, err := s.updateRecord(ctx, name, edit)
+	_, err := s.updateStoreRaftState(ctx, name, edit)
 	return err
 }
 
-// resumeOnNewBroker sets the offsets of a store's consumer group after the broker was restarted or
-// replaced. After a clean shutdown, the store simply continues. Otherwise unread messages may have
-// been lost, so the store compares all documents with the query, or has all rows resent.
-func (d *storeCoordinator) resumeOnNewBroker(ctx context.Context, f *record.Generation) error {
+// recoverIndexOnNewBroker sets the offsets of a store's consumer group after the broker was
+// restarted or replaced. After a clean shutdown, the store simply continues. Otherwise unread
+// messages may have been lost, so the store compares all documents with the query, or has all rows
+// resent.
+func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *record.Generation) error {
 	// The code below needs to know whether this index's documents can be read back. A process that
 	// is configured with another target cannot tell.
-	if d.report.Definition.Place != f.Definition.Place {
+	if d.report.Definition.Place != gen.Definition.Place {
 		return nil
 	}
-	group, topic := record.GroupName(d.cfg.Name, d.name, f.Name), f.Definition.Topic
+	group, topic := record.GroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
 	// If possible, read the new topic from its beginning, where the pipeline has already published
 	// the changes made during the downtime. Reconciliation would find those changes too, but it
 	// would block a mass delete for confirmation, even one that really is in the WAL or binlog.
-	replays := d.cfg.BrokerID != "" && (f.Resuming || d.report.Verifiable)
+	replays := d.cfg.BrokerID != "" && (gen.Resuming || d.report.Verifiable)
 	if replays {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil {
@@ -84,21 +86,21 @@ func (d *storeCoordinator) resumeOnNewBroker(ctx context.Context, f *record.Gene
 		}
 		replays = !firstMessagesExpired(lags)
 	}
-	if replays && f.Resuming {
-		return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { f.ResumeWithoutResend() })
+	if replays && gen.Resuming {
+		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.ResumeWithoutBackfill() })
 	}
 	if !replays {
 		if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
 			return err
 		}
 	}
-	if err := d.cancelBackfills(ctx, d.name, []string{f.Name}, d.pipeline); err != nil {
+	if err := d.cancelBackfills(ctx, d.name, []string{gen.Name}, d.pipeline); err != nil {
 		return err
 	}
 	if d.report.Verifiable {
-		return d.updateGeneration(ctx, f.Name, func(_ *record.Record, f *record.Generation) { f.ReconcileLostMessages() })
+		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.RequestRepairAfterMessageLoss() })
 	}
-	return d.resendAllRows(ctx, f, (*record.Generation).RecordResendBackfill)
+	return d.backfillAllRowsToIndex(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
 // firstMessagesExpired reports whether a topic has lost its first messages.
@@ -129,23 +131,23 @@ func (s *Leader) DrainStores(ctx context.Context, broker StoppedBroker) {
 }
 
 func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBroker) error {
-	known, err := decodeRecord(s.records.Store(name))
-	f := known.Served
-	if err != nil || f == nil || !s.inConfig(name) { // an initial load restarts anyway
+	known, err := decodeRecord(s.records.EncodedStoreState(name))
+	gen := known.Served
+	if err != nil || gen == nil || !s.inConfig(name) { // an initial load restarts anyway
 		return err
 	}
 	h, live := s.stateOf(name, nil)
-	if len(live) == 0 || f.Resending || known.Broker != s.cfg.BrokerID {
+	if len(live) == 0 || gen.Resending || known.Broker != s.cfg.BrokerID {
 		return errors.New("the store is not following its table yet")
 	}
-	stop := record.CleanStop{Epoch: s.pipelineEpoch(f.Definition.Pipeline), Delayed: broker.HasPendingDelays(f.Definition.Topic)}
+	stop := record.CleanStop{Epoch: s.pipelineEpoch(gen.Definition.Pipeline), Delayed: broker.HasPendingDelays(gen.Definition.Topic)}
 	if stop.Delayed && !live[0].Verifiable { // its pass would resend all rows
-		if s.mayLoadBeforeCommitVisible(f) {
+		if s.mayReadStaleRowAfterCommit(gen) {
 			return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
 		}
 		stop.Delayed = false
 	}
-	token := (&catchUpWaiter{Leader: s, name: name, state: &h.waits}).issueRequestID(&h.waits.drain)
+	token := (&catchUpWaiter{Leader: s, name: name, state: &h.waits}).sendRequestToProcesses(&h.waits.drain)
 	err = wait.Until(ctx, func() (bool, error) {
 		_, live := s.stateOf(name, nil)
 		return slices.ContainsFunc(live, func(r record.Report) bool { return r.Drained == token }), broker.Err()
@@ -153,20 +155,20 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	if err != nil {
 		return fmt.Errorf("applying the remaining messages: %w", err)
 	}
-	return s.lockAndUpdateRecord(ctx, name, func(stored *record.Record) {
-		if served := stored.Served; served != nil && served.Name == f.Name {
+	return s.lockAndUpdateStoreRaftState(ctx, name, func(stored *record.Record) {
+		if served := stored.Served; served != nil && served.Name == gen.Name {
 			served.CleanStop = &stop
 		}
 	})
 }
 
-// mayLoadBeforeCommitVisible reports whether the store may query a changed row before the
+// mayReadStaleRowAfterCommit reports whether the store may query a changed row before the
 // transaction is visible to queries. It would then write a stale document, which only the delayed
 // redelivery of the message repairs. One such case is a touches setting: the query that finds the
 // rows to republish does not wait for the transaction to become visible.
-func (s *Leader) mayLoadBeforeCommitVisible(f *record.Generation) bool {
-	m := s.pipelines.Find(f.Definition.Pipeline)
-	if m == nil || m.Router.HasRelatedRowRules() && m.Router.RepublishesRows(f.Definition.Table) {
+func (s *Leader) mayReadStaleRowAfterCommit(gen *record.Generation) bool {
+	m := s.pipelines.Find(gen.Definition.Pipeline)
+	if m == nil || m.Router.HasFanOutRules() && m.Router.RepublishesUnchangedRows(gen.Definition.Table) {
 		return true
 	}
 	db, ok := m.Source.(source.EarlyLoader)

@@ -19,29 +19,29 @@ func TestNewEmbeddedBroker_StoreResumesOnlyIfLastRunStoppedCleanly(t *testing.T)
 		"a move to Kafka":        {"", &record.CleanStop{Epoch: 7}, false, false},
 		"a kill before resuming": {"new", nil, false, false},
 	} {
-		f := &record.Generation{Stage: record.Sent, CleanStop: tt.stop, Resuming: tt.stop == nil}
-		(&record.Record{Broker: "old", Served: f}).UseBroker(tt.broker, time.Now(), func(string) uint64 { return 7 })
+		gen := &record.Generation{Stage: record.Sent, CleanStop: tt.stop, Resuming: tt.stop == nil}
+		(&record.Record{Broker: "old", Served: gen}).ResetIfBrokerChanged(tt.broker, time.Now(), func(string) uint64 { return 7 })
 		// DDL of the downtime requests a pass only for a started generation.
-		if f.Resuming != tt.resumes || f.HasStartedLoading() != tt.resumes || (f.Passes.Requested != nil) != tt.pass || f.CleanStop != nil {
-			t.Errorf("%s: got %+v, want resuming %t, a pass %t, and no mark", name, f, tt.resumes, tt.pass)
+		if gen.Resuming != tt.resumes || gen.HasStartedLoading() != tt.resumes || (gen.Passes.Requested != nil) != tt.pass || gen.CleanStop != nil {
+			t.Errorf("%s: got %+v, want resuming %t, a pass %t, and no mark", name, gen, tt.resumes, tt.pass)
 		}
 	}
 }
 
 func TestRepairAfterLostMessages_RestartsRunningReconciliation(t *testing.T) {
 	now := time.Now()
-	f := &record.Generation{Resending: true, Retried: now, Passes: record.Passes{Last: &record.Pass{ID: 1, Ended: now}}}
-	f.Passes.Apply(&record.PassEvent{ID: 2}, now)
-	end := &record.PassEvent{ID: 2, Began: now, Progress: &record.PassProgress{}, Ended: true}
-	f.ReconcileLostMessages()
-	if f.Passes.Apply(end, now); isFullyLoaded(f) || !f.Passes.Due(now) || !f.Retried.IsZero() {
-		t.Fatalf("got %+v, want a new pass and a retry of the rejected documents to be due", f)
+	gen := &record.Generation{Resending: true, Retried: now, Passes: record.ReconciliationState{Last: &record.Pass{ID: 1, Ended: now}}}
+	gen.Passes.Apply(&record.ReconciliationEvent{ID: 2}, now)
+	end := &record.ReconciliationEvent{ID: 2, Began: now, Progress: &record.PassProgress{}, Ended: true}
+	gen.RequestRepairAfterMessageLoss()
+	if gen.Passes.Apply(end, now); isIndexFullyLoaded(gen) || !gen.Passes.IsRunDue(now) || !gen.Retried.IsZero() {
+		t.Fatalf("got %+v, want a new pass and a retry of the rejected documents to be due", gen)
 	}
-	f.Passes.Apply(&record.PassEvent{ID: 2}, now)
-	if f.Passes.Current.IsBackground() {
+	gen.Passes.Apply(&record.ReconciliationEvent{ID: 2}, now)
+	if gen.Passes.Current.IsBackgroundCheck() {
 		t.Error("got a background pass, whose repairs would count as drift")
 	}
-	if f.Passes.Apply(end, now); !isFullyLoaded(f) {
-		t.Errorf("got %+v, want that the pass ends the repair", f)
+	if gen.Passes.Apply(end, now); !isIndexFullyLoaded(gen) {
+		t.Errorf("got %+v, want that the pass ends the repair", gen)
 	}
 }

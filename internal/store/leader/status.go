@@ -47,7 +47,7 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 		one := shown[name]
 		known, err := decodeRecord(records[name])
 		s.addStoreStatus(&one, &known, err)
-		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestGeneration(), status.Repairs, time.Now()))
+		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestIndex(), status.Repairs, time.Now()))
 		addPipelineStatus(&one, status.Pipelines)
 		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
 			// If the store's consumer group has stalled, count that time as lag. The lag that store
@@ -87,10 +87,10 @@ func addPipelineStatus(one *api.Store, pipelines []api.Pipeline) {
 }
 
 // estimateTotalRows estimates the number of rows of an initial load or reindex; -1 if unknown.
-func estimateTotalRows(all []api.Backfill, f *record.Generation) int64 {
+func estimateTotalRows(all []api.Backfill, gen *record.Generation) int64 {
 	for i := range all {
 		b := &all[i]
-		if b.ID == f.Backfill || f.Backfill == 0 && b.Why == "gap" && b.Pipeline == f.Definition.Pipeline && b.Table == f.Definition.Table {
+		if b.ID == gen.Backfill || gen.Backfill == 0 && b.Why == "gap" && b.Pipeline == gen.Definition.Pipeline && b.Table == gen.Definition.Table {
 			if b.State == "done" {
 				return b.Rows
 			}
@@ -111,7 +111,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	s.mu.Unlock()
 	one.Embeddings = embeddingStatus(embedded, known, live)
 	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
-	addGenerationStatus(one, known, live)
+	addIndexProgressToStatus(one, known, live)
 	for i := range live {
 		if r := &live[i]; r.LastError != nil {
 			lastError = cmp.Or(lastError, error(r.LastError))
@@ -119,7 +119,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 		one.Warnings = live[0].Warnings
 	}
 	warnIfQueryTablesUntracked(one, known, live)
-	lastError = cmp.Or(lastError, whyStale(one.Name, known))
+	lastError = cmp.Or(lastError, whyLiveIndexStale(one.Name, known))
 	switch {
 	case len(live) > 0 && configsDiffer(live):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
@@ -129,7 +129,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	case len(live) > 0:
 	case s.currentConfig().StoresProblem != nil:
 		lastError = &kafkasync.Fault{What: "the stores section of the config file has an error", Fix: "kafkasync check # shows the error"}
-	case !s.allProcessesKnown():
+	case !s.heardFromAllStoreProcesses():
 		one.State = api.StoreStarting
 	case s.inConfig(one.Name):
 		lastError = &kafkasync.Fault{What: "no process is running the store", Fix: "run 'kafkasync stores'; if that process is already " +
@@ -146,19 +146,19 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	}
 }
 
-// whyStale returns why the documents that applications see are stale, or nil.
-func whyStale(name string, known *record.Record) error {
-	newest, served := known.NewestGeneration(), known.Served
+// whyLiveIndexStale returns why the documents that applications see are stale, or nil.
+func whyLiveIndexStale(name string, known *record.Record) error {
+	newest, served := known.NewestIndex(), known.Served
 	switch {
-	case newest != nil && newest.Lost():
+	case newest != nil && newest.HasLostData():
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("%s; this has happened before, so the next reindex is delayed until %s",
-				newest.Outdated, newest.ReplaceableAt().Format("15:04:05 MST")),
+				newest.Outdated, newest.EarliestReindexTime().Format("15:04:05 MST")),
 			Fix: "find out what deletes the documents, and check that all store processes use the same target address. To reindex now: " +
 				"kafkasync store rebuild " + name,
 		}
 	case served == nil || served == newest:
-	case served.Lost():
+	case served.HasLostData():
 		return &kafkasync.Fault{What: served.Outdated + ", so search results are incomplete until the reindex has finished", Fix: record.FixReindexing}
 	case newest.Definition.Place != served.Definition.Place || newest.Definition.Pipeline != served.Definition.Pipeline:
 		return &kafkasync.Fault{
@@ -169,35 +169,35 @@ func whyStale(name string, known *record.Record) error {
 	return nil
 }
 
-// addGenerationStatus adds the document count, the lag and the progress of the live index and of
-// the index being built to a store's status.
-func addGenerationStatus(one *api.Store, known *record.Record, live []record.Report) {
+// addIndexProgressToStatus adds the document count, the lag and the progress of the live index and
+// of the index being built to a store's status.
+func addIndexProgressToStatus(one *api.Store, known *record.Record, live []record.Report) {
 	one.State = api.StoreStarting
-	if newest := known.NewestGeneration(); newest != nil {
+	if newest := known.NewestIndex(); newest != nil {
 		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
 	}
-	for _, f := range known.Generations() {
-		p := mergeProgress(f.Name, known, live)
+	for _, gen := range known.ActiveIndexes() {
+		p := mergeProgress(gen.Name, known, live)
 		// Show the size and lag of the live index. During the initial load there is none yet, so
 		// show those of the index being built.
-		if f == known.Served || known.Served == nil {
-			one.Documents, one.Target, one.Generation = p.Documents, f.Definition.Place, f.Name
+		if gen == known.Served || known.Served == nil {
+			one.Documents, one.Target, one.Generation = p.Documents, gen.Definition.Place, gen.Name
 			if len(live) > 0 {
 				one.BehindSeconds = p.Behind.Seconds()
 			}
 		}
-		if len(f.Refused) > 0 || f.MoreRefused {
-			one.Refused, one.MoreRefused = f.Refused, f.MoreRefused
+		if len(gen.Refused) > 0 || gen.MoreRefused {
+			one.Refused, one.MoreRefused = gen.Refused, gen.MoreRefused
 		}
-		if f == known.Next {
-			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: f.Why, Documents: p.Documents}
+		if gen == known.Next {
+			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: gen.Why, Documents: p.Documents}
 			continue
 		}
-		one.State, one.Reconciliation = api.StoreFollowing, api.ReconciliationOf(&f.Passes, time.Now())
-		one.Drift = api.DriftOf(f, time.Now())
-		if f.Passes.Repair || f.Resending && !f.Resuming {
+		one.State, one.Reconciliation = api.StoreFollowing, api.NewReconciliationStatus(&gen.Passes, time.Now())
+		one.Drift = api.NewStaleDocumentStatus(gen, time.Now())
+		if gen.Passes.Repair || gen.Resending && !gen.Resuming {
 			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: record.WhyRepair, Documents: -1, Total: -1}
-		} else if f.Resuming {
+		} else if gen.Resuming {
 			one.State = api.StoreStarting
 		}
 		if v := known.Verification; v != nil && !v.Began.IsZero() {
@@ -216,7 +216,7 @@ func mergeProgress(generation string, known *record.Record, live []record.Report
 		all.Behind = max(all.Behind, p.Behind)
 		// Only the process in charge of the store updates these counts. A process that has lost
 		// that role still reports its old counts.
-		if has && live[i].Process == chooseSingletonTaskProcess(live, known) {
+		if has && live[i].Process == chooseProcessInChargeOfStore(live, known) {
 			all.Documents, all.Checked, all.PendingVectors = p.Documents, p.Checked, p.PendingVectors
 		}
 	}
@@ -225,19 +225,19 @@ func mergeProgress(generation string, known *record.Record, live []record.Report
 
 // missedDeletesWarning returns a warning if the target is a queue, such as a Redis stream, whose
 // consumers may have missed deletes. After changes were lost, all existing rows are sent again, but
-// the rows deleted meanwhile are unknown. The warning is shown for a day after the loss. f is the
+// the rows deleted meanwhile are unknown. The warning is shown for a day after the loss. gen is the
 // state of the store's latest load, or nil.
-func missedDeletesWarning(f *record.Generation, repairs []api.Repair, now time.Time) []kafkasync.Fault {
-	if f == nil || !f.Definition.Queue {
+func missedDeletesWarning(gen *record.Generation, repairs []api.Repair, now time.Time) []kafkasync.Fault {
+	if gen == nil || !gen.Definition.Queue {
 		return nil
 	}
 	const shownFor = 24 * time.Hour // like the repairs
 	var what string
-	switch d := &f.Definition; {
+	switch d := &gen.Definition; {
 	case slices.ContainsFunc(repairs, func(r api.Repair) bool { return r.Pipeline == d.Pipeline && r.Table == d.Table }):
 		what = d.Table + " had a gap (missed changes), and the stream has no entries for rows that were deleted during the gap"
-	case f.Why != "" && now.Sub(f.Began()) < shownFor:
-		what = "the store began to resend all rows at " + f.Began().Format("2006-01-02 15:04 UTC") + ", because " + f.Why + "; the stream " +
+	case gen.Why != "" && now.Sub(gen.LoadStartTime()) < shownFor:
+		what = "the store began to resend all rows at " + gen.LoadStartTime().Format("2006-01-02 15:04 UTC") + ", because " + gen.Why + "; the stream " +
 			"may have no entries for rows that were deleted before that time"
 	default:
 		return nil

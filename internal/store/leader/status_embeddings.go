@@ -8,22 +8,22 @@ import (
 
 // embeddingStatus returns the status of a store's vectors; nil if it has none.
 func embeddingStatus(counts record.EmbedCounts, known *record.Record, live []record.Report) *api.Embeddings {
-	if newest := known.NewestGeneration(); newest == nil || len(newest.Definition.Embeds) == 0 {
+	if newest := known.NewestIndex(); newest == nil || len(newest.Definition.Embeds) == 0 {
 		return nil
 	}
 	status := &api.Embeddings{EmbedCounts: counts}
-	for _, f := range known.Generations() {
-		status.Pending += mergeProgress(f.Name, known, live).PendingVectors
+	for _, gen := range known.ActiveIndexes() {
+		status.Pending += mergeProgress(gen.Name, known, live).PendingVectors
 	}
 	return status
 }
 
-// describePendingVectors describes the vectors that the live index still lacks, if any. The command
-// 'store wait' prints this among the things it did not wait for.
-func (w *catchUpWaiter) describePendingVectors(known *record.Record) []string {
+// describeMissingEmbeddings describes the vectors that the live index still lacks, if any. The
+// command 'store wait' prints this among the things it did not wait for.
+func (w *catchUpWaiter) describeMissingEmbeddings(known *record.Record) []string {
 	_, live := w.stateOf(w.name, nil)
 	if n := mergeProgress(known.Served.Name, known, live).PendingVectors; n > 0 {
-		return []string{"the pending vectors of " + human.Count(int(n), "document")}
+		return []string{"the pending vectors of " + human.Pluralize(int(n), "document")}
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestStatus_WarnsThatQueueTargetMayHaveMissedDeletes(t *testing.T) {
+func TestStatus_WarnsAfterDataLossThatStreamConsumersMayHaveMissedDeletes(t *testing.T) {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	gap, elsewhere := []api.Repair{{Pipeline: "shop", Table: "public.t"}}, []api.Repair{{Pipeline: "shop", Table: "public.other"}}
 	for name, test := range map[string]struct {
@@ -26,8 +26,8 @@ func TestStatus_WarnsThatQueueTargetMayHaveMissedDeletes(t *testing.T) {
 		"a day after it":      {queue: true, why: "of a loss", after: 25 * time.Hour},
 		"a store that sweeps": {why: "of a loss", repairs: gap},
 	} {
-		f := &record.Generation{Name: "20261121-103000", Why: test.why, Definition: record.Definition{Pipeline: "shop", Table: "public.t", Queue: test.queue}}
-		got := missedDeletesWarning(f, test.repairs, began.Add(test.after))
+		gen := &record.Generation{Name: "20261121-103000", Why: test.why, Definition: record.Definition{Pipeline: "shop", Table: "public.t", Queue: test.queue}}
+		got := missedDeletesWarning(gen, test.repairs, began.Add(test.after))
 		if (len(got) == 0) != (test.want == "") || !strings.Contains(fmt.Sprint(got), test.want) {
 			t.Errorf("%s: got %v, want %q", name, got, test.want)
 		}

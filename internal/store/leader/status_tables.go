@@ -13,22 +13,22 @@ import (
 // addTableStatus lists in a store's status each table that the store's newest query reads, and how
 // long the table's changes take to reach the documents. one.BehindSeconds must already be set.
 func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
-	f := known.NewestGeneration()
-	if f == nil || f.Trace == nil || f.Followed == "" {
+	gen := known.NewestIndex()
+	if gen == nil || gen.Trace == nil || gen.Followed == "" {
 		return
 	}
-	m := s.pipelines.Find(f.Definition.Pipeline)
+	m := s.pipelines.Find(gen.Definition.Pipeline)
 	if m == nil {
 		return
 	}
-	d := delays{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.Behind(), generation: f, now: time.Now()}
-	for i, t := range s.classifyQueryTables(f, m) {
+	d := delays{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.OldestQueuedChangeAge(), generation: gen, now: time.Now()}
+	for i, t := range s.syncModesOfQueryTables(gen, m) {
 		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.EmptyIfNil(t.Advice)}
 		if t.Reason != "" {
 			shown.Mode = api.TableReconciled
 		}
-		if f == known.Served && one.State != api.StoreWaiting && one.BehindSeconds >= 0 {
-			shown.DelaySeconds = new(d.replicationLagOfTable(&t, f.Trace.Tables[i].Lookups).Seconds())
+		if gen == known.Served && one.State != api.StoreWaiting && one.BehindSeconds >= 0 {
+			shown.DelaySeconds = new(d.replicationLagOfTable(&t, gen.Trace.Tables[i].Lookups).Seconds())
 		}
 		one.Tables = append(one.Tables, shown)
 	}
@@ -49,11 +49,11 @@ func (d *delays) replicationLagOfTable(t *dependency.Table, lookups []source.Loo
 	if t.Reason == "" && !slices.ContainsFunc(lookups, func(l source.Lookup) bool { return !l.Direct }) {
 		return d.lag
 	}
-	delay, passes := d.lag+d.queued, api.ReconciliationOf(&d.generation.Passes, d.now)
+	delay, passes := d.lag+d.queued, api.NewReconciliationStatus(&d.generation.Passes, d.now)
 	if awaitsPass := t.Unseen || t.Reason != "" && passes != nil && passes.Pending != ""; !awaitsPass {
 		return delay
 	}
-	compared := d.generation.Began()
+	compared := d.generation.LoadStartTime()
 	if last := d.generation.Passes.Last; last != nil {
 		compared = last.Began
 	}

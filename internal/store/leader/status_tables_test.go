@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTableLag_IncludesLookupAndReconcileDelayOnlyIfTableNeedsThem(t *testing.T) {
+func TestTableLag_AddsWaitForReverseJoinOrFullComparisonOnlyIfTableNeedsIt(t *testing.T) {
 	var known record.Record
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	known.StartReindexIfNeeded(definitionWith("query"), began)
@@ -20,20 +20,20 @@ func TestTableLag_IncludesLookupAndReconcileDelayOnlyIfTableNeedsThem(t *testing
 		name    string
 		table   dependency.Table
 		lookups []source.Lookup
-		passes  record.Passes
+		passes  record.ReconciliationState
 		want    float64
 	}{
-		{name: "a child", lookups: []source.Lookup{{Direct: true}}, passes: record.Passes{Requested: request, Last: last}, want: 1},
+		{name: "a child", lookups: []source.Lookup{{Direct: true}}, passes: record.ReconciliationState{Requested: request, Last: last}, want: 1},
 		{name: "a parent", lookups: []source.Lookup{{Direct: true}, {}}, want: 3},
-		{name: "no pass is pending", table: awaitPass, passes: record.Passes{Last: last}, want: 3},
-		{name: "a pass is requested", table: awaitPass, passes: record.Passes{Requested: request, Last: last}, want: 30},
-		{name: "a pass runs", table: awaitPass, passes: record.Passes{Current: &record.Pass{Request: *request}, Last: last}, want: 30},
-		{name: "regular passes", table: unseen, passes: record.Passes{Regular: "a view", Last: last}, want: 30},
-		{name: "no pass since the fill", table: unseen, passes: record.Passes{Regular: "a view"}, want: 3600},
+		{name: "no pass is pending", table: awaitPass, passes: record.ReconciliationState{Last: last}, want: 3},
+		{name: "a pass is requested", table: awaitPass, passes: record.ReconciliationState{Requested: request, Last: last}, want: 30},
+		{name: "a pass runs", table: awaitPass, passes: record.ReconciliationState{Current: &record.Pass{Request: *request}, Last: last}, want: 30},
+		{name: "regular passes", table: unseen, passes: record.ReconciliationState{Regular: "a view", Last: last}, want: 30},
+		{name: "no pass since the fill", table: unseen, passes: record.ReconciliationState{Regular: "a view"}, want: 3600},
 	} {
-		f := known.NewestGeneration()
-		f.Passes = test.passes
-		d := delays{lag: time.Second, queued: 2 * time.Second, generation: f, now: now}
+		gen := known.NewestIndex()
+		gen.Passes = test.passes
+		d := delays{lag: time.Second, queued: 2 * time.Second, generation: gen, now: now}
 		if got := d.replicationLagOfTable(&test.table, test.lookups).Seconds(); got != test.want {
 			t.Errorf("%s: got a delay of %g s, want %g s", test.name, got, test.want)
 		}

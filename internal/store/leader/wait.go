@@ -41,17 +41,17 @@ type waits struct {
 //  2. If some changes produce no message, as in a table that is not captured, the store compares
 //     all documents with the query.
 //  3. The store applies the messages, and makes the documents searchable.
-func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) {
+func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, error) {
 	timeout, err := o.Timeout()
 	if err := cmp.Or(err, cluster.RequireLeader(s.records)); err != nil {
 		return api.Result{}, err
 	}
-	if s.records.Store(o.Store) == "" && !s.inConfig(o.Store) && s.records.Ready() == nil {
+	if s.records.EncodedStoreState(o.Store) == "" && !s.inConfig(o.Store) && s.records.Ready() == nil {
 		fix := typo.Suggest(o.Store, slices.Sorted(maps.Keys(s.records.Stores())), "'kafkasync store list' shows the stores")
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
 	h, _ := s.stateOf(o.Store, nil)
-	w := &catchUpWaiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.WaitedDuration())}
+	w := &catchUpWaiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.TimeSinceFirstAttempt())}
 	deadline := time.Now().Add(timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -63,7 +63,7 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) 
 		return w.result()
 	// A dial can fail with the deadline before the context reports it.
 	case !time.Now().Before(deadline) && ctx.Err() == nil:
-		return api.Result{}, w.timeoutError((timeout + o.WaitedDuration()).Round(min(timeout, time.Second)))
+		return api.Result{}, w.timeoutError((timeout + o.TimeSinceFirstAttempt()).Round(min(timeout, time.Second)))
 	}
 	return api.Result{}, err
 }
@@ -75,7 +75,7 @@ var errReplaced = errors.New("a reindex has replaced the store's documents")
 type catchUpWaiter struct {
 	*Leader
 
-	request api.WaitStore
+	request api.WaitForStore
 	name    string
 	state   *waits
 	called  time.Time // the time of the client's first attempt
@@ -86,28 +86,28 @@ type catchUpWaiter struct {
 }
 
 func (w *catchUpWaiter) run(ctx context.Context) error {
-	if err := w.awaitLoaded(ctx); err != nil {
+	if err := w.awaitIndexLoaded(ctx); err != nil {
 		return err
 	}
-	m, err := w.pipelines.Require(w.records, w.served.Definition.Pipeline)
+	m, err := w.pipelines.FindOrNotFoundError(w.records, w.served.Definition.Pipeline)
 	if err != nil {
 		return err
 	}
-	err = w.runPhaseOrReuseResult(ctx, &w.state.published, w.called, func() error { return w.awaitMessages(ctx, m) })
+	err = w.runStepUnlessAlreadyDone(ctx, &w.state.published, w.called, func() error { return w.awaitEarlierChangesInKafka(ctx, m) })
 	if err == nil {
 		err = w.awaitReconciliation(ctx, m)
 	}
 	if err != nil {
 		return err
 	}
-	return w.runPhaseOrReuseResult(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
+	return w.runStepUnlessAlreadyDone(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
 }
 
-// runPhaseOrReuseResult calls phase, which performs one step of 'store wait', such as waiting for
-// the pipeline to publish. Concurrent requests take turns, and share their results: *lastStart is
-// when the step last began in a call that succeeded. If that is later than notBefore, the step has
-// already covered this request's changes, and phase is not called.
-func (w *catchUpWaiter) runPhaseOrReuseResult(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
+// runStepUnlessAlreadyDone calls phase, which performs one step of 'store wait', such as waiting
+// for the pipeline to publish. Concurrent requests take turns, and share their results: *lastStart
+// is when the step last began in a call that succeeded. If that is later than notBefore, the step
+// has already covered this request's changes, and phase is not called.
+func (w *catchUpWaiter) runStepUnlessAlreadyDone(ctx context.Context, lastStart *time.Time, notBefore time.Time, phase func() error) error {
 	covered := func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -144,27 +144,27 @@ func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*r
 	var text string
 	var known record.Record
 	return wait.Until(ctx, func() (_ bool, err error) {
-		if now := w.records.Store(w.name); now != text {
+		if now := w.records.EncodedStoreState(w.name); now != text {
 			text = now
 			known, err = decodeRecord(text)
 		}
-		if err := cmp.Or(err, cluster.RequireLeader(w.records), w.checkNeedsOperator(&known)); err != nil {
+		if err := cmp.Or(err, cluster.RequireLeader(w.records), w.failIfStoreNeedsOperator(&known)); err != nil {
 			return false, err
 		}
-		if f := known.Served; w.served != nil && (!isFullyLoaded(f) || f.Name != w.served.Name) {
+		if gen := known.Served; w.served != nil && (!isIndexFullyLoaded(gen) || gen.Name != w.served.Name) {
 			return false, errReplaced
 		}
 		return done(&known)
 	})
 }
 
-func isFullyLoaded(f *record.Generation) bool {
-	return f != nil && f.Stage == record.Sent && !f.Lost() && !f.Resending && !f.Passes.Repair
+func isIndexFullyLoaded(gen *record.Generation) bool {
+	return gen != nil && gen.Stage == record.Sent && !gen.HasLostData() && !gen.Resending && !gen.Passes.Repair
 }
 
-// checkNeedsOperator returns an error if the store cannot catch up without an operator.
-func (w *catchUpWaiter) checkNeedsOperator(known *record.Record) error {
-	if hold := w.pendingConfirmation(w.name, known); hold != nil {
+// failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
+func (w *catchUpWaiter) failIfStoreNeedsOperator(known *record.Record) error {
+	if hold := w.errorAwaitingApproval(w.name, known); hold != nil {
 		return w.needsOperatorError(hold.What, hold.Fix)
 	}
 	if m := w.pipelineOf(known); m != nil {
@@ -178,8 +178,8 @@ func (w *catchUpWaiter) checkNeedsOperator(known *record.Record) error {
 
 // pipelineOf returns nil if the store's pipeline is not known yet.
 func (w *catchUpWaiter) pipelineOf(known *record.Record) *supervisor.Pipeline {
-	if f := known.NewestGeneration(); f != nil {
-		return w.pipelines.Find(f.Definition.Pipeline)
+	if gen := known.NewestIndex(); gen != nil {
+		return w.pipelines.Find(gen.Definition.Pipeline)
 	}
 	for _, one := range w.currentConfig().Stores {
 		if one.Name == w.name {
@@ -207,27 +207,27 @@ func (w *catchUpWaiter) needsOperatorError(what, fix string) error {
 // error instead.
 func (w *catchUpWaiter) result() (api.Result, error) {
 	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
-	known, err := decodeRecord(w.records.Store(w.name))
-	f := known.Served
-	if err != nil || f == nil {
+	known, err := decodeRecord(w.records.EncodedStoreState(w.name))
+	gen := known.Served
+	if err != nil || gen == nil {
 		return result, err
 	}
-	if len(f.Refused) > 0 || f.MoreRefused {
+	if len(gen.Refused) > 0 || gen.MoreRefused {
 		var ids []string
-		for _, r := range f.Refused[:min(len(f.Refused), 10)] {
+		for _, r := range gen.Refused[:min(len(gen.Refused), 10)] {
 			ids = append(ids, r.ID)
 		}
 		result.Except = append(result.Except, fmt.Sprintf("rejected documents, such as %q", ids))
 	}
-	result.Except = append(result.Except, w.describePendingVectors(&known)...)
+	result.Except = append(result.Except, w.describeMissingEmbeddings(&known)...)
 	if w.skipped != "" {
 		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+w.skipped)
 	}
 	if w.request.Strict && len(result.Except) > 0 {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+w.name+" lacks "+result.Except[0], "", "kafkasync store list")
 	}
-	if w.skipped == "" && f.Trace != nil && len(f.Trace.Volatile) > 0 {
-		result.Except = append(result.Except, "results that change later without a logged write: "+f.Trace.Volatile[0])
+	if w.skipped == "" && gen.Trace != nil && len(gen.Trace.Volatile) > 0 {
+		result.Except = append(result.Except, "results that change later without a logged write: "+gen.Trace.Volatile[0])
 	}
 	for _, except := range result.Except {
 		result.Text += "\nNot included: " + except
@@ -236,7 +236,7 @@ func (w *catchUpWaiter) result() (api.Result, error) {
 }
 
 func (w *catchUpWaiter) timeoutError(timeout time.Duration) error {
-	known, err := decodeRecord(w.records.Store(w.name))
+	known, err := decodeRecord(w.records.EncodedStoreState(w.name))
 	shown := api.Store{Name: w.name}
 	w.addStoreStatus(&shown, &known, err)
 	if m := w.pipelineOf(&known); m != nil {

@@ -16,21 +16,21 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxTouchDepth is how many rounds of cascading backfills 'store wait' waits for. A changed row can
-// start a backfill that republishes rows of another table (the touches setting), which can start a
-// further backfill. Without a limit the wait might never end, because under load some such backfill
-// is always running.
-const maxTouchDepth = 5
+// maxBackfillCascade is how many rounds of cascading backfills 'store wait' waits for. A changed
+// row can start a backfill that republishes rows of another table (the touches setting), which can
+// start a further backfill. Without a limit the wait might never end, because under load some such
+// backfill is always running.
+const maxBackfillCascade = 5
 
-// awaitLoaded waits until the store's index is completely loaded, and matches the query and
+// awaitIndexLoaded waits until the store's index is completely loaded, and matches the query and
 // settings in the config file of the store's processes. It also waits for the end of a reindex, and
 // of a recovery from a broker restart.
-func (w *catchUpWaiter) awaitLoaded(ctx context.Context) error {
+func (w *catchUpWaiter) awaitIndexLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
 		_, live := w.stateOf(w.name, nil)
 		ready := w.records.Ready() == nil
-		if !ready || !isFullyLoaded(known.Served) || known.Next != nil || len(live) == 0 || w.mayBeReloading(&live[0]) ||
+		if !ready || !isIndexFullyLoaded(known.Served) || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
 			configsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash {
 			return false, nil
 		}
@@ -39,39 +39,39 @@ func (w *catchUpWaiter) awaitLoaded(ctx context.Context) error {
 	})
 }
 
-// mayBeReloading reports whether the store process that sent r has probably not yet loaded the
-// config file that this node has just reloaded. It returns false once record.ProcessTimeout has
+// isConfigReloadPending reports whether the store process that sent r has probably not yet loaded
+// the config file that this node has just reloaded. It returns false once record.ProcessTimeout has
 // passed since the reload, because a process on another machine may never be told to reload.
-func (w *catchUpWaiter) mayBeReloading(r *record.Report) bool {
+func (w *catchUpWaiter) isConfigReloadPending(r *record.Report) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return r.Started.Before(w.reloadedAt) && time.Since(w.reloadedAt) < record.ProcessTimeout
 }
 
-// awaitMessages waits until the pipeline has handled all transactions that were committed before
-// the call. Each change is then either in Kafka, or covered by a request to compare all documents
-// with the query.
-func (w *catchUpWaiter) awaitMessages(ctx context.Context, m *supervisor.Pipeline) error {
-	token := w.issueRequestID(&w.state.analyze) // the process checks the catalog meanwhile
+// awaitEarlierChangesInKafka waits until the pipeline has handled all transactions that were
+// committed before the call. Each change is then either in Kafka, or covered by a request to
+// compare all documents with the query.
+func (w *catchUpWaiter) awaitEarlierChangesInKafka(ctx context.Context, m *supervisor.Pipeline) error {
+	token := w.sendRequestToProcesses(&w.state.analyze) // the process checks the catalog meanwhile
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.state.analyze = 0
 	}()
-	if err := w.awaitPublished(ctx, m); err != nil {
+	if err := w.awaitCheckpointAtLogEnd(ctx, m); err != nil {
 		return err
 	}
-	if err := w.awaitQueryAnalysis(ctx, token); err != nil {
+	if err := w.awaitQuerySchemaCheck(ctx, token); err != nil {
 		return err
 	}
 	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
 }
 
-// issueRequestID asks the store's processes to do something: to analyze the query, to catch up or
-// to drain. requestField points to the matching field of w.state. The method stores a new ID there,
-// wakes the processes, and returns the ID. The process that carries out the request echoes the ID
-// in its next status report.
-func (w *catchUpWaiter) issueRequestID(requestField *int64) int64 {
+// sendRequestToProcesses asks the store's processes to do something: to analyze the query, to catch
+// up or to drain. requestField points to the matching field of w.state. The method stores a new ID
+// there, wakes the processes, and returns the ID. The process that carries out the request echoes
+// the ID in its next status report.
+func (w *catchUpWaiter) sendRequestToProcesses(requestField *int64) int64 {
 	w.mu.Lock()
 	w.state.token = max(time.Now().UnixNano(), w.state.token+1)
 	token := w.state.token
@@ -81,55 +81,56 @@ func (w *catchUpWaiter) issueRequestID(requestField *int64) int64 {
 	return token
 }
 
-// awaitQueryAnalysis waits until a store process has checked again which tables the query reads,
+// awaitQuerySchemaCheck waits until a store process has checked again which tables the query reads,
 // and the pipeline uses the result. If the check has found a schema change, a reconciliation is
 // requested by then. The check is needed because the WAL does not show that a view was replaced.
-// requestID is the result of issueRequestID.
-func (w *catchUpWaiter) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
+// requestID is the result of sendRequestToProcesses.
+func (w *catchUpWaiter) awaitQuerySchemaCheck(ctx context.Context, requestID int64) error {
 	err := w.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
-		r := w.reportOfProcessInCharge(known)
+		r := w.statusOfProcessInChargeOfStore(known)
 		return r != nil && (r.Analyzed == nil || *r.Analyzed == requestID), nil
 	})
 	if err != nil {
 		return err
 	}
 	return w.pollUntil(ctx, "the pipeline to track the tables that the query reads now", func(known *record.Record) (bool, error) {
-		if !known.Served.HasUntrackedSchemaChange() {
+		if !known.Served.HasUnhandledSchemaChange() {
 			return true, nil
 		}
 		return false, w.updateLiveIndexRecord(ctx, func(*record.Generation) {})
 	})
 }
 
-// reportOfProcessInCharge returns the latest status report of the process that runs the store's
-// singleton tasks, such as reconciliation; nil if no process runs the store.
-func (w *catchUpWaiter) reportOfProcessInCharge(known *record.Record) *record.Report {
+// statusOfProcessInChargeOfStore returns the latest status report of the process that runs the
+// store's singleton tasks, such as reconciliation; nil if no process runs the store.
+func (w *catchUpWaiter) statusOfProcessInChargeOfStore(known *record.Record) *record.Report {
 	_, live := w.stateOf(w.name, nil)
 	if len(live) == 0 {
 		return nil
 	}
-	process := chooseSingletonTaskProcess(live, known)
+	process := chooseProcessInChargeOfStore(live, known)
 	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
 // updateLiveIndexRecord applies edit to the Raft state of the live index. It first calls
-// recordTrackedDependencies, which would otherwise run only at a process's next status report.
+// recordIfPipelineTracksQueryTables, which would otherwise run only at a process's next status
+// report.
 func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Generation)) error {
 	h, _ := w.stateOf(w.name, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	_, err := w.updateRecord(ctx, w.name, func(known *record.Record) {
-		w.recordTrackedDependencies(w.name, known)
-		if f := known.Generation(w.served.Name); f != nil {
-			edit(f)
+	_, err := w.updateStoreRaftState(ctx, w.name, func(known *record.Record) {
+		w.recordIfPipelineTracksQueryTables(w.name, known)
+		if gen := known.Generation(w.served.Name); gen != nil {
+			edit(gen)
 		}
 	})
 	return err
 }
 
-// awaitPublished waits until the pipeline's checkpoint is past the current end of the WAL or
-// binlog.
-func (w *catchUpWaiter) awaitPublished(ctx context.Context, m *supervisor.Pipeline) error {
+// awaitCheckpointAtLogEnd waits until the pipeline's checkpoint is past the current end of the WAL
+// or binlog.
+func (w *catchUpWaiter) awaitCheckpointAtLogEnd(ctx context.Context, m *supervisor.Pipeline) error {
 	marker, ok := m.Source.(source.Bookmarker)
 	if !ok {
 		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
@@ -141,7 +142,7 @@ func (w *catchUpWaiter) awaitPublished(ctx context.Context, m *supervisor.Pipeli
 		}
 		checkpoint := cluster.PipelineState(w.records, m.Name).Position
 		if passed == nil {
-			if passed, err = marker.MarkLogEnd(ctx, checkpoint); err != nil {
+			if passed, err = marker.NewCaughtUpCheck(ctx, checkpoint); err != nil {
 				return false, fmt.Errorf("querying the current WAL or binlog position: %w", err)
 			}
 		}
@@ -157,7 +158,7 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 	open := func(b backfill.Backfill) bool {
 		return b.Why == backfill.Touched && (b.State == backfill.Running || b.State == backfill.Paused)
 	}
-	for range maxTouchDepth {
+	for range maxBackfillCascade {
 		listed := slices.DeleteFunc(slices.Clone(m.Backfills.View().Backfills), func(b backfill.Backfill) bool { return !open(b) })
 		if len(listed) == 0 {
 			break
@@ -178,7 +179,7 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 			case g.Table != table || g.Cause == source.Existing:
 				// Nothing to wait for: the initial load or reindex has already sent the existing
 				// rows.
-			case !m.Backfills.Mode.BackfillsGap(g):
+			case !m.Backfills.Mode.StartsBackfillFor(g):
 				return false, w.needsOperatorError(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
 			default:
 				closed = false
@@ -194,14 +195,14 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 func (w *catchUpWaiter) makeSearchable(ctx context.Context) error {
 	for before, after := int64(0), int64(-1); before != after; {
 		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
-			f := known.Served
-			before = f.Sweep
-			return f.Sweep == f.Swept || f.Passes.BlocksStaleDocumentPurge() && f.Definition.InPlace && !w.request.Strict, nil
+			gen := known.Served
+			before = gen.Sweep
+			return gen.Sweep == gen.Swept || gen.Passes.BlocksStaleDocumentPurge() && gen.Definition.InPlace && !w.request.Strict, nil
 		})
 		if err != nil {
 			return err
 		}
-		token := w.issueRequestID(&w.state.catchUp)
+		token := w.sendRequestToProcesses(&w.state.catchUp)
 		err = w.pollUntil(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
 			_, live := w.stateOf(w.name, nil)
 			return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp == token }), nil
@@ -212,7 +213,7 @@ func (w *catchUpWaiter) makeSearchable(ctx context.Context) error {
 		// While catching up, the store may have read the last message of a backfill, which starts a
 		// purge of stale documents. Sweep has then changed, and the loop repeats, because those
 		// deletes need another index refresh.
-		known, err := decodeRecord(w.records.Store(w.name))
+		known, err := decodeRecord(w.records.EncodedStoreState(w.name))
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errReplaced)
 		}

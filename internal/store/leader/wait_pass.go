@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// quickPass is the longest that a comparison of all documents with the query may take, without
-	// throttling, for 'store wait' to wait for it. With --strict, the command waits in any case.
-	quickPass = 5 * time.Second
+	// maxQuickReconciliation is the longest that a comparison of all documents with the query may
+	// take, without throttling, for 'store wait' to wait for it. With --strict, the command waits
+	// in any case.
+	maxQuickReconciliation = 5 * time.Second
 	// quickRows is the most rows for which a reconciliation pass counts as quick if its duration
 	// was never measured.
 	quickRows = 10_000
@@ -32,10 +33,10 @@ type neededPass struct {
 	covers     time.Time // the pass applies everything that was committed before this time
 }
 
-// urgentReconciliationID returns the highest ID of a reconciliation of the live index that a 'store
-// wait' call has asked for, or 0. Reconciliations up to that ID run without throttling. The caller
-// holds Leader.mu.
-func (w *waits) urgentReconciliationID(liveIndex *record.Generation) int {
+// lastAwaitedReconciliationID returns the highest ID of a reconciliation of the live index that a
+// 'store wait' call has asked for, or 0. Reconciliations up to that ID run without throttling. The
+// caller holds Leader.mu.
+func (w *waits) lastAwaitedReconciliationID(liveIndex *record.Generation) int {
 	if last := len(w.neededPasses) - 1; last >= 0 && liveIndex != nil && w.neededPasses[last].generation == liveIndex.Name {
 		return w.neededPasses[last].pass
 	}
@@ -50,12 +51,12 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 	}
 	var id int
 	return w.pollUntil(ctx, "a reconciliation pass", func(known *record.Record) (_ bool, err error) {
-		f := known.Served
-		if v := known.Verification; f.Passes.WithheldDeletes() > 0 && v.IsRunning() && v.Repair && !v.Automatic {
+		gen := known.Served
+		if v := known.Verification; gen.Passes.DeletesAwaitingApproval() > 0 && v.IsRunning() && v.Repair && !v.Automatic {
 			return false, nil // an operator has confirmed the deletes
 		}
 		if id = cmp.Or(id, w.requestedReconciliationID()); id == 0 {
-			why, always := w.whyReconciliationNeeded(f, m)
+			why, always := w.whyReconciliationNeeded(gen, m)
 			if w.skipped = ""; why == "" {
 				return true, nil
 			}
@@ -64,11 +65,11 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 				return false, err
 			}
 			w.skipped = why
-		} else if f.Passes.NextID() <= id {
+		} else if gen.Passes.NextRunID() <= id {
 			return false, nil
 		}
-		if n := f.Passes.WithheldDeletes(); n > 0 {
-			hold := record.NewDeleteGuardError(w.name, "the query no longer returns "+human.Count(int(n), "document"))
+		if n := gen.Passes.DeletesAwaitingApproval(); n > 0 {
+			hold := record.NewMassDeleteBlockedError(w.name, "the query no longer returns "+human.Pluralize(int(n), "document"))
 			return false, w.needsOperatorError(hold.What, hold.Fix)
 		}
 		return true, nil
@@ -78,39 +79,40 @@ func (w *catchUpWaiter) awaitReconciliation(ctx context.Context, m *supervisor.P
 // whyReconciliationNeeded returns why documents may still be stale after the store has applied all
 // Kafka messages, or "". If needsNewRun is set, the caller must request a new reconciliation.
 // Otherwise the one that is already requested or running is enough.
-func (w *catchUpWaiter) whyReconciliationNeeded(f *record.Generation, m *supervisor.Pipeline) (why string, needsNewRun bool) {
+func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *supervisor.Pipeline) (why string, needsNewRun bool) {
 	w.mu.Lock()
 	traced := w.state.traced
 	w.mu.Unlock()
-	switch poller, polls := m.Source.(source.CoveragePoller); {
-	case f.Passes.Regular != "":
-		return f.Passes.Regular, true
-	case f.Passes.WithheldDeletes() > 0: // the rows may be back
+	switch poller, polls := m.Source.(source.CatalogPoller); {
+	case gen.Passes.Regular != "":
+		return gen.Passes.Regular, true
+	case gen.Passes.DeletesAwaitingApproval() > 0: // the rows may be back
 		return "the delete guard is withholding deletes", true
-	case f.RepairedDriftRecently(time.Now()):
+	case gen.RepairedStaleDocsRecently(time.Now()):
 		return "the store has drifted recently", true
-	case polls && poller.CoverageReadAt().Before(traced):
+	case polls && poller.LastCatalogPollTime().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case f.Trace != nil && dependency.WhyReconcileContinuously(f.Trace, w.classifyQueryTables(f, m)) != "":
+	case gen.Trace != nil && dependency.WhyResultCanChangeUnnoticed(gen.Trace, w.syncModesOfQueryTables(gen, m)) != "":
 		// The table has only just stopped being captured: the Raft state does not ask for
 		// continuous reconciliation yet, so the first case has not matched.
 		return "a table that the query reads is not captured", true
 	}
-	return f.Passes.ReasonForPendingPass(), false
+	return gen.Passes.PendingReason(), false
 }
 
 // isReconciliationQuick reports whether comparing all documents with the query is expected to take
-// at most quickPass. If not, 'store wait' skips the comparison, unless --strict is given.
+// at most maxQuickReconciliation. If not, 'store wait' skips the comparison, unless --strict is
+// given.
 func (w *catchUpWaiter) isReconciliationQuick(known *record.Record) bool {
-	r, f := w.reportOfProcessInCharge(known), known.Served
+	r, gen := w.statusOfProcessInChargeOfStore(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
 	}
-	work := f.LoadWork
-	if last := f.Passes.Last; last != nil {
+	work := gen.LoadWork
+	if last := gen.Passes.Last; last != nil {
 		work = cmp.Or(last.Work, work)
 	}
-	return work <= quickPass && (work > 0 || known.Rows <= quickRows)
+	return work <= maxQuickReconciliation && (work > 0 || known.Rows <= quickRows)
 }
 
 // requestedReconciliationID returns the ID of an already requested reconciliation that covers
@@ -133,28 +135,28 @@ func (w *catchUpWaiter) requestedReconciliationID() int {
 func (w *catchUpWaiter) requestReconciliation(ctx context.Context, needsNewRun bool) (id int, err error) {
 	var covers time.Time
 	hurried := -1
-	err = w.updateLiveIndexRecord(ctx, func(f *record.Generation) {
+	err = w.updateLiveIndexRecord(ctx, func(gen *record.Generation) {
 		w.mu.Lock()
 		if hurried < 0 { // this closure runs twice, and the first call unthrottles the pass
-			hurried = w.state.urgentReconciliationID(f)
+			hurried = w.state.lastAwaitedReconciliationID(gen)
 		}
 		covers = w.state.published
 		w.mu.Unlock()
-		p := &f.Passes
+		p := &gen.Passes
 		// Abort a throttled reconciliation, which may be pausing for minutes. A target that cannot
 		// be read back is reconciled by a backfill, which cannot be aborted.
-		if r := w.reportOfProcessInCharge(&record.Record{Served: f}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
-			p.Abort()
+		if r := w.statusOfProcessInChargeOfStore(&record.Record{Served: gen}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
+			p.AbortCurrentRun()
 		}
 		if needsNewRun || p.Current == nil && p.Requested == nil {
-			f.RequestPass("'kafkasync store wait' needs all changes", source.Commit{})
+			gen.RequestReconciliation("'kafkasync store wait' needs all changes", source.Commit{})
 		}
-		if id = p.NextID(); p.Current != nil && p.Requested != nil {
+		if id = p.NextRunID(); p.Current != nil && p.Requested != nil {
 			id++
 		}
 		// Mark the reconciliation as urgent before the request is saved. Otherwise a store process
 		// could see the request first, and start the reconciliation throttled.
-		w.trackAwaitedReconciliation(neededPass{generation: f.Name, pass: id})
+		w.trackAwaitedReconciliation(neededPass{generation: gen.Name, pass: id})
 	})
 	if err != nil {
 		return 0, err

@@ -16,9 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestWaitCommand_ExplainsUnknownStoreInvalidTimeoutAndExpiry(t *testing.T) {
+func TestWaitCommand_FailsForUnknownStoreOrBadTimeoutOrWhenTimeRunsOut(t *testing.T) {
 	w := newLeaderFixture(t)
-	for want, o := range map[int]api.WaitStore{
+	for want, o := range map[int]api.WaitForStore{
 		api.NotFound: {Store: "serach"},
 		api.Invalid:  {Store: "search", TimeoutSeconds: 21},
 		api.TimedOut: {Store: "search", TimeoutSeconds: 0.02},
@@ -48,7 +48,7 @@ func TestWaitCommand_SuggestsHowToBackfillMissedChanges(t *testing.T) {
 	}
 }
 
-func TestWaitCommand_ReusesResultOfLaterCallAndListsWhatMayBeStale(t *testing.T) {
+func TestWaitCommand_SharesWorkWithConcurrentWaitAndListsWhatMayBeStale(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
 	w.editRecord(func(r *record.Record) {
@@ -57,22 +57,22 @@ func TestWaitCommand_ReusesResultOfLaterCallAndListsWhatMayBeStale(t *testing.T)
 	})
 	h, _ := w.stateOf("search", nil)
 	h.waits.published, h.waits.searchable = time.Now(), time.Now()
-	if _, err := w.Wait(t.Context(), api.WaitStore{Store: "search", TimeoutSeconds: 0.02}); err == nil {
+	if _, err := w.Wait(t.Context(), api.WaitForStore{Store: "search", TimeoutSeconds: 0.02}); err == nil {
 		t.Error("got no error, want that an earlier wait covers no later call")
 	}
 	h.waits.published, h.waits.searchable = time.Now().Add(time.Hour), time.Now().Add(time.Hour)
-	got, err := w.Wait(t.Context(), api.WaitStore{Store: "search"})
+	got, err := w.Wait(t.Context(), api.WaitForStore{Store: "search"})
 	if err != nil || len(got.Except) != 2 || !strings.Contains(got.Text, `"7"`) || !strings.Contains(got.Text, "now()") {
 		t.Errorf("got %+v, %v, want the refused document and the untraced changes named", got, err)
 	}
 	w.editRecord(func(r *record.Record) { r.Served.Passes.Regular = "" })
-	_, err = w.Wait(t.Context(), api.WaitStore{Store: "search", Strict: true})
+	_, err = w.Wait(t.Context(), api.WaitForStore{Store: "search", Strict: true})
 	if refusal, ok := errors.AsType[*api.Refusal](err); !ok || refusal.Code != api.Conflict || !strings.Contains(err.Error(), `"7"`) {
 		t.Errorf("got %v from a strict wait, want a conflict that names the document", err)
 	}
 }
 
-func TestWaitCommand_AwaitsReconciliationOnlyIfItIsQuick(t *testing.T) {
+func TestWaitCommand_WaitsForFullIndexComparisonOnlyIfItIsQuick(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true, Analyzed: new(int64)})
 	for name, tt := range map[string]struct {
@@ -87,21 +87,21 @@ func TestWaitCommand_AwaitsReconciliationOnlyIfItIsQuick(t *testing.T) {
 		"a large store never measured": {1e6, 0, 0, false},
 	} {
 		last := &record.Pass{PassProgress: record.PassProgress{Work: tt.pass}}
-		known := &record.Record{Rows: tt.rows, Served: &record.Generation{LoadWork: tt.load, Passes: record.Passes{Last: last}}}
+		known := &record.Record{Rows: tt.rows, Served: &record.Generation{LoadWork: tt.load, Passes: record.ReconciliationState{Last: last}}}
 		if got := (&catchUpWaiter{Leader: w.Leader, name: "search"}).isReconciliationQuick(known); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}
 }
 
-func TestWaitCommand_RestartsThrottledReconciliationOnceAtFullSpeed(t *testing.T) {
+func TestWaitCommand_RestartsRunningIndexComparisonOnlyIfItIsThrottled(t *testing.T) {
 	w := newLeaderFixture(t)
 	w.reportQuery("1", "query")
-	startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.PassEvent{ID: 1}, time.Now()) }
+	startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.ReconciliationEvent{ID: 1}, time.Now()) }
 	w.editRecord(func(r *record.Record) {
 		r.Served, r.Next = r.Next, nil
 		r.Served.Stage = record.Sent
-		r.Served.RequestPass("a table was altered", source.Commit{})
+		r.Served.RequestReconciliation("a table was altered", source.Commit{})
 		startPass(r)
 	})
 	report := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true}

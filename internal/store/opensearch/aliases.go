@@ -61,10 +61,10 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 	return x.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
 }
 
-// deferTemplateAliases moves the aliases that index templates have put on a new index into its
-// aliasPlan, so that they take effect only when the index goes live.
-func (x *Index) deferTemplateAliases(ctx context.Context, generation string) error {
-	index, err := x.describeGenerationIndex(ctx, generation)
+// postponeAliasesUntilIndexIsLive moves the aliases that index templates have put on a new index
+// into its aliasPlan, so that they take effect only when the index goes live.
+func (x *Index) postponeAliasesUntilIndexIsLive(ctx context.Context, generation string) error {
+	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (x *Index) deferTemplateAliases(ctx context.Context, generation string) err
 	}
 	var actions []aliasAction
 	for name, definition := range index.Aliases {
-		if name == x.writeAlias(generation) {
+		if name == x.writeAliasName(generation) {
 			continue
 		}
 		actions = append(actions, removeAlias(index.name, name))
@@ -109,7 +109,7 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 func (x *Index) Serve(ctx context.Context, generation string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
-	own, err := x.describeGenerationIndex(ctx, generation)
+	own, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (x *Index) Serve(ctx context.Context, generation string, adopt bool) error 
 		}
 		actions = append(actions, x.detachAliases(previous, wanted)...)
 	}
-	if err := x.Refresh(ctx, generation); err != nil {
+	if err := x.FetchCommittedOffsets(ctx, generation); err != nil {
 		return err
 	}
 	return x.updateAliases(ctx, append(x.addAliasActions(own, wanted), actions...))
@@ -218,7 +218,7 @@ func (x *Index) Watch(ctx context.Context, generation, next string) error {
 		}
 	}
 	if own == nil {
-		if own, err = x.describeGenerationIndex(ctx, generation); err != nil {
+		if own, err = x.fetchIndexInfo(ctx, generation); err != nil {
 			return err
 		}
 	}

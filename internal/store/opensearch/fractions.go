@@ -141,5 +141,5 @@ func (x *Index) probeMapping(ctx context.Context, fields map[string]numberSample
 	if _, err := x.Write(ctx, generation, []store.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
 		return nil, err
 	}
-	return x.describeGenerationIndex(ctx, generation)
+	return x.fetchIndexInfo(ctx, generation)
 }

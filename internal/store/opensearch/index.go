@@ -57,10 +57,12 @@ func (x *Index) indexName(generation string) string { return x.alias + "-" + gen
 
 const writeSuffix = "-write"
 
-// writeAlias returns the name of the alias through which an index is written. Writes do not use the
-// index's own name: if someone had deleted the index, such a write would silently recreate it with
-// guessed settings.
-func (x *Index) writeAlias(generation string) string { return x.indexName(generation) + writeSuffix }
+// writeAliasName returns the name of the alias through which an index is written. Writes do not use
+// the index's own name: if someone had deleted the index, such a write would silently recreate it
+// with guessed settings.
+func (x *Index) writeAliasName(generation string) string {
+	return x.indexName(generation) + writeSuffix
+}
 
 func indexPath(name, rest string) string { return "/" + url.PathEscape(name) + rest }
 
@@ -82,9 +84,9 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 	if err != nil {
 		return err
 	}
-	body := x.settingsFileBody()
+	body := x.createIndexBodyFromSettings()
 	mappings := childObject(body, "mappings")
-	addDerivedTemplates(mappings, columns)
+	addColumnTypeTemplates(mappings, columns)
 	childObject(mappings, "properties")["kafkasync"] = x.metadataMapping()
 	childObject(mappings, "_meta")["kafkasync"] = meta{}
 	childObject(mappings, "_meta")[ownerKey] = owner
@@ -93,7 +95,7 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 		plan.Aliases[name] = childObject(childObject(body, "aliases"), name)
 	}
 	childObject(mappings, "_meta")[aliasesKey] = plan
-	body["aliases"] = aliases{x.writeAlias(generation): {}}
+	body["aliases"] = aliases{x.writeAliasName(generation): {}}
 	switch err := x.createIndex(ctx, generation, body); {
 	case hasErrorType(err, "resource_already_exists_exception"):
 		if err := x.requireOwner(ctx, generation, owner); err != nil {
@@ -101,7 +103,7 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 		}
 		fallthrough
 	case err == nil:
-		return x.deferTemplateAliases(ctx, generation)
+		return x.postponeAliasesUntilIndexIsLive(ctx, generation)
 	case statusOf(err) == http.StatusBadRequest:
 		return x.indexCreationError(err)
 	default:
@@ -183,8 +185,8 @@ func (x *Index) describeIndexes(ctx context.Context, name string) ([]*indexInfo,
 	return all, nil
 }
 
-// describeGenerationIndex returns the index of a generation, or store.ErrLost.
-func (x *Index) describeGenerationIndex(ctx context.Context, generation string) (*indexInfo, error) {
+// fetchIndexInfo returns the index of a generation, or store.ErrLost.
+func (x *Index) fetchIndexInfo(ctx context.Context, generation string) (*indexInfo, error) {
 	all, err := x.describeIndexes(ctx, x.indexName(generation))
 	if err != nil {
 		return nil, err
@@ -212,7 +214,7 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 func (x *Index) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
-	index, err := x.describeGenerationIndex(ctx, generation)
+	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return err
 	}
@@ -260,5 +262,5 @@ func (x *Index) TryWrite(ctx context.Context, doc store.Document) (err error) {
 	if err != nil {
 		return err
 	}
-	return x.checkVectorsReadable(ctx, generation, &doc)
+	return x.checkVectorsKeptInSource(ctx, generation, &doc)
 }

@@ -186,7 +186,7 @@ func TestSwitchToNewIndex_ReplacesOtherProgramsIndexOnlyWithConsent(t *testing.T
 	}
 }
 
-func TestHashes_AreZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
+func TestContentHash_IsZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 	e := open(t, `{"mappings": {"_meta": {"owner": "shop"}}}`)
 	e.createGeneration(t, "1")
 	_, err := e.Write(t.Context(), "1", []store.Document{doc("edited")})
@@ -198,7 +198,7 @@ func TestHashes_AreZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 	if want := fmt.Sprint(map[string]store.Stored{"1": {Version: 10, Hash: store.Hash(doc("1").Body)}, "edited": {Version: 11}, "added": {Version: 1}}); err != nil || fmt.Sprint(stored) != want {
 		t.Errorf("got %v and %v, want %s", stored, err, want)
 	}
-	must(t, e.Refresh(t.Context(), "1"))
+	must(t, e.FetchCommittedOffsets(t.Context(), "1"))
 	got, err := e.Hashes(t.Context(), "1", ids)
 	if want := fmt.Sprint(map[string]uint64{"1": store.Hash(doc("1").Body), "edited": 0, "added": 0}); err != nil || fmt.Sprint(got) != want {
 		t.Errorf("got %v and %v, want %s", got, err, want)
@@ -241,7 +241,7 @@ func TestHashes_WorkWithAnyIndexSettings(t *testing.T) {
 	}
 }
 
-func TestWrite_BlockedIndexFailsWithoutRejectingDocuments(t *testing.T) {
+func TestWrite_ToBlockedIndexFailsWholeBatchInsteadOfSingleDocuments(t *testing.T) {
 	for name, block := range map[string][3]string{
 		"a full disk": {"PUT", "ALIAS-1/_settings", `{"index.blocks.read_only_allow_delete": true}`},
 		"read only":   {"PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`},

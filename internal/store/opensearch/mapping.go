@@ -10,8 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// derivedPrefix begins the names of the dynamic templates that are derived from column types.
-const derivedPrefix = "kafkasync_column_"
+// columnTemplatePrefix begins the names of the dynamic templates that are derived from column
+// types.
+const columnTemplatePrefix = "kafkasync_column_"
 
 func (x *Index) columns(ctx context.Context) ([]source.ResultColumn, error) {
 	if x.client.cfg.Columns == nil {
@@ -43,11 +44,11 @@ func fieldMapping(t source.Base) string {
 	}
 }
 
-// addDerivedTemplates corrects the types that the engine would guess from a column's first value:
-// long for the price 10, float for 9.90, date for the text 2024-01-15, text for the date infinity.
-// The corrections are dynamic templates and come last, so the user's properties, dynamic templates
-// and "dynamic": false all take precedence, even those of an index template.
-func addDerivedTemplates(mappings map[string]any, columns []source.ResultColumn) {
+// addColumnTypeTemplates corrects the types that the engine would guess from a column's first
+// value: long for the price 10, float for 9.90, date for the text 2024-01-15, text for the date
+// infinity. The corrections are dynamic templates and come last, so the user's properties, dynamic
+// templates and "dynamic": false all take precedence, even those of an index template.
+func addColumnTypeTemplates(mappings map[string]any, columns []source.ResultColumn) {
 	templates, _ := mappings["dynamic_templates"].([]any)
 	for _, c := range columns {
 		mapping, _ := decodeObject([]byte(fieldMapping(c.Type))) // nil for a type without a mapping
@@ -63,25 +64,26 @@ func addDerivedTemplates(mappings map[string]any, columns []source.ResultColumn)
 		default:
 			continue
 		}
-		templates = append(templates, map[string]any{derivedPrefix + c.Name: template})
+		templates = append(templates, map[string]any{columnTemplatePrefix + c.Name: template})
 	}
 	if len(templates) > 0 {
 		mappings["dynamic_templates"] = templates
 	}
 }
 
-// isDerivedTemplate reports whether an element of dynamic_templates is from addDerivedTemplates.
-func isDerivedTemplate(template any) bool {
+// isColumnTypeTemplate reports whether an element of dynamic_templates is from
+// addColumnTypeTemplates.
+func isColumnTypeTemplate(template any) bool {
 	named, _ := template.(map[string]any)
 	for name := range named {
-		return strings.HasPrefix(name, derivedPrefix)
+		return strings.HasPrefix(name, columnTemplatePrefix)
 	}
 	return false
 }
 
-// StarterSettings returns the JSON of an index's settings and mappings, as a starting point for the
-// user's own settings file. It maps each vector, and each column whose type is known.
-func StarterSettings(columns []source.ResultColumn, vectors ...VectorField) string {
+// InitialIndexSettingsJSON returns the JSON of an index's settings and mappings, as a starting
+// point for the user's own settings file. It maps each vector, and each column whose type is known.
+func InitialIndexSettingsJSON(columns []source.ResultColumn, vectors ...VectorField) string {
 	var lines []string
 	settings := "{}"
 	for _, c := range columns {
@@ -112,7 +114,7 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 		return nil, err
 	}
 	var found []kafkasync.Finding
-	inFile := childObject(childObject(x.settingsFileBody(), "mappings"), "properties")
+	inFile := childObject(childObject(x.createIndexBodyFromSettings(), "mappings"), "properties")
 	for _, index := range served {
 		found = append(found, x.unsearchableVectorWarnings(index)...)
 		for _, c := range columns {
@@ -126,10 +128,10 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
 				f.What, f.Why = f.What+"but the column can contain fractional values", "filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9"
 				// The user has chosen the type, so a reindex would keep it.
-				if declared["type"] == mapped || index.hasDerivedTemplate(c.Name) {
+				if declared["type"] == mapped || index.hasColumnTypeTemplate(c.Name) {
 					f.Fix = `map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`
 				}
-			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasDerivedTemplate(c.Name):
+			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasColumnTypeTemplate(c.Name):
 				f.What, f.Why = f.What+"but the column is text", "a document is rejected if this field contains text that is not a date"
 			default:
 				continue
@@ -144,8 +146,8 @@ func isInteger(fieldType string) bool {
 	return slices.Contains([]string{"long", "integer", "short", "byte", "unsigned_long"}, fieldType)
 }
 
-// hasDerivedTemplate reports whether the index has the dynamic template that addDerivedTemplates
-// generates from the column's SQL type.
-func (i *indexInfo) hasDerivedTemplate(column string) bool {
-	return slices.ContainsFunc(i.Mappings.Templates, func(named map[string]any) bool { return named[derivedPrefix+column] != nil })
+// hasColumnTypeTemplate reports whether the index has the dynamic template that
+// addColumnTypeTemplates generates from the column's SQL type.
+func (i *indexInfo) hasColumnTypeTemplate(column string) bool {
+	return slices.ContainsFunc(i.Mappings.Templates, func(named map[string]any) bool { return named[columnTemplatePrefix+column] != nil })
 }

@@ -59,7 +59,7 @@ const (
 )
 
 func TestMapping_UsesColumnTypeNotFirstValue(t *testing.T) {
-	for _, settings := range []string{"", opensearch.StarterSettings(columns)} {
+	for _, settings := range []string{"", opensearch.InitialIndexSettingsJSON(columns)} {
 		e := open(t, "").withTypedColumns(t, settings)
 		if refused := e.createAndServe(t, "1", `{"day":"infinity"}`, misleading, ordinary); len(refused) != 1 || refused["0"] == nil {
 			t.Errorf("got the refusals %v, want only the date that the engine cannot hold", refused)
@@ -119,7 +119,7 @@ func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
 	}
 }
 
-func TestSettings_AcceptsGetIndexResponse(t *testing.T) {
+func TestSettingsFile_MayBePastedOutputOfGetIndexAPI(t *testing.T) {
 	const settings = `{"settings": {"analysis": {"analyzer": {"default": {"tokenizer": "standard"}}}}, "mappings": {"properties": {"on": {"type": "boolean"}}}}`
 	original := open(t, "").withTypedColumns(t, settings)
 	original.createAndServe(t, "1", ordinary)

@@ -50,7 +50,7 @@ func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
 func (x *Index) Claim(ctx context.Context, generation string, owner store.Owner) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
-	index, err := x.describeGenerationIndex(ctx, generation)
+	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil || index.owner() != (store.Owner{}) {
 		return err
 	}
@@ -61,8 +61,8 @@ func (x *Index) Claim(ctx context.Context, generation string, owner store.Owner)
 // can happen because an index is named after the second in which its load began. The error is then
 // store.ErrLost, which makes the store start a reindex under a new name.
 func (x *Index) requireOwner(ctx context.Context, generation string, owner store.Owner) error {
-	index, err := x.describeGenerationIndex(ctx, generation)
-	if err == nil && index.owner().Conflicts(owner) {
+	index, err := x.fetchIndexInfo(ctx, generation)
+	if err == nil && index.owner().IsKnownToDifferFrom(owner) {
 		return store.ErrLost
 	}
 	return err

@@ -29,7 +29,7 @@ func TestReads_RejectPartialResults(t *testing.T) {
 	}
 }
 
-func TestHashes_ReadsPrimariesWhereSupported(t *testing.T) {
+func TestDocumentHashSearch_UsesPrimaryShardsIfEngineSupportsIt(t *testing.T) {
 	for elasticsearch, want := range map[bool]int{false: 3, true: 1} {
 		onPrimary := 0
 		x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
@@ -52,7 +52,7 @@ func TestHashes_ReadsPrimariesWhereSupported(t *testing.T) {
 	}
 }
 
-func TestWrite_RetriesRemoteModelRejectionsIndividually(t *testing.T) {
+func TestWrite_RetriesDocumentsOneByOneIfEmbeddingModelFailsBulkRequest(t *testing.T) {
 	x := newScriptedIndex(t, anyURL, func(_ context.Context, request string) (int, string) {
 		var items []string
 		for _, id := range []string{`"_id":"sound"`, `"_id":"long"`} {

@@ -25,8 +25,8 @@ const (
 	clearTimeout = 2 * time.Second
 )
 
-// Refresh implements store.Refresher.
-func (x *Index) Refresh(ctx context.Context, generation string) error {
+// FetchCommittedOffsets implements store.Refresher.
+func (x *Index) FetchCommittedOffsets(ctx context.Context, generation string) error {
 	return x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_refresh"), nil, nil)
 }
 
@@ -86,7 +86,7 @@ type hit struct {
 }
 
 func (h *hit) storedVersionAndHash() store.Stored {
-	return versionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0])
+	return parseStoredVersionAndHash(h.Version, h.Fields.V[0], h.Fields.H[0])
 }
 
 // List implements store.Reader. It uses a scroll, the only way to page through a whole index that
@@ -117,7 +117,7 @@ func (x *Index) List(ctx context.Context, generation string, belowVersion int64,
 // openScroll starts a scroll over the documents whose version is missing or lower than
 // belowVersion, and stores the first page in result.
 func (x *Index) openScroll(ctx context.Context, generation string, belowVersion int64, result *searchResult) error {
-	if err := x.Refresh(ctx, generation); err != nil {
+	if err := x.FetchCommittedOffsets(ctx, generation); err != nil {
 		return err
 	}
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"query":{"bool":{"must_not":{"range":{"kafkasync.v":{"gte":%d}}}}}}`,
@@ -177,7 +177,7 @@ func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, erro
 	if known := x.docValues.Load(); known != nil && known.generation == generation {
 		return known.present, nil
 	}
-	index, err := x.describeGenerationIndex(ctx, generation)
+	index, err := x.fetchIndexInfo(ctx, generation)
 	if err != nil {
 		return false, err
 	}
@@ -187,10 +187,11 @@ func (x *Index) hasDocValues(ctx context.Context, generation string) (bool, erro
 	return known.present, nil
 }
 
-// versionAndHash returns a document's version and content hash. kafkasync stores ownVersion and
-// hash inside each document that it writes. If the engine's _version differs from ownVersion,
-// another program has changed the document since, so the hash is outdated and 0 is returned for it.
-func versionAndHash(engineVersion, ownVersion int64, hash string) store.Stored {
+// parseStoredVersionAndHash returns a document's version and content hash. kafkasync stores
+// ownVersion and hash inside each document that it writes. If the engine's _version differs from
+// ownVersion, another program has changed the document since, so the hash is outdated and 0 is
+// returned for it.
+func parseStoredVersionAndHash(engineVersion, ownVersion int64, hash string) store.Stored {
 	stored := store.Stored{Version: engineVersion}
 	if ownVersion == engineVersion {
 		stored.Hash, _ = strconv.ParseUint(hash, hashBase, 64) // 0 if kafkasync did not write it
@@ -236,7 +237,7 @@ func (x *Index) Versions(ctx context.Context, generation string, ids []string) (
 			} `json:"kafkasync"`
 		}
 		_ = json.Unmarshal(source, &fields) // a document of another program has no hash
-		stored[id] = versionAndHash(version, fields.Kafkasync.V, fields.Kafkasync.H)
+		stored[id] = parseStoredVersionAndHash(version, fields.Kafkasync.V, fields.Kafkasync.H)
 	})
 }
 

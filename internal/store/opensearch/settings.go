@@ -84,10 +84,10 @@ func childObject(of map[string]any, key string) map[string]any {
 // dynamic templates for column types.
 func (x *Index) Settings() string { return string(x.settings) }
 
-// settingsFileBody returns a copy of the settings file as the body of a create index request. The
-// file may be the response to GET /index, which wraps the body in the name of the index, and
-// includes what the engine and kafkasync have added to that index.
-func (x *Index) settingsFileBody() map[string]any {
+// createIndexBodyFromSettings returns a copy of the settings file as the body of a create index
+// request. The file may be the response to GET /index, which wraps the body in the name of the
+// index, and includes what the engine and kafkasync have added to that index.
+func (x *Index) createIndexBodyFromSettings() map[string]any {
 	body, _ := decodeObject(x.settings) // readSettings has validated it
 	for key, value := range body {
 		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isIndexBodySection(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isIndexBodySection) {
@@ -102,7 +102,7 @@ func (x *Index) settingsFileBody() map[string]any {
 	})
 	mappings := childObject(body, "mappings")
 	if templates, ok := mappings["dynamic_templates"].([]any); ok {
-		mappings["dynamic_templates"] = slices.DeleteFunc(templates, isDerivedTemplate)
+		mappings["dynamic_templates"] = slices.DeleteFunc(templates, isColumnTypeTemplate)
 	}
 	return body
 }
@@ -131,7 +131,7 @@ func dropGeneratedSettings(settings map[string]any, path string) {
 // BooleanFields returns the fields that the settings file maps as boolean. MySQL and MariaDB return
 // booleans as numbers, which the engine rejects.
 func (x *Index) BooleanFields() (names []string) {
-	for name, field := range childObject(childObject(x.settingsFileBody(), "mappings"), "properties") {
+	for name, field := range childObject(childObject(x.createIndexBodyFromSettings(), "mappings"), "properties") {
 		if field, ok := field.(map[string]any); ok && field["type"] == "boolean" {
 			names = append(names, name)
 		}

@@ -37,12 +37,12 @@ func (x *Index) metadataMapping() json.RawMessage {
 	return json.RawMessage(`{"properties": {` + fields + `}}`)
 }
 
-// appendVectorState appends two keys to a document's "kafkasync" metadata object. "e" holds the
-// hashes of the texts that the vectors were computed from. "p" is true if some vectors still have
-// to be computed.
-func appendVectorState(body []byte, doc *store.Document) []byte {
+// appendEmbeddingMetadata appends two keys to a document's "kafkasync" metadata object. "e" holds
+// the hashes of the texts that the vectors were computed from. "p" is true if some vectors still
+// have to be computed.
+func appendEmbeddingMetadata(body []byte, doc *store.Document) []byte {
 	if len(doc.Vectors) > 0 {
-		body = doc.AppendVectorSources(append(body, `,"e":`...))
+		body = doc.AppendEmbeddedTextHashes(append(body, `,"e":`...))
 	}
 	if doc.VectorState == store.VectorsPending {
 		body = append(body, `,"p":true`...)
@@ -86,8 +86,8 @@ func (x *Index) ListPending(ctx context.Context, generation string, limit int) (
 	return ids, result.Hits.Total.Value, nil
 }
 
-// checkVectorsReadable checks that the vectors of a written document can be read back.
-func (x *Index) checkVectorsReadable(ctx context.Context, generation string, doc *store.Document) error {
+// checkVectorsKeptInSource checks that the vectors of a written document can be read back.
+func (x *Index) checkVectorsKeptInSource(ctx context.Context, generation string, doc *store.Document) error {
 	for _, v := range doc.Vectors {
 		stored, err := x.Vectors(ctx, generation, []string{doc.ID}, []string{v.Field})
 		if err != nil {
@@ -108,7 +108,7 @@ const fixVectorMapping = "map the field as knn_vector (OpenSearch) or dense_vect
 // unmappedVectorWarnings returns a warning for each vector that the settings file does not map.
 func (x *Index) unmappedVectorWarnings() (found []kafkasync.Finding) {
 	for _, field := range x.client.cfg.Vectors {
-		if childObject(childObject(x.settingsFileBody(), "mappings"), "properties")[field] == nil {
+		if childObject(childObject(x.createIndexBodyFromSettings(), "mappings"), "properties")[field] == nil {
 			found = append(found, kafkasync.Finding{
 				ID: "S16", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("the settings file does not map the vector %q", field),
 				Why: "vector searches may fail on this field, unless an index template maps it", Fix: fixVectorMapping,

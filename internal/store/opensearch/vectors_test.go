@@ -21,7 +21,7 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 	settings, version := "", os.Getenv("DEVTEST_ELASTICSEARCH")
 	searchable := version != "" && version != "7.17"
 	if searchable {
-		settings = opensearch.StarterSettings(nil, opensearch.VectorField{Name: storetest.VectorField, Dimensions: 3, Elasticsearch: true})
+		settings = opensearch.InitialIndexSettingsJSON(nil, opensearch.VectorField{Name: storetest.VectorField, Dimensions: 3, Elasticsearch: true})
 	}
 	e := openWithVectors(t, settings)
 	storetest.RunVectorTests(t, e.Target(), storetest.DocumentWithNameField)
@@ -39,7 +39,7 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 	}
 }
 
-func TestTryWrite_FailsIfSourceFieldExcludesVectors(t *testing.T) {
+func TestTrialWrite_FailsIfMappingExcludesVectorsFromStoredSource(t *testing.T) {
 	e := openWithVectors(t, `{"mappings": {"_source": {"excludes": ["embedding"]}}}`)
 	doc := storetest.DocumentWithNameField("1", 1)
 	doc.Vectors = []store.Vector{{Field: storetest.VectorField, Values: []byte("[0.5]"), Source: "a"}}

@@ -74,7 +74,7 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 	}
 	err := x.sendBulk(ctx, generation, body, rejections)
 	if err == nil && len(docs) > 1 {
-		return x.retryModelRejections(ctx, generation, docs, rejections)
+		return x.retryDocsRejectedByMLModel(ctx, generation, docs, rejections)
 	}
 	if statusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
@@ -93,9 +93,9 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 // text alike, with status 400 (opensearch-project/ml-commons issue 2249).
 type modelError struct{ error }
 
-// retryModelRejections resends each document that a remote model has rejected as part of a bulk
-// request.
-func (x *Index) retryModelRejections(ctx context.Context, generation string, docs []store.Document, rejections map[string]error) error {
+// retryDocsRejectedByMLModel resends each document that a remote model has rejected as part of a
+// bulk request.
+func (x *Index) retryDocsRejectedByMLModel(ctx context.Context, generation string, docs []store.Document, rejections map[string]error) error {
 	for i := range docs {
 		if _, ok := errors.AsType[modelError](rejections[docs[i].ID]); !ok {
 			continue
@@ -124,8 +124,8 @@ func appendDocument(body []byte, doc *store.Document) []byte {
 		body = append(body, ',')
 	}
 	body = strconv.AppendInt(append(doc.AppendVectors(body), `"kafkasync":{"v":`...), doc.Version, 10)
-	body = append(strconv.AppendUint(append(body, `,"h":"`...), doc.StoredHash(), hashBase), '"')
-	return append(appendVectorState(body, doc), "}}\n"...)
+	body = append(strconv.AppendUint(append(body, `,"h":"`...), doc.ContentHashForTarget(), hashBase), '"')
+	return append(appendEmbeddingMetadata(body, doc), "}}\n"...)
 }
 
 const hashBase = 36
@@ -141,7 +141,7 @@ type bulkItem struct {
 // sendBulk sends one request, and adds the documents that the engine rejects to rejections.
 func (x *Index) sendBulk(ctx context.Context, generation string, body []byte, rejections map[string]error) error {
 	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.delete._index"
-	alias := x.writeAlias(generation)
+	alias := x.writeAliasName(generation)
 	var answer json.RawMessage
 	if err := x.client.send(ctx, http.MethodPost, indexPath(alias, bulk), body, &answer); err != nil {
 		return err

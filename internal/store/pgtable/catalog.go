@@ -63,7 +63,7 @@ func primaryKey(columns []column) []column {
 // columnLayout holds the columns that the store writes, and the SQL statements for them. Other
 // columns of the table are left alone.
 type columnLayout struct {
-	generation generationRow
+	generation loadMetadataRow
 	key        []column
 	values     []column // the written columns outside the key
 	kinds      []source.Kind
@@ -72,7 +72,7 @@ type columnLayout struct {
 	function, functionSQL string
 }
 
-func (t *target) newLayout(generation generationRow, table []column) *columnLayout {
+func (t *target) newColumnLayout(generation loadMetadataRow, table []column) *columnLayout {
 	l := &columnLayout{generation: generation, key: primaryKey(table)}
 	for _, c := range l.key {
 		l.kinds = append(l.kinds, pgoutput.KindOf(c.OID))
@@ -91,10 +91,10 @@ func (t *target) newLayout(generation generationRow, table []column) *columnLayo
 // store writes from kafkasync's own metadata table. It caches and returns the resulting layout.
 func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) {
 	var table []column
-	var generation generationRow
+	var generation loadMetadataRow
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if table, err = t.readColumns(ctx, conn); err == nil {
-			generation, err = t.readGenerationRow(ctx, conn)
+			generation, err = t.readLatestLoadMetadata(ctx, conn)
 		}
 		return err
 	})
@@ -106,7 +106,7 @@ func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) 
 	case generation.Name == "":
 		return nil, t.dataLostError()
 	}
-	l = t.newLayout(generation, table)
+	l = t.newColumnLayout(generation, table)
 	t.layout.Store(l)
 	return l, nil
 }
@@ -155,14 +155,14 @@ func (l *columnLayout) keyJoinSQL() string {
 	return all.String() + l.keyTextSQL(tableColumnRef) + " = " + l.keyTextSQL(documentColumnRef)
 }
 
-// rowTextSQL returns the expression for the text of the written columns. Unlike =, a comparison of
-// this text works for every type, and distinguishes 1.0 from 1.00.
-func (l *columnLayout) rowTextSQL(columnRef func(int, column) string) string {
+// rowCastToTextSQL returns the expression for the text of the written columns. Unlike =, a
+// comparison of this text works for every type, and distinguishes 1.0 from 1.00.
+func (l *columnLayout) rowCastToTextSQL(columnRef func(int, column) string) string {
 	return "(ROW(" + joinFormatted(l.columns, columnRef) + `)::text COLLATE "C")`
 }
 
 func (l *columnLayout) rowDigestSQL(ref func(int, column) string) string {
-	return "hashtextextended(" + l.rowTextSQL(ref) + ", 0)"
+	return "hashtextextended(" + l.rowCastToTextSQL(ref) + ", 0)"
 }
 
 // unnestKeysSQL returns the call that unnests the parameters from $first on, one for each key

@@ -203,7 +203,7 @@ func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *schemaProble
 	if err != nil {
 		return nil, err
 	}
-	var generation generationRow
+	var generation loadMetadataRow
 	alter := "ALTER TABLE " + t.table
 	for _, q := range query {
 		generation.Columns = append(generation.Columns, q.Name)
@@ -229,9 +229,9 @@ func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *schemaProble
 				"%s ALTER COLUMN %s TYPE %s USING %[2]s::%[3]s", alter, name, query[at].SQLType)
 		}
 	}
-	err = t.checkConstraints(ctx, conn, p, joinFormatted(primaryKey(table), func(_ int, c column) string { return quoteName(c.Name) }), keyColumnList(query))
+	err = t.findConflictingConstraints(ctx, conn, p, joinFormatted(primaryKey(table), func(_ int, c column) string { return quoteName(c.Name) }), keyColumnList(query))
 	p.needsReview = len(p.sql) > harmless
-	return t.newLayout(generation, table), err
+	return t.newColumnLayout(generation, table), err
 }
 
 // canStoreType reports whether a column stores the values of a type exactly, or else rejects them.
@@ -267,7 +267,7 @@ const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrab
 		AND NOT (i.indkey::int2[])[0:i.indnkeyatts - 1] @> (k.indkey::int2[])[0:k.indnkeyatts - 1])
 	ORDER BY 1, 2`
 
-func (t *target) checkConstraints(ctx context.Context, conn *pgx.Conn, p *schemaProblems, tableKey, queryKey string) error {
+func (t *target) findConflictingConstraints(ctx context.Context, conn *pgx.Conn, p *schemaProblems, tableKey, queryKey string) error {
 	var kind, name, drop string
 	wrongKey := tableKey != queryKey
 	rows, _ := conn.Query(ctx, constraintsSQL, t.table) // rows has the error, too

@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// generationRow is the only row of the state table NAME_fill. It describes the latest initial load
-// or reindex of the target table.
-type generationRow struct {
+// loadMetadataRow is the only row of the state table NAME_fill. It describes the latest initial
+// load or reindex of the target table.
+type loadMetadataRow struct {
 	Name    string // "" if there is no row
 	Owner   store.Owner
 	Mark    int64
@@ -37,14 +37,14 @@ const stateSQL = `
 // concurrent CREATE ... IF NOT EXISTS statements fails.
 const schemaLockID = 0x6b61666b6173796e
 
-// readGenerationRow returns the state of the latest initial load or reindex. The result is
+// readLatestLoadMetadata returns the state of the latest initial load or reindex. The result is
 // zero if there was none, or a state table is missing.
-func (t *target) readGenerationRow(ctx context.Context, conn *pgx.Conn) (generation generationRow, err error) {
+func (t *target) readLatestLoadMetadata(ctx context.Context, conn *pgx.Conn) (generation loadMetadataRow, err error) {
 	var owner []byte
 	err = conn.QueryRow(ctx, "SELECT name, owner, mark, columns, identity FROM "+t.generationTableName()+" WHERE to_regclass($1) IS NOT NULL",
 		t.versionsTable()).Scan(&generation.Name, &owner, &generation.Mark, &generation.Columns, &generation.Identity)
 	if errors.Is(err, pgx.ErrNoRows) || sqlState(err) == undefinedTable {
-		return generationRow{}, nil
+		return loadMetadataRow{}, nil
 	}
 	_ = json.Unmarshal(owner, &generation.Owner) // a corrupt value counts as no owner
 	return generation, err
@@ -58,10 +58,10 @@ func ownerText(owner store.Owner) string {
 	return string(text)
 }
 
-// requireCurrentGeneration checks that the caller writes for the table's latest initial load or
+// requireLatestLoad checks that the caller writes for the table's latest initial load or
 // reindex. generation names the caller's load, and stored names the load that the database has
 // recorded. If stored is older, the database has lost data. If it is newer, the caller is outdated.
-func (t *target) requireCurrentGeneration(generation, stored string) error {
+func (t *target) requireLatestLoad(generation, stored string) error {
 	switch {
 	case stored == generation:
 		return nil
@@ -107,10 +107,10 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	}
 	switch {
 	case err != nil:
-	case l.generation.Name == generation && l.generation.Owner.Conflicts(owner):
+	case l.generation.Name == generation && l.generation.Owner.IsKnownToDifferFrom(owner):
 		err = t.dataLostError()
 	default:
-		err = t.requireCurrentGeneration(generation, l.generation.Name)
+		err = t.requireLatestLoad(generation, l.generation.Name)
 	}
 	return t.wrapWithRemedy(doing, err)
 }
@@ -143,7 +143,7 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 func (t *target) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
-		err = t.requireCurrentGeneration(generation, l.generation.Name)
+		err = t.requireLatestLoad(generation, l.generation.Name)
 	}
 	switch {
 	case err != nil:
@@ -175,7 +175,7 @@ func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+t.table+")").Scan(&hasRows); err != nil && sqlState(err) != undefinedTable {
 			return err
 		}
-		generation, err := t.readGenerationRow(ctx, conn)
+		generation, err := t.readLatestLoadMetadata(ctx, conn)
 		if generation.Name != "" || hasRows {
 			claims = []store.Claim{{Generation: generation.Name, Owner: generation.Owner, Served: true}}
 		}
@@ -245,7 +245,7 @@ func (t *target) addNewFields(ctx context.Context, l *columnLayout, generation s
 		}
 		var err error
 		if l, err = t.reloadLayout(ctx); err == nil {
-			err = t.requireCurrentGeneration(generation, l.generation.Name)
+			err = t.requireLatestLoad(generation, l.generation.Name)
 		}
 		if err != nil {
 			return nil, err

@@ -81,7 +81,7 @@ func New(cfg Config, storeName string) (store.Target, error) {
 		return store.Target{}, errors.New("the table of the postgres target is invalid: expected SCHEMA.TABLE")
 	}
 	t.table = pgx.Identifier{t.schema, t.name}.Sanitize()
-	t.prefix, t.lockID = route.StoreStateTablePrefix(t.schema, t.name), int64(xxhash.Sum64String(t.table)>>1)
+	t.prefix, t.lockID = route.BookkeepingTableNamePrefix(t.schema, t.name), int64(xxhash.Sum64String(t.table)>>1)
 	var err error
 	t.connector, err = postgres.NewConnector(postgres.Config{URL: cfg.URL, Password: cfg.Password, AWSRegion: cfg.AWSRegion},
 		"kafkasync store "+storeName, map[string]string{

@@ -182,10 +182,10 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	}
 }
 
-func TestRaisingWatermark_PurgesOldTombstones(t *testing.T) {
+func TestDataLossCheck_AlsoPurgesTombstonesOlderThanAnHour(t *testing.T) {
 	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
 	p.write(product("1", 1, "cup"), product("2", 1, ""), product("3", 1, ""))
-	versions := route.StoreStateTablePrefix("public", "products") + "_versions"
+	versions := route.BookkeepingTableNamePrefix("public", "products") + "_versions"
 	p.exec("UPDATE " + versions + " SET deleted = deleted - interval '61 minutes' WHERE key < '3'")
 	must(t, p.Marker.CheckAndRaiseMark(t.Context(), generation, 0, 1))
 	p.requireResult("SELECT array_agg(key ORDER BY key) FROM "+versions, "{1,3}")

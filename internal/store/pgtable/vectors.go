@@ -45,7 +45,7 @@ func encodeBody(d *store.Document) []byte {
 	if len(d.Vectors) == 0 {
 		return body
 	}
-	body = d.AppendVectorSources(append(body[:len(body)-1], ","+sourcesField+":"...))
+	body = d.AppendEmbeddedTextHashes(append(body[:len(body)-1], ","+sourcesField+":"...))
 	if d.VectorState == store.VectorsPending {
 		body = append(body, ","+pendingField+":true"...)
 	}

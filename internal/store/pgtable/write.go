@@ -86,7 +86,7 @@ func (t *target) upsertSQL(l *columnLayout, filter string) string {
 	excluded := func(_ int, c column) string { return "excluded." + quoteName(c.Name) }
 	return fmt.Sprintf("INSERT INTO %s AS t (%s) SELECT %s FROM d %s ON CONFLICT (%s) DO UPDATE SET (%[2]s) = ROW(%[6]s) WHERE %s <> %s",
 		t.table, joinFormatted(l.columns, name), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("d.c", i) }), filter,
-		joinFormatted(l.key, name), joinFormatted(l.columns, excluded), l.rowTextSQL(tableColumnRef), l.rowTextSQL(excluded))
+		joinFormatted(l.key, name), joinFormatted(l.columns, excluded), l.rowCastToTextSQL(tableColumnRef), l.rowCastToTextSQL(excluded))
 }
 
 // badKeyError is the error for an ID that no row of the table can have.
@@ -137,7 +137,7 @@ func (t *target) batchArgs(l *columnLayout, docs []store.Document) ([]any, error
 			continue
 		}
 		bodies.Write(encodeBody(d))
-		hashes[i] = new(int64(d.StoredHash()))
+		hashes[i] = new(int64(d.ContentHashForTarget()))
 	}
 	bodies.WriteByte(']')
 	keys, err := t.keyArgs(l, docs)
@@ -186,7 +186,7 @@ func (t *target) callWriteFunction(ctx context.Context, l *columnLayout, generat
 		if err != nil {
 			return err
 		}
-		return t.requireCurrentGeneration(generation, stored)
+		return t.requireLatestLoad(generation, stored)
 	})
 }
 
@@ -249,7 +249,7 @@ func rejectionReason(err error) error {
 func (t *target) DeleteOlder(ctx context.Context, generation string, version int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
-		err = t.requireCurrentGeneration(generation, l.generation.Name)
+		err = t.requireLatestLoad(generation, l.generation.Name)
 	}
 	if err == nil {
 		err = t.exec(ctx, "UPDATE "+t.generationTableName()+" SET floor = $2 FROM pg_advisory_xact_lock($3::bigint) WHERE name = $1 AND floor < $2",

@@ -17,16 +17,16 @@ import (
 // largeTable is the number of rows above which a table must not be scanned for one document.
 const largeTable = 10_000
 
-// Findings lists each table of a query as synced incrementally (traced) or by periodic comparison
+// Diagnose lists each table of a query as synced incrementally (traced) or by periodic comparison
 // (reconciled), with advice that would make the store faster. If a finding is an error, the store
 // must not load documents, because that would harm the database.
-func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkasync.Finding {
+func Diagnose(rules *route.Router, q source.Query, trace *source.Trace) []kafkasync.Finding {
 	var found []kafkasync.Finding
 	add := func(id string, severity kafkasync.Severity, what, why, fix string, sql ...string) {
 		found = append(found, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix, SQL: strings.Join(sql, " ")})
 	}
 	const ok, warning = kafkasync.SeverityOK, kafkasync.SeverityWarning
-	for i, t := range dependency.ClassifyTables(rules, q.Table, trace, func(string) string { return "" }) {
+	for i, t := range dependency.ClassifyTablesByTrackability(rules, q.Table, trace, func(string) string { return "" }) {
 		switch {
 		case t.Reason == "":
 			add("S05", ok, "a change to "+t.Name+" updates only the affected documents", "", "")

@@ -26,62 +26,64 @@ const (
 	WhyRepair = "the embedded broker was restarted or replaced before the store had applied all messages"
 )
 
-// UseBroker records which Kafka broker the store uses. id is the ID of the embedded broker, or ""
-// for external Kafka. since is the node's start time. epoch returns the epoch of a pipeline's last
-// lease.
+// ResetIfBrokerChanged records which Kafka broker the store uses. id is the ID of the embedded
+// broker, or "" for external Kafka. since is the node's start time. epoch returns the epoch of a
+// pipeline's last lease.
 //
 // A changed ID means that the store's unread messages and consumer offsets are gone. The live index
 // and the index being built then return to the stage Created, in which no process consumes until
 // the leader has set new offsets. The documents stay, and applications keep reading them.
-func (r *Record) UseBroker(id string, since time.Time, epoch func(pipeline string) uint64) {
+func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pipeline string) uint64) {
 	if r.Broker == id {
 		return
 	}
 	r.Broker, r.BrokerSince = id, since
-	for _, f := range r.Generations() {
-		if f.Stage != Planned {
-			f.Stage, f.Backfill = Created, 0
+	for _, gen := range r.ActiveIndexes() {
+		if gen.Stage != Planned {
+			gen.Stage, gen.Backfill = Created, 0
 		}
 	}
-	f := r.Served
-	if f == nil {
+	gen := r.Served
+	if gen == nil {
 		return
 	}
-	stop := f.CleanStop
-	f.Resending, f.Adopt, f.CleanStop = true, false, nil
-	f.Resuming = stop != nil && id != "" && stop.Epoch == epoch(f.Definition.Pipeline)
-	if f.Resuming && stop.Delayed {
-		f.RequestPass(whyDelayed, source.Commit{})
+	stop := gen.CleanStop
+	gen.Resending, gen.Adopt, gen.CleanStop = true, false, nil
+	gen.Resuming = stop != nil && id != "" && stop.Epoch == epoch(gen.Definition.Pipeline)
+	if gen.Resuming && stop.Delayed {
+		gen.RequestReconciliation(whyDelayed, source.Commit{})
 	}
 }
 
-// ResumeWithoutResend ends the recovery from a broker restart, and marks the index as fully loaded.
-// No rows are resent: the index's consumer group starts at the new broker's first offset.
-func (f *Generation) ResumeWithoutResend() { f.Stage, f.Resending, f.Resuming = Sent, false, false }
-
-// ReconcileLostMessages recovers from a restart of the embedded broker, which loses all unread
-// messages. Instead of resending all rows, it requests a full comparison of the target with the
-// query. The target must therefore support reading documents back.
-func (f *Generation) ReconcileLostMessages() {
-	f.ResumeWithoutResend()
-	if f.Passes.Current != nil { // it may have passed the rows of the lost messages
-		f.Passes.Abort()
-	}
-	f.RequestPass(WhyRepair, source.Commit{})
-	f.Passes.Repair, f.Retried = true, time.Time{} // a pass skips the rejected documents
+// ResumeWithoutBackfill ends the recovery from a broker restart, and marks the index as fully
+// loaded. No rows are resent: the index's consumer group starts at the new broker's first offset.
+func (gen *Generation) ResumeWithoutBackfill() {
+	gen.Stage, gen.Resending, gen.Resuming = Sent, false, false
 }
 
-// RecordResendBackfill records the ID of the backfill that sends all rows to this index.
+// RequestRepairAfterMessageLoss recovers from a restart of the embedded broker, which loses all
+// unread messages. Instead of resending all rows, it requests a full comparison of the target with
+// the query. The target must therefore support reading documents back.
+func (gen *Generation) RequestRepairAfterMessageLoss() {
+	gen.ResumeWithoutBackfill()
+	if gen.Passes.Current != nil { // it may have passed the rows of the lost messages
+		gen.Passes.AbortCurrentRun()
+	}
+	gen.RequestReconciliation(WhyRepair, source.Commit{})
+	gen.Passes.Repair, gen.Retried = true, time.Time{} // a pass skips the rejected documents
+}
+
+// RecordBackfillStarted records the ID of the backfill that sends all rows to this index.
 //
 // A write-only target is also reconciled by backfills. After a broker restart, the new backfill
 // supersedes them, and is itself checked against the limit on mass deletes. So a running
 // reconciliation of that kind is dropped, and so are the deletes that the last one withheld.
-func (f *Generation) RecordResendBackfill(backfill uint64) {
-	f.Stage, f.Backfill, f.Resuming = Backfilling, backfill, false
-	if pass := f.Passes.Current; pass != nil && pass.Backfill != 0 {
-		f.Passes.Current = nil
+func (gen *Generation) RecordBackfillStarted(backfill uint64) {
+	gen.Stage, gen.Backfill, gen.Resuming = Backfilling, backfill, false
+	if pass := gen.Passes.Current; pass != nil && pass.Backfill != 0 {
+		gen.Passes.Current = nil
 	}
-	if pass := f.Passes.Last; pass != nil && pass.Backfill != 0 {
+	if pass := gen.Passes.Last; pass != nil && pass.Backfill != 0 {
 		pass.Held = 0
 	}
 }

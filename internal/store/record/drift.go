@@ -31,37 +31,38 @@ const (
 )
 
 // DriftedRecently reports whether unexplained stale documents (drift) were found recently.
-func (f *Generation) DriftedRecently(now time.Time) bool {
-	return !f.isDriftFreeSince(f.Drift.Found, now)
+func (gen *Generation) DriftedRecently(now time.Time) bool {
+	return !gen.hasStayedConsistentSince(gen.Drift.Found, now)
 }
 
-// RepairedDriftRecently reports whether unexplained stale documents (drift) were repaired recently.
-// If so, the store is reconciled more often, at the rate that its reconcile_share setting allows.
-// Only a successful repair counts, because reconciling more often would not help a document that
-// stays stale after its repair.
-func (f *Generation) RepairedDriftRecently(now time.Time) bool {
-	return !f.isDriftFreeSince(f.Drift.Repaired, now)
+// RepairedStaleDocsRecently reports whether unexplained stale documents (drift) were repaired
+// recently. If so, the store is reconciled more often, at the rate that its reconcile_share setting
+// allows. Only a successful repair counts, because reconciling more often would not help a document
+// that stays stale after its repair.
+func (gen *Generation) RepairedStaleDocsRecently(now time.Time) bool {
+	return !gen.hasStayedConsistentSince(gen.Drift.Repaired, now)
 }
 
-// isDriftFreeSince reports whether the index counts as healthy again after stale documents were
-// seen at driftAt: DriftFor has passed, and a reconciliation that began later has completed.
-func (f *Generation) isDriftFreeSince(driftAt, now time.Time) bool {
-	return driftAt.IsZero() || now.Sub(driftAt) >= DriftFor && f.Passes.Last != nil && f.Passes.Last.Began.After(driftAt)
+// hasStayedConsistentSince reports whether the index counts as healthy again after stale documents
+// were seen at driftAt: DriftFor has passed, and a reconciliation that began later has completed.
+func (gen *Generation) hasStayedConsistentSince(driftAt, now time.Time) bool {
+	return driftAt.IsZero() || now.Sub(driftAt) >= DriftFor && gen.Passes.Last != nil && gen.Passes.Last.Began.After(driftAt)
 }
 
-// BackgroundPassDue reports whether a background reconciliation of the live index should start.
-func (r *Record) BackgroundPassDue(now time.Time) bool {
-	f := r.Served
-	if r.Next != nil || f.Resending || f.Definition.Queue {
+// IsBackgroundReconciliationDue reports whether a background reconciliation of the live index
+// should start.
+func (r *Record) IsBackgroundReconciliationDue(now time.Time) bool {
+	gen := r.Served
+	if r.Next != nil || gen.Resending || gen.Definition.Queue {
 		return false
 	}
-	ended := f.Began()
-	if last := f.Passes.Last; last != nil {
+	ended := gen.LoadStartTime()
+	if last := gen.Passes.Last; last != nil {
 		ended = last.Ended
 	}
-	if f.RepairedDriftRecently(now) {
+	if gen.RepairedStaleDocsRecently(now) {
 		return now.Sub(ended) >= PassGap
 	}
-	clean := ended.Sub(cmp.Or(f.Drift.Found, f.Began()))
+	clean := ended.Sub(cmp.Or(gen.Drift.Found, gen.LoadStartTime()))
 	return now.Sub(ended) >= min(max(clean/4, minBackgroundGap), maxBackgroundGap)
 }

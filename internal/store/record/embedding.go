@@ -29,10 +29,10 @@ type Embedding struct {
 // DayOf returns the UTC date of t, such as "2026-11-21". Daily token limits apply per UTC date.
 func DayOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
-// applyEmbeddingEvent adds the tokens that a process has spent on embeddings, and stores the
+// recordEmbeddingUsage adds the tokens that a process has spent on embeddings, and stores the
 // fingerprint of each embedding model that is used for the first time. A duplicate event counts its
 // tokens twice, which only makes a daily limit stricter.
-func (r *Record) applyEmbeddingEvent(e *Embedding, now time.Time) {
+func (r *Record) recordEmbeddingUsage(e *Embedding, now time.Time) {
 	state := &r.Embedding
 	if len(e.Probes) > 0 {
 		maps.DeleteFunc(state.Probes, func(model string, _ []byte) bool { return e.Probes[model] == nil && !r.usesModel(model) })
@@ -49,8 +49,8 @@ func (r *Record) applyEmbeddingEvent(e *Embedding, now time.Time) {
 }
 
 func (r *Record) usesModel(model string) bool {
-	return slices.ContainsFunc(r.Generations(), func(f *Generation) bool {
-		return slices.ContainsFunc(f.Definition.Embeds, func(e Embed) bool { return e.Model == model })
+	return slices.ContainsFunc(r.ActiveIndexes(), func(gen *Generation) bool {
+		return slices.ContainsFunc(gen.Definition.Embeds, func(e Embed) bool { return e.Model == model })
 	})
 }
 
@@ -58,7 +58,7 @@ func (r *Record) usesModel(model string) bool {
 // if the reindex would overwrite that field in place. Applications would then search a mix of two
 // models' vectors. It returns "" if there is no such field.
 func (r *Record) FieldWithChangedModel(d *Definition) string {
-	newest := r.NewestGeneration()
+	newest := r.NewestIndex()
 	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {
 		return ""
 	}
@@ -82,9 +82,9 @@ type EmbedCounts struct {
 	Cut      uint64 `json:"cut"`      // embedded texts that were longer than max_bytes
 }
 
-// AddIncrease adds the growth of a process's counters between two reports. The counters restart
+// AddDelta adds the growth of a process's counters between two reports. The counters restart
 // from 0 at a reload.
-func (c *EmbedCounts) AddIncrease(before, now EmbedCounts) {
+func (c *EmbedCounts) AddDelta(before, now EmbedCounts) {
 	if now.Tokens < before.Tokens || now.Embedded < before.Embedded || now.Reused < before.Reused || now.Cut < before.Cut {
 		before = EmbedCounts{}
 	}

@@ -23,7 +23,7 @@ func TestEmbeddingModelChange_IsReportedOnlyIfItOverwritesLiveVectors(t *testing
 		var r record.Record
 		r.StartReindexIfNeeded(record.Definition{InPlace: c.inPlace, Embeds: []record.Embed{old}}, time.Now())
 		if c.probed {
-			r.Apply(&record.Event{Embedding: &record.Embedding{Probes: map[string][]byte{"old": {1}}}}, time.Now())
+			r.ApplyStoreEvent(&record.Event{Embedding: &record.Embedding{Probes: map[string][]byte{"old": {1}}}}, time.Now())
 		}
 		if got := r.FieldWithChangedModel(&record.Definition{InPlace: c.inPlace, Embeds: c.embeds}); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
@@ -33,8 +33,8 @@ func TestEmbeddingModelChange_IsReportedOnlyIfItOverwritesLiveVectors(t *testing
 
 func TestEmbeddingCounters_SurviveConfigReload(t *testing.T) {
 	var total record.EmbedCounts
-	total.AddIncrease(record.EmbedCounts{Tokens: 5}, record.EmbedCounts{Tokens: 9, Reused: 1})
-	total.AddIncrease(record.EmbedCounts{Tokens: 9, Reused: 1}, record.EmbedCounts{Tokens: 2, Reused: 3})
+	total.AddDelta(record.EmbedCounts{Tokens: 5}, record.EmbedCounts{Tokens: 9, Reused: 1})
+	total.AddDelta(record.EmbedCounts{Tokens: 9, Reused: 1}, record.EmbedCounts{Tokens: 2, Reused: 3})
 	if want := (record.EmbedCounts{Tokens: 6, Reused: 4}); total != want {
 		t.Errorf("got %+v, want %+v", total, want)
 	}

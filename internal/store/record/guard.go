@@ -17,17 +17,17 @@ const MinGuarded = 100
 // than minimum is exempt.
 func WouldDeleteMost(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
 
-// HoldError is the error of a store that waits for an operator to confirm a risky action, such as a
-// mass delete, with 'store adopt'.
-type HoldError struct{ *kafkasync.Fault }
+// NeedsApprovalError is the error of a store that waits for an operator to confirm a risky action,
+// such as a mass delete, with 'store adopt'.
+type NeedsApprovalError struct{ *kafkasync.Fault }
 
 // Unwrap returns the Fault.
-func (h HoldError) Unwrap() error { return h.Fault }
+func (h NeedsApprovalError) Unwrap() error { return h.Fault }
 
-// NewDeleteGuardError returns the delete guard's error. cause is a clause: "the query returns only
-// 3 documents".
-func NewDeleteGuardError(store, cause string) HoldError {
-	return HoldError{&kafkasync.Fault{
+// NewMassDeleteBlockedError returns the delete guard's error. cause is a clause: "the query returns
+// only 3 documents".
+func NewMassDeleteBlockedError(store, cause string) NeedsApprovalError {
+	return NeedsApprovalError{&kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  cause + ", which would delete more than half of the store; the documents are not deleted yet",
 		Risk:  "applications still find the documents that the query no longer returns",
@@ -53,32 +53,32 @@ func (g *DeleteGuard) Allows(n, left int64) bool {
 	return !WouldDeleteMost(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
 }
 
-// DeleteGuardBaselineAt returns the counts against which a scan that starts now checks its deletes.
+// MassDeleteCountersAt returns the counts against which a scan that starts now checks its deletes.
 // documents is the target's current size. The counts restart after 24 hours, unless deletes are
 // waiting for an operator's confirmation.
-func (p *Passes) DeleteGuardBaselineAt(now time.Time, documents int64) DeleteGuard {
+func (p *ReconciliationState) MassDeleteCountersAt(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
-	if now.Sub(g.Since) >= 24*time.Hour && p.WithheldDeletes() == 0 {
+	if now.Sub(g.Since) >= 24*time.Hour && p.DeletesAwaitingApproval() == 0 {
 		g = DeleteGuard{Since: now}
 	}
 	g.Peak = max(g.Peak, documents)
 	return g
 }
 
-// ApproveWithheldDeletes records an operator's consent to the deletes from the live index that the
-// safety limit on mass deletes has blocked.
-func (r *Record) ApproveWithheldDeletes(now time.Time) {
+// ApproveBlockedMassDelete records an operator's consent to the deletes from the live index that
+// the safety limit on mass deletes has blocked.
+func (r *Record) ApproveBlockedMassDelete(now time.Time) {
 	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // its sweep is waiting
 		r.Rows = p.Last.Checked
-		p.resetDeleteGuard(now)
+		p.resetMassDeleteCounters(now)
 	} else {
 		r.StartVerification(true, now) // the hold is lifted when the verification ends
 	}
 }
 
-// resetDeleteGuard restarts the 24-hour count for the safety limit on mass deletes, and forgets the
-// deletes that the limit has blocked.
-func (p *Passes) resetDeleteGuard(now time.Time) {
+// resetMassDeleteCounters restarts the 24-hour count for the safety limit on mass deletes, and
+// forgets the deletes that the limit has blocked.
+func (p *ReconciliationState) resetMassDeleteCounters(now time.Time) {
 	p.Guard = DeleteGuard{Since: now}
 	for _, one := range []*Pass{p.Last, p.Current} {
 		if one != nil {

@@ -6,10 +6,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Passes tracks the reconciliation of an index. One reconciliation (a pass) scans the table, and
-// writes or deletes the documents that differ from the query. Only the live index is reconciled, so
-// a request for an index that is still loading waits until it goes live.
-type Passes struct {
+// ReconciliationState tracks the reconciliation of an index. One reconciliation (a pass) scans the
+// table, and writes or deletes the documents that differ from the query. Only the live index is
+// reconciled, so a request for an index that is still loading waits until it goes live.
+type ReconciliationState struct {
 	// Regular is why the index needs continuous reconciliation passes; "" if it needs only
 	// requested passes.
 	Regular string `json:"regular,omitempty"`
@@ -82,8 +82,8 @@ type PassProgress struct {
 	Work time.Duration `json:"work,omitempty"`
 }
 
-// PassEvent tells the leader that a reconciliation has started, made progress or ended.
-type PassEvent struct {
+// ReconciliationEvent tells the leader that a reconciliation has started, made progress or ended.
+type ReconciliationEvent struct {
 	ID int `json:"id"`
 	// Documents is the number of documents in the target when the reconciliation starts.
 	Documents int64         `json:"documents,omitempty"`
@@ -107,37 +107,38 @@ const (
 	DefaultShare = 0.05
 )
 
-// RequestPass requests a full comparison of the index with the query. The comparison starts after
-// this call, and only once the source transaction commit is visible to queries. commit may be zero.
-// All requests that arrive before the comparison starts are merged into one.
-func (f *Generation) RequestPass(why string, commit source.Commit) {
-	if f.Definition.Queue { // its consumers load the rows
+// RequestReconciliation requests a full comparison of the index with the query. The comparison
+// starts after this call, and only once the source transaction commit is visible to queries. commit
+// may be zero. All requests that arrive before the comparison starts are merged into one.
+func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
+	if gen.Definition.Queue { // its consumers load the rows
 		return
 	}
-	if current := f.Passes.Current; current != nil && current.IsBackground() { // it could take hours
-		f.Passes.Abort()
+	if current := gen.Passes.Current; current != nil && current.IsBackgroundCheck() { // it could take hours
+		gen.Passes.AbortCurrentRun()
 	}
-	if f.Passes.Requested != nil && commit.Pos == "" && commit.Xid == 0 {
+	if gen.Passes.Requested != nil && commit.Pos == "" && commit.Xid == 0 {
 		return
 	}
-	f.Passes.Requested = &Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
+	gen.Passes.Requested = &Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
 }
 
-// IsBackground reports whether the pass runs only as a routine check for stale documents (drift).
-func (p *Pass) IsBackground() bool { return p.Why == "" }
+// IsBackgroundCheck reports whether the pass runs only as a routine check for stale documents
+// (drift).
+func (p *Pass) IsBackgroundCheck() bool { return p.Why == "" }
 
-// Abort ends the running reconciliation without a result. The next reconciliation gets the same ID.
-// If the aborted one had been requested, that request becomes pending again.
-func (p *Passes) Abort() {
-	if p.Requested == nil && !p.Current.IsBackground() {
+// AbortCurrentRun ends the running reconciliation without a result. The next reconciliation gets
+// the same ID. If the aborted one had been requested, that request becomes pending again.
+func (p *ReconciliationState) AbortCurrentRun() {
+	if p.Requested == nil && !p.Current.IsBackgroundCheck() {
 		p.Requested = &p.Current.Request
 	}
 	p.Current = nil
 }
 
-// ReasonForPendingPass returns the reason for the requested reconciliation that is running or
+// PendingReason returns the reason for the requested reconciliation that is running or
 // waiting to start; "" if there is none.
-func (p *Passes) ReasonForPendingPass() string {
+func (p *ReconciliationState) PendingReason() string {
 	switch {
 	case p.Requested != nil:
 		return p.Requested.Why
@@ -147,24 +148,24 @@ func (p *Passes) ReasonForPendingPass() string {
 	return ""
 }
 
-// Due reports whether a reconciliation should start now. While the safety limit on mass deletes is
-// blocking deletes, reconciliation repeats, because the missing rows may come back.
-func (p *Passes) Due(now time.Time) bool {
-	wanted := p.Requested != nil || p.Regular != "" || p.WithheldDeletes() > 0
+// IsRunDue reports whether a reconciliation should start now. While the safety limit on mass
+// deletes is blocking deletes, reconciliation repeats, because the missing rows may come back.
+func (p *ReconciliationState) IsRunDue(now time.Time) bool {
+	wanted := p.Requested != nil || p.Regular != "" || p.DeletesAwaitingApproval() > 0
 	return wanted && p.Current == nil && (p.Last == nil || p.Repair || now.Sub(p.Last.Ended) >= PassGap)
 }
 
-// NextID returns the ID of the running reconciliation, or of the next one if none is running.
-func (p *Passes) NextID() int {
+// NextRunID returns the ID of the running reconciliation, or of the next one if none is running.
+func (p *ReconciliationState) NextRunID() int {
 	if p.Last == nil {
 		return 1
 	}
 	return p.Last.ID + 1
 }
 
-// WithheldDeletes returns how many documents reconciliation has not deleted, because the safety
-// limit on mass deletes requires an operator's confirmation.
-func (p *Passes) WithheldDeletes() (n int64) {
+// DeletesAwaitingApproval returns how many documents reconciliation has not deleted, because the
+// safety limit on mass deletes requires an operator's confirmation.
+func (p *ReconciliationState) DeletesAwaitingApproval() (n int64) {
 	for _, one := range []*Pass{p.Last, p.Current} {
 		if one != nil {
 			n = max(n, one.Held)
@@ -178,18 +179,20 @@ func (p *Passes) WithheldDeletes() (n int64) {
 // are purged. If the table was emptied by mistake, the purge would delete everything. So the purge
 // waits until the backfill's row count is known, and until an operator has confirmed any mass
 // delete.
-func (p *Passes) BlocksStaleDocumentPurge() bool { return p.Current != nil || p.WithheldDeletes() > 0 }
+func (p *ReconciliationState) BlocksStaleDocumentPurge() bool {
+	return p.Current != nil || p.DeletesAwaitingApproval() > 0
+}
 
 // Apply records that a reconciliation has started, made progress or ended. It ignores a duplicate
 // event, and an event of any reconciliation but the current one.
-func (p *Passes) Apply(e *PassEvent, now time.Time) {
+func (p *ReconciliationState) Apply(e *ReconciliationEvent, now time.Time) {
 	switch {
-	case e.ID != p.NextID():
+	case e.ID != p.NextRunID():
 	case e.Progress == nil && p.Current == nil:
-		p.start(e, now)
+		p.startRun(e, now)
 	case e.Progress == nil, p.Current == nil, !e.Began.IsZero() && !e.Began.Equal(p.Current.Began):
 	case e.Aborted:
-		p.Abort()
+		p.AbortCurrentRun()
 	default:
 		p.Guard.Deleted += max(0, e.Progress.Deleted-p.Current.Deleted)
 		pass := *p.Current
@@ -204,12 +207,12 @@ func (p *Passes) Apply(e *PassEvent, now time.Time) {
 	}
 }
 
-func (p *Passes) start(e *PassEvent, now time.Time) {
+func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 	pass := &Pass{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
 	if p.Requested != nil {
 		pass.Request, pass.Rewrite = *p.Requested, true
-	} else if p.Regular == "" && p.WithheldDeletes() > 0 {
+	} else if p.Regular == "" && p.DeletesAwaitingApproval() > 0 {
 		pass.Why = "the delete guard is withholding deletes"
 	}
-	p.Current, p.Requested, p.Guard = pass, nil, p.DeleteGuardBaselineAt(now, e.Documents)
+	p.Current, p.Requested, p.Guard = pass, nil, p.MassDeleteCountersAt(now, e.Documents)
 }

@@ -127,8 +127,8 @@ type Generation struct {
 	// reported them, and always nil if Definition.InPlace is set.
 	Fields []string `json:"fields,omitempty"`
 
-	Passes Passes `json:"passes,omitzero"`
-	Drift  Drift  `json:"drift,omitzero"`
+	Passes ReconciliationState `json:"passes,omitzero"`
+	Drift  Drift               `json:"drift,omitzero"`
 	// LoadWork is the time that the process in charge (see Answer.InCharge) spent on first loading
 	// this index. It serves as an estimate of how long a reconciliation takes.
 	LoadWork time.Duration `json:"load_work,omitempty"`
@@ -140,8 +140,8 @@ type Generation struct {
 	// seen to use for finding the documents that a changed row affects; "" if there is none.
 	Followed string `json:"followed,omitempty"`
 	// Identity is the value of Trace.Identity, a fingerprint of the query's table definitions, at
-	// the last MarkDependenciesTracked. It is "" until a store process has reported one. A leader
-	// of an earlier release drops this field when it saves the store's state.
+	// the last MarkPipelineTracksQueryTables. It is "" until a store process has reported one. A
+	// leader of an earlier release drops this field when it saves the store's state.
 	Identity string `json:"identity,omitempty"`
 }
 
@@ -150,23 +150,23 @@ type Generation struct {
 // enum value, so it must never be reworded.
 const Ordered = "an operator has ordered it"
 
-// Lost reports whether the index has lost documents or changes, and so must be rebuilt.
-func (f *Generation) Lost() bool { return f.Outdated != "" && f.Outdated != Ordered }
+// HasLostData reports whether the index has lost documents or changes, and so must be rebuilt.
+func (gen *Generation) HasLostData() bool { return gen.Outdated != "" && gen.Outdated != Ordered }
 
-// Began returns the generation's start time, which its name encodes.
-func (f *Generation) Began() time.Time {
-	at, _ := time.Parse(nameLayout, f.Name) // StartReindexIfNeeded generated the name
+// LoadStartTime returns the generation's start time, which its name encodes.
+func (gen *Generation) LoadStartTime() time.Time {
+	at, _ := time.Parse(nameLayout, gen.Name) // StartReindexIfNeeded generated the name
 	return at
 }
 
-// ReplaceableAt returns the earliest time at which this index may be rebuilt after it has lost
-// data. The delay doubles with each consecutive loss. Otherwise a target that keeps losing its
+// EarliestReindexTime returns the earliest time at which this index may be rebuilt after it has
+// lost data. The delay doubles with each consecutive loss. Otherwise a target that keeps losing its
 // documents, such as a cache that the application flushes, would cause constant backfills.
-func (f *Generation) ReplaceableAt() time.Time {
-	if f.Losses == 0 {
+func (gen *Generation) EarliestReindexTime() time.Time {
+	if gen.Losses == 0 {
 		return time.Time{}
 	}
-	return f.Began().Add(15 * time.Second << min(f.Losses-1, 7)) // up to half an hour
+	return gen.LoadStartTime().Add(15 * time.Second << min(gen.Losses-1, 7)) // up to half an hour
 }
 
 // Refusal describes a rejected document: one that cannot be built from its row, or that the target
@@ -180,19 +180,19 @@ type Refusal struct {
 // cause is the query or the mapping rather than individual rows.
 const MaxRefused = 100
 
-// Generations returns the live index generation and the one that is loading, if they exist, oldest
-// first.
-func (r *Record) Generations() (all []*Generation) {
-	for _, f := range []*Generation{r.Served, r.Next} {
-		if f != nil {
-			all = append(all, f)
+// ActiveIndexes returns the live index generation and the one that is loading, if they exist,
+// oldest first.
+func (r *Record) ActiveIndexes() (all []*Generation) {
+	for _, gen := range []*Generation{r.Served, r.Next} {
+		if gen != nil {
+			all = append(all, gen)
 		}
 	}
 	return all
 }
 
-// NewestGeneration returns the generation that started last, or nil.
-func (r *Record) NewestGeneration() *Generation {
+// NewestIndex returns the generation that started last, or nil.
+func (r *Record) NewestIndex() *Generation {
 	if r.Next != nil {
 		return r.Next
 	}
@@ -201,9 +201,9 @@ func (r *Record) NewestGeneration() *Generation {
 
 // Generation returns the active generation with the given name, or nil.
 func (r *Record) Generation(name string) *Generation {
-	for _, f := range r.Generations() {
-		if f.Name == name {
-			return f
+	for _, gen := range r.ActiveIndexes() {
+		if gen.Name == name {
+			return gen
 		}
 	}
 	return nil
@@ -227,7 +227,7 @@ func IsStoreGroup(group, cluster, store string) bool {
 // definition and is intact. Every reindex starts here.
 func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 	next := &Generation{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
-	if newest := r.NewestGeneration(); newest != nil {
+	if newest := r.NewestIndex(); newest != nil {
 		switch {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
@@ -236,9 +236,9 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 			// consent to a mass delete. If it builds a separate index, a much smaller result still
 			// needs confirmation before it replaces the live index.
 			next.Why, next.Adopt = Ordered, d.InPlace
-		case newest.Lost() && !now.Before(newest.ReplaceableAt()):
+		case newest.HasLostData() && !now.Before(newest.EarliestReindexTime()):
 			next.Why = newest.Outdated
-			if now.Sub(newest.Began()) < time.Hour {
+			if now.Sub(newest.LoadStartTime()) < time.Hour {
 				next.Losses = newest.Losses + 1
 			}
 		default:
@@ -246,7 +246,7 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 		}
 		// Two generations may start within one second, and a new leader's clock may be behind.
 		if next.Name <= newest.Name {
-			next.Name = newest.Began().Add(time.Second).Format(nameLayout)
+			next.Name = newest.LoadStartTime().Add(time.Second).Format(nameLayout)
 		}
 	}
 	if r.Adopted == d.Hash && d.Hash != "" {
@@ -262,64 +262,64 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 
 const nameLayout = "20060102-150405"
 
-// scheduleGenerationDeletion adds a generation to those that await deletion. f may be nil.
-func (r *Record) scheduleGenerationDeletion(f *Generation) {
+// scheduleGenerationDeletion adds a generation to those that await deletion. gen may be nil.
+func (r *Record) scheduleGenerationDeletion(gen *Generation) {
 	const maxRetired = 20 // more means that deletion always fails, as without the privilege
-	if f == nil {
+	if gen == nil {
 		return
 	}
-	r.Retired = append(r.Retired, f.Name)
+	r.Retired = append(r.Retired, gen.Name)
 	r.Retired = r.Retired[max(0, len(r.Retired)-maxRetired):]
 }
 
-// Apply updates the store's state with an event that a store process has reported. If the event is
-// about an index that a reindex has since replaced, only Event.Removed and Event.Embedding take
-// effect.
-func (r *Record) Apply(e *Event, now time.Time) {
+// ApplyStoreEvent updates the store's state with an event that a store process has reported. If the
+// event is about an index that a reindex has since replaced, only Event.Removed and Event.Embedding
+// take effect.
+func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.Removed {
 		r.Retired = slices.DeleteFunc(r.Retired, func(name string) bool { return name == e.Generation })
 	}
 	if e.Embedding != nil {
-		r.applyEmbeddingEvent(e.Embedding, now)
+		r.recordEmbeddingUsage(e.Embedding, now)
 	}
-	f := r.Generation(e.Generation)
-	if f == nil {
+	gen := r.Generation(e.Generation)
+	if gen == nil {
 		return
 	}
-	if e.Created && f.Stage == Planned {
-		f.Stage, f.Marked = Created, now
+	if e.Created && gen.Stage == Planned {
+		gen.Stage, gen.Marked = Created, now
 	}
-	f.Outdated = cmp.Or(f.Outdated, e.Outdated)
-	if e.Mark > f.Mark {
-		f.Mark, f.Marked = e.Mark, now
+	gen.Outdated = cmp.Or(gen.Outdated, e.Outdated)
+	if e.Mark > gen.Mark {
+		gen.Mark, gen.Marked = e.Mark, now
 	}
-	f.Sweep, f.Swept = max(f.Sweep, e.Sweep), max(f.Swept, e.Swept)
-	f.Resending = f.Resending && (e.Swept == 0 || f.Stage != Sent)
-	f.applyRejections(e, now)
+	gen.Sweep, gen.Swept = max(gen.Sweep, e.Sweep), max(gen.Swept, e.Swept)
+	gen.Resending = gen.Resending && (e.Swept == 0 || gen.Stage != Sent)
+	gen.updateRejectedDocuments(e, now)
 	if e.Fields != nil {
-		f.Fields = e.Fields
+		gen.Fields = e.Fields
 	}
-	if e.TakeOver != "" && f == r.Served && r.Next != nil && r.Next.Definition.Hash == e.TakeOver {
-		f.Definition.Query = r.Next.Definition.Query
+	if e.TakeOver != "" && gen == r.Served && r.Next != nil && r.Next.Definition.Hash == e.TakeOver {
+		gen.Definition.Query = r.Next.Definition.Query
 	}
 	if e.Trace != nil {
-		f.Trace = e.Trace
+		gen.Trace = e.Trace
 	}
 	if e.Regular != nil {
-		f.Passes.Regular = *e.Regular
+		gen.Passes.Regular = *e.Regular
 	}
 	if e.Pass != nil {
-		f.Passes.Apply(e.Pass, now)
+		gen.Passes.Apply(e.Pass, now)
 	}
-	if e.Drift != nil && e.Drift.Documents > f.Drift.Documents {
-		f.Drift = *e.Drift
+	if e.Drift != nil && e.Drift.Documents > gen.Drift.Documents {
+		gen.Drift = *e.Drift
 	}
 	if e.RequestPass != "" {
-		f.RequestPass(e.RequestPass, source.Commit{})
+		gen.RequestReconciliation(e.RequestPass, source.Commit{})
 	}
-	if e.Served && f == r.Next {
+	if e.Served && gen == r.Next {
 		r.scheduleGenerationDeletion(r.Served)
-		r.Served, r.Next, f.LoadWork = f, nil, e.LoadWork
+		r.Served, r.Next, gen.LoadWork = gen, nil, e.LoadWork
 		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old generation
 			r.Verification = &Verification{ID: v.ID}
 		}
@@ -327,25 +327,25 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	if v := r.Verification; v != nil && e.Verified != nil && e.Verified.ID == v.ID && v.IsRunning() {
 		v.Counts, v.Ended = e.Verified.Counts, now
 		if v.Repair && !v.Automatic {
-			f.Passes.resetDeleteGuard(now)
+			gen.Passes.resetMassDeleteCounters(now)
 		}
 	}
 }
 
-func (f *Generation) applyRejections(e *Event, now time.Time) {
-	f.Refused = slices.DeleteFunc(f.Refused, func(r Refusal) bool { return slices.Contains(e.Accepted, r.ID) })
-	if e.Retried || len(f.Refused) == 0 && len(e.Refused) > 0 {
-		f.Retried = now
+func (gen *Generation) updateRejectedDocuments(e *Event, now time.Time) {
+	gen.Refused = slices.DeleteFunc(gen.Refused, func(r Refusal) bool { return slices.Contains(e.Accepted, r.ID) })
+	if e.Retried || len(gen.Refused) == 0 && len(e.Refused) > 0 {
+		gen.Retried = now
 	}
 	for _, one := range e.Refused {
-		switch at := slices.IndexFunc(f.Refused, func(r Refusal) bool { return r.ID == one.ID }); {
+		switch at := slices.IndexFunc(gen.Refused, func(r Refusal) bool { return r.ID == one.ID }); {
 		case at >= 0:
-			f.Refused[at] = one
-		case len(f.Refused) < MaxRefused:
-			f.Refused = append(f.Refused, one)
+			gen.Refused[at] = one
+		case len(gen.Refused) < MaxRefused:
+			gen.Refused = append(gen.Refused, one)
 		default:
-			f.MoreRefused = true
+			gen.MoreRefused = true
 		}
 	}
-	f.MoreRefused = f.MoreRefused || e.MoreRefused
+	gen.MoreRefused = gen.MoreRefused || e.MoreRefused
 }

@@ -20,16 +20,16 @@ var (
 func servedRecord(d record.Definition) *record.Record {
 	r := &record.Record{}
 	r.StartReindexIfNeeded(d, noon)
-	r.Apply(&record.Event{Generation: r.Next.Name, Served: true}, noon)
+	r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Served: true}, noon)
 	return r
 }
 
 func describeGenerations(r *record.Record) string {
-	name := func(f *record.Generation) string {
-		if f == nil {
+	name := func(gen *record.Generation) string {
+		if gen == nil {
 			return "none"
 		}
-		return f.Name[len("20261121-"):] + " " + f.Definition.Hash
+		return gen.Name[len("20261121-"):] + " " + gen.Definition.Hash
 	}
 	return fmt.Sprintf("served %s, next %s, %d former", name(r.Served), name(r.Next), len(r.Retired))
 }
@@ -48,15 +48,15 @@ func TestReindex_StartsOnlyWhenNeeded(t *testing.T) {
 		"in place of the served one":    {func(r *record.Record) { r.StartReindexIfNeeded(inPlace, later) }, "served none, next 130000 two, 1 former"},
 		"after a loss, once": {func(r *record.Record) {
 			for range 2 {
-				r.Apply(&record.Event{Generation: r.Served.Name, Outdated: "lost"}, later)
+				r.ApplyStoreEvent(&record.Event{Generation: r.Served.Name, Outdated: "lost"}, later)
 				r.StartReindexIfNeeded(one, later)
 			}
 		}, "served 120000 one, next 130000 one, 0 former"},
 		"not for the loss of a fill that was replaced": {func(r *record.Record) {
 			former := r.Served.Name
 			r.StartReindexIfNeeded(two, later)
-			r.Apply(&record.Event{Generation: r.Next.Name, Served: true}, later)
-			r.Apply(&record.Event{Generation: former, Outdated: "lost", Served: true, Removed: true}, later)
+			r.ApplyStoreEvent(&record.Event{Generation: r.Next.Name, Served: true}, later)
+			r.ApplyStoreEvent(&record.Event{Generation: former, Outdated: "lost", Served: true, Removed: true}, later)
 			r.StartReindexIfNeeded(two, later)
 		}, "served 130000 two, next none, 0 former"},
 	} {
@@ -71,9 +71,9 @@ func TestReindex_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 	r, now := servedRecord(one), noon.Add(24*time.Hour)
 	var pauses []time.Duration
 	for range 10 {
-		lost, at := r.NewestGeneration(), now
-		r.Apply(&record.Event{Generation: lost.Name, Outdated: "flushed"}, now)
-		for r.StartReindexIfNeeded(one, now); r.NewestGeneration() == lost; r.StartReindexIfNeeded(one, now) {
+		lost, at := r.NewestIndex(), now
+		r.ApplyStoreEvent(&record.Event{Generation: lost.Name, Outdated: "flushed"}, now)
+		for r.StartReindexIfNeeded(one, now); r.NewestIndex() == lost; r.StartReindexIfNeeded(one, now) {
 			now = now.Add(time.Second)
 		}
 		pauses = append(pauses, now.Sub(at))
@@ -90,59 +90,59 @@ func TestReindex_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 
 func TestApplyEvent_OlderEventDoesNotUndoProgress(t *testing.T) {
 	r := servedRecord(one)
-	f := r.Served
-	f.Stage = record.Sent
-	r.Apply(&record.Event{Generation: f.Name, Mark: 5, Sweep: 70, Swept: 60}, noon)
-	r.Apply(&record.Event{Generation: f.Name, Created: true, Mark: 4, Sweep: 50, Swept: 50}, noon.Add(time.Hour))
-	if f.Stage != record.Sent || f.Mark != 5 || !f.Marked.Equal(noon) || f.Sweep != 70 || f.Swept != 60 {
-		t.Errorf("got %+v, want what the first event has said", f)
+	gen := r.Served
+	gen.Stage = record.Sent
+	r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Mark: 5, Sweep: 70, Swept: 60}, noon)
+	r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Created: true, Mark: 4, Sweep: 50, Swept: 50}, noon.Add(time.Hour))
+	if gen.Stage != record.Sent || gen.Mark != 5 || !gen.Marked.Equal(noon) || gen.Sweep != 70 || gen.Swept != 60 {
+		t.Errorf("got %+v, want what the first event has said", gen)
 	}
 }
 
 func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
 	r := servedRecord(one)
-	f := r.Served
+	gen := r.Served
 	applyRejections := func(from, to int, why string) {
 		for id := from; id < to; id++ {
-			r.Apply(&record.Event{Generation: f.Name, Refused: []record.Refusal{{ID: strconv.Itoa(id), Why: why}}}, noon)
+			r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Refused: []record.Refusal{{ID: strconv.Itoa(id), Why: why}}}, noon)
 		}
 	}
 	applyRejections(0, 2, "old")
 	applyRejections(1, 3, "new")
-	r.Apply(&record.Event{Generation: f.Name, Accepted: []string{"0", "9"}}, noon)
-	if want := []record.Refusal{{ID: "1", Why: "new"}, {ID: "2", Why: "new"}}; !slices.Equal(f.Refused, want) || f.MoreRefused {
-		t.Errorf("got %v, want %v", f.Refused, want)
+	r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Accepted: []string{"0", "9"}}, noon)
+	if want := []record.Refusal{{ID: "1", Why: "new"}, {ID: "2", Why: "new"}}; !slices.Equal(gen.Refused, want) || gen.MoreRefused {
+		t.Errorf("got %v, want %v", gen.Refused, want)
 	}
 	applyRejections(1, 2+record.MaxRefused, "new")
-	r.Apply(&record.Event{Generation: f.Name, Accepted: []string{"1"}}, noon)
-	if len(f.Refused) != record.MaxRefused-1 || !f.MoreRefused {
-		t.Errorf("got %d and more: %t, want that the one which found no room is not forgotten", len(f.Refused), f.MoreRefused)
+	r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Accepted: []string{"1"}}, noon)
+	if len(gen.Refused) != record.MaxRefused-1 || !gen.MoreRefused {
+		t.Errorf("got %d and more: %t, want that the one which found no room is not forgotten", len(gen.Refused), gen.MoreRefused)
 	}
 }
 
-func TestVerifyIfDue_RunsWeekly(t *testing.T) {
+func TestAutomaticIndexVerification_StartsOnceAWeek(t *testing.T) {
 	const day = 24 * time.Hour
 	r := servedRecord(one)
-	if r.VerifyIfDue(noon.Add(6 * day)); r.Verification != nil {
+	if r.StartIndexVerificationIfDue(noon.Add(6 * day)); r.Verification != nil {
 		t.Fatalf("got %+v after six days, want none", r.Verification)
 	}
-	r.VerifyIfDue(noon.Add(7 * day))
+	r.StartIndexVerificationIfDue(noon.Add(7 * day))
 	if v := r.Verification; !v.IsRunning() || !v.Automatic || !v.Repair {
 		t.Fatalf("got %+v, want one that repairs", v)
 	}
 	end := func(id int) {
-		r.Apply(&record.Event{Generation: r.Served.Name, Verified: &record.Verification{ID: id, Counts: record.Counts{Missing: int64(id)}}}, noon.Add(8*day))
+		r.ApplyStoreEvent(&record.Event{Generation: r.Served.Name, Verified: &record.Verification{ID: id, Counts: record.Counts{Missing: int64(id)}}}, noon.Add(8*day))
 	}
 	requested := r.StartVerification(false, noon.Add(7*day)).ID
 	end(requested - 1)
 	end(requested)
-	if r.VerifyIfDue(noon.Add(14 * day)); r.Verification.IsRunning() || r.Verification.Missing != int64(requested) {
+	if r.StartIndexVerificationIfDue(noon.Add(14 * day)); r.Verification.IsRunning() || r.Verification.Missing != int64(requested) {
 		t.Errorf("got %+v, want the result of the ordered one, and no other within a week of it", r.Verification)
 	}
 }
 
 // The JSON is what the first release with stores wrote to the Raft log.
-func TestRecord_DecodesReleasedFormat(t *testing.T) {
+func TestStoreState_RoundTripsJSONWrittenByEarlierRelease(t *testing.T) {
 	const text = `{"served":{"name":"20261121-120000","definition":{"hash":"h","pipeline":"shop","table":"public.products","topic":"products","query":"SELECT 1",` +
 		`"booleans":["on"],"place":"redis products:","in_place":true},"why":"lost","stage":"sent","backfill":7,"adopt":true,"outdated":"ordered","losses":1,"mark":3,` +
 		`"marked":"2026-11-21T12:00:00Z","sweep":70,"swept":60,"refused":[{"id":"1","why":"no"}],"more_refused":true,"retried":"2026-11-21T12:00:00Z"},` +

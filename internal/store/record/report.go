@@ -12,7 +12,7 @@ import (
 const ReportEvery = time.Second
 
 // IdleReportEvery is how often a process reports an idle store whose status does not change.
-// Between two reports, the process's long poll keeps the store alive: see api.ListenStores.
+// Between two reports, the process's long poll keeps the store alive: see api.AllStoresLongPoll.
 const IdleReportEvery = 10 * time.Second
 
 // ProcessTimeout is how long a process may go without reporting before the leader considers it
@@ -44,7 +44,7 @@ type Report struct {
 	Shrinks bool `json:"shrinks,omitempty"`
 
 	// Held is set if LastError says that a risky action, such as a mass delete, is blocked until an
-	// operator confirms it (see HoldError).
+	// operator confirms it (see NeedsApprovalError).
 	Held bool `json:"held,omitempty"`
 	// Foreign is set if LastError says that the target belongs to another owner.
 	Foreign bool `json:"foreign,omitempty"`
@@ -117,11 +117,11 @@ type Event struct {
 
 	Trace *source.Trace `json:"trace,omitempty"` // the query's dependencies
 
-	Regular     *string       `json:"regular,omitempty"`      // the new value of Passes.Regular
-	RequestPass string        `json:"request_pass,omitempty"` // why the generation needs one more pass
-	Pass        *PassEvent    `json:"pass,omitempty"`
-	Drift       *Drift        `json:"drift,omitempty"`
-	LoadWork    time.Duration `json:"load_work,omitempty"` // with Served: see Generation.LoadWork
+	Regular     *string              `json:"regular,omitempty"`      // the new value of Passes.Regular
+	RequestPass string               `json:"request_pass,omitempty"` // why the generation needs one more pass
+	Pass        *ReconciliationEvent `json:"pass,omitempty"`
+	Drift       *Drift               `json:"drift,omitempty"`
+	LoadWork    time.Duration        `json:"load_work,omitempty"` // with Served: see Generation.LoadWork
 
 	Embedding *Embedding `json:"embedding,omitempty"` // new probes, and tokens to add
 }
@@ -173,8 +173,8 @@ type Answer struct {
 	// comparison of all documents with the query.
 	Background bool `json:"background,omitempty"`
 	// News is the revision number on which a process long-polls. The leader changes it whenever one
-	// of the fields Record, CatchUp, Drain and Analyze changes: see api.ListenStore. A leader of an
-	// earlier release leaves it 0.
+	// of the fields Record, CatchUp, Drain and Analyze changes: see api.StoreLongPoll. A leader of
+	// an earlier release leaves it 0.
 	News int64 `json:"news,omitempty"`
 	// Seq is the sequence number that Report.Number asked for; 0 while the pipeline is not
 	// streaming. All messages published so far have lower numbers. Any change that is committed
@@ -183,7 +183,7 @@ type Answer struct {
 }
 
 // Bulletin is the leader's response to a process's long poll for all of its stores
-// (api.ListenStores).
+// (api.AllStoresLongPoll).
 type Bulletin struct {
 	// News lists the stores whose state has changed since the process last heard from the leader,
 	// each with its new revision number (see Answer.News). The number is 0 if the leader has no
@@ -192,16 +192,16 @@ type Bulletin struct {
 	Positions map[string]source.Position `json:"positions"` // Answer.Position, by pipeline
 }
 
-// Idle reports whether the store does nothing but apply new changes, so that its processes may
-// report their status less often. A running background reconciliation still counts as idle, because
-// it can pause for hours.
-func (a *Answer) Idle() bool {
-	r, f := &a.Record, a.Record.Served
-	if f == nil || r.Next != nil || len(r.Retired) > 0 || r.Verification.IsRunning() {
+// IsStoreIdle reports whether the store does nothing but apply new changes, so that its processes
+// may report their status less often. A running background reconciliation still counts as idle,
+// because it can pause for hours.
+func (a *Answer) IsStoreIdle() bool {
+	r, gen := &a.Record, a.Record.Served
+	if gen == nil || r.Next != nil || len(r.Retired) > 0 || r.Verification.IsRunning() {
 		return false
 	}
-	p := &f.Passes
-	loaded := f.Stage == Sent && f.Sweep == f.Swept && !f.Resending && f.Outdated == "" && !f.MoreRefused
-	traced := f.Trace != nil && !f.HasUntrackedSchemaChange() && p.Regular == "" && !f.RepairedDriftRecently(a.Now)
-	return loaded && traced && p.Requested == nil && (p.Current == nil || p.Current.IsBackground())
+	p := &gen.Passes
+	loaded := gen.Stage == Sent && gen.Sweep == gen.Swept && !gen.Resending && gen.Outdated == "" && !gen.MoreRefused
+	traced := gen.Trace != nil && !gen.HasUnhandledSchemaChange() && p.Regular == "" && !gen.RepairedStaleDocsRecently(a.Now)
+	return loaded && traced && p.Requested == nil && (p.Current == nil || p.Current.IsBackgroundCheck())
 }

@@ -41,14 +41,15 @@ func (r *Record) StartVerification(repair bool, now time.Time) *Verification {
 // verifyInterval is the time between two automatic verifications.
 const verifyInterval = 7 * 24 * time.Hour
 
-// VerifyIfDue schedules a comparison of the live index with the query, once verifyInterval has
-// passed since the last one. The comparison finds changes for which no message was published. For
-// example, a wrong touches setting fails to republish a parent row when its child row changes.
-func (r *Record) VerifyIfDue(now time.Time) {
+// StartIndexVerificationIfDue schedules a comparison of the live index with the query, once
+// verifyInterval has passed since the last one. The comparison finds changes for which no message
+// was published. For example, a wrong touches setting fails to republish a parent row when its
+// child row changes.
+func (r *Record) StartIndexVerificationIfDue(now time.Time) {
 	if r.Served == nil || r.Next != nil || r.Verification.IsRunning() {
 		return
 	}
-	last := r.Served.Began()
+	last := r.Served.LoadStartTime()
 	if v := r.Verification; v != nil && v.Ended.After(last) {
 		last = v.Ended
 	}

@@ -43,22 +43,22 @@ local fill, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if fill == ARGV[1] and (owner or ''):sub(1, #fill) ~= fill then redis.call('HSET', KEYS[1], 'owner', ARGV[2]) end
 return 0`
 
-// owners implements store.Owners: it reads and sets which installation and store own the data, in
-// the Redis hash at key.
-type owners struct {
+// ownerRegistry implements store.Owners: it reads and sets which installation and store own the
+// data, in the Redis hash at key.
+type ownerRegistry struct {
 	target *target
 	key    string
 }
 
 // OwnerRegistry returns a store.Owners that records which kafkasync cluster and store own the data,
 // so that two stores do not overwrite each other. key is the Redis hash with the target's metadata.
-func (s *Server) OwnerRegistry(key string) store.Owners { return owners{s.target, key} }
+func (s *Server) OwnerRegistry(key string) store.Owners { return ownerRegistry{s.target, key} }
 
 // Claims implements store.Owners.
-func (o owners) Claims(ctx context.Context) ([]store.Claim, error) {
+func (o ownerRegistry) Claims(ctx context.Context) ([]store.Claim, error) {
 	fields, err := o.target.client.HMGet(ctx, o.key, "name", "owner").Result()
 	if err != nil || fields[0] == nil {
-		return nil, o.target.wrapWithFix("reading the owner of the keys in", err)
+		return nil, o.target.wrapWithRemedy("reading the owner of the keys in", err)
 	}
 	claim := store.Claim{Served: true}
 	claim.Generation, _ = fields[0].(string)
@@ -70,7 +70,7 @@ func (o owners) Claims(ctx context.Context) ([]store.Claim, error) {
 }
 
 // Claim implements store.Owners.
-func (o owners) Claim(ctx context.Context, generation string, owner store.Owner) error {
+func (o ownerRegistry) Claim(ctx context.Context, generation string, owner store.Owner) error {
 	err := o.target.client.Eval(ctx, claimScript, []string{o.key}, generation, FormatOwnerField(generation, owner)).Err()
-	return o.target.wrapWithFix("recording the owner of the keys in", err)
+	return o.target.wrapWithRemedy("recording the owner of the keys in", err)
 }

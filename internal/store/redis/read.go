@@ -29,7 +29,7 @@ func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string
 			hashes[id] = 0
 		default:
 			doc, _ := decodeValue(body)
-			hashes[id] = doc.StoredHash()
+			hashes[id] = doc.ContentHashForTarget()
 		}
 	})
 }
@@ -47,11 +47,11 @@ func (t *target) readValuesAndScores(ctx context.Context, ids []string, each fun
 		pipe := t.client.Pipeline()
 		bodies, scores := pipe.MGet(ctx, keys...), pipe.Do(ctx, members...)
 		if _, err := pipe.Exec(ctx); err != nil {
-			return t.wrapWithFix("reading documents from", err)
+			return t.wrapWithRemedy("reading documents from", err)
 		}
 		versions, err := scores.Slice()
 		if err != nil {
-			return t.wrapWithFix("reading document versions from", err)
+			return t.wrapWithRemedy("reading document versions from", err)
 		}
 		for i, id := range some {
 			var body []byte
@@ -74,11 +74,11 @@ func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageTok
 	}
 	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", versionToScore(belowVersion))).Result()
 	if err != nil || left == 0 { // the usual case after a generation: skip the scan
-		return nil, "", t.wrapWithFix("listing the documents in", err)
+		return nil, "", t.wrapWithRemedy("listing the documents in", err)
 	}
 	pairs, cursor, err := t.client.ZScan(ctx, t.versionsKey(), cursor, "", scanCount).Result()
 	if err != nil {
-		return nil, "", t.wrapWithFix("listing the documents in", err)
+		return nil, "", t.wrapWithRemedy("listing the documents in", err)
 	}
 	for pair := range slices.Chunk(pairs, 2) { // an ID and its score
 		if stored, err := strconv.ParseFloat(pair[1], 64); err != nil || stored < float64(versionToScore(belowVersion)) {
@@ -94,7 +94,7 @@ func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageTok
 // Count implements store.Reader.
 func (t *target) Count(ctx context.Context, _ string) (int64, error) {
 	n, err := t.client.ZCard(ctx, t.versionsKey()).Result()
-	return n, t.wrapWithFix("counting the documents in", err)
+	return n, t.wrapWithRemedy("counting the documents in", err)
 }
 
 // Get implements store.Getter. A version without a value means that another program has deleted

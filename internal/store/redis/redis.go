@@ -44,8 +44,9 @@ type Config struct {
 }
 
 const (
-	// reserved comes after Config.Prefix in the store's metadata keys: products:kafkasync:versions.
-	reserved = "kafkasync:"
+	// metadataKeyPrefix comes after Config.Prefix in the store's metadata keys:
+	// products:kafkasync:versions.
+	metadataKeyPrefix = "kafkasync:"
 	// connections is the pool size per store and process. Redis runs one script at a time, so more
 	// would not be faster.
 	connections = 4
@@ -77,7 +78,7 @@ func New(cfg Config) (store.Target, error) {
 	}
 	disableLogging()
 	t := &target{client: goredis.NewClient(options), prefix: cfg.Prefix}
-	return store.Target{Writer: t, Marker: t, Owners: owners{t, t.metadataHashKey()}, Reader: t}, nil
+	return store.Target{Writer: t, Marker: t, Owners: ownerRegistry{t, t.metadataHashKey()}, Reader: t}, nil
 }
 
 func clientOptions(cfg Config) (*goredis.Options, error) {
@@ -116,8 +117,8 @@ func (t *target) Close() error {
 	return nil
 }
 
-func (t *target) metadataHashKey() string { return t.prefix + reserved + "fill" }
-func (t *target) versionsKey() string     { return t.prefix + reserved + "versions" }
+func (t *target) metadataHashKey() string { return t.prefix + metadataKeyPrefix + "fill" }
+func (t *target) versionsKey() string     { return t.prefix + metadataKeyPrefix + "versions" }
 
 // TryWrite implements store.Writer. Redis accepts any document, so it checks the key, the
 // privileges, and that Redis does not evict documents.
@@ -127,7 +128,7 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	}
 	info, err := t.client.InfoMap(ctx).Result()
 	if err != nil {
-		return t.wrapWithFix("reading the settings of", err)
+		return t.wrapWithRemedy("reading the settings of", err)
 	}
 	if info["Cluster"]["cluster_enabled"] == "1" {
 		return t.clusterModeError(nil)
@@ -141,8 +142,8 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 				"or use a Redis server that does not evict keys",
 		}
 	}
-	keys := []string{t.prefix + reserved + "try", t.metadataHashKey(), t.versionsKey()}
-	return t.wrapWithFix("testing write access to", t.client.Eval(ctx, tryScript, keys).Err())
+	keys := []string{t.prefix + metadataKeyPrefix + "try", t.metadataHashKey(), t.versionsKey()}
+	return t.wrapWithRemedy("testing write access to", t.client.Eval(ctx, tryScript, keys).Err())
 }
 
 // evictsDocuments reports whether a maxmemory-policy evicts keys without a TTL. It lists the safe
@@ -153,15 +154,15 @@ func evictsDocuments(policy string) bool {
 }
 
 func rejectReservedID(id string) error {
-	if strings.HasPrefix(id, reserved) {
-		return fmt.Errorf("the document's id begins with %q, which is reserved for the store's version keys", reserved)
+	if strings.HasPrefix(id, metadataKeyPrefix) {
+		return fmt.Errorf("the document's id begins with %q, which is reserved for the store's version keys", metadataKeyPrefix)
 	}
 	return nil
 }
 
-// wrapWithFix wraps a client error with the operation and a suggested remedy for the operator. It
-// returns nil for nil.
-func (t *target) wrapWithFix(doing string, err error) error {
+// wrapWithRemedy wraps a client error with the operation and a suggested remedy for the operator.
+// It returns nil for nil.
+func (t *target) wrapWithRemedy(doing string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -42,7 +42,7 @@ func open(t *testing.T, cfg redis.Config) store.Target {
 // application's client.
 func newFilledTarget(t *testing.T) (store.Target, *devstack.Redis, *goredis.Client) {
 	t.Helper()
-	server := devtest.OwnRedis(t, devstack.RedisConfig{})
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
 	must(t, target.Marker.Create(t.Context(), generation, store.Owner{}))
 	return target, server, clientOf(t, server)
@@ -99,7 +99,7 @@ func TestWrite_StoresPlainJSONAndExpiresOnlyTombstones(t *testing.T) {
 	}
 }
 
-func TestDeleteOlder_IgnoresLaterWritesBelowDeletedVersion(t *testing.T) {
+func TestDeleteOlder_PreventsLateWritesFromRestoringOldVersions(t *testing.T) {
 	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("1", 2)))
 	must(t, target.Writer.DeleteOlder(t.Context(), generation, 10))
@@ -137,7 +137,7 @@ func TestReader_DetectsEditsByOtherProgramsAndKeepsTheirKeys(t *testing.T) {
 	}
 }
 
-func TestWatermark_DetectsRestoreOrFlush(t *testing.T) {
+func TestDataLossCheck_DetectsSnapshotRestoreOrFlushAll(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	must(t, target.Marker.CheckAndRaiseMark(ctx, generation, 0, 1))
@@ -161,7 +161,7 @@ func TestWatermark_DetectsRestoreOrFlush(t *testing.T) {
 	}
 }
 
-func TestWriteCounter_DetectsLossBetweenWatermarkUpdates(t *testing.T) {
+func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	restart := func() {
@@ -183,7 +183,7 @@ func TestWriteCounter_DetectsLossBetweenWatermarkUpdates(t *testing.T) {
 	must(t, target.Marker.CheckAndRaiseMark(ctx, generation+"0", 0, 0))
 }
 
-func TestTryWrite_ExplainsUnsuitableServer(t *testing.T) {
+func TestTrialWrite_ExplainsEvictingFullReadOnlyOrUnreachableRedis(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	try := func(settings ...any) error {
@@ -211,7 +211,7 @@ func TestTryWrite_ExplainsUnsuitableServer(t *testing.T) {
 }
 
 func TestTryWrite_RejectsRedisCluster(t *testing.T) {
-	server := devtest.OwnRedis(t, devstack.RedisConfig{Cluster: true})
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{Cluster: true})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
 	requireFix(t, target.Writer.TryWrite(t.Context(), store.Document{}), "use a Redis server without cluster mode")
 	requireFix(t, target.Marker.Create(t.Context(), generation, store.Owner{}), "use a Redis server without cluster mode")
@@ -220,7 +220,7 @@ func TestTryWrite_RejectsRedisCluster(t *testing.T) {
 }
 
 func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
-	server := devtest.OwnRedis(t, devstack.RedisConfig{})
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
 	client := clientOf(t, server)
 	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", "on", ">secret", "+select", "+info", "+eval", "~p:*").Err())
 	cfg := redis.Config{URL: "redis://sync@" + server.Addr() + "/3", Password: "secret", Prefix: "p:"}
@@ -248,7 +248,7 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 }
 
 func TestConnect_ExplainsWrongPasswordOrUnknownCA(t *testing.T) {
-	server := devtest.OwnRedis(t, devstack.RedisConfig{TLS: true, Options: []string{"--requirepass", "secret"}})
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{TLS: true, Options: []string{"--requirepass", "secret"}})
 	const login = "correct the store's password, or the user name"
 	for _, test := range []struct{ name, url, password, ca, fix string }{
 		{"a password", server.URL(), "secret", server.CA(), ""},

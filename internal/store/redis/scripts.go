@@ -129,31 +129,31 @@ func versionToScore(version int64) int64 { return version - 1<<53 }
 type writeCounter struct {
 	mu         sync.Mutex
 	generation string // the newest generation; its count may restart in an empty Redis
-	number     int64
+	highest    int64
 }
 
-// recordAndGetMax notes how many batches Redis says it has applied, and returns the highest such
-// count so far. Each initial load or reindex (generation) is tracked afresh, and the result for an
-// older one is 0.
-func (w *writeCounter) recordAndGetMax(generation string, count int64) int64 {
+// updateHighestWriteCount notes how many batches Redis says it has applied, and returns the highest
+// such count so far. Each initial load or reindex (generation) is tracked afresh, and the result
+// for an older one is 0.
+func (w *writeCounter) updateHighestWriteCount(generation string, count int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
 	case generation < w.generation:
 		return 0
 	case generation > w.generation:
-		w.generation, w.number = generation, 0
+		w.generation, w.highest = generation, 0
 	}
-	w.number = max(w.number, count)
-	return w.number
+	w.highest = max(w.highest, count)
+	return w.highest
 }
 
 // runScript runs a script that begins with generationPrelude, and returns its integer result.
 func (t *target) runScript(ctx context.Context, doing, script, generation string, keys []string, args ...any) (int64, error) {
 	keys = append([]string{t.metadataHashKey(), t.versionsKey()}, keys...)
-	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{generation}, args, []any{t.writeCounter.recordAndGetMax(generation, 0)})...).Result()
+	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{generation}, args, []any{t.writeCounter.updateHighestWriteCount(generation, 0)})...).Result()
 	if err != nil {
-		return 0, t.wrapWithFix(doing, err)
+		return 0, t.wrapWithRemedy(doing, err)
 	}
 	if n, ok := result.(int64); ok {
 		return n, nil
@@ -205,7 +205,7 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 		for n, size := 0, 0; len(docs) > 0 && n < maxDocuments && size < maxBytes; n, docs = n+1, docs[1:] {
 			doc := docs[0]
 			if err := rejectReservedID(doc.ID); err == nil {
-				keys = append(keys, t.prefix+doc.ID, t.prefix+reserved+"deleted:"+doc.ID)
+				keys = append(keys, t.prefix+doc.ID, t.prefix+metadataKeyPrefix+"deleted:"+doc.ID)
 				value, state := encodeValue(&doc), byte('-')
 				if doc.VectorState == store.VectorsPending {
 					state = 'p'
@@ -220,7 +220,7 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 		if err != nil {
 			return nil, err
 		}
-		t.writeCounter.recordAndGetMax(generation, number)
+		t.writeCounter.updateHighestWriteCount(generation, number)
 	}
 	return rejected, nil
 }
@@ -233,7 +233,7 @@ func (t *target) DeleteOlder(ctx context.Context, generation string, version int
 	for {
 		ids, err := t.client.ZRangeArgs(ctx, older).Result()
 		if err != nil {
-			return t.wrapWithFix(doing, err)
+			return t.wrapWithRemedy(doing, err)
 		}
 		var keys []string
 		args := []any{versionToScore(version)}

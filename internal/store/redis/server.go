@@ -32,6 +32,8 @@ func (s *Server) CheckUsable(ctx context.Context) error {
 	return s.target.TryWrite(ctx, store.Document{})
 }
 
-// WrapWithFix wraps a client error with a suggested remedy for the operator. doing is the
-// operation, and precedes "Redis at HOST" in the message. WrapWithFix returns nil for nil.
-func (s *Server) WrapWithFix(doing string, err error) error { return s.target.wrapWithFix(doing, err) }
+// WrapWithRemedy wraps a client error with a suggested remedy for the operator. doing is the
+// operation, and precedes "Redis at HOST" in the message. WrapWithRemedy returns nil for nil.
+func (s *Server) WrapWithRemedy(doing string, err error) error {
+	return s.target.wrapWithRemedy(doing, err)
+}

@@ -23,7 +23,7 @@ const (
 	refusedKey = `,"refused":true`
 )
 
-func (t *target) pendingVectorsKey() string { return t.prefix + reserved + "pending" }
+func (t *target) pendingVectorsKey() string { return t.prefix + metadataKeyPrefix + "pending" }
 
 // encodeValue returns what is stored for a document.
 func encodeValue(doc *store.Document) []byte {
@@ -32,7 +32,7 @@ func encodeValue(doc *store.Document) []byte {
 	}
 	length := len(doc.Body) - len("}")
 	value := doc.AppendVectors(append(slices.Clip(doc.Body[:length]), ','))
-	value = doc.AppendVectorSources(append(value, `"kafkasync":{"e":`...))
+	value = doc.AppendEmbeddedTextHashes(append(value, `"kafkasync":{"e":`...))
 	if doc.VectorState == store.VectorsRefused {
 		value = append(value, refusedKey...)
 	}
@@ -86,5 +86,5 @@ func (t *target) ListPending(ctx context.Context, _ string, limit int) (ids []st
 	if err == nil && total > 0 && limit > 0 {
 		ids, err = t.client.SRandMemberN(ctx, t.pendingVectorsKey(), int64(limit)).Result()
 	}
-	return ids, total, t.wrapWithFix("listing the pending vectors in", err)
+	return ids, total, t.wrapWithRemedy("listing the pending vectors in", err)
 }

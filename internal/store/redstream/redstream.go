@@ -55,11 +55,11 @@ type streams struct {
 	keys    []string // the KEYS of each script: the generation hash, then the streams
 	process string   // the hash field that counts this process's writes
 
-	// turn is a lock that lets this process run only one script at a time. It also guards the
+	// scriptLock is a lock that lets this process run only one script at a time. It also guards the
 	// fields below. Each write increments a counter in Redis, and a count that is too low reveals a
 	// lost write. With two concurrent writes, the second one's increment could hide the loss of the
 	// first.
-	turn       chan struct{}
+	scriptLock chan struct{}
 	generation string // the load for which the field writes counts
 	writes     int64  // the last write count that Redis returned
 }
@@ -71,7 +71,7 @@ func New(cfg Config) (store.Target, error) {
 		return store.Target{}, fmt.Errorf("the redstream target must set stream and consumers, and may have at most %d shards", MaxShards)
 	}
 	cfg.MaxLength = cmp.Or(cfg.MaxLength, defaultMaxLength)
-	s := &streams{cfg: cfg, prefix: "redstream:", process: "writes:" + rand.Text()[:10], turn: make(chan struct{}, 1)}
+	s := &streams{cfg: cfg, prefix: "redstream:", process: "writes:" + rand.Text()[:10], scriptLock: make(chan struct{}, 1)}
 	if cfg.Namespace != "" {
 		s.prefix = cfg.Namespace + ":" + s.prefix
 	}
@@ -122,5 +122,5 @@ func (s *streams) TryWrite(ctx context.Context, _ store.Document) error {
 
 // Close closes the connections.
 func (s *streams) Close() error {
-	return s.server.WrapWithFix("closing the connections to", s.server.Close())
+	return s.server.WrapWithRemedy("closing the connections to", s.server.Close())
 }

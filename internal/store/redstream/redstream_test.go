@@ -47,7 +47,7 @@ type streamFixture struct {
 
 func newStreamFixture(t *testing.T, cfg redstream.Config) *streamFixture {
 	t.Helper()
-	s := &streamFixture{t: t, cfg: cfg, server: devtest.OwnRedis(t, devstack.RedisConfig{})}
+	s := &streamFixture{t: t, cfg: cfg, server: devtest.StartDedicatedRedis(t, devstack.RedisConfig{})}
 	s.cfg.URL, s.cfg.Stream, s.cfg.Consumers = s.server.URL(), "products", []string{"indexer", "cacher"}
 	// By default, the client retries a command after a few seconds without a reply, and Redis
 	// rejects the second XADD of an id.
@@ -201,7 +201,7 @@ func TestWrite_FullStreamBlocksWithoutDuplicates(t *testing.T) {
 	s.requireEntries(products+"-2", "5")
 }
 
-func TestLossCheck_DetectsSingleLostWrite(t *testing.T) {
+func TestRedisCrash_LossOfSingleStreamEntryIsDetected(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
 	other := s.otherProcess()
 	must(t, s.write("1"))
@@ -224,7 +224,7 @@ func TestLossCheck_DetectsSingleLostWrite(t *testing.T) {
 	s.requireEntries(products, "1", "3", "4", "6")
 }
 
-func TestLossCheck_DetectsLossInNewProcess(t *testing.T) {
+func TestRedisDataLoss_IsDetectedByNewlyStartedProcess(t *testing.T) {
 	for name, lose := range map[string]func(*streamFixture){
 		"an old snapshot":  (*streamFixture).crash,
 		"a deleted stream": func(s *streamFixture) { s.runCommand("DEL", products+"-1") },
@@ -245,7 +245,7 @@ func TestLossCheck_DetectsLossInNewProcess(t *testing.T) {
 	}
 }
 
-func TestTrim_WarnsOfTruncatedTableAndOfRunningRubyTrimmer(t *testing.T) {
+func TestTrim_WarnsIfTableWasTruncatedOrRubyGemAlsoTrimsStream(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
 	must(t, s.write("1"))
 	must(t, s.Writer.DeleteOlder(t.Context(), generation, 9))

@@ -76,8 +76,8 @@ return redis.call('HINCRBY', KEYS[1], ARGV[2], 1)`
 // scripts, which report data loss if Redis has a lower one.
 func (s *streams) runScript(ctx context.Context, doing, script, generation string, args ...any) (int64, error) {
 	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
+	case s.scriptLock <- struct{}{}:
+		defer func() { <-s.scriptLock }()
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
@@ -87,7 +87,7 @@ func (s *streams) runScript(ctx context.Context, doing, script, generation strin
 	}
 	result, err := s.server.Eval(ctx, script, s.keys, append([]any{generation, s.process, least}, args...)...).Result()
 	if err != nil {
-		return 0, s.server.WrapWithFix(doing, err)
+		return 0, s.server.WrapWithRemedy(doing, err)
 	}
 	if n, ok := result.(int64); ok {
 		if n > 0 {
@@ -143,5 +143,5 @@ const truncateWarningFor = 24 * time.Hour
 // DeleteOlder implements store.Writer. No entry type can represent a truncate, so Trim warns the
 // operator instead.
 func (s *streams) DeleteOlder(ctx context.Context, _ string, _ int64) error {
-	return s.server.WrapWithFix("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncateWarningKey(), "", truncateWarningFor).Err())
+	return s.server.WrapWithRemedy("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncateWarningKey(), "", truncateWarningFor).Err())
 }

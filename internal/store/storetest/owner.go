@@ -10,9 +10,9 @@ import (
 
 // requireOwner checks the name and the owner of the index generation that
 // applications read.
-func (f generation) requireOwner(t *testing.T, name string, owner store.Owner) {
+func (gen generation) requireOwner(t *testing.T, name string, owner store.Owner) {
 	t.Helper()
-	claims, err := f.Owners.Claims(t.Context())
+	claims, err := gen.Owners.Claims(t.Context())
 	must(t, err)
 	served := slices.DeleteFunc(claims, func(c store.Claim) bool { return !c.Served })
 	if want := (store.Claim{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
@@ -20,50 +20,50 @@ func (f generation) requireOwner(t *testing.T, name string, owner store.Owner) {
 	}
 }
 
-func (f generation) makeLive(t *testing.T, name string) {
+func (gen generation) pointAliasAt(t *testing.T, name string) {
 	t.Helper()
-	if f.Switch != nil {
-		must(t, f.Switch.Serve(t.Context(), name, false))
+	if gen.Switch != nil {
+		must(t, gen.Switch.Serve(t.Context(), name, false))
 	}
 }
 
-// testFirstOwnerIsKept checks that the first store to claim an index keeps it. The index begins
-// without an owner, as an earlier release creates it.
-func testFirstOwnerIsKept(t *testing.T, f generation) {
-	if f.Owners == nil {
+// testFirstStoreToClaimIndexKeepsIt checks that the first store to claim an index keeps it. The
+// index begins without an owner, as an earlier release creates it.
+func testFirstStoreToClaimIndexKeepsIt(t *testing.T, gen generation) {
+	if gen.Owners == nil {
 		return
 	}
 	first, second := store.Owner{Installation: "1", Store: "search"}, store.Owner{Installation: "2", Store: "search"}
-	f.makeLive(t, f.name)
-	f.requireOwner(t, f.name, store.Owner{})
-	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 0, 7))
-	must(t, f.Owners.Claim(t.Context(), f.name, first))
-	must(t, f.Owners.Claim(t.Context(), f.name, second))
-	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 7, 8))
-	must(t, f.Marker.Create(t.Context(), f.name, first))
-	if err := f.Marker.Create(t.Context(), f.name, second); !errors.Is(err, store.ErrLost) {
+	gen.pointAliasAt(t, gen.name)
+	gen.requireOwner(t, gen.name, store.Owner{})
+	must(t, gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, 0, 7))
+	must(t, gen.Owners.Claim(t.Context(), gen.name, first))
+	must(t, gen.Owners.Claim(t.Context(), gen.name, second))
+	must(t, gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, 7, 8))
+	must(t, gen.Marker.Create(t.Context(), gen.name, first))
+	if err := gen.Marker.Create(t.Context(), gen.name, second); !errors.Is(err, store.ErrLost) {
 		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrLost", err)
 	}
-	f.requireOwner(t, f.name, first)
-	must(t, f.Marker.CheckAndRaiseMark(t.Context(), f.name, 8, 9))
+	gen.requireOwner(t, gen.name, first)
+	must(t, gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, 8, 9))
 }
 
-func testReindexDoesNotInheritOwner(t *testing.T, f generation) {
-	if f.Owners == nil {
+func testNewIndexDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
+	if gen.Owners == nil {
 		return
 	}
 	const newest = "20261123-090000"
 	owner := store.Owner{Installation: "1", Store: "search", Ephemeral: true}
-	must(t, f.Marker.Create(t.Context(), newer, owner))
-	claims, err := f.Owners.Claims(t.Context())
-	if want := (store.Claim{Generation: newer, Owner: owner, Served: f.Switch == nil}); err != nil || !slices.Contains(claims, want) {
+	must(t, gen.Marker.Create(t.Context(), newer, owner))
+	claims, err := gen.Owners.Claims(t.Context())
+	if want := (store.Claim{Generation: newer, Owner: owner, Served: gen.Switch == nil}); err != nil || !slices.Contains(claims, want) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}
-	f.makeLive(t, newer)
-	f.requireOwner(t, newer, owner)
-	createIndexGeneration(t, f.Target, newest) // as an earlier release does
-	f.makeLive(t, newest)
-	f.requireOwner(t, newest, store.Owner{})
-	must(t, f.Owners.Claim(t.Context(), newest, owner))
-	f.requireOwner(t, newest, owner)
+	gen.pointAliasAt(t, newer)
+	gen.requireOwner(t, newer, owner)
+	createIndexGeneration(t, gen.Target, newest) // as an earlier release does
+	gen.pointAliasAt(t, newest)
+	gen.requireOwner(t, newest, store.Owner{})
+	must(t, gen.Owners.Claim(t.Context(), newest, owner))
+	gen.requireOwner(t, newest, owner)
 }

@@ -41,10 +41,10 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		{"a sweep finds all older documents while it replaces them", testListMissesNoIDDuringRewrites},
 		{"writers at the same time leave the highest version", testNewestOfConcurrentWritesWins},
 		{"a try leaves nothing behind", testTryWriteLeavesNoData},
-		{"the mark tells a loss", testWatermarkDetectsLoss},
+		{"the mark tells a loss", testTargetDetectsDataLoss},
 		{"a former fill does not disturb a newer one", testOldIndexWritesCannotAffectReindex},
-		{"a fill keeps its first owner", testFirstOwnerIsKept},
-		{"a new fill does not inherit the owner", testReindexDoesNotInheritOwner},
+		{"a fill keeps its first owner", testFirstStoreToClaimIndexKeepsIt},
+		{"a new fill does not inherit the owner", testNewIndexDoesNotInheritOwnerLabel},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			target := open(t)
@@ -87,18 +87,18 @@ func deletion(id string, version int64) store.Document {
 	return store.Document{ID: id, Version: base + version}
 }
 
-func (f generation) writeDocuments(t *testing.T, docs ...store.Document) {
+func (gen generation) writeDocuments(t *testing.T, docs ...store.Document) {
 	t.Helper()
-	if rejected, err := f.Writer.Write(t.Context(), f.name, docs); err != nil || len(rejected) > 0 {
+	if rejected, err := gen.Writer.Write(t.Context(), gen.name, docs); err != nil || len(rejected) > 0 {
 		t.Fatalf("writing %d documents: got the error %v and the refusals %v, want none", len(docs), err, rejected)
 	}
 }
 
 // requireDocuments checks with all methods of the Reader that the target has these documents, and
 // no others.
-func (f generation) requireDocuments(t *testing.T, docs ...store.Document) {
+func (gen generation) requireDocuments(t *testing.T, docs ...store.Document) {
 	t.Helper()
-	if f.Reader == nil {
+	if gen.Reader == nil {
 		return
 	}
 	want := map[string]uint64{}
@@ -106,15 +106,15 @@ func (f generation) requireDocuments(t *testing.T, docs ...store.Document) {
 		want[d.ID] = store.Hash(d.Body)
 	}
 	ids := slices.Sorted(maps.Keys(want))
-	if got := f.listIDsBelowVersion(t, math.MaxInt64, func([]string) {}); !slices.Equal(got, ids) {
+	if got := gen.listIDsBelowVersion(t, math.MaxInt64, func([]string) {}); !slices.Equal(got, ids) {
 		t.Fatalf("got %d IDs, beginning with %q, want %d, beginning with %q", len(got), got[:min(len(got), 10)], len(ids), ids[:min(len(ids), 10)])
 	}
-	if got, err := f.Reader.Count(t.Context(), f.name); err != nil || got != int64(len(want)) {
+	if got, err := gen.Reader.Count(t.Context(), gen.name); err != nil || got != int64(len(want)) {
 		t.Fatalf("got the count %d and %v, want %d", got, err, len(want))
 	}
 	got := map[string]uint64{}
 	for page := range slices.Chunk(append(ids, "never written"), 1000) {
-		hashes, err := f.Reader.Hashes(t.Context(), f.name, page)
+		hashes, err := gen.Reader.Hashes(t.Context(), gen.name, page)
 		must(t, err)
 		maps.Copy(got, hashes)
 	}
@@ -126,9 +126,9 @@ func (f generation) requireDocuments(t *testing.T, docs ...store.Document) {
 	if len(got) != len(want) {
 		t.Fatalf("got %d hashes, want %d: none of a document that does not exist", len(got), len(want))
 	}
-	if getter, ok := f.Reader.(store.Getter); ok && len(docs) > 0 {
+	if getter, ok := gen.Reader.(store.Getter); ok && len(docs) > 0 {
 		d := docs[0]
-		got, err := getter.Get(t.Context(), f.name, []string{"never written", d.ID})
+		got, err := getter.Get(t.Context(), gen.name, []string{"never written", d.ID})
 		if err != nil || len(got) != 1 || got[0].Version != d.Version || !bytes.HasPrefix(got[0].Body, d.Body[:len(d.Body)-1]) {
 			t.Fatalf("got %.200s and %v, want version %d of %.100s", fmt.Sprint(got), err, d.Version, d.Body)
 		}
@@ -137,11 +137,11 @@ func (f generation) requireDocuments(t *testing.T, docs ...store.Document) {
 
 // listIDsBelowVersion returns the sorted, distinct IDs whose version is lower than below. It calls
 // between with each page.
-func (f generation) listIDsBelowVersion(t *testing.T, below int64, between func(ids []string)) []string {
+func (gen generation) listIDsBelowVersion(t *testing.T, below int64, between func(ids []string)) []string {
 	t.Helper()
 	var all []string
 	for after := ""; ; {
-		ids, next, err := f.Reader.List(t.Context(), f.name, below, after)
+		ids, next, err := gen.Reader.List(t.Context(), gen.name, below, after)
 		must(t, err)
 		between(ids)
 		all = append(all, ids...)
@@ -154,9 +154,9 @@ func (f generation) listIDsBelowVersion(t *testing.T, below int64, between func(
 
 // requireDataLossError fails the test unless the target reports data loss (ErrLost) when it is told
 // that its counter (see store.Marker) should be at least wantMark.
-func (f generation) requireDataLossError(t *testing.T, wantMark int64, why string) {
+func (gen generation) requireDataLossError(t *testing.T, wantMark int64, why string) {
 	t.Helper()
-	if err := f.Marker.CheckAndRaiseMark(t.Context(), f.name, wantMark, wantMark+1); !errors.Is(err, store.ErrLost) {
+	if err := gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, store.ErrLost) {
 		t.Fatalf("%s: got %v, want ErrLost", why, err)
 	}
 }

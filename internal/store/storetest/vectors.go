@@ -15,7 +15,7 @@ const VectorField = "embedding"
 // document for the IDs "1" to "4".
 func RunVectorTests(t *testing.T, target store.Target, document func(id string, version int64) store.Document) {
 	t.Helper()
-	f := createIndexGeneration(t, target, older)
+	gen := createIndexGeneration(t, target, older)
 	with := func(id string, version int64, values string, state store.VectorState) store.Document {
 		d := document(id, base+version)
 		if d.Vectors, d.VectorState = []store.Vector{{Field: VectorField}}, state; values != "" {
@@ -27,34 +27,34 @@ func RunVectorTests(t *testing.T, target store.Target, document func(id string, 
 		with("1", 2, "[0.5,-1.0,1e-09]", store.VectorsCurrent), with("2", 2, "[0.25,0.5,1.0]", store.VectorsPending),
 		with("3", 2, "", store.VectorsPending), with("4", 2, "", store.VectorsRefused),
 	}
-	must(t, f.Writer.TryWrite(t.Context(), docs[0]))
-	f.writeDocuments(t, docs...)
-	f.requireVectors(t, docs, "2", "3")
+	must(t, gen.Writer.TryWrite(t.Context(), docs[0]))
+	gen.writeDocuments(t, docs...)
+	gen.requireVectors(t, docs, "2", "3")
 
-	f.writeDocuments(t, with("1", 1, "[1.0,1.0,1.0]", store.VectorsPending), with("2", 1, "[1.0,1.0,1.0]", store.VectorsCurrent))
-	f.requireVectors(t, docs, "2", "3")
+	gen.writeDocuments(t, with("1", 1, "[1.0,1.0,1.0]", store.VectorsPending), with("2", 1, "[1.0,1.0,1.0]", store.VectorsCurrent))
+	gen.requireVectors(t, docs, "2", "3")
 
 	docs = []store.Document{with("1", 3, "", store.VectorsCurrent), with("2", 2, "[1.0,2.0,3.0]", store.VectorsCurrent), with("4", 3, "[3.0,2.0,1.0]", store.VectorsCurrent)}
-	f.writeDocuments(t, append(docs, deletion("3", 3))...)
-	f.requireVectors(t, docs)
+	gen.writeDocuments(t, append(docs, deletion("3", 3))...)
+	gen.requireVectors(t, docs)
 }
 
-func (f generation) requireVectors(t *testing.T, docs []store.Document, pending ...string) {
+func (gen generation) requireVectors(t *testing.T, docs []store.Document, pending ...string) {
 	t.Helper()
-	if refresher, ok := f.Reader.(store.Refresher); ok {
-		must(t, refresher.Refresh(t.Context(), f.name))
+	if refresher, ok := gen.Reader.(store.Refresher); ok {
+		must(t, refresher.FetchCommittedOffsets(t.Context(), gen.name))
 	}
-	reader, all := f.Reader.(store.VectorReader), []string{"1", "2", "3", "4"}
-	ids, total, err := reader.ListPending(t.Context(), f.name, 10)
+	reader, all := gen.Reader.(store.VectorReader), []string{"1", "2", "3", "4"}
+	ids, total, err := reader.ListPending(t.Context(), gen.name, 10)
 	if slices.Sort(ids); err != nil || !slices.Equal(ids, pending) || total != int64(len(pending)) {
 		t.Fatalf("got the pending %q of %d and %v, want %q", ids, total, err, pending)
 	}
-	if ids, total, err := reader.ListPending(t.Context(), f.name, 0); err != nil || len(ids) > 0 || total != int64(len(pending)) {
+	if ids, total, err := reader.ListPending(t.Context(), gen.name, 0); err != nil || len(ids) > 0 || total != int64(len(pending)) {
 		t.Fatalf("got the pending %q of %d and %v, want only their number", ids, total, err)
 	}
-	hashes, err := f.Reader.Hashes(t.Context(), f.name, all)
+	hashes, err := gen.Reader.Hashes(t.Context(), gen.name, all)
 	must(t, err)
-	vectors, err := reader.Vectors(t.Context(), f.name, all, []string{VectorField})
+	vectors, err := reader.Vectors(t.Context(), gen.name, all, []string{VectorField})
 	must(t, err)
 	for _, d := range docs {
 		if (hashes[d.ID] == store.Hash(d.Body)) == (d.VectorState == store.VectorsRefused) || hashes[d.ID] == 0 {

@@ -17,12 +17,12 @@ import (
 
 // All returns all kinds of targets.
 func All() []Kind {
-	return []Kind{searchEngineKind("opensearch"), searchEngineKind("elasticsearch"), postgresKind(), redisKind(), redstreamKind(), httpKind()}
+	return []Kind{searchEngineTargetKind("opensearch"), searchEngineTargetKind("elasticsearch"), postgresTargetKind(), redisTargetKind(), redstreamGemTargetKind(), httpTargetKind()}
 }
 
-// requiredURLConfigKey describes the required config key "url", whose value must begin with one of
+// newRequiredURLSetting describes the required config key "url", whose value must begin with one of
 // the two schemes.
-func requiredURLConfigKey(example, plainScheme, tlsScheme string) Key {
+func newRequiredURLSetting(example, plainScheme, tlsScheme string) Key {
 	fix := "set the target's address, such as url: " + example
 	return Key{Name: "url", Required: true, Fix: fix, Check: func(path, value, _ string) (string, string) {
 		if strings.HasPrefix(value, plainScheme) || strings.HasPrefix(value, tlsScheme) {
@@ -32,11 +32,11 @@ func requiredURLConfigKey(example, plainScheme, tlsScheme string) Key {
 	}}
 }
 
-func searchEngineKind(name string) Kind {
+func searchEngineTargetKind(name string) Kind {
 	return Kind{
 		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true,
 		Keys: []Key{
-			requiredURLConfigKey("https://search:9200", "http://", "https://"),
+			newRequiredURLSetting("https://search:9200", "http://", "https://"),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
 			{Name: "settings", Type: File},
 			{Name: "username", Type: Secret},
@@ -53,22 +53,22 @@ func searchEngineKind(name string) Kind {
 			for _, v := range vectors {
 				fields = append(fields, opensearch.VectorField{Name: v.Name, Dimensions: v.Dimensions, Elasticsearch: name == "elasticsearch"})
 			}
-			return opensearch.StarterSettings(columns, fields...)
+			return opensearch.InitialIndexSettingsJSON(columns, fields...)
 		},
 		Rename:      opensearch.NameAvoidingDataStreams,
 		Destination: "as the index {{or .Index .Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			index, err := opensearch.New(opensearch.Config{
-				URL: c.Text("url"), Index: c.Text("index"), Settings: c.Text("settings"), Columns: c.Columns,
-				Username: c.Text("username"), Password: c.Text("password"), APIKey: c.Text("api_key"), CA: c.Text("ca"),
-				AWSRegion: c.Text("aws_iam_region"), Vectors: c.Vectors,
+				URL: c.TextSetting("url"), Index: c.TextSetting("index"), Settings: c.TextSetting("settings"), Columns: c.Columns,
+				Username: c.TextSetting("username"), Password: c.TextSetting("password"), APIKey: c.TextSetting("api_key"), CA: c.TextSetting("ca"),
+				AWSRegion: c.TextSetting("aws_iam_region"), Vectors: c.Vectors,
 			}, storeName)
 			if err != nil {
 				return Opened{}, err
 			}
 			// Place is the same for Elasticsearch and OpenSearch, so a move from one to the other
 			// does not change the hash of the store's definition, which would force a reindex.
-			return Opened{Target: index.Target(), Place: "index " + c.Text("index"), Settings: index.Settings(), Booleans: index.BooleanFields()}, nil
+			return Opened{Target: index.Target(), Place: "index " + c.TextSetting("index"), Settings: index.Settings(), Booleans: index.BooleanFields()}, nil
 		},
 	}
 }
@@ -91,11 +91,11 @@ func checkAWSRegion(path, name, quoted string) (what, fix string) {
 // StarterSchema is the schema of the table that init proposes for a postgres target.
 const StarterSchema = "search"
 
-func postgresKind() Kind {
+func postgresTargetKind() Kind {
 	return Kind{
 		Name: "postgres", Purpose: "a table in a Postgres database",
 		Keys: []Key{
-			requiredURLConfigKey("postgres://writer@db/shop", "postgres://", "postgresql://"),
+			newRequiredURLSetting("postgres://writer@db/shop", "postgres://", "postgresql://"),
 			{Name: "table", Required: true, Fix: tableFix, Check: checkTableName},
 			{Name: "password", Type: Secret},
 			{Name: "aws_iam_region", Check: checkAWSRegion},
@@ -107,10 +107,10 @@ func postgresKind() Kind {
 		Destination: "as the rows of the table " + StarterSchema + ".{{.Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			target, err := pgtable.New(pgtable.Config{
-				URL: c.Text("url"), Password: c.Text("password"), AWSRegion: c.Text("aws_iam_region"), Table: c.Text("table"),
+				URL: c.TextSetting("url"), Password: c.TextSetting("password"), AWSRegion: c.TextSetting("aws_iam_region"), Table: c.TextSetting("table"),
 				Columns: c.Columns, Keys: c.Keys, Vectors: c.Vectors,
 			}, storeName)
-			schema, table, _ := source.ParseName(c.Text("table"))
+			schema, table, _ := source.ParseName(c.TextSetting("table"))
 			return Opened{Target: target, Place: "table " + source.FullName(schema, table)}, err
 		},
 	}
@@ -127,11 +127,11 @@ func checkTableName(path, name, quoted string) (what, fix string) {
 	return path + " cannot be " + quoted, tableFix
 }
 
-func redisKind() Kind {
+func redisTargetKind() Kind {
 	return Kind{
 		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true,
 		Keys: []Key{
-			requiredURLConfigKey("redis://cache:6379", "redis://", "rediss://"),
+			newRequiredURLSetting("redis://cache:6379", "redis://", "rediss://"),
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
@@ -140,17 +140,17 @@ func redisKind() Kind {
 		Template:    `prefix: "{{.Name}}:"`,
 		Destination: "under the keys {{.Name}}:ID",
 		Open: func(c Config, _ string) (Opened, error) {
-			target, err := redis.New(redis.Config{URL: c.Text("url"), Prefix: c.Text("prefix"), Password: c.Text("password"), CA: c.Text("ca")})
-			return Opened{Target: target, Place: "redis " + c.Text("prefix")}, err
+			target, err := redis.New(redis.Config{URL: c.TextSetting("url"), Prefix: c.TextSetting("prefix"), Password: c.TextSetting("password"), CA: c.TextSetting("ca")})
+			return Opened{Target: target, Place: "redis " + c.TextSetting("prefix")}, err
 		},
 	}
 }
 
-func redstreamKind() Kind {
+func redstreamGemTargetKind() Kind {
 	return Kind{
 		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
-			requiredURLConfigKey("redis://127.0.0.1:6379", "redis://", "rediss://"),
+			newRequiredURLSetting("redis://127.0.0.1:6379", "redis://", "rediss://"),
 			{Name: "stream", Required: true, Fix: "set the stream_name that the Redstream consumers use, such as stream: products"},
 			{
 				Name: "consumers", Type: List, Required: true,
@@ -170,8 +170,8 @@ consumers: [indexer]   # your Redstream::Consumer names; a stream entry is delet
 		Destination: "as ids in the stream {{.Name}}",
 		Open: func(c Config, _ string) (Opened, error) {
 			cfg := redstream.Config{
-				URL: c.Text("url"), Password: c.Text("password"), CA: c.Text("ca"), Namespace: c.Text("namespace"), Stream: c.Text("stream"),
-				Shards: c.Number("shards"), Consumers: c.List("consumers"), MaxLength: c.Number("max_length"),
+				URL: c.TextSetting("url"), Password: c.TextSetting("password"), CA: c.TextSetting("ca"), Namespace: c.TextSetting("namespace"), Stream: c.TextSetting("stream"),
+				Shards: c.NumberSetting("shards"), Consumers: c.ListSetting("consumers"), MaxLength: c.NumberSetting("max_length"),
 			}
 			target, err := redstream.New(cfg)
 			place := "redstream " + strings.TrimPrefix(cfg.Namespace+":redstream:stream:", ":") + cfg.Stream
@@ -180,14 +180,14 @@ consumers: [indexer]   # your Redstream::Consumer names; a stream entry is delet
 	}
 }
 
-func httpKind() Kind {
+func httpTargetKind() Kind {
 	return Kind{
 		Name:        "http",
 		Purpose:     "an HTTP endpoint of your application",
-		Keys:        []Key{requiredURLConfigKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
+		Keys:        []Key{newRequiredURLSetting("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
-			target, err := webhook.New(webhook.Config{URL: c.Text("url"), Token: c.Text("token"), CA: c.Text("ca")}, storeName)
+			target, err := webhook.New(webhook.Config{URL: c.TextSetting("url"), Token: c.TextSetting("token"), CA: c.TextSetting("ca")}, storeName)
 			return Opened{Target: target, Place: "http"}, err
 		},
 	}

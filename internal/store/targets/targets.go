@@ -112,8 +112,8 @@ func Names() (names []string) {
 	return names
 }
 
-// KeyNames returns the names of the config keys that this kind of target accepts.
-func (k Kind) KeyNames() (names []string) {
+// ConfigKeyNames returns the names of the config keys that this kind of target accepts.
+func (k Kind) ConfigKeyNames() (names []string) {
 	for _, key := range k.Keys {
 		names = append(names, key.Name)
 	}
@@ -143,20 +143,20 @@ func (c *Config) Set(key string, value ...string) {
 	c.values[key] = value
 }
 
-// List returns the value of a List key.
-func (c Config) List(key string) []string { return c.values[key] }
+// ListSetting returns the value of a List key.
+func (c Config) ListSetting(key string) []string { return c.values[key] }
 
-// Text returns the value of a Text, Secret or File key, or "".
-func (c Config) Text(key string) string {
+// TextSetting returns the value of a Text, Secret or File key, or "".
+func (c Config) TextSetting(key string) string {
 	if len(c.values[key]) == 0 {
 		return ""
 	}
 	return c.values[key][0]
 }
 
-// Number returns the value of a Number key, or 0.
-func (c Config) Number(key string) int {
-	n, _ := strconv.Atoi(c.Text(key)) // the parser has validated it
+// NumberSetting returns the value of a Number key, or 0.
+func (c Config) NumberSetting(key string) int {
+	n, _ := strconv.Atoi(c.TextSetting(key)) // the parser has validated it
 	return n
 }
 
@@ -165,7 +165,7 @@ func (c Config) Files() (paths []string) {
 	kind, _ := Find(c.Kind)
 	for _, key := range kind.Keys {
 		if key.Type == File {
-			paths = append(paths, c.List(key.Name)...)
+			paths = append(paths, c.ListSetting(key.Name)...)
 		}
 	}
 	return paths
@@ -178,12 +178,12 @@ func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.Kind) }
 // overwrite or delete each other's documents. It is "" if stores may share the target.
 func (c Config) Destination() string {
 	kind, _ := Find(c.Kind)
-	if len(kind.Namespace) == 0 || c.Text("url") == "" {
+	if len(kind.Namespace) == 0 || c.TextSetting("url") == "" {
 		return ""
 	}
-	parts := []string{c.Text("url")}
+	parts := []string{c.TextSetting("url")}
 	for _, key := range kind.Namespace {
-		parts = append(parts, key, c.Text(key))
+		parts = append(parts, key, c.TextSetting(key))
 	}
 	return strings.Join(parts, "\x00")
 }

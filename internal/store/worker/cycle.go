@@ -9,9 +9,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkCycle returns an error finding if the store's query reads the store's own target, directly
-// or through the targets of other stores. trace lists the tables that the query reads.
-func (o *Store) checkCycle(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
+// checkQueryReadsOwnTarget returns an error finding if the store's query reads the store's own
+// target, directly or through the targets of other stores. trace lists the tables that the query
+// reads.
+func (o *Store) checkQueryReadsOwnTarget(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
 	path := o.findDependencyPath(ctx, o.Name, trace, map[string]bool{})
 	if path == nil {
 		return nil
@@ -40,7 +41,7 @@ func (o *Store) findDependencyPath(ctx context.Context, goal string, trace *sour
 		if writer.Name == goal {
 			return step
 		}
-		if next, err := writer.Loader.Trace(ctx, source.Query{Table: writer.Table, SQL: writer.Query}); err == nil {
+		if next, err := writer.Loader.AnalyzeDependencies(ctx, source.Query{Table: writer.Table, SQL: writer.Query}); err == nil {
 			if rest := writer.findDependencyPath(ctx, goal, next, visited); rest != nil {
 				return append(step, rest...)
 			}

@@ -17,15 +17,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// buildDefinition opens the target, and builds the store's definition. The address and the
+// openTargetAndHashConfig opens the target, and builds the store's definition. The address and the
 // credentials are not part of the definition, because they change no document.
-func (o *Store) buildDefinition(parts Parts) (err error) {
+func (o *Store) openTargetAndHashConfig(parts ExternalSystems) (err error) {
 	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query)}
 	if d.Topic, err = topicOf(o.Router, o.Table); err != nil {
 		return err
 	}
 	kind, _ := targets.Find(o.Store.Target.Kind) // the parser accepts no other kind
-	if kind.IDsOnly && o.Router.HasSchemaFormat(o.Table) {
+	if kind.IDsOnly && o.Router.UsesSchemaRegistry(o.Table) {
 		return &kafkasync.Fault{
 			What: "the table rule for " + o.Table + " sets format, but " + kind.Name + " consumers can read only plain JSON",
 			Fix:  "add a second pipeline that publishes the table to another topic, with no format setting, and use that pipeline for the store",
@@ -34,7 +34,7 @@ func (o *Store) buildDefinition(parts Parts) (err error) {
 	target := o.Store.Target
 	target.Columns, target.Keys = o.Columns, o.Router
 	for _, e := range o.Embed {
-		target.Vectors, d.Embeds = append(target.Vectors, e.To), append(d.Embeds, e.Embed())
+		target.Vectors, d.Embeds = append(target.Vectors, e.To), append(d.Embeds, e.ReplicatedSettings())
 	}
 	opened, err := parts.OpenTarget(kind, target, o.Name)
 	if err != nil {
@@ -90,16 +90,16 @@ func (o *Store) CheckEmbedColumns(ctx context.Context) error {
 
 // Columns returns the columns of the store's query.
 func (o *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
-	return o.Loader.Columns(ctx, o.withTargetValueFormat(source.Query{Table: o.Table, SQL: o.Query}))
+	return o.Loader.ResultColumns(ctx, o.withValueEncodingForTarget(source.Query{Table: o.Table, SQL: o.Query}))
 }
 
 // documentLoaderFor returns a loader for the documents of q. The loader returns column values as
 // JSON or as Postgres text, whichever the store's target needs.
 func (o *Store) documentLoaderFor(q source.Query) source.Documents {
-	return o.Loader.Documents(o.withTargetValueFormat(q))
+	return o.Loader.NewDocumentReader(o.withValueEncodingForTarget(q))
 }
 
-func (o *Store) withTargetValueFormat(q source.Query) source.Query {
+func (o *Store) withValueEncodingForTarget(q source.Query) source.Query {
 	kind, _ := targets.Find(o.Store.Target.Kind)
 	q.Exact = kind.Exact
 	return q
@@ -109,7 +109,7 @@ func (o *Store) withTargetValueFormat(q source.Query) source.Query {
 func topicOf(router *route.Router, table string) (string, error) {
 	topics, err := router.Topics([]string{table})
 	for _, t := range topics {
-		if slices.Contains(t.Tables, table) && !router.PublishesOnlyRelatedRows(table) {
+		if slices.Contains(t.Tables, table) && !router.IsUnpublishedTable(table) {
 			return t.Name, nil
 		}
 	}

@@ -37,7 +37,7 @@ type subscription struct {
 	node     client.Client // for the store's own polls
 	changed  wait.Signal   // signaled when news changes, or the shared poll fails
 
-	news      int64 // see record.Bulletin.News; guarded by listener.mu
+	revision  int64 // see record.Bulletin.News; guarded by listener.mu
 	delivered int64 // the last value of news that ended a call of listen
 }
 
@@ -63,18 +63,18 @@ func (s *subscription) close() {
 // run polls until ctx ends.
 func (l *leaderPoller) run(ctx context.Context) {
 	for node := *l.node; ctx.Err() == nil; {
-		bulletin, err := l.poll(ctx, &node)
-		if l.deliverPollResult(&bulletin, err != nil); err != nil { // the stores' reports show a lasting error
+		bulletin, err := l.longPollForStateChanges(ctx, &node)
+		if l.notifySubscribedStores(&bulletin, err != nil); err != nil { // the stores' reports show a lasting error
 			wait.For(ctx, record.ReportEvery)
 		}
 	}
 }
 
-func (l *leaderPoller) poll(ctx context.Context, node *client.Client) (bulletin record.Bulletin, err error) {
-	request := api.ListenStores{Process: l.process, News: map[string]int64{}}
+func (l *leaderPoller) longPollForStateChanges(ctx context.Context, node *client.Client) (bulletin record.Bulletin, err error) {
+	request := api.AllStoresLongPoll{Process: l.process, News: map[string]int64{}}
 	l.mu.Lock()
 	for name, s := range l.stores {
-		request.News[name] = s.news
+		request.News[name] = s.revision
 	}
 	l.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
@@ -89,13 +89,13 @@ func (l *leaderPoller) poll(ctx context.Context, node *client.Client) (bulletin 
 	return bulletin, nil
 }
 
-// deliverPollResult passes the result of a poll to the stores.
-func (l *leaderPoller) deliverPollResult(bulletin *record.Bulletin, failed bool) {
+// notifySubscribedStores passes the result of a poll to the stores.
+func (l *leaderPoller) notifySubscribedStores(bulletin *record.Bulletin, failed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name, s := range l.stores {
 		if news, differs := bulletin.News[name]; differs || failed && !l.failed {
-			s.news = news
+			s.revision = news
 			s.changed.Broadcast()
 		}
 		if position := bulletin.Positions[s.store.Pipeline]; position != "" && position != *s.store.checkpoint.Load() {
@@ -105,16 +105,16 @@ func (l *leaderPoller) deliverPollResult(bulletin *record.Bulletin, failed bool)
 	l.failed = failed
 }
 
-// awaitLeaderUpdate waits until the store's state on the leader is newer than knownRevision, or
+// awaitStoreStateChange waits until the store's state on the leader is newer than knownRevision, or
 // until the timeout. renewed is set if nothing has changed and the shared long poll has served as
 // the store's heartbeat. It implements store.Config.Listen.
-func (s *subscription) awaitLeaderUpdate(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error) {
+func (s *subscription) awaitStoreStateChange(ctx context.Context, knownRevision int64, timeout time.Duration) (renewed bool, err error) {
 	timer := time.NewTimer(wait.ClockAlignedPause(timeout))
 	defer timer.Stop()
 	for timedOut := false; ; {
 		changed := s.changed.Next()
 		s.listener.mu.Lock()
-		polled, failed := s.news, s.listener.failed
+		polled, failed := s.revision, s.listener.failed
 		s.listener.mu.Unlock()
 		switch {
 		case timedOut:
@@ -127,7 +127,7 @@ func (s *subscription) awaitLeaderUpdate(ctx context.Context, knownRevision int6
 			s.delivered = polled
 			return false, nil
 		case failed:
-			return false, s.pollSingleStore(ctx, knownRevision, timeout)
+			return false, s.longPollForThisStoreOnly(ctx, knownRevision, timeout)
 		}
 		select {
 		case <-changed:
@@ -139,9 +139,9 @@ func (s *subscription) awaitLeaderUpdate(ctx context.Context, knownRevision int6
 	}
 }
 
-func (s *subscription) pollSingleStore(ctx context.Context, knownRevision int64, timeout time.Duration) error {
+func (s *subscription) longPollForThisStoreOnly(ctx context.Context, knownRevision int64, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout+record.ReportEvery)
 	defer cancel()
-	_, err := s.node.Execute(ctx, "/api/stores/"+url.PathEscape(s.store.Name)+"/listen", api.ListenStore{News: knownRevision, Timeout: timeout})
+	_, err := s.node.Execute(ctx, "/api/stores/"+url.PathEscape(s.store.Name)+"/listen", api.StoreLongPoll{News: knownRevision, Timeout: timeout})
 	return err
 }

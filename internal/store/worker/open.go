@@ -43,7 +43,7 @@ type Source struct {
 	Router     *route.Router
 	Encoding   route.Encoding
 	Loader     database.Loader
-	tracer     *serialTracer
+	tracer     *serialQueryAnalyzer
 	budgets    *store.Budgets
 	checkpoint atomic.Pointer[source.Position] // from the leader's latest answer
 }
@@ -52,12 +52,12 @@ type Source struct {
 type Set struct {
 	All     []Store
 	sources map[string]*Source // by pipeline
-	open    sync.Map           // its keys are the stores that are built and not closed; see checkCycle
+	open    sync.Map           // its keys are the stores that are built and not closed; see checkQueryReadsOwnTarget
 }
 
-// Parts holds the functions through which stores reach the database, the targets and Kafka. Tests
-// replace them.
-type Parts struct {
+// ExternalSystems holds the functions through which stores reach the database, the targets and
+// Kafka. Tests replace them.
+type ExternalSystems struct {
 	// NewLoader returns the loader that runs the stores' queries. Outside tests it is
 	// database.NewLoader.
 	NewLoader  func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (database.Loader, error)
@@ -65,8 +65,8 @@ type Parts struct {
 	Kafka      store.Client
 }
 
-func productionDependencies(cfg *config.Config) Parts {
-	return Parts{
+func productionDependencies(cfg *config.Config) ExternalSystems {
+	return ExternalSystems{
 		NewLoader: database.NewLoader,
 		Kafka:     store.KafkaClient(cfg.Embedded), // an embedded broker has exactly one store process
 		OpenTarget: func(kind targets.Kind, cfg targets.Config, storeName string) (targets.Opened, error) {
@@ -96,7 +96,7 @@ func newStoreSet() *Set { return &Set{sources: map[string]*Source{}} }
 func (o *Set) Close(ctx context.Context) {
 	for _, s := range o.sources {
 		s.Loader.Close(ctx)
-		s.tracer.closeSession(ctx)
+		s.tracer.closeDatabaseSession(ctx)
 	}
 	for i := range o.All {
 		o.All[i].close()
@@ -112,26 +112,26 @@ func (o *Store) close() {
 }
 
 // buildStore builds a store on the set's connections to its database.
-func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts Parts, log *slog.Logger) (*Store, error) {
+func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalSystems, log *slog.Logger) (*Store, error) {
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
 	if o.sources[p.Name] == nil {
 		s := &Source{pipeline: p, Encoding: p.Encoding, budgets: store.NewBudgets(p.BackgroundShare)}
 		s.budgets.SetRepairRowsPerSecond(p.Backfill.Rate)
 		s.checkpoint.Store(new(source.Position))
 		var err error
-		if s.Router, err = route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {
+		if s.Router, err = route.NewWithCatchAllRule(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {
 			return nil, err
 		}
 		if s.Loader, err = parts.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
 			return nil, err
 		}
-		s.tracer = newSerialTracer(s.Loader.Tracer)
+		s.tracer = newSerialQueryAnalyzer(s.Loader.Tracer)
 		s.Loader.Tracer = s.tracer
 		o.sources[p.Name] = s
 	}
 	one := &Store{Store: entry, Source: o.sources[p.Name], set: o}
 	one.Documents = one.documentLoaderFor(source.Query{Table: one.Table, SQL: one.Query})
-	if err := one.buildDefinition(parts); err != nil {
+	if err := one.openTargetAndHashConfig(parts); err != nil {
 		return nil, err
 	}
 	o.open.Store(one, nil)
@@ -147,7 +147,7 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	if err := o.ValidateQuery(ctx); err != nil {
 		return nil, err
 	}
-	found, err := o.DiagnoseDependencies(ctx)
+	found, err := o.DiagnoseTablesReadByQuery(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
 	}
@@ -168,17 +168,17 @@ func (o *Store) ValidateQuery(ctx context.Context) error {
 	}
 	// Dependency analysis gives a better error for some causes, such as a view in place of the
 	// table.
-	_, explained := o.Loader.Trace(ctx, source.Query{Table: o.Table, SQL: o.Query})
+	_, explained := o.Loader.AnalyzeDependencies(ctx, source.Query{Table: o.Table, SQL: o.Query})
 	return cmp.Or(explained, err)
 }
 
-// DiagnoseDependencies analyzes which tables the store's query depends on, and returns the
+// DiagnoseTablesReadByQuery analyzes which tables the store's query depends on, and returns the
 // resulting diagnostics.
-func (o *Store) DiagnoseDependencies(ctx context.Context) ([]kafkasync.Finding, error) {
+func (o *Store) DiagnoseTablesReadByQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	q := source.Query{Table: o.Table, SQL: o.Query}
-	trace, err := o.Loader.Trace(ctx, q)
+	trace, err := o.Loader.AnalyzeDependencies(ctx, q)
 	if err != nil {
 		return nil, fmt.Errorf("analyzing the store's query: %w", err)
 	}
-	return append(query.Findings(o.Router, q, trace), o.checkCycle(ctx, trace)...), nil
+	return append(query.Diagnose(o.Router, q, trace), o.checkQueryReadsOwnTarget(ctx, trace)...), nil
 }

@@ -20,7 +20,7 @@ type Process struct {
 	Warnings func() []kafkasync.Fault
 	// Parts provides access to the database, the targets and Kafka. A test may replace it with
 	// fakes before it calls Run.
-	Parts Parts
+	Parts ExternalSystems
 
 	cfg  config.Config
 	node *client.Client

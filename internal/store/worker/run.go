@@ -44,7 +44,7 @@ type settings struct {
 func readStoreSettings(entry config.Store) settings {
 	s := settings{entry: entry}
 	s.entry.QueryAt = config.Place{} // an edit of another store moves the query
-	for _, path := range entry.Files() {
+	for _, path := range entry.ReferencedFilePaths() {
 		content, _ := os.ReadFile(path) // building the store reports errors
 		s.files = append(s.files, string(content))
 	}
@@ -117,14 +117,14 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 		Cluster: cfg.Name, Name: one.Name, Process: r.name, Definition: one.Definition, Siblings: siblings,
 		Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: r.Parts.Kafka,
 		Documents: one.documentLoaderFor, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
-		Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare, Budgets: one.budgets,
-		Listen: subscription.awaitLeaderUpdate, Warnings: r.Warnings,
+		Trace: one.Loader.AnalyzeDependencies, Columns: one.Loader.ResultColumns, PassShare: one.PassShare, Budgets: one.budgets,
+		Listen: subscription.awaitStoreStateChange, Warnings: r.Warnings,
 		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 			return one.sendReportToLeader(ctx, &node, r)
 		},
 		CatchUp: func(ctx context.Context) error {
 			node := waiter // the generations of a store may call concurrently
-			_, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitStore{SkipPass: true})
+			_, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitForStore{SkipPass: true})
 			return err
 		},
 	}
@@ -153,7 +153,7 @@ func (o *Store) sendReportToLeader(ctx context.Context, node *client.Client, r *
 	if err != nil {
 		return answer, fmt.Errorf("encoding the store's status report: %w", err)
 	}
-	result, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(o.Name)+"/report", api.ReportStore{Report: text})
+	result, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(o.Name)+"/report", api.StoreHeartbeat{Report: text})
 	if err != nil {
 		return answer, err
 	}

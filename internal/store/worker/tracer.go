@@ -12,9 +12,9 @@ import (
 // repeatedly.
 const sessionIdle = 5 * time.Second
 
-// serialTracer analyzes one query at a time, because all stores of a process request analyses at
-// the same moments.
-type serialTracer struct {
+// serialQueryAnalyzer analyzes one query at a time, because all stores of a process request
+// analyses at the same moments.
+type serialQueryAnalyzer struct {
 	source.Tracer
 
 	turn    chan struct{} // guards the other fields
@@ -22,12 +22,12 @@ type serialTracer struct {
 	idle    *time.Timer // closes the session
 }
 
-func newSerialTracer(t source.Tracer) *serialTracer {
-	return &serialTracer{Tracer: t, turn: make(chan struct{}, 1)}
+func newSerialQueryAnalyzer(t source.Tracer) *serialQueryAnalyzer {
+	return &serialQueryAnalyzer{Tracer: t, turn: make(chan struct{}, 1)}
 }
 
-// Trace implements source.Tracer.
-func (s *serialTracer) Trace(ctx context.Context, q source.Query) (*source.Trace, error) {
+// AnalyzeDependencies implements source.Tracer.
+func (s *serialQueryAnalyzer) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
 	select {
 	case s.turn <- struct{}{}:
 		defer func() { <-s.turn }()
@@ -36,16 +36,16 @@ func (s *serialTracer) Trace(ctx context.Context, q source.Query) (*source.Trace
 	}
 	opener, ok := s.Tracer.(source.SessionTracer)
 	if !ok {
-		return s.Tracer.Trace(ctx, q)
+		return s.Tracer.AnalyzeDependencies(ctx, q)
 	}
 	if s.session == nil {
-		s.session, s.idle = opener.NewTraceSession(), time.AfterFunc(sessionIdle, func() { s.closeSession(ctx) })
+		s.session, s.idle = opener.NewTraceSession(), time.AfterFunc(sessionIdle, func() { s.closeDatabaseSession(ctx) })
 	}
 	defer s.idle.Reset(sessionIdle)
-	return s.session.Trace(ctx, q)
+	return s.session.AnalyzeDependencies(ctx, q)
 }
 
-func (s *serialTracer) closeSession(ctx context.Context) {
+func (s *serialQueryAnalyzer) closeDatabaseSession(ctx context.Context) {
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
 	if s.session != nil {

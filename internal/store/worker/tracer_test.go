@@ -20,19 +20,19 @@ type blockingTracer struct {
 	release chan struct{}
 }
 
-func (h *blockingTracer) Trace(context.Context, source.Query) (*source.Trace, error) {
+func (h *blockingTracer) AnalyzeDependencies(context.Context, source.Query) (*source.Trace, error) {
 	h.started.Add(1)
 	<-h.release
 	return &source.Trace{}, nil
 }
 
-func TestSerialTracer_AnalyzesOneQueryAtATime(t *testing.T) {
+func TestQueryAnalyzer_AnalyzesOneQueryAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const stores = 3
 		held := &blockingTracer{release: make(chan struct{})}
-		serial := newSerialTracer(held)
+		serial := newSerialQueryAnalyzer(held)
 		for range stores {
-			go func() { _, _ = serial.Trace(t.Context(), source.Query{}) }()
+			go func() { _, _ = serial.AnalyzeDependencies(t.Context(), source.Query{}) }()
 		}
 		for want := int32(1); want <= stores; want++ {
 			synctest.Wait()
@@ -54,21 +54,21 @@ type countingSessionTracer struct {
 func (s *countingSessionTracer) NewTraceSession() source.TraceSession { s.opened.Add(1); return s }
 func (s *countingSessionTracer) Close(context.Context)                { s.closed.Add(1) }
 
-func (*countingSessionTracer) Trace(context.Context, source.Query) (*source.Trace, error) {
+func (*countingSessionTracer) AnalyzeDependencies(context.Context, source.Query) (*source.Trace, error) {
 	return &source.Trace{}, nil
 }
 
-func TestSerialTracer_KeepsItsConnectionUntilIdle(t *testing.T) {
+func TestQueryAnalyzer_KeepsItsDatabaseConnectionUntilIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		counted := &countingSessionTracer{}
-		serial := newSerialTracer(counted)
+		serial := newSerialQueryAnalyzer(counted)
 		for _, pause := range []time.Duration{sessionIdle / 2, sessionIdle / 2, sessionIdle / 2, 2 * sessionIdle, 0} {
-			if _, err := serial.Trace(t.Context(), source.Query{}); err != nil {
+			if _, err := serial.AnalyzeDependencies(t.Context(), source.Query{}); err != nil {
 				t.Fatal(err)
 			}
 			wait.For(t.Context(), pause)
 		}
-		if serial.closeSession(t.Context()); counted.opened.Load() != 2 || counted.closed.Load() != 2 {
+		if serial.closeDatabaseSession(t.Context()); counted.opened.Load() != 2 || counted.closed.Load() != 2 {
 			t.Errorf("got %d sessions opened and %d closed, want two", counted.opened.Load(), counted.closed.Load())
 		}
 	})

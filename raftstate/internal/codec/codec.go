@@ -93,8 +93,8 @@ func (r *Reader) Bool() bool {
 	return b == 1
 }
 
-// End returns ErrMalformed unless all values were read and no bytes are left.
-func (r *Reader) End() error {
+// CheckFullyDecoded returns ErrMalformed unless all values were read and no bytes are left.
+func (r *Reader) CheckFullyDecoded() error {
 	if r.Failed || len(r.Rest) > 0 {
 		return ErrMalformed
 	}

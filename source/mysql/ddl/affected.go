@@ -15,12 +15,12 @@ func (s *Statement) AffectedTables() []string {
 	return slices.DeleteFunc(named, func(table string) bool { return table == "" })
 }
 
-// keepsRowsAndColumns reports whether all clauses of an ALTER TABLE are known to keep the table's
-// rows and columns. It consumes no tokens.
-func (p *parser) keepsRowsAndColumns() bool {
+// alterTableKeepsRowsAndColumns reports whether all clauses of an ALTER TABLE are known to keep the
+// table's rows and columns. It consumes no tokens.
+func (p *parser) alterTableKeepsRowsAndColumns() bool {
 	ahead := &parser{rest: p.rest}
 	if ahead.accept("WAIT") {
-		ahead.skip() // the timeout
+		ahead.skipTokenOrParenGroup() // the timeout
 	}
 	ahead.accept("NOWAIT")
 	for len(ahead.rest) > 0 {
@@ -39,7 +39,7 @@ func (p *parser) keepsRowsAndColumns() bool {
 			return false
 		}
 		for len(ahead.rest) > 0 && !ahead.acceptPunct(",") {
-			ahead.skip()
+			ahead.skipTokenOrParenGroup()
 		}
 	}
 	return true

@@ -61,7 +61,7 @@ func (p *parser) parseCreate() Statement {
 // parseIndexDDL parses the table name of CREATE UNIQUE INDEX or DROP INDEX.
 func (p *parser) parseIndexDDL() Statement {
 	for len(p.rest) > 0 && !p.accept("ON") {
-		p.skip()
+		p.skipTokenOrParenGroup()
 	}
 	table, _ := p.parseTableName()
 	return Statement{Verb: Alter, Reindexed: table}
@@ -78,7 +78,7 @@ func (p *parser) parseCreateSelect() *Edit {
 			outer = false
 			p.rest = p.rest[1:]
 		default:
-			p.skip()
+			p.skipTokenOrParenGroup()
 		}
 	}
 	return nil
@@ -146,7 +146,7 @@ func (p *parser) parseAlter() Statement {
 	if !ok {
 		return Statement{Verb: Alter}
 	}
-	s := Statement{Verb: Alter, Altered: name, Redefined: p.tableIfColumnsChange(name), Reindexed: p.tableIfIndexesChange(name), Harmless: !ignores && p.keepsRowsAndColumns()}
+	s := Statement{Verb: Alter, Altered: name, Redefined: p.tableNameIfColumnsChange(name), Reindexed: p.tableNameIfIndexesChange(name), Harmless: !ignores && p.alterTableKeepsRowsAndColumns()}
 	if ignores { // rows that violate the new definition are dropped
 		s.Discard = []string{name}
 	}
@@ -169,7 +169,7 @@ func (p *parser) parseAlter() Statement {
 					s.Discard = append(s.Discard, other)
 				}
 			}
-		case p.accept("ADD") && p.addOrDropTargetsColumn():
+		case p.accept("ADD") && p.nextTokenStartsAColumn():
 			named = append(named, p.parseColumnName())
 		case p.accept("CHANGE"), p.accept("RENAME", "COLUMN"):
 			old := p.parseColumnName()
@@ -178,7 +178,7 @@ func (p *parser) parseAlter() Statement {
 				named = append(named, now)
 			}
 		case p.accept("RENAME", "INDEX"), p.accept("RENAME", "KEY"), p.accept("DROP", "PRIMARY", "KEY"):
-		case p.accept("DROP") && p.addOrDropTargetsColumn():
+		case p.accept("DROP") && p.nextTokenStartsAColumn():
 			s.Reduced, s.Lost = name, append(s.Lost, p.parseColumnName())
 		case p.accept("PRIMARY", "KEY"): // in ADD PRIMARY KEY or a column definition
 			s.Rekeyed = name
@@ -190,7 +190,7 @@ func (p *parser) parseAlter() Statement {
 				s.Verb, s.Old, s.Tables = Rename, []string{name}, []string{to}
 			}
 		default:
-			p.skip()
+			p.skipTokenOrParenGroup()
 		}
 	}
 	if s.Rekeyed != "" {
@@ -199,32 +199,33 @@ func (p *parser) parseAlter() Statement {
 	return s
 }
 
-// tableIfColumnsChange returns table if the rest of an ALTER TABLE changes how rows are decoded:
-// the columns, their order, types or charsets, or the primary key. Otherwise it returns "".
-func (p *parser) tableIfColumnsChange(table string) string {
+// tableNameIfColumnsChange returns table if the rest of an ALTER TABLE changes how rows are
+// decoded: the columns, their order, types or charsets, or the primary key. Otherwise it returns
+// "".
+func (p *parser) tableNameIfColumnsChange(table string) string {
 	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
 		switch {
 		case ahead.accept("DROP", "PRIMARY"):
 		case ahead.accept("MODIFY"), ahead.accept("CHANGE"), ahead.accept("RENAME", "COLUMN"), ahead.accept("CONVERT", "TO"),
-			(ahead.accept("ADD") || ahead.accept("DROP")) && ahead.addOrDropTargetsColumn(), ahead.accept("PRIMARY", "KEY"):
+			(ahead.accept("ADD") || ahead.accept("DROP")) && ahead.nextTokenStartsAColumn(), ahead.accept("PRIMARY", "KEY"):
 			return table
 		default:
-			ahead.skip()
+			ahead.skipTokenOrParenGroup()
 		}
 	}
 	return ""
 }
 
-// tableIfIndexesChange returns table if the rest of an ALTER TABLE may change the unique indexes or
-// the nullability of their columns. Otherwise it returns "".
-func (p *parser) tableIfIndexesChange(table string) string {
+// tableNameIfIndexesChange returns table if the rest of an ALTER TABLE may change the unique
+// indexes or the nullability of their columns. Otherwise it returns "".
+func (p *parser) tableNameIfIndexesChange(table string) string {
 	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
 		switch {
 		case ahead.accept("DROP", "PRIMARY"), ahead.accept("DROP", "INDEX"), ahead.accept("DROP", "KEY"), ahead.accept("DROP", "CONSTRAINT"),
 			ahead.accept("MODIFY"), ahead.accept("CHANGE"), ahead.accept("UNIQUE"):
 			return table
 		default:
-			ahead.skip()
+			ahead.skipTokenOrParenGroup()
 		}
 	}
 	return ""
@@ -238,9 +239,9 @@ func (p *parser) parseColumnName() string {
 	return name
 }
 
-// addOrDropTargetsColumn reports whether ADD or DROP applies to a column, rather than a key, a
+// nextTokenStartsAColumn reports whether ADD or DROP applies to a column, rather than a key, a
 // partition or the like.
-func (p *parser) addOrDropTargetsColumn() bool {
+func (p *parser) nextTokenStartsAColumn() bool {
 	others := []string{"PRIMARY", "CONSTRAINT", "INDEX", "KEY", "UNIQUE", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PARTITION", "PERIOD", "SYSTEM"}
 	return !slices.ContainsFunc(others, p.peek)
 }

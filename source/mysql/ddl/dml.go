@@ -25,13 +25,13 @@ func (p *parser) parseDML() *Edit {
 	}
 	if p.accept("WITH") { // skip common table expressions, which are not tables
 		for len(p.rest) > 0 && !p.peek("SELECT") && !p.peek("INSERT") && !p.peek("REPLACE") && !p.peek("UPDATE") && !p.peek("DELETE") {
-			p.skip()
+			p.skipTokenOrParenGroup()
 		}
 	}
 	switch {
 	case p.accept("INSERT"), p.accept("REPLACE"):
 		p.acceptAny("LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO")
-		e.addTable(p.parseTableName())
+		e.addTableOrMarkUnclear(p.parseTableName())
 	case p.accept("UPDATE"):
 		p.acceptAny("LOW_PRIORITY", "IGNORE")
 		p.parseUpdateTargets(e)
@@ -42,9 +42,9 @@ func (p *parser) parseDML() *Edit {
 		e.Empties = e.Empties && all
 	case p.accept("LOAD"):
 		for len(p.rest) > 0 && !p.accept("INTO", "TABLE") {
-			p.skip()
+			p.skipTokenOrParenGroup()
 		}
-		e.addTable(p.parseTableName())
+		e.addTableOrMarkUnclear(p.parseTableName())
 	case p.accept("SELECT"), p.accept("DO"), p.accept("VALUES"):
 	default:
 		e.Unclear = true
@@ -52,7 +52,7 @@ func (p *parser) parseDML() *Edit {
 	return e
 }
 
-func (e *Edit) addTable(table string, parsed bool) {
+func (e *Edit) addTableOrMarkUnclear(table string, parsed bool) {
 	if !parsed {
 		e.Unclear = true
 		return
@@ -88,7 +88,7 @@ func (p *parser) parseUpdateTargets(e *Edit) {
 			}
 		}
 		for len(p.rest) > 0 && !p.peekPunct(",") && !p.peek("WHERE") && !p.peek("ORDER") && !p.peek("RETURNING") {
-			p.skip()
+			p.skipTokenOrParenGroup()
 		}
 		if !p.acceptPunct(",") {
 			return
@@ -157,7 +157,7 @@ func (p *parser) parseTableRefs() []tableRef {
 		switch {
 		case p.peekPunct("("):
 			if inner := (&parser{rest: p.rest[1:]}); inner.peek("SELECT") || inner.peek("WITH") || inner.peek("VALUES") || inner.peek("TABLE") {
-				p.skip()
+				p.skipTokenOrParenGroup()
 				break
 			}
 			p.acceptPunct("(")
@@ -171,7 +171,7 @@ func (p *parser) parseTableRefs() []tableRef {
 				return used
 			}
 			if p.peekPunct("(") { // JSON_TABLE(...)
-				p.skip()
+				p.skipTokenOrParenGroup()
 				break
 			}
 			used = append(used, tableRef{table, p.parseAlias()})
@@ -185,7 +185,7 @@ func (p *parser) parseTableRefs() []tableRef {
 // parseAlias parses a table alias, and returns "" if there is none.
 func (p *parser) parseAlias() string {
 	if p.accept("PARTITION") {
-		p.skip()
+		p.skipTokenOrParenGroup()
 	}
 	if !p.accept("AS") && (len(p.rest) == 0 || p.rest[0].kind == wordToken && isReserved(p.rest[0].text)) {
 		return ""
@@ -200,7 +200,7 @@ func (p *parser) skipToNextTable() bool {
 		if p.acceptPunct(",") || p.accept("JOIN") || p.accept("STRAIGHT_JOIN") {
 			return true
 		}
-		p.skip()
+		p.skipTokenOrParenGroup()
 	}
 	return false
 }

@@ -72,7 +72,7 @@ func Parse(sql, schema string, d Dialect) Statement {
 		return Statement{Verb: Commit}
 	}
 	p := &parser{rest: lex(sql, d), schema: schema, mariaDB: d.MariaDB}
-	p.skipPrefixes()
+	p.skipSetStatementAndAnalyze()
 	switch {
 	case p.accept("BEGIN"), p.accept("START", "TRANSACTION"):
 		return Statement{Verb: Begin}
@@ -107,20 +107,20 @@ type parser struct {
 	mariaDB bool
 }
 
-// skipPrefixes skips MariaDB's SET STATEMENT ... FOR and ANALYZE prefixes. Both execute the
-// statement that follows.
-func (p *parser) skipPrefixes() {
+// skipSetStatementAndAnalyze skips MariaDB's SET STATEMENT ... FOR and ANALYZE prefixes. Both
+// execute the statement that follows.
+func (p *parser) skipSetStatementAndAnalyze() {
 	for {
 		switch {
 		case p.accept("SET", "STATEMENT"):
 			for len(p.rest) > 0 && !p.accept("FOR") {
-				p.skip()
+				p.skipTokenOrParenGroup()
 			}
 		case p.peek("ANALYZE") && len(p.rest) > 1 && !p.isAdministrative():
 			p.accept("ANALYZE")
 			if p.accept("FORMAT") {
 				p.acceptPunct("=")
-				p.skip()
+				p.skipTokenOrParenGroup()
 			}
 		default:
 			return
@@ -187,9 +187,9 @@ func (p *parser) peekPunct(text string) bool {
 	return len(p.rest) > 0 && p.rest[0].kind == punctToken && p.rest[0].text == text
 }
 
-// skip skips one token. After an opening parenthesis, it skips through the matching closing one.
-// After a dot, it also skips the following name, which is never a keyword.
-func (p *parser) skip() {
+// skipTokenOrParenGroup skips one token. After an opening parenthesis, it skips through the
+// matching closing one. After a dot, it also skips the following name, which is never a keyword.
+func (p *parser) skipTokenOrParenGroup() {
 	depth := 0
 	for len(p.rest) > 0 {
 		switch {

@@ -116,8 +116,8 @@ func (p *Payload) Peek() (*Event, error) {
 	return p.next, nil
 }
 
-// Done consumes the event that Peek returned.
-func (p *Payload) Done() { p.next = nil }
+// ConsumePeekedEvent consumes the event that Peek returned.
+func (p *Payload) ConsumePeekedEvent() { p.next = nil }
 
 // Close frees the memory and the file of the transaction.
 func (p *Payload) Close() {

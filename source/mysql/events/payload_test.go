@@ -28,7 +28,7 @@ func TestPayload_ReadsHighestCompressionLevel(t *testing.T) {
 	if err != nil || got == nil || !bytes.Equal(got.Raw, inner) {
 		t.Fatalf("got %+v and the error %v, want the event inside", got, err)
 	}
-	p.Done()
+	p.ConsumePeekedEvent()
 	if got, err := p.Peek(); got != nil || err != nil {
 		t.Errorf("got %+v and the error %v after the last event, want the end", got, err)
 	}

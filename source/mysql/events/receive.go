@@ -8,10 +8,10 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-// Fill receives events until the connection ends, and then ends the queue. It spools large
-// compressed transactions to files in spoolDir. onEvent is called with each event's type before the
-// event is queued.
-func (q *Queue) Fill(conn *client.Conn, spoolDir string, onEvent func(replication.EventType)) {
+// ReceiveBinlogEvents receives events until the connection ends, and then ends the queue. It spools
+// large compressed transactions to files in spoolDir. onEvent is called with each event's type
+// before the event is queued.
+func (q *Queue) ReceiveBinlogEvents(conn *client.Conn, spoolDir string, onEvent func(replication.EventType)) {
 	q.End(q.receive(conn, spoolDir, onEvent))
 }
 

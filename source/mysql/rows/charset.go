@@ -32,11 +32,11 @@ func textDecoder(charset string) (decoder, error) {
 	case "":
 		return nil, errors.New("the column's charset is unknown")
 	}
-	if high := nonASCIICharacters(charset); high != "" {
+	if high := charsForBytes128To255(charset); high != "" {
 		return singleByteDecoder(charset, high), nil
 	}
 	if d := multiByteCharsetByName(charset); d != nil {
-		return d.decoder(), nil
+		return d.newToUTF8Decoder(), nil
 	}
 	return nil, fmt.Errorf("the column's charset %s cannot be converted to UTF-8: change the column with ALTER TABLE ... "+
 		"MODIFY ... CHARACTER SET utf8mb4", charset)
@@ -80,14 +80,14 @@ func singleByteDecoder(charset, charsAbove127 string) decoder {
 		for _, b := range wire {
 			a.bytes = utf8.AppendRune(a.bytes, table[b])
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueOfBytesAppendedSince(source.Text, at)
 	}
 }
 
-// decoder returns a function that converts text in this charset to UTF-8. The characters that MySQL
-// maps differently from golang.org/x/text are converted one by one, from a table. Each run of text
-// between them goes to golang.org/x/text in one call.
-func (d *multiByte) decoder() decoder {
+// newToUTF8Decoder returns a function that converts text in this charset to UTF-8. The characters
+// that MySQL maps differently from golang.org/x/text are converted one by one, from a table. Each
+// run of text between them goes to golang.org/x/text in one call.
+func (d *multiByteCharset) newToUTF8Decoder() decoder {
 	convert := d.encoding.NewDecoder()
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at, from := len(a.bytes), 0
@@ -97,7 +97,7 @@ func (d *multiByte) decoder() decoder {
 				continue
 			}
 			n := min(d.length(wire[i:]), len(wire)-i)
-			r, ok := d.lookupException(uint32(bigEndian(wire[i : i+n])))
+			r, ok := d.mySQLSpecificRune(uint32(bigEndian(wire[i : i+n])))
 			if !ok {
 				i += n
 				continue
@@ -112,7 +112,7 @@ func (d *multiByte) decoder() decoder {
 		if err := a.appendConverted(convert, wire[from:]); err != nil {
 			return source.Value{}, err
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueOfBytesAppendedSince(source.Text, at)
 	}
 }
 
@@ -147,7 +147,7 @@ func utf16Decoder(unit func([]byte) uint64) decoder {
 			}
 			a.bytes = utf8.AppendRune(a.bytes, r) // U+FFFD for an unpaired surrogate
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueOfBytesAppendedSince(source.Text, at)
 	}
 }
 
@@ -159,5 +159,5 @@ func decodeUTF32(a *arena, wire []byte) (source.Value, error) {
 	for ; len(wire) > 0; wire = wire[4:] {
 		a.bytes = utf8.AppendRune(a.bytes, rune(bigEndian(wire[:4])))
 	}
-	return a.valueFromOffset(source.Text, at)
+	return a.valueOfBytesAppendedSince(source.Text, at)
 }

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/text/encoding/traditionalchinese"
 )
 
-// multiByte is a charset with up to four bytes per character. golang.org/x/text decodes these
-// charsets as browsers do, and exceptions lists the codes that the servers map differently.
-type multiByte struct {
+// multiByteCharset is a charset with up to four bytes per character. golang.org/x/text decodes
+// these charsets as browsers do, and exceptions lists the codes that the servers map differently.
+type multiByteCharset struct {
 	encoding   encoding.Encoding
 	length     func(wire []byte) int // byte length of the first character, which is not ASCII
 	exceptions []codeRange
@@ -53,7 +53,7 @@ func (b *codeRange) runeForCode(code uint32) (rune, bool) {
 	return utf8.RuneError, true
 }
 
-func (d *multiByte) lookupException(code uint32) (rune, bool) {
+func (d *multiByteCharset) mySQLSpecificRune(code uint32) (rune, bool) {
 	for i := range d.exceptions {
 		if r, ok := d.exceptions[i].runeForCode(code); ok {
 			return r, true
@@ -62,20 +62,20 @@ func (d *multiByte) lookupException(code uint32) (rune, bool) {
 	return 0, false
 }
 
-func multiByteCharsetByName(charset string) *multiByte {
+func multiByteCharsetByName(charset string) *multiByteCharset {
 	switch charset {
 	case "gbk":
-		return &multiByte{simplifiedchinese.GBK, charLengthAlwaysTwo, nil}
+		return &multiByteCharset{simplifiedchinese.GBK, charLengthAlwaysTwo, nil}
 	case "gb2312":
-		return &multiByte{simplifiedchinese.GBK, charLengthAlwaysTwo, []codeRange{{first: 0xa1a4, last: 0xa1a4, to: '・'}, {first: 0xa1aa, last: 0xa1aa, to: '―'}}}
+		return &multiByteCharset{simplifiedchinese.GBK, charLengthAlwaysTwo, []codeRange{{first: 0xa1a4, last: 0xa1a4, to: '・'}, {first: 0xa1aa, last: 0xa1aa, to: '―'}}}
 	case "gb18030":
-		return &multiByte{simplifiedchinese.GB18030, charLengthGB18030, gb18030ExceptionRanges()}
+		return &multiByteCharset{simplifiedchinese.GB18030, charLengthGB18030, gb18030ExceptionRanges()}
 	case "big5":
-		return &multiByte{traditionalchinese.Big5, charLengthAlwaysTwo, big5ExceptionRanges()}
+		return &multiByteCharset{traditionalchinese.Big5, charLengthAlwaysTwo, big5ExceptionRanges()}
 	case "euckr":
-		return &multiByte{korean.EUCKR, charLengthAlwaysTwo, nil}
+		return &multiByteCharset{korean.EUCKR, charLengthAlwaysTwo, nil}
 	case "sjis":
-		return &multiByte{japanese.ShiftJIS, charLengthSJIS, []codeRange{
+		return &multiByteCharset{japanese.ShiftJIS, charLengthSJIS, []codeRange{
 			{first: 0x815f, last: 0x815f, to: '\\'},
 			{first: 0x8160, last: 0x8161, text: "〜‖"},
 			{first: 0x817c, last: 0x817c, to: '−'},
@@ -83,16 +83,16 @@ func multiByteCharsetByName(charset string) *multiByte {
 			{first: 0x81ca, last: 0x81ca, to: '¬'},
 		}}
 	case "cp932":
-		return &multiByte{japanese.ShiftJIS, charLengthSJIS, []codeRange{{first: 0xf040, last: 0xf9fc, to: '\ue000'}}}
+		return &multiByteCharset{japanese.ShiftJIS, charLengthSJIS, []codeRange{{first: 0xf040, last: 0xf9fc, to: '\ue000'}}}
 	case "ujis":
-		return &multiByte{japanese.EUCJP, charLengthEUC, append(eucExceptionRanges(),
+		return &multiByteCharset{japanese.EUCJP, charLengthEUC, append(eucUserDefinedCharRanges(),
 			codeRange{first: 0xa1c0, last: 0xa1c2, text: "\\〜‖"},
 			codeRange{first: 0xa1dd, last: 0xa1dd, to: '−'},
 			codeRange{first: 0xa1f1, last: 0xa1f2, to: '¢'},
 			codeRange{first: 0xa2cc, last: 0xa2cc, to: '¬'},
 			codeRange{first: 0x8fa2b7, last: 0x8fa2b7, to: '~'})}
 	case "eucjpms":
-		return &multiByte{japanese.EUCJP, charLengthEUC, append(eucExceptionRanges(),
+		return &multiByteCharset{japanese.EUCJP, charLengthEUC, append(eucUserDefinedCharRanges(),
 			codeRange{first: 0x8fa2c3, last: 0x8fa2c3, to: '￤'},
 			codeRange{first: 0x8ff3f3, last: 0x8ff3fc, to: 'ⅰ'},
 			codeRange{first: 0x8ff3fd, last: 0x8ff3fe, to: 'Ⅰ'},
@@ -127,8 +127,8 @@ func charLengthEUC(wire []byte) int {
 	return 2
 }
 
-// eucExceptionRanges returns the ranges for user-defined characters.
-func eucExceptionRanges() []codeRange {
+// eucUserDefinedCharRanges returns the ranges for user-defined characters.
+func eucUserDefinedCharRanges() []codeRange {
 	return []codeRange{{first: 0xf5a1, last: 0xfefe, to: '\ue000'}, {first: 0x8ff5a1, last: 0x8ffefe, to: '\ue3ac'}}
 }
 

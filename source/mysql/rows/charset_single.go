@@ -5,12 +5,12 @@ import "strings"
 // c1 are the C1 control characters, which have the same codes in many charsets.
 const c1 = "\u0080\u0081\u0082\u0083\u0084\u0085\u0086\u0087\u0088\u0089\u008a\u008b\u008c\u008d\u008e\u008f\u0090\u0091\u0092\u0093\u0094\u0095\u0096\u0097\u0098\u0099\u009a\u009b\u009c\u009d\u009e\u009f"
 
-// nonASCIICharacters returns characters 128 to 255 of a single-byte charset, or "" for any other
+// charsForBytes128To255 returns characters 128 to 255 of a single-byte charset, or "" for any other
 // charset. The tables follow the servers, which sometimes deviate from the standards. Unassigned
 // codes are U+FFFD.
 //
 //nolint:funlen // a table
-func nonASCIICharacters(charset string) string {
+func charsForBytes128To255(charset string) string {
 	switch charset {
 	case "latin1": // nearly Windows-1252, not ISO 8859-1
 		return "€\u0081‚ƒ„…†‡ˆ‰Š‹Œ\u008dŽ\u008f\u0090‘’“”•–—˜™š›œ\u009džŸ\u00a0¡¢£¤¥¦§¨©ª«¬\u00ad®¯°±²³´µ¶·¸¹º»¼½¾¿" +

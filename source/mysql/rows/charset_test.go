@@ -38,7 +38,7 @@ func TestTextDecoder_MatchesServerForEveryCharacter(t *testing.T) {
 				t.Error(err)
 				continue
 			}
-			if nonASCIICharacters(charset) == "" && multiByteCharsetByName(charset) == nil && charset != "ascii" {
+			if charsForBytes128To255(charset) == "" && multiByteCharsetByName(charset) == nil && charset != "ascii" {
 				continue // bytes, or Unicode
 			}
 			compared := 0

@@ -10,20 +10,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// UpdateChangedUndecodedData reports whether the update that Rows is currently yielding changed
+// LastUpdateHasHiddenChange reports whether the update that Rows is currently yielding changed
 // more than its decoded values show. See source.Change.Concealed.
-func (l *Layout) UpdateChangedUndecodedData() bool { return l.concealed }
+func (l *Layout) LastUpdateHasHiddenChange() bool { return l.concealed }
 
-// differsBeyondDecodedValues reports whether the last decoded update changed more than its decoded
+// rawImagesShowHiddenChange reports whether the last decoded update changed more than its decoded
 // values show, by comparing the raw bytes of its before and after images.
-func (l *Layout) differsBeyondDecodedValues() bool {
+func (l *Layout) rawImagesShowHiddenChange() bool {
 	for i := range l.columns {
 		c := &l.columns[i]
 		before, after := c.raw[imageBefore], c.raw[imageAfter]
-		if before == nil || after == nil || c.slot < 0 && !c.isRowEndOfCurrentRow(before) || bytes.Equal(before, after) {
+		if before == nil || after == nil || c.slot < 0 && !c.isSystemVersioningMaxValue(before) || bytes.Equal(before, after) {
 			continue
 		}
-		if c.isRowEndOfCurrentRow(before) || equalValues(l.old[c.slot], l.new[c.slot]) {
+		if c.isSystemVersioningMaxValue(before) || equalValues(l.old[c.slot], l.new[c.slot]) {
 			return true
 		}
 	}
@@ -32,11 +32,11 @@ func (l *Layout) differsBeyondDecodedValues() bool {
 
 func equalValues(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }
 
-// isRowEndOfCurrentRow reports whether a value may be the ROW END of a current row in a MariaDB
-// system-versioned table, where a DELETE is logged as an update of that column. The table map does
-// not mark the column, and the catalog may be newer than the row, so the value decides: it is the
-// maximum of TIMESTAMP(6), which MariaDB 11.5 raised, or of BIGINT UNSIGNED.
-func (c *column) isRowEndOfCurrentRow(raw []byte) bool {
+// isSystemVersioningMaxValue reports whether a value may be the ROW END of a current row in a
+// MariaDB system-versioned table, where a DELETE is logged as an update of that column. The table
+// map does not mark the column, and the catalog may be newer than the row, so the value decides: it
+// is the maximum of TIMESTAMP(6), which MariaDB 11.5 raised, or of BIGINT UNSIGNED.
+func (c *column) isSystemVersioningMaxValue(raw []byte) bool {
 	switch {
 	case c.code == mysql.MYSQL_TYPE_TIMESTAMP2:
 		return string(raw) == "\x7f\xff\xff\xff\x0f\x42\x3f" || string(raw) == "\xff\xff\xff\xff\x0f\x42\x3f"
@@ -46,9 +46,9 @@ func (c *column) isRowEndOfCurrentRow(raw []byte) bool {
 	return false
 }
 
-// ColumnsWithLossyEnumLabels returns the ENUM and SET columns whose labels may be wrong if t is
+// EnumColumnsWithGarbledLabels returns the ENUM and SET columns whose labels may be wrong if t is
 // from information_schema, which prints ? for each character outside utf8mb3.
-func (t *TableInfo) ColumnsWithLossyEnumLabels() (columns []string) {
+func (t *TableInfo) EnumColumnsWithGarbledLabels() (columns []string) {
 	for i := range t.Columns {
 		if c := &t.Columns[i]; slices.ContainsFunc(c.Elements, func(label string) bool { return strings.Contains(label, "?") }) {
 			columns = append(columns, c.Name)

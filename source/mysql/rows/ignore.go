@@ -15,15 +15,15 @@ func (l *Layout) IgnoreColumns(columns []string) {
 	}
 }
 
-// skipIgnoredUpdate skips the next row if it is an update that changed only ignored columns. It
-// compares the raw bytes. If the event is truncated, the row is not skipped, so that decoding it
-// reports the error.
-func (l *Layout) skipIgnoredUpdate(e *rowsEvent) bool {
+// skipUpdateOfOnlyIgnoredColumns skips the next row if it is an update that changed only ignored
+// columns. It compares the raw bytes. If the event is truncated, the row is not skipped, so that
+// decoding it reports the error.
+func (l *Layout) skipUpdateOfOnlyIgnoredColumns(e *rowsEvent) bool {
 	if !l.ignores || e.before == nil || e.after == nil || e.beforeCount != len(l.columns) {
 		return false
 	}
 	old, now := e.rest, e.rest
-	l.skipImage(&now, e.before, e.beforeCount)
+	l.skipRowImage(&now, e.before, e.beforeCount)
 	var partial []byte
 	if e.partial {
 		var err error
@@ -67,8 +67,8 @@ func (l *Layout) skipIgnoredUpdate(e *rowsEvent) bool {
 	return true
 }
 
-// skipImage moves past one image of a row.
-func (l *Layout) skipImage(r *rowReader, columnBitmap []byte, columnCount int) {
+// skipRowImage moves past one image of a row.
+func (l *Layout) skipRowImage(r *rowReader, columnBitmap []byte, columnCount int) {
 	nulls, at := r.take((columnCount+7)/8), 0
 	for i := range l.columns {
 		if r.broken {

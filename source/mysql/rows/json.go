@@ -38,17 +38,17 @@ func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) == 0 {
 		a.bytes = append(a.bytes, "null"...)
-		return a.valueFromOffset(source.Text, at)
+		return a.valueOfBytesAppendedSince(source.Text, at)
 	}
 	d := jsonPrinter{arena: a, budget: len(wire)}
 	err := d.printValue(wire[0], wire[1:], 0)
-	if err == nil && !utf8.Valid(a.bytesFromOffset(at)) {
+	if err == nil && !utf8.Valid(a.bytesAppendedSince(at)) {
 		err = errJSON
 	}
 	if err != nil {
 		return source.Value{}, fmt.Errorf("decoding a JSON document of %d bytes: %w", len(wire), err)
 	}
-	return a.valueFromOffset(source.Text, at)
+	return a.valueOfBytesAppendedSince(source.Text, at)
 }
 
 // jsonPrinter prints one document.

@@ -35,7 +35,7 @@ type Layout struct {
 	arena    arena
 	inflater inflater
 
-	concealed bool // see UpdateChangedUndecodedData
+	concealed bool // see LastUpdateHasHiddenChange
 }
 
 // column is one column of a table's rows.
@@ -140,7 +140,7 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 	for {
 		l.arena.reset()
 		left := len(e.rest.rest)
-		if !l.skipIgnoredUpdate(&e) {
+		if !l.skipUpdateOfOnlyIgnoredColumns(&e) {
 			old, now, err := l.decodeRow(&e)
 			if err != nil {
 				return fmt.Errorf("decoding rows of %s: %w", l.table, err)
@@ -187,7 +187,7 @@ func (l *Layout) decodeRow(e *rowsEvent) (old, now []source.Value, err error) {
 	if err := l.decodeImage(&e.rest, e.after, e.afterCount, partial, imageAfter); err != nil {
 		return nil, nil, err
 	}
-	l.concealed = e.before != nil && l.differsBeyondDecodedValues()
+	l.concealed = e.before != nil && l.rawImagesShowHiddenChange()
 	return old, l.new, nil
 }
 

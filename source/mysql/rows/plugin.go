@@ -8,9 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// pluginDecoder returns the decoder for a MariaDB plugin type, which the binlog stores as
+// uuidOrInetDecoder returns the decoder for a MariaDB plugin type, which the binlog stores as
 // fixed-length bytes without trailing zeros.
-func pluginDecoder(dataType string, width int) (decoder, error) {
+func uuidOrInetDecoder(dataType string, width int) (decoder, error) {
 	var write func(a *arena, whole [16]byte) // an array, because a slice would be allocated
 	want := 16
 	switch dataType {
@@ -34,7 +34,7 @@ func pluginDecoder(dataType string, width int) (decoder, error) {
 		copy(whole[:], wire)
 		at := len(a.bytes)
 		write(a, whole)
-		return a.valueFromOffset(source.Text, at)
+		return a.valueOfBytesAppendedSince(source.Text, at)
 	}, nil
 }
 

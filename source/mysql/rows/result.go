@@ -14,9 +14,10 @@ import (
 // ErrAltered means that the columns of a result differ from those in the catalog.
 var ErrAltered = errors.New("the table was altered while it was being read")
 
-// Result decodes the rows of a prepared SELECT. They arrive in the binary protocol, which encodes
-// numbers as the binlog does. The values equal those that a Layout returns for the same row.
-type Result struct {
+// SelectRowDecoder decodes the rows of a prepared SELECT. They arrive in the binary protocol, which
+// encodes numbers as the binlog does. The values equal those that a Layout returns for the same
+// row.
+type SelectRowDecoder struct {
 	// Ahead is the session time zone's offset from UTC. TIMESTAMP values are returned in UTC.
 	Ahead time.Duration
 
@@ -37,30 +38,30 @@ func (b *Buffer) reset() {
 	b.row = b.row[:0]
 }
 
-// NewResult returns a decoder for the rows of a SELECT. columns names the leading result columns,
-// which make up the decoded row. key lists the indexes of the result columns that order the rows.
-// The caller must call Add for every result column before it decodes the first row.
-func NewResult(columns []string, key []int) *Result {
-	return &Result{columns: columns, keyIndexes: key, rawKey: make([][]byte, len(key))}
+// NewSelectRowDecoder returns a decoder for the rows of a SELECT. columns names the leading result
+// columns, which make up the decoded row. key lists the indexes of the result columns that order
+// the rows. The caller must call Add for every result column before it decodes the first row.
+func NewSelectRowDecoder(columns []string, key []int) *SelectRowDecoder {
+	return &SelectRowDecoder{columns: columns, keyIndexes: key, rawKey: make([][]byte, len(key))}
 }
 
 // Add adds the next column from the server's column definition and its DATA_TYPE in
 // information_schema.
-func (r *Result) Add(f *mysql.Field, dataType string) error {
+func (r *SelectRowDecoder) Add(f *mysql.Field, dataType string) error {
 	c, err := newResultColumn(f, dataType)
 	if err != nil {
 		return err
 	}
 	c.keyIndex = slices.Index(r.keyIndexes, len(r.cells))
-	c.decodeKey = keyDecoder(f, c.decode)
+	c.decodeKey = paginationKeyDecoder(f, c.decode)
 	r.cells = append(r.cells, c)
 	return nil
 }
 
-// Row decodes a row that has the given number of columns. wire excludes the packet's header byte.
-// The row is valid until the buffer is reused. The SELECT may have one extra column, the boolean
-// value of a filter condition; matchesFilter then reports whether that value is true.
-func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, matchesFilter bool, err error) {
+// DecodeRow decodes a row that has the given number of columns. wire excludes the packet's header
+// byte. The row is valid until the buffer is reused. The SELECT may have one extra column, the
+// boolean value of a filter condition; matchesFilter then reports whether that value is true.
+func (r *SelectRowDecoder) DecodeRow(b *Buffer, wire []byte, columns int) (row []source.Value, matchesFilter bool, err error) {
 	const reserved = 2 // unused bits at the start of the NULL bitmap
 	rest := rowReader{rest: wire}
 	nulls := rest.take((columns + reserved + 7) / 8)
@@ -95,16 +96,16 @@ func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, m
 	return b.row, columns == len(r.cells) || rest.byte() != 0, nil
 }
 
-// Key returns one key column of the last decoded row, as text for the WHERE clause that selects the
-// next page. It is valid until the buffer is reused.
-func (r *Result) Key(b *Buffer, keyColumn int) ([]byte, error) {
+// KeyValueOfLastRow returns one key column of the last decoded row, as text for the WHERE clause
+// that selects the next page. It is valid until the buffer is reused.
+func (r *SelectRowDecoder) KeyValueOfLastRow(b *Buffer, keyColumn int) ([]byte, error) {
 	b.reset()
 	value, err := r.cells[r.keyIndexes[keyColumn]].decodeKey(&b.arena, r.rawKey[keyColumn])
 	return value.Bytes, err
 }
 
 // SampleRow returns a sample row with a valid value for each column.
-func (r *Result) SampleRow(b *Buffer) ([]source.Value, error) {
+func (r *SelectRowDecoder) SampleRow(b *Buffer) ([]source.Value, error) {
 	b.reset()
 	for i := range r.columns {
 		value, err := r.cells[i].decode(&b.arena, r.cells[i].blank)

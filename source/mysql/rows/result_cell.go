@@ -53,7 +53,7 @@ func newResultColumn(f *mysql.Field, dataType string) (resultColumn, error) {
 		if f.Decimal > 0 {
 			blank += "." + string(bytes.Repeat([]byte{'0'}, int(f.Decimal)))
 		}
-		return resultColumn{decode: decodeUnpaddedNumber, blank: []byte(blank)}, nil
+		return resultColumn{decode: decodeNumberWithoutZerofill, blank: []byte(blank)}, nil
 	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE:
 		return resultColumn{decode: decodeResultDate, blank: epochDate()}, nil
 	case mysql.MYSQL_TYPE_DATETIME:
@@ -105,8 +105,8 @@ func (c *resultColumn) readRawValue(r *rowReader) []byte {
 	return r.take(int(min(r.readPackedInt(), math.MaxInt32)))
 }
 
-// decodeUnpaddedNumber copies a number without its ZEROFILL padding.
-func decodeUnpaddedNumber(a *arena, wire []byte) (source.Value, error) {
+// decodeNumberWithoutZerofill copies a number without its ZEROFILL padding.
+func decodeNumberWithoutZerofill(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) > 0 && wire[0] == '-' {
 		a.bytes, wire = append(a.bytes, '-'), wire[1:]
@@ -115,7 +115,7 @@ func decodeUnpaddedNumber(a *arena, wire []byte) (source.Value, error) {
 		wire = wire[1:]
 	}
 	a.bytes = append(a.bytes, wire...)
-	return a.valueFromOffset(source.Text, at)
+	return a.valueOfBytesAppendedSince(source.Text, at)
 }
 
 // epochDate returns 1970-01-01 in the binary protocol.
@@ -154,7 +154,7 @@ func decodeResultDate(a *arena, wire []byte) (source.Value, error) {
 	}
 	at := len(a.bytes)
 	a.appendDate(c)
-	return a.valueFromOffset(source.Text, at)
+	return a.valueOfBytesAppendedSince(source.Text, at)
 }
 
 // resultDatetimeDecoder returns the decoder for a date and time with the given fractional digits.
@@ -172,7 +172,7 @@ func resultDatetimeDecoder(digits int, zone string) decoder {
 		if !c.isZeroDate() {
 			a.bytes = append(a.bytes, zone...)
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueOfBytesAppendedSince(source.Text, at)
 	}
 }
 
@@ -197,9 +197,9 @@ func decodeResultTime(a *arena, wire []byte) (source.Value, error) {
 	return a.durationValue(c, negative)
 }
 
-// keyDecoder returns a decoder that prints a key column exactly, for comparison in a WHERE clause.
-// Text stays in its charset.
-func keyDecoder(f *mysql.Field, decode decoder) decoder {
+// paginationKeyDecoder returns a decoder that prints a key column exactly, for comparison in a
+// WHERE clause. Text stays in its charset.
+func paginationKeyDecoder(f *mysql.Field, decode decoder) decoder {
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
 		mysql.MYSQL_TYPE_BIT, mysql.MYSQL_TYPE_NEWDECIMAL, mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE, mysql.MYSQL_TYPE_TIME:
@@ -222,7 +222,7 @@ func keyDecoder(f *mysql.Field, decode decoder) decoder {
 func (a *arena) appendExactFloat(f float64) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = strconv.AppendFloat(a.bytes, f, 'e', -1, 64)
-	return a.valueFromOffset(source.Text, at)
+	return a.valueOfBytesAppendedSince(source.Text, at)
 }
 
 // decodeDatetimeAsSQLText writes a date and time in a format that all server versions accept.
@@ -233,5 +233,5 @@ func decodeDatetimeAsSQLText(a *arena, wire []byte) (source.Value, error) {
 	a.bytes = append(a.bytes, ' ')
 	a.appendTimeOfDay(c)
 	a.appendFraction(c.micros, 6)
-	return source.Value{Kind: source.Text, Bytes: a.bytesFromOffset(at)}, err
+	return source.Value{Kind: source.Text, Bytes: a.bytesAppendedSince(at)}, err
 }

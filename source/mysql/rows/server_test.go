@@ -56,7 +56,7 @@ func oldMariaDB(t *testing.T) *binlogDB {
 	return newBinlogDB(t, server)
 }
 
-func TestRows_DecodesMariaDBCompressionAndOldTimes(t *testing.T) {
+func TestRows_DecodesMariaDBCompressedEventsAndLegacyTemporalTypes(t *testing.T) {
 	r := oldMariaDB(t)
 	r.run(t, `SET sql_mode = '', time_zone = '+00:00';
 		CREATE TABLE a (id int PRIMARY KEY, t time, d datetime, s timestamp NULL, b varchar(1000));

@@ -140,7 +140,7 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 			choices, sets = choices+1, sets+1
 		case hasCollation(code, mariaDB):
 			c.Charset = CharsetOf(collationAt(m.DefaultCharset, m.ColumnCharset, texts))
-			c.ambiguous = mariaDB && mayHavePluginType(m, i, c.Charset)
+			c.ambiguous = mariaDB && mayBeUUIDOrInetColumn(m, i, c.Charset)
 			texts++
 		default:
 			c.ambiguous = mariaDB && (&field{code: code}).isLegacyTemporal()
@@ -171,8 +171,9 @@ func realColumnType(m *replication.TableMapEvent, i int) byte {
 	return code
 }
 
-// mayHavePluginType reports whether a MariaDB column may have a plugin type: UUID, INET6 or INET4.
-func mayHavePluginType(m *replication.TableMapEvent, i int, charset string) bool {
+// mayBeUUIDOrInetColumn reports whether a MariaDB column may have a plugin type: UUID, INET6 or
+// INET4.
+func mayBeUUIDOrInetColumn(m *replication.TableMapEvent, i int, charset string) bool {
 	length := m.ColumnMeta[i] & 0xff
 	return m.ColumnType[i] == mysql.MYSQL_TYPE_STRING && charset == charsetBinary && (length == 16 || length == 4)
 }

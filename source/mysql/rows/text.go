@@ -8,9 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// enumDecoder returns the decoder for an ENUM, which the binlog stores as the label's number. 0 is
-// the invalid value, and is printed as "".
-func enumDecoder(width int, info *ColumnInfo) (decoder, error) {
+// decoderForEnumColumn returns the decoder for an ENUM, which the binlog stores as the label's
+// number. 0 is the invalid value, and is printed as "".
+func decoderForEnumColumn(width int, info *ColumnInfo) (decoder, error) {
 	elements, err := enumOrSetLabels(info, width, 1<<(8*width)-1)
 	if err != nil {
 		return nil, err
@@ -27,8 +27,8 @@ func enumDecoder(width int, info *ColumnInfo) (decoder, error) {
 	}, nil
 }
 
-// setDecoder returns the decoder for a SET, which the binlog stores as a bitmask.
-func setDecoder(width int, info *ColumnInfo) (decoder, error) {
+// decoderForSetColumn returns the decoder for a SET, which the binlog stores as a bitmask.
+func decoderForSetColumn(width int, info *ColumnInfo) (decoder, error) {
 	elements, err := enumOrSetLabels(info, width, 8*width)
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func setDecoder(width int, info *ColumnInfo) (decoder, error) {
 			}
 			a.bytes = append(a.bytes, elements[i]...)
 		}
-		return a.valueFromOffset(source.Text, at)
+		return a.valueOfBytesAppendedSince(source.Text, at)
 	}, nil
 }
 
@@ -83,5 +83,5 @@ func decodeUTF8(a *arena, wire []byte) (source.Value, error) {
 		a.bytes = utf8.AppendRune(a.bytes, r)
 		wire = wire[n:]
 	}
-	return a.valueFromOffset(source.Text, at)
+	return a.valueOfBytesAppendedSince(source.Text, at)
 }

@@ -27,11 +27,11 @@ func (a *arena) freeIfOversized() {
 	}
 }
 
-// bytesFromOffset returns the arena's bytes from the offset start to the end.
-func (a *arena) bytesFromOffset(start int) []byte { return a.bytes[start:len(a.bytes):len(a.bytes)] }
+// bytesAppendedSince returns the arena's bytes from the offset start to the end.
+func (a *arena) bytesAppendedSince(start int) []byte { return a.bytes[start:len(a.bytes):len(a.bytes)] }
 
-func (a *arena) valueFromOffset(kind source.Kind, start int) (source.Value, error) {
-	return source.Value{Kind: kind, Bytes: a.bytesFromOffset(start)}, nil
+func (a *arena) valueOfBytesAppendedSince(kind source.Kind, start int) (source.Value, error) {
+	return source.Value{Kind: kind, Bytes: a.bytesAppendedSince(start)}, nil
 }
 
 // decoderOf returns the decoder for a wanted column. Its values follow the table of types in
@@ -70,9 +70,9 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	case mysql.MYSQL_TYPE_TIMESTAMP2:
 		return timestampDecoder(int(f.meta)), nil
 	case mysql.MYSQL_TYPE_ENUM:
-		return enumDecoder(f.width, info)
+		return decoderForEnumColumn(f.width, info)
 	case mysql.MYSQL_TYPE_SET:
-		return setDecoder(f.width, info)
+		return decoderForSetColumn(f.width, info)
 	case mysql.MYSQL_TYPE_JSON:
 		return decodeJSON, nil
 	case mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_VECTOR:
@@ -95,7 +95,7 @@ func stringDecoder(f field, info *ColumnInfo) (decoder, error) {
 	case info.ambiguous && info.DataType == "":
 		return nil, fmt.Errorf("the binlog does not show whether the column's %d bytes are BINARY, UUID, INET6 or INET4", f.width)
 	case info.DataType == "uuid", info.DataType == "inet6", info.DataType == "inet4":
-		return pluginDecoder(info.DataType, f.width)
+		return uuidOrInetDecoder(info.DataType, f.width)
 	case info.Charset == charsetBinary:
 		return binaryDecoder(f.width), nil
 	}
@@ -117,7 +117,7 @@ func binaryDecoder(width int) decoder {
 		for range width - len(wire) {
 			a.bytes = append(a.bytes, 0)
 		}
-		return a.valueFromOffset(source.Binary, at)
+		return a.valueOfBytesAppendedSince(source.Binary, at)
 	}
 }
 

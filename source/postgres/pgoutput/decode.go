@@ -28,19 +28,20 @@ type Catalog interface {
 	Describe(ctx context.Context, table uint32) (source.Definition, error)
 	// BinaryEqualsText reports whether a user-defined type has the same binary and text output.
 	BinaryEqualsText(ctx context.Context, oid uint32) (bool, error)
-	// LastKey returns the table's latest known primary key for which fits returns true, or nil. The
-	// table may have been dropped or have a different key by now. A nil fits accepts every key.
-	LastKey(table uint32, fits func(key []string) bool) []string
+	// NewestMatchingPrimaryKey returns the table's latest known primary key for which fits returns
+	// true, or nil. The table may have been dropped or have a different key by now. A nil fits
+	// accepts every key.
+	NewestMatchingPrimaryKey(table uint32, fits func(key []string) bool) []string
 }
 
 // SkipPolicy decides which rows of captured tables are skipped, and ensures that they are recorded
 // as missed changes (a gap).
 type SkipPolicy interface {
-	// Generation returns a number that changes whenever cached results of SkipsTable become
-	// invalid.
-	Generation() uint64
-	// SkipsTable reports whether the rows of a table are skipped.
-	SkipsTable(ctx context.Context, oid uint32, name string) (bool, error)
+	// DecisionVersion returns a number that changes whenever cached results of
+	// ShouldSkipRowsOfTable become invalid.
+	DecisionVersion() uint64
+	// ShouldSkipRowsOfTable reports whether the rows of a table are skipped.
+	ShouldSkipRowsOfTable(ctx context.Context, oid uint32, name string) (bool, error)
 	// OnUndecodableRow is called for a row that cannot be decoded; why is the decoding error, which
 	// a retry cannot fix (class Stop). It returns nil to skip the row, or else the error that ends
 	// the stream, usually why.

@@ -19,7 +19,7 @@ type primaryKeySelector struct{ extra []string }
 
 func (primaryKeySelector) Captures(table string) bool { return table != "public.skipped" }
 
-func (s primaryKeySelector) Columns(table string, _, primaryKey []string) ([]string, error) {
+func (s primaryKeySelector) WantedColumns(table string, _, primaryKey []string) ([]string, error) {
 	if len(primaryKey) == 0 {
 		return nil, fmt.Errorf("%s has no key", table)
 	}
@@ -34,8 +34,8 @@ type fixedCatalog []string
 func (c fixedCatalog) Describe(context.Context, uint32) (source.Definition, error) {
 	return source.Definition{PrimaryKey: c}, nil
 }
-func (fixedCatalog) BinaryEqualsText(context.Context, uint32) (bool, error) { return false, nil }
-func (fixedCatalog) LastKey(uint32, func([]string) bool) []string           { return nil }
+func (fixedCatalog) BinaryEqualsText(context.Context, uint32) (bool, error)        { return false, nil }
+func (fixedCatalog) NewestMatchingPrimaryKey(uint32, func([]string) bool) []string { return nil }
 
 func newDecoder(selector source.Selector, key ...string) *Decoder {
 	return &Decoder{Selector: selector, Catalog: fixedCatalog(key)}

@@ -16,7 +16,9 @@ func (ignoreNameSelector) IgnoredColumns(string, []string) []string {
 // lastKeyCatalog is a catalog that remembers the primary key.
 type lastKeyCatalog struct{ fixedCatalog }
 
-func (c lastKeyCatalog) LastKey(uint32, func([]string) bool) []string { return c.fixedCatalog }
+func (c lastKeyCatalog) NewestMatchingPrimaryKey(uint32, func([]string) bool) []string {
+	return c.fixedCatalog
+}
 
 // Only the wanted columns of an in-progress transaction are buffered, so the others must be
 // compared before buffering.

@@ -22,7 +22,7 @@ type relation struct {
 	message relationMessage
 	arrived uint64 // its number among the Relation messages of the connection
 	// partitions lists the partitions whose rows were sent under this relation, including detached
-	// ones (see partitionOrOwnOIDs).
+	// ones (see oidsOfRelationsStoringRows).
 	partitions []uint32
 	// root is the OID under which the server last sent this table's rows: its own, or that of its
 	// partitioned parent.
@@ -88,15 +88,15 @@ func (d *Decoder) applyCaptureRules(ctx context.Context, rel *relation) error {
 		return nil
 	}
 	if d.Skipped == nil {
-		return d.chooseColumns(ctx, rel, name)
+		return d.chooseColumnsToDecode(ctx, rel, name)
 	}
-	now := d.Skipped.Generation() // before the decision, so that a change during it counts
+	now := d.Skipped.DecisionVersion() // before the decision, so that a change during it counts
 	if rel.unreadable != nil && rel.generation == now {
 		return rel.unreadable
 	}
-	skipped, err := d.Skipped.SkipsTable(ctx, rel.message.oid, name)
+	skipped, err := d.Skipped.ShouldSkipRowsOfTable(ctx, rel.message.oid, name)
 	if err == nil && !skipped {
-		err = d.chooseColumns(ctx, rel, name)
+		err = d.chooseColumnsToDecode(ctx, rel, name)
 	}
 	rel.skipped, rel.unreadable, rel.generation = skipped, nil, now
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
@@ -113,7 +113,7 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 			continue
 		}
 		rel.partitions, rel.logsKeys = append(rel.partitions, oid), false
-		if rel.table != nil && len(source.ReferenceColumns(d.Selector, rel.table.Name))+len(d.columnsReadByStoreQueries(rel)) > 0 {
+		if rel.table != nil && len(source.ColumnsReferencingParents(d.Selector, rel.table.Name))+len(d.columnsReadByStoreQueries(rel)) > 0 {
 			// Resolve the table again: which old values the WAL lacks depends on the replica
 			// identity of each partition.
 			rel.resolved = false
@@ -124,12 +124,12 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 // skipsRelation reports whether applyCaptureRules has decided to skip the relation's rows, and that
 // decision is still valid.
 func (d *Decoder) skipsRelation(rel *relation) bool {
-	return rel.skipped && rel.generation == d.Skipped.Generation()
+	return rel.skipped && rel.generation == d.Skipped.DecisionVersion()
 }
 
-// chooseColumns decides from the config file's table rules which columns of the relation to decode,
-// and builds rel.table with these columns.
-func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string) error {
+// chooseColumnsToDecode decides from the config file's table rules which columns of the relation to
+// decode, and builds rel.table with these columns.
+func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name string) error {
 	m := &rel.message
 	columns := make([]string, len(m.columns))
 	for i, c := range m.columns {
@@ -137,7 +137,7 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 	}
 	primary, unknown := d.primaryKey(ctx, m)
 	var failed error // of the catalog
-	wanted, primary, err := source.ChooseColumns(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {
+	wanted, primary, err := source.ChooseColumnsToDecode(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {
 		var now source.Definition
 		now, failed = d.currentDefinition(ctx, m.oid)
 		if unknown != nil {
@@ -167,7 +167,7 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 		rel.last = max(rel.last, i)
 	}
 	rel.ignored = ignoredColumnMask(d.Selector, name, columns, primary)
-	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOldValues(rel, source.ReferenceColumns(d.Selector, name))}
+	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOldValues(rel, source.ColumnsReferencingParents(d.Selector, name))}
 	rel.table.Optional = optional
 	rel.table.OldUnknown = slices.DeleteFunc(d.columnsReadByStoreQueries(rel), func(column string) bool { return !d.lacksOldValues(rel, []string{column}) })
 	rel.resolved = true
@@ -187,7 +187,7 @@ func (m *relationMessage) tableName() string { return source.FullName(m.schema, 
 func (d *Decoder) currentDefinition(ctx context.Context, table uint32) (source.Definition, error) {
 	now, err := d.Catalog.Describe(ctx, table)
 	if len(now.PrimaryKey) == 0 {
-		now.PrimaryKey = d.Catalog.LastKey(table, nil)
+		now.PrimaryKey = d.Catalog.NewestMatchingPrimaryKey(table, nil)
 	}
 	return now, err
 }
@@ -200,8 +200,8 @@ func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
 		return nil
 	}
 	t := rel.table
-	columns := IdentifyingColumns(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
-	for _, oid := range d.partitionOrOwnOIDs(rel) {
+	columns := ColumnsNeededFromOldRow(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
+	for _, oid := range d.oidsOfRelationsStoringRows(rel) {
 		if err := d.relations[oid].message.requireInReplicaIdentity(t.Name, columns); err != nil {
 			return err
 		}
@@ -210,10 +210,10 @@ func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
 	return nil
 }
 
-// partitionOrOwnOIDs returns the OIDs of the relation's partitions, or its own OID if it has none.
-// Each has its own replica identity. Detached partitions are omitted, because their key may have
-// changed since.
-func (d *Decoder) partitionOrOwnOIDs(rel *relation) []uint32 {
+// oidsOfRelationsStoringRows returns the OIDs of the relation's partitions, or its own OID if it
+// has none. Each has its own replica identity. Detached partitions are omitted, because their key
+// may have changed since.
+func (d *Decoder) oidsOfRelationsStoringRows(rel *relation) []uint32 {
 	present := slices.DeleteFunc(slices.Clone(rel.partitions), func(oid uint32) bool { return d.relations[oid].root != rel.message.oid })
 	if len(present) == 0 {
 		return []uint32{rel.message.oid}
@@ -248,15 +248,15 @@ func (m *relationMessage) hasColumns(names []string) bool {
 
 // lacksOldValues reports whether the WAL lacks the old value of any of the columns.
 func (d *Decoder) lacksOldValues(rel *relation, columns []string) bool {
-	return len(columns) > 0 && slices.ContainsFunc(d.partitionOrOwnOIDs(rel), func(oid uint32) bool {
+	return len(columns) > 0 && slices.ContainsFunc(d.oidsOfRelationsStoringRows(rel), func(oid uint32) bool {
 		return d.relations[oid].message.requireInReplicaIdentity("", columns) != nil
 	})
 }
 
-// IdentifyingColumns returns the columns whose old values a Kafka message needs if a row is deleted
-// or its key changes: the message's key, and the columns of the primary key that are in its
+// ColumnsNeededFromOldRow returns the columns whose old values a Kafka message needs if a row is
+// deleted or its key changes: the message's key, and the columns of the primary key that are in its
 // payload.
-func IdentifyingColumns(messageKey, primaryKey, wanted []string) []string {
+func ColumnsNeededFromOldRow(messageKey, primaryKey, wanted []string) []string {
 	columns := slices.Clone(messageKey)
 	for _, name := range primaryKey {
 		if slices.Contains(wanted, name) && !slices.Contains(columns, name) {
@@ -303,12 +303,12 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 	key := now.PrimaryKey
 	switch { // the table was dropped, or has another key now
 	case m.identity == 'd' && !sameSet(key, identity):
-		key = d.Catalog.LastKey(m.oid, func(key []string) bool { return sameSet(key, identity) })
+		key = d.Catalog.NewestMatchingPrimaryKey(m.oid, func(key []string) bool { return sameSet(key, identity) })
 	case len(key) == 0 || !m.hasColumns(key):
 		// The current primary key is missing, or has columns that these rows lack, so look for an
 		// earlier key whose columns they have. If there is none, decoding the table fails, unless
 		// its configuration lists the key columns.
-		key = d.Catalog.LastKey(m.oid, m.hasColumns)
+		key = d.Catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
 	}
 	if m.identity == 'd' && !sameSet(key, identity) {
 		return nil, &kafkasync.Fault{

@@ -13,7 +13,7 @@ import (
 // observingSelector wants only the name for messages, and observes the other columns.
 type observingSelector struct{ primaryKeySelector }
 
-func (observingSelector) Columns(string, []string, []string) ([]string, error) {
+func (observingSelector) WantedColumns(string, []string, []string) ([]string, error) {
 	return []string{"name"}, nil
 }
 func (observingSelector) Key(string, []string) []string                           { return []string{"name"} }

@@ -51,7 +51,7 @@ type savepoint struct {
 
 // streamedTable is a table as a streamed transaction sees it.
 type streamedTable struct {
-	*layout
+	*bufferedColumns
 	captured bool
 	message  string        // the Relation message
 	at       spoolPosition // of its record
@@ -120,7 +120,7 @@ func (t *transaction) rollBackTo(sub uint32) {
 	}
 	from := t.savepoints[i].begin
 	t.savepoints = t.savepoints[:i]
-	t.spool.cut(from)
+	t.spool.truncateAt(from)
 	for oid, table := range t.tables {
 		if !table.at.before(from) {
 			delete(t.tables, oid) // the server describes it again
@@ -199,7 +199,7 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 		return record
 	}
 	table := &streamedTable{
-		layout: d.predictColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
+		bufferedColumns: d.predictColumnsNeededAtCommit(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
 	}
 	t.tables[m.oid] = table
 	t.table, t.afterRelation = 0, true

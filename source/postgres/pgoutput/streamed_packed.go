@@ -24,16 +24,16 @@ const (
 	packedBinary
 )
 
-// layout selects the columns of a table that are buffered.
-type layout struct {
+// bufferedColumns selects the columns of a table that are buffered.
+type bufferedColumns struct {
 	keep []byte // for each column: 1 if it is kept, else 0
 	last int    // index of the last kept column; -1: none is kept
 
 	ignored []bool // see ignoredColumnMask; only while the transaction runs
 }
 
-func newPackedRowLayout(keep []byte) *layout {
-	return &layout{keep: keep, last: bytes.LastIndexByte(keep, 1)}
+func newBufferedColumns(keep []byte) *bufferedColumns {
+	return &bufferedColumns{keep: keep, last: bytes.LastIndexByte(keep, 1)}
 }
 
 // appendLengthPrefixed appends data with a length prefix.
@@ -42,7 +42,7 @@ func appendLengthPrefixed(dst, data []byte) []byte {
 }
 
 // packRow appends the tuples of an insert, update or delete to dst. r is after the table's OID.
-func (l *layout) packRow(dst []byte, kind byte, r *reader) ([]byte, error) {
+func (l *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, error) {
 	for {
 		tuple := r.byte()
 		n := int(r.uint16())
@@ -61,7 +61,7 @@ func (l *layout) packRow(dst []byte, kind byte, r *reader) ([]byte, error) {
 				break
 			}
 			var err error
-			if dst, err = packColumn(dst, kept == 1, r); err != nil {
+			if dst, err = appendCompactColumnValue(dst, kept == 1, r); err != nil {
 				return nil, err
 			}
 		}
@@ -71,8 +71,9 @@ func (l *layout) packRow(dst []byte, kind byte, r *reader) ([]byte, error) {
 	}
 }
 
-// packColumn reads a column value from r and, if it is wanted, appends it to dst in packed format.
-func packColumn(dst []byte, wanted bool, r *reader) ([]byte, error) {
+// appendCompactColumnValue reads a column value from r and, if it is wanted, appends it to dst in
+// packed format.
+func appendCompactColumnValue(dst []byte, wanted bool, r *reader) ([]byte, error) {
 	form := r.byte()
 	var packed uint64
 	var value []byte
@@ -100,7 +101,7 @@ func packColumn(dst []byte, wanted bool, r *reader) ([]byte, error) {
 
 // unpackRow reads a packed row and appends its tuples to dst, as they were in the message except
 // for the columns that were left out.
-func (l *layout) unpackRow(dst []byte, kind byte, r *reader) []byte {
+func (l *bufferedColumns) unpackRow(dst []byte, kind byte, r *reader) []byte {
 	for !r.broken {
 		tuple := r.byte()
 		dst = binary.BigEndian.AppendUint16(append(dst, tuple), uint16(len(l.keep)))
@@ -134,11 +135,11 @@ func unpackColumn(dst []byte, r *reader) []byte {
 	return append(dst, value...)
 }
 
-// predictColumnsToBuffer chooses which columns of a table to buffer for an uncommitted transaction.
-// It is a prediction: the capture rules and the catalog are evaluated only after the commit, and a
-// wanted column that was omitted is then an error. If neither the WAL nor Catalog.LastKey gives the
-// primary key, all columns are kept.
-func (d *Decoder) predictColumnsToBuffer(m *relationMessage) *layout {
+// predictColumnsNeededAtCommit chooses which columns of a table to buffer for an uncommitted
+// transaction. It is a prediction: the capture rules and the catalog are evaluated only after the
+// commit, and a wanted column that was omitted is then an error. If neither the WAL nor
+// Catalog.NewestMatchingPrimaryKey gives the primary key, all columns are kept.
+func (d *Decoder) predictColumnsNeededAtCommit(m *relationMessage) *bufferedColumns {
 	columns, identity := make([]string, len(m.columns)), []string(nil)
 	for i, c := range m.columns {
 		columns[i] = c.name
@@ -148,19 +149,19 @@ func (d *Decoder) predictColumnsToBuffer(m *relationMessage) *layout {
 	}
 	keep := make([]byte, len(columns))
 	if !d.Selector.Captures(m.tableName()) {
-		return newPackedRowLayout(keep)
+		return newBufferedColumns(keep)
 	}
 	if len(identity) == 0 {
-		identity = d.Catalog.LastKey(m.oid, m.hasColumns)
+		identity = d.Catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
 	}
-	wanted, err := d.Selector.Columns(m.tableName(), columns, identity)
+	wanted, err := d.Selector.WantedColumns(m.tableName(), columns, identity)
 	wanted, _ = source.AppendColumnsReadByStores(d.Selector, m.tableName(), wanted, columns)
 	for i, name := range columns {
 		if err != nil || len(identity) == 0 || slices.Contains(wanted, name) {
 			keep[i] = 1
 		}
 	}
-	l := newPackedRowLayout(keep)
+	l := newBufferedColumns(keep)
 	if len(identity) > 0 { // else all columns are kept, and the replay decides
 		l.ignored = ignoredColumnMask(d.Selector, m.tableName(), columns, identity)
 	}

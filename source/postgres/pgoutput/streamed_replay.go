@@ -20,10 +20,10 @@ type replay struct {
 	*transaction
 	end       pglogrepl.LSN
 	relations map[uint32]*relation
-	rest      reader             // of the block that was read last
-	layouts   map[uint32]*layout // by table, as of the last record
-	table     uint32             // of the next row, if its record names no other
-	message   []byte             // the current message; its memory is reused
+	rest      reader                      // of the block that was read last
+	layouts   map[uint32]*bufferedColumns // by table, as of the last record
+	table     uint32                      // of the next row, if its record names no other
+	message   []byte                      // the current message; its memory is reused
 }
 
 // errOmitted is the error for a wanted column that was omitted when the transaction was buffered.
@@ -44,7 +44,7 @@ func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	}
 	delete(d.streams.running, id)
 	d.CommitLSN, d.committed, d.xid, d.Open, d.commitLSNText = commit, committed, id, true, ""
-	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*layout{}}
+	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*bufferedColumns{}}
 	d.relations, d.described = nil, nil
 	if t.abandoned == nil {
 		t.abandoned = d.checkNoRolledBackSavepoints(ctx, t)
@@ -74,12 +74,13 @@ func (d *Decoder) checkNoRolledBackSavepoints(ctx context.Context, t *transactio
 	return err
 }
 
-// Replaying reports whether a buffered transaction has committed and is being decoded. Until it is
-// false, call DecodeNextBufferedMessage and not Decode.
-func (d *Decoder) Replaying() bool { return d.streams.replay != nil }
+// IsDecodingBufferedTx reports whether a buffered transaction has committed and is being decoded.
+// Until it is false, call DecodeNextBufferedMessage and not Decode.
+func (d *Decoder) IsDecodingBufferedTx() bool { return d.streams.replay != nil }
 
-// Left returns how many buffered bytes of the committed transaction remain to be decoded.
-func (d *Decoder) Left() int {
+// BufferedBytesLeft returns how many buffered bytes of the committed transaction remain to be
+// decoded.
+func (d *Decoder) BufferedBytesLeft() int {
 	p := d.streams.replay
 	if p == nil {
 		return 0
@@ -91,13 +92,13 @@ func (d *Decoder) Left() int {
 	return left
 }
 
-// Replay decodes the next message of a committed transaction.
-func (d *Decoder) Replay(ctx context.Context, b *source.Batch) error {
+// DecodeNextBufferedMessage decodes the next message of a committed transaction.
+func (d *Decoder) DecodeNextBufferedMessage(ctx context.Context, b *source.Batch) error {
 	p := d.streams.replay
 	for len(p.rest.rest) == 0 {
 		block, err := p.spool.readBlock()
 		if errors.Is(err, io.EOF) {
-			d.endReplay()
+			d.finishBufferedTransaction()
 			return nil
 		}
 		if err != nil {
@@ -140,7 +141,7 @@ func (p *replay) unpackNextMessage() {
 		keep := r.take(int(r.uvarint()))
 		message := r.take(int(r.uvarint()))
 		if len(message) >= 4 {
-			p.layouts[binary.BigEndian.Uint32(message)] = newPackedRowLayout(bytes.Clone(keep))
+			p.layouts[binary.BigEndian.Uint32(message)] = newBufferedColumns(bytes.Clone(keep))
 		}
 		p.message = append(p.message, message...)
 	case 'T':
@@ -157,10 +158,10 @@ func (p *replay) unpackNextMessage() {
 	}
 }
 
-// endReplay ends the transaction and merges its Relation messages into the decoder's cache from
-// before the replay. The server does not describe a table again for later transactions unless it
-// has changed, so the description that arrived last wins.
-func (d *Decoder) endReplay() {
+// finishBufferedTransaction ends the transaction and merges its Relation messages into the
+// decoder's cache from before the replay. The server does not describe a table again for later
+// transactions unless it has changed, so the description that arrived last wins.
+func (d *Decoder) finishBufferedTransaction() {
 	p := d.streams.replay
 	if p.relations == nil {
 		p.relations = map[uint32]*relation{}

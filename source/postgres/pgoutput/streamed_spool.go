@@ -66,8 +66,8 @@ func (s *spool) write(record []byte) (grown bool) {
 	return grown
 }
 
-// cut truncates the spool at from.
-func (s *spool) cut(from spoolPosition) {
+// truncateAt truncates the spool at from.
+func (s *spool) truncateAt(from spoolPosition) {
 	if from.block >= len(s.blocks) {
 		return
 	}

@@ -29,7 +29,7 @@ func TestSpool_MatchesInMemoryModel(t *testing.T) {
 				}
 			case n == 1 && len(places) > 0:
 				i := r.IntN(len(places))
-				s.cut(places[i].spoolPosition)
+				s.truncateAt(places[i].spoolPosition)
 				want, places = want[:places[i].size], places[:i]
 			default:
 				places = append(places, place{s.end(), len(want)})

@@ -34,11 +34,11 @@ func read(t *testing.T, d *Decoder, b *source.Batch, messages ...[]byte) error {
 		if err := d.Decode(t.Context(), b, m); err != nil {
 			return err
 		}
-		for d.Replaying() {
+		for d.IsDecodingBufferedTx() {
 			if !d.Open {
 				t.Error("the transaction counts as complete before its last change was read")
 			}
-			if err := d.Replay(t.Context(), b); err != nil {
+			if err := d.DecodeNextBufferedMessage(t.Context(), b); err != nil {
 				return err
 			}
 		}
@@ -145,7 +145,7 @@ type changingSelector struct {
 	wanted *[]string
 }
 
-func (s changingSelector) Columns(string, []string, []string) ([]string, error) {
+func (s changingSelector) WantedColumns(string, []string, []string) ([]string, error) {
 	return *s.wanted, nil
 }
 
@@ -190,7 +190,7 @@ func TestStreamed_TransactionIsReadAgainIfBufferingFails(t *testing.T) {
 	}
 }
 
-func TestStreamed_BoundsMemory(t *testing.T) {
+func TestLargeUncommittedTransaction_SpillsToFileToStayWithinMemoryLimit(t *testing.T) {
 	d := newDecoder(primaryKeySelector{}, "id")
 	d.TempDir, d.streams.limit = t.TempDir(), blockSize
 	defer d.Close()
@@ -217,19 +217,19 @@ func TestStreamed_BoundsMemory(t *testing.T) {
 	if err := d.Decode(t.Context(), &b, streamCommit(10, 0x2000030)); err != nil {
 		t.Fatal(err)
 	}
-	got, left := 0, d.Left()
+	got, left := 0, d.BufferedBytesLeft()
 	replay := func() {
 		b.Reset()
-		for len(b.Changes) < 1000 && d.Replaying() {
-			if err := d.Replay(t.Context(), &b); err != nil {
+		for len(b.Changes) < 1000 && d.IsDecodingBufferedTx() {
+			if err := d.DecodeNextBufferedMessage(t.Context(), &b); err != nil {
 				t.Fatal(err)
 			}
 		}
 		got += len(b.Changes)
-		if now := d.Left(); now >= left && left > 0 {
+		if now := d.BufferedBytesLeft(); now >= left && left > 0 {
 			t.Fatalf("got %d bytes left after %d changes, and %d before them, want less", now, got, left)
 		}
-		left = d.Left()
+		left = d.BufferedBytesLeft()
 	}
 	for range 3 {
 		replay() // grows the batch's memory before the measurement
@@ -237,7 +237,7 @@ func TestStreamed_BoundsMemory(t *testing.T) {
 	if allocs := testing.AllocsPerRun(100, replay); allocs > 2 {
 		t.Errorf("got %v allocations for 1000 rows, want none", allocs)
 	}
-	for d.Replaying() {
+	for d.IsDecodingBufferedTx() {
 		replay()
 	}
 	if got != rows {
@@ -275,7 +275,7 @@ type keyHistoryCatalog struct {
 	all [][]string
 }
 
-func (c keyHistoryCatalog) LastKey(_ uint32, fits func([]string) bool) []string {
+func (c keyHistoryCatalog) NewestMatchingPrimaryKey(_ uint32, fits func([]string) bool) []string {
 	if i := slices.IndexFunc(c.all, func(key []string) bool { return fits == nil || fits(key) }); i >= 0 {
 		return c.all[i]
 	}

@@ -116,7 +116,7 @@ func (n *Node) Start(t *testing.T) {
 
 // NewStatusCollector returns a status collector for the node.
 func (n *Node) NewStatusCollector() *status.Collector {
-	return status.New(status.Config{Peers: n.Raft, CheckReady: n.Raft.Ready, Delays: &LostMessages{}, Pipelines: n.Pipelines, Stores: NoStores{}})
+	return status.New(status.Config{Peers: n.Raft, CheckReady: n.Raft.Ready, Delays: &FakeDelayers{}, Pipelines: n.Pipelines, Stores: NoStores{}})
 }
 
 // AwaitState waits for a state of the pipeline.
@@ -136,11 +136,11 @@ func (n *Node) Eventually(t *testing.T, what string, is func() bool) {
 	})
 }
 
-// Write commits a row to the in-memory source. If awaitCheckpoint is set, it then waits until the
-// pipeline's checkpoint is past the row.
-func (n *Node) Write(t *testing.T, id int64, awaitCheckpoint bool) {
+// CommitRow commits a row to the in-memory source. If awaitCheckpoint is set, it then waits until
+// the pipeline's checkpoint is past the row.
+func (n *Node) CommitRow(t *testing.T, id int64, awaitCheckpoint bool) {
 	t.Helper()
-	n.Source.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(id, "an item")}})
+	n.Source.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.ItemRow(id, "an item")}})
 	if awaitCheckpoint {
 		n.Eventually(t, "the position to move", func() bool { return n.State(n.Name).Position == n.Source.EndPosition() })
 	}
@@ -150,7 +150,7 @@ func (n *Node) Write(t *testing.T, id int64, awaitCheckpoint bool) {
 func (n *Node) LoseSlot(t *testing.T) {
 	t.Helper()
 	n.Source.Disconnect()
-	if err := n.Source.Release(t.Context()); err != nil {
+	if err := n.Source.DropSlot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.AwaitState(t, pipeline.Stopped)
@@ -161,7 +161,7 @@ func (n *Node) LoseSlot(t *testing.T) {
 func (n *Node) InjectFatalError(t *testing.T, what string) source.Position {
 	t.Helper()
 	n.NextFault.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: "it", Fix: "skip it"})
-	n.Write(t, 100, false) // ends the blocked call of Next; the next call fails
+	n.CommitRow(t, 100, false) // ends the blocked call of Next; the next call fails
 	n.AwaitState(t, pipeline.Stopped)
 	return n.State("shop").Position // may be before or after that row
 }
@@ -174,20 +174,20 @@ func (n *Node) PublishedKeys() (ids []string) {
 	return ids
 }
 
-// Command executes an admin command that must succeed.
-func (n *Node) Command(t *testing.T, o api.Command) api.Result {
+// MustExecute executes an admin command that must succeed.
+func (n *Node) MustExecute(t *testing.T, o api.Command) api.Result {
 	t.Helper()
-	result, err := n.Operate(t.Context(), o)
+	result, err := n.ExecuteCommand(t.Context(), o)
 	if err != nil {
 		t.Fatalf("%#v: %v", o, err)
 	}
 	return result
 }
 
-// Refused executes an admin command that must be rejected, and returns the refusal.
-func (n *Node) Refused(t *testing.T, o api.Command) *api.Refusal {
+// ExpectRefusal executes an admin command that must be rejected, and returns the refusal.
+func (n *Node) ExpectRefusal(t *testing.T, o api.Command) *api.Refusal {
 	t.Helper()
-	_, err := n.Operate(t.Context(), o)
+	_, err := n.ExecuteCommand(t.Context(), o)
 	var refusal *api.Refusal
 	if !errors.As(err, &refusal) {
 		t.Fatalf("%#v: got %v, want a refusal", o, err)
@@ -198,7 +198,7 @@ func (n *Node) Refused(t *testing.T, o api.Command) *api.Refusal {
 // idRouter turns each change into one message, whose key is the row's id.
 type idRouter struct{ pipeline.Router }
 
-func (idRouter) HasRelatedRowRules() bool { return false }
+func (idRouter) HasFanOutRules() bool { return false }
 
 func (idRouter) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	id, err := strconv.Atoi(string(c.New[0].Bytes))
@@ -217,15 +217,16 @@ func (NoStores) AddStoresToStatus(*api.Status) {}
 // ChartSamples returns nil.
 func (NoStores) ChartSamples(time.Time) map[string]pipeline.MetricsSample { return nil }
 
-// LostMessages is a fake of the components that redeliver messages after a delay. It sends nothing,
+// FakeDelayers is a fake of the components that redeliver messages after a delay. It sends nothing,
 // and only holds a count of lost redeliveries that no operator has acknowledged.
-type LostMessages struct{ Unacknowledged uint64 }
+type FakeDelayers struct{ Unacknowledged uint64 }
 
 // Status returns nil.
-func (*LostMessages) Status() []api.Delay { return nil }
+func (*FakeDelayers) Status() []api.Delay { return nil }
 
-// Acknowledge returns the number of unacknowledged lost redeliveries, and resets it to 0.
-func (l *LostMessages) Acknowledge() (lost uint64) {
+// AcknowledgeLostMessages returns the number of unacknowledged lost redeliveries, and resets it to
+// 0.
+func (l *FakeDelayers) AcknowledgeLostMessages() (lost uint64) {
 	lost, l.Unacknowledged = l.Unacknowledged, 0
 	return lost
 }

@@ -41,8 +41,8 @@ func (l *Source) CheckLogRetained(_ context.Context, at source.Position, _ time.
 	return source.RetainedLog{Bytes: 4096, Data: "log behind " + string(at)}, nil
 }
 
-// UnpublishUnwritableTables implements source.Server.
-func (l *Source) UnpublishUnwritableTables(context.Context, source.Position) error {
+// UnpublishTablesWithFailingDML implements source.Server.
+func (l *Source) UnpublishTablesWithFailingDML(context.Context, source.Position) error {
 	l.KeepWritableCalls.Add(1)
 	return nil
 }
@@ -70,9 +70,9 @@ func (l *Source) DropServerObjects(ctx context.Context) ([]string, error) {
 	return l.Left, err
 }
 
-// UsesSlotOfPipeline implements source.Server. It returns HasRemovedSlots, provided that both the
-// removed pipeline and this source's own pipeline have a position.
-func (l *Source) UsesSlotOfPipeline(_ string, removedPosition, ownPosition source.Position) bool {
+// UsesSlotOfRemovedPipeline implements source.Server. It returns HasRemovedSlots, provided that
+// both the removed pipeline and this source's own pipeline have a position.
+func (l *Source) UsesSlotOfRemovedPipeline(_ string, removedPosition, ownPosition source.Position) bool {
 	return l.HasRemovedSlots && removedPosition != "" && ownPosition != ""
 }
 

@@ -14,9 +14,9 @@ import (
 // retryEvery is the pause between two attempts to reach a node that is starting.
 const retryEvery = 50 * time.Millisecond
 
-// WaitForStore sends a WaitStore request, and repeats it until the timeout: one request lasts at
+// WaitForStore sends a WaitForStore request, and repeats it until the timeout: one request lasts at
 // most api.MaxWait, and the node may be starting or electing a leader.
-func (c *Client) WaitForStore(ctx context.Context, request api.WaitStore, timeout time.Duration) (api.Result, error) {
+func (c *Client) WaitForStore(ctx context.Context, request api.WaitForStore, timeout time.Duration) (api.Result, error) {
 	path, resumes := "/api/stores/"+url.PathEscape(request.Store)+"/wait", true
 	for began, waited := time.Now(), time.Duration(0); ; waited = time.Since(began) {
 		request.TimeoutSeconds = min(max(timeout-waited, time.Millisecond), api.MaxWait).Seconds()

@@ -8,13 +8,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// Activity is a status line about the work of a pipeline or store other than plain streaming.
-type Activity struct {
+// ProgressLine is a status line about the work of a pipeline or store other than plain streaming.
+type ProgressLine struct {
 	Text  string
 	Share float64 // the fraction done, from 0 to 1; -1 if unknown
 	Left  string  // the estimated time left; "" if unknown
 
-	Buttons []Button
+	Buttons []StatusPageButton
 }
 
 const (
@@ -24,8 +24,8 @@ const (
 	maxListedBackfills = 3
 )
 
-// Activities returns a pipeline's work in progress.
-func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) {
+// PipelineProgressLines returns a pipeline's work in progress.
+func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all []ProgressLine) {
 	if p.State == "streaming" {
 		left := ""
 		if p.CatchUpSeconds != nil {
@@ -37,9 +37,9 @@ func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) 
 			if p.LagBytes > 0 {
 				text += ", " + human.Size(p.LagBytes) + " of WAL or binlog left"
 			}
-			all = append(all, Activity{Text: text, Share: -1, Left: left})
+			all = append(all, ProgressLine{Text: text, Share: -1, Left: left})
 		case p.LagSeconds >= catchUpLag && p.LagBytes > 0:
-			all = append(all, Activity{Text: fmt.Sprintf("is catching up: %s of WAL or binlog left", human.Size(p.LagBytes)), Share: -1, Left: left})
+			all = append(all, ProgressLine{Text: fmt.Sprintf("is catching up: %s of WAL or binlog left", human.Size(p.LagBytes)), Share: -1, Left: left})
 		}
 	}
 	var begun, waiting []*api.Backfill
@@ -55,17 +55,17 @@ func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) 
 	}
 	begun = append(begun, waiting...)
 	for _, b := range begun[:min(len(begun), maxListedBackfills)] {
-		all = append(all, backfillActivity(b, now))
+		all = append(all, backfillProgressLine(b, now))
 	}
 	if more := len(begun) - maxListedBackfills; more > 0 {
-		all = append(all, Activity{Text: "will then publish the rows of " + human.Count(more, "more table"), Share: -1})
+		all = append(all, ProgressLine{Text: "will then publish the rows of " + human.Pluralize(more, "more table"), Share: -1})
 	}
-	return append(all, initialSnapshotActivities(s, p, begun)...)
+	return append(all, pendingInitialSnapshotLines(s, p, begun)...)
 }
 
-// initialSnapshotActivities reports the tables whose rows from before the pipeline's first start
+// pendingInitialSnapshotLines reports the tables whose rows from before the pipeline's first start
 // are unpublished, except the tables of the given backfills.
-func initialSnapshotActivities(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all []Activity) {
+func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all []ProgressLine) {
 	sent := make(map[string]bool, len(backfills))
 	for _, b := range backfills {
 		sent[b.Table] = true
@@ -80,21 +80,21 @@ func initialSnapshotActivities(s *api.Status, p *api.Pipeline, backfills []*api.
 		text := "will publish the rows of " + human.ListUpTo(tables, 3)
 		if !gaps[0].Closing {
 			text = fmt.Sprintf("has not published the rows that existed in %s before the pipeline first started (%s)",
-				human.ListUpTo(tables, 3), gaps[0].FixText())
+				human.ListUpTo(tables, 3), gaps[0].SuggestedRemedy())
 		}
-		all = append(all, Activity{Text: text, Share: -1})
+		all = append(all, ProgressLine{Text: text, Share: -1})
 	}
 	return all
 }
 
-func backfillActivity(b *api.Backfill, now time.Time) Activity {
-	a := Activity{Text: "is publishing the rows of " + b.Table, Share: b.Share()}
+func backfillProgressLine(b *api.Backfill, now time.Time) ProgressLine {
+	a := ProgressLine{Text: "is publishing the rows of " + b.Table, Share: b.Share()}
 	switch b.Shown() {
 	case "waiting":
 		a.Text = "cannot publish the rows of " + b.Table + " yet"
 	case "paused":
 		a.Text = fmt.Sprintf("has paused the backfill of %s (kafkasync backfill resume %d)", b.Table, b.ID)
-		a.Buttons = []Button{resumeBackfillButton(b.ID)}
+		a.Buttons = []StatusPageButton{resumeBackfillButton(b.ID)}
 	}
 	a.Text += ": " + b.Progress()
 	if _, rest := b.RateAndTimeLeft(now); rest > 0 {

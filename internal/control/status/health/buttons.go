@@ -8,9 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// Button sends an admin command from the status page, to the same endpoint as the CLI. The page
-// asks for confirmation and for the token first.
-type Button struct {
+// StatusPageButton sends an admin command from the status page, to the same endpoint as the CLI.
+// The page asks for confirmation and for the token first.
+type StatusPageButton struct {
 	Label   string
 	Effect  string // what the command does, in full sentences
 	Command string // the equivalent command line
@@ -18,42 +18,43 @@ type Button struct {
 	Orders  []api.Command
 }
 
-func newButton(label, effect, path string, o api.Command) Button {
-	return Button{Label: label, Effect: effect, Command: o.CommandLine(), Path: "api/" + path, Orders: []api.Command{o}}
+func newButton(label, effect, path string, o api.Command) StatusPageButton {
+	return StatusPageButton{Label: label, Effect: effect, Command: o.CommandLine(), Path: "api/" + path, Orders: []api.Command{o}}
 }
 
 // Bodies returns a JSON array with the body of each HTTP request that a click on the button sends,
 // one for each command in Orders.
-func (b Button) Bodies() (string, error) {
+func (b StatusPageButton) Bodies() (string, error) {
 	text, err := json.Marshal(b.Orders)
 	return string(text), err
 }
 
-func resumeButton(pipeline string) Button {
+func resumeButton(pipeline string) StatusPageButton {
 	return newButton("Resume "+pipeline, "The pipeline resumes from its saved position, and skips nothing.",
 		"pipelines/"+url.PathEscape(pipeline)+"/resume", api.Resume{Pipeline: pipeline})
 }
 
-func resumeBackfillButton(id uint64) Button {
-	return newButton("Resume", "The backfill resumes where it was paused.", fmt.Sprintf("backfills/%d/resume", id), api.SteerBackfill{ID: id, Do: "resume"})
+func resumeBackfillButton(id uint64) StatusPageButton {
+	return newButton("Resume", "The backfill resumes where it was paused.", fmt.Sprintf("backfills/%d/resume", id), api.ChangeBackfillState{ID: id, Do: "resume"})
 }
 
-func acknowledgeButton() Button {
+func clearLostMessagesWarningButton() StatusPageButton {
 	return newButton("Acknowledge", "Clears the warning about lost delay messages. The lost messages are not resent.", "acknowledge", api.Acknowledge{})
 }
 
-func storeButton(label, effect string, o api.SteerStore) Button {
+func storeButton(label, effect string, o api.ManageStore) StatusPageButton {
 	return newButton(label, effect, "stores/"+url.PathEscape(o.Store)+"/"+o.Do, o)
 }
 
-// StoreButtons returns the buttons that are always available for a fully loaded, running store.
-func StoreButtons(s *api.Store) []Button {
+// VerifyAndRebuildButtons returns the buttons that are always available for a fully loaded, running
+// store.
+func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 	if s.Removed || s.State == api.StoreStarting || s.Filling != nil || s.Processes == 0 {
 		return nil
 	}
-	return []Button{
-		storeButton("Verify", "Every document is loaded from the database and compared with the store. Nothing is changed.", api.SteerStore{Store: s.Name, Do: "verify"}),
-		storeButton("Rebuild", "All documents are loaded and written again. The store stays readable.", api.SteerStore{Store: s.Name, Do: "rebuild"}),
+	return []StatusPageButton{
+		storeButton("Verify", "Every document is loaded from the database and compared with the store. Nothing is changed.", api.ManageStore{Store: s.Name, Do: "verify"}),
+		storeButton("Rebuild", "All documents are loaded and written again. The store stays readable.", api.ManageStore{Store: s.Name, Do: "rebuild"}),
 	}
 }
 
@@ -63,8 +64,8 @@ const maxRebuilt = 20
 
 // RebuildButtons returns the button that resends all rows of a consumer's topics. It returns nil if
 // the tables are unknown or too many.
-func RebuildButtons(s *api.Status, c *api.Consumer) []Button {
-	b := Button{
+func RebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
+	b := StatusPageButton{
 		Label: "Rebuild", Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(), Path: "api/backfills",
 		Effect: "All rows of this consumer's tables are resent. Other consumers skip these messages if they use the Go library.",
 	}
@@ -83,5 +84,5 @@ func RebuildButtons(s *api.Status, c *api.Consumer) []Button {
 	if len(b.Orders) == 0 || len(b.Orders) > maxRebuilt {
 		return nil
 	}
-	return []Button{b}
+	return []StatusPageButton{b}
 }

@@ -27,8 +27,8 @@ type DelayError struct {
 	Topics []string
 }
 
-// SumDelays groups the topics by delay, shortest delay first.
-func SumDelays(all []api.Delay) (sums []DelaySum) {
+// SummarizeRedeliveriesByDelay groups the topics by delay, shortest delay first.
+func SummarizeRedeliveriesByDelay(all []api.Delay) (sums []DelaySum) {
 	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b api.Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
 	for _, d := range all {

@@ -14,7 +14,7 @@ const maxShownAdvice = 2
 // tableStatusLines returns status lines for the tables that a store's query reads: one line for
 // those whose changes are mapped to single documents (traced), and one line per reason for those
 // that need a full reconciliation. A query that reads only its own table needs no line.
-func tableStatusLines(tables []api.StoreTable) (all []Activity) {
+func tableStatusLines(tables []api.StoreTable) (all []ProgressLine) {
 	groups := [][]api.StoreTable{nil} // the traced tables come first
 	for _, t := range tables {
 		at := 0
@@ -30,18 +30,18 @@ func tableStatusLines(tables []api.StoreTable) (all []Activity) {
 		if len(group) == 0 || i == 0 && len(tables) == 1 && len(group[0].Advice) == 0 {
 			continue
 		}
-		text := "tracks changes to " + tableNamesWithMaxLag(group) + ", and updates only the affected documents"
+		text := "tracks changes to " + formatTableNamesAndWorstLag(group) + ", and updates only the affected documents"
 		if i > 0 {
-			text = "reconciles all documents to pick up changes to " + tableNamesWithMaxLag(group) + ": " + group[0].Reason
+			text = "reconciles all documents to pick up changes to " + formatTableNamesAndWorstLag(group) + ": " + group[0].Reason
 		}
-		all = append(all, Activity{Text: text + speedupAdvice(group), Share: -1})
+		all = append(all, ProgressLine{Text: text + adviceToReduceStoreLag(group), Share: -1})
 	}
 	return all
 }
 
-// tableNamesWithMaxLag returns the names of the tables, followed by the longest time that a change
-// to one of them takes to reach the store.
-func tableNamesWithMaxLag(group []api.StoreTable) string {
+// formatTableNamesAndWorstLag returns the names of the tables, followed by the longest time that a
+// change to one of them takes to reach the store.
+func formatTableNamesAndWorstLag(group []api.StoreTable) string {
 	joint := group[0]
 	for _, t := range group[1:] {
 		joint.Name += ", " + t.Name
@@ -49,11 +49,12 @@ func tableNamesWithMaxLag(group []api.StoreTable) string {
 			joint.DelaySeconds = t.DelaySeconds
 		}
 	}
-	return joint.NameWithDelay()
+	return joint.NameWithMaxLag()
 }
 
-// speedupAdvice returns what would make changes to the tables reach the store faster, or "".
-func speedupAdvice(group []api.StoreTable) string {
+// adviceToReduceStoreLag returns what would make changes to the tables reach the store faster, or
+// "".
+func adviceToReduceStoreLag(group []api.StoreTable) string {
 	var remarks, statements []string
 	for _, t := range group {
 		for _, a := range t.Advice {

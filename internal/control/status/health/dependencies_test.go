@@ -44,7 +44,7 @@ func TestStoreStatus_GroupsTablesByHowTheirChangesAreTracked(t *testing.T) {
 		},
 	} {
 		var got []string
-		for _, a := range health.StoreActivities(&api.Store{Tables: tt.tables}) {
+		for _, a := range health.ProgressLinesOfStore(&api.Store{Tables: tt.tables}) {
 			got = append(got, a.Text)
 		}
 		if !slices.Equal(got, tt.want) {

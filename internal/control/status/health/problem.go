@@ -10,13 +10,13 @@ import (
 
 // Problem describes a fault for an operator.
 type Problem struct {
-	Grave   bool     // the problem keeps changes from being published
-	What    string   // one short sentence, without a full stop
-	Detail  string   // details, such as a driver's error message; "" if none
-	Also    []string // other components with the same cause, such as "store search"
-	Risk    string   // which data may be lost; "" if none
-	Fix     string   // what to do; "" if unknown
-	Buttons []Button // the commands of Fix that the status page can send
+	Grave   bool               // the problem keeps changes from being published
+	What    string             // one short sentence, without a full stop
+	Detail  string             // details, such as a driver's error message; "" if none
+	Also    []string           // other components with the same cause, such as "store search"
+	Risk    string             // which data may be lost; "" if none
+	Fix     string             // what to do; "" if unknown
+	Buttons []StatusPageButton // the commands of Fix that the status page can send
 
 	who   string // the affected component, as listed in Also
 	cause string // What without who; "" if no other component can share the cause
@@ -39,11 +39,11 @@ func problemOf(t api.LastError, component, headlinePrefix string) Problem {
 func splitCauseAndDetail(text string, explained bool) (cause, detail string) {
 	parts := splitErrorChain(text)
 	from := 0
-	for from < len(parts)-1 && (isNodePrefix(parts[from]) || explained && namesOperation(parts[from])) {
+	for from < len(parts)-1 && (isNodeIDErrorPrefix(parts[from]) || explained && startsWithGerund(parts[from])) {
 		from++
 	}
 	to := from + 1
-	if to < len(parts) && namesOperation(parts[from]) {
+	if to < len(parts) && startsWithGerund(parts[from]) {
 		cause = parts[from] + " failed"
 		return cause, strings.Join(slices.Delete(parts, from, to), link)
 	}
@@ -63,7 +63,7 @@ func splitErrorChain(text string) (parts []string) {
 	goesOn := func(part string) bool {
 		last := part[strings.LastIndexByte(part, ' ')+1:]
 		return strings.Count(part, "(") > strings.Count(part, ")") || strings.Count(part, `"`)%2 == 1 ||
-			!namesOperation(part) && slices.Contains([]string{"changed", "publish", "stores", "touches"}, last)
+			!startsWithGerund(part) && slices.Contains([]string{"changed", "publish", "stores", "touches"}, last)
 	}
 	for piece := range strings.SplitSeq(text, link) {
 		if last := len(parts) - 1; last >= 0 && goesOn(parts[last]) {
@@ -75,14 +75,14 @@ func splitErrorChain(text string) (parts []string) {
 	return parts
 }
 
-func isNodePrefix(part string) bool {
+func isNodeIDErrorPrefix(part string) bool {
 	return strings.HasPrefix(part, "node ") && strings.Count(part, " ") == 1
 }
 
-// namesOperation reports whether a part of an error message describes an operation, such as
+// startsWithGerund reports whether a part of an error message describes an operation, such as
 // "opening the log". Such a part starts with a word that ends in -ing. A table name can end in -ing
 // too, as in "billing has no key", so the word does not count if a verb such as "has" follows.
-func namesOperation(part string) bool {
+func startsWithGerund(part string) bool {
 	first, rest, _ := strings.Cut(part, " ")
 	second, _, _ := strings.Cut(rest, " ")
 	return strings.HasSuffix(first, "ing") && !strings.HasSuffix(first, "thing") && !strings.Contains(first, ".") &&
@@ -118,6 +118,6 @@ func appendIfMissing(text, between, more string) string {
 }
 
 // UncapturedTableProblem returns the problem of a table that is not fully published.
-func UncapturedTableProblem(u api.Uncovered) Problem {
+func UncapturedTableProblem(u api.UncapturedTable) Problem {
 	return problemOf(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
 }

@@ -36,7 +36,7 @@ func kafkaAway() api.Status {
 	}
 }
 
-func TestProblem_SplitsCauseFromDetail(t *testing.T) {
+func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
 	for _, tt := range []struct{ what, fix, headline, detail string }{
 		{"Kafka at k:9092 is unreachable: " + driversWords, "start it", "Kafka at k:9092 is unreachable", driversWords},
 		{
@@ -71,11 +71,11 @@ func TestEvaluate_MergesProblemsWithSameCause(t *testing.T) {
 	}
 }
 
-func TestEvaluate_MissingColumnIsOneProblem(t *testing.T) {
+func TestEvaluate_ReportsMissingColumnOnceNotForBothPipelineAndTable(t *testing.T) {
 	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
 	s := api.Status{Pipelines: []api.Pipeline{{
 		Name: "shop", State: "stopped", LastError: lastError("choosing the columns of t: "+what, "", fix),
-		Uncovered: []api.Uncovered{api.NewUncoveredTable("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
+		Uncovered: []api.UncapturedTable{api.NewUncapturedTable("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
 	}}}
 	if got := health.Evaluate(&s, time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
 		t.Errorf("got %+v, want one problem, with its fix once", got)
@@ -97,7 +97,7 @@ func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 	}
 }
 
-func TestEvaluate_ReportsLostDelayMessagesOnlyUntilAcknowledged(t *testing.T) {
+func TestEvaluate_ReportsLostRedeliveriesUntilOperatorAcknowledgesThem(t *testing.T) {
 	for acknowledged, want := range map[int64]string{
 		0:  "12 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
 		9:  "3 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",

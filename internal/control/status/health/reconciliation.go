@@ -9,15 +9,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// reconciliationActivities reports the last reconciliation, which bounds how stale a document can
-// be.
-func reconciliationActivities(r *api.Reconciliation) []Activity {
+// lastFullComparisonStatusLines reports the last reconciliation, which bounds how stale a document
+// can be.
+func lastFullComparisonStatusLines(r *api.Reconciliation) []ProgressLine {
 	switch {
 	case r == nil:
 		return nil
 	case r.Regular == "" && r.Pending == "":
 		text := "was last compared with its query " + human.Seconds(r.AgeSeconds) + " ago"
-		return []Activity{{Text: text, Share: -1}}
+		return []ProgressLine{{Text: text, Share: -1}}
 	}
 	text := "is reconciled with its query (" + cmp.Or(r.Regular, r.Pending) + "): "
 	if r.AgeSeconds < 0 {
@@ -26,7 +26,7 @@ func reconciliationActivities(r *api.Reconciliation) []Activity {
 		text += "the last complete " +
 			"reconciliation started " + human.Seconds(r.AgeSeconds) + " ago, and took " + human.Seconds(r.DurationSeconds)
 	}
-	return []Activity{{Text: text, Share: -1}}
+	return []ProgressLine{{Text: text, Share: -1}}
 }
 
 func reconciliationProblems(s *api.Store) (found []Problem) {
@@ -35,13 +35,13 @@ func reconciliationProblems(s *api.Store) (found []Problem) {
 		return nil
 	}
 	if r.HeldDeletes > 0 {
-		count := human.Count(int(r.HeldDeletes), "document")
+		count := human.Pluralize(int(r.HeldDeletes), "document")
 		if s.Documents < 0 { // the target cannot be read back, and messages may have deleted some already
 			count = "up to " + count
 		}
-		hold := record.NewDeleteGuardError(s.Name, "the query no longer returns "+count)
+		hold := record.NewMassDeleteBlockedError(s.Name, "the query no longer returns "+count)
 		p := problemOf(api.LastErrorOf(hold), "store "+s.Name, "Store "+s.Name+": ")
-		p.Buttons = []Button{storeButton("Delete", "All documents that the query does not return are deleted.", api.SteerStore{Store: s.Name, Do: "adopt"})}
+		p.Buttons = []StatusPageButton{storeButton("Delete", "All documents that the query does not return are deleted.", api.ManageStore{Store: s.Name, Do: "adopt"})}
 		found = append(found, p)
 	}
 	// Unstable counts the documents that differ on every load, as when the query uses now(). A few
@@ -49,7 +49,7 @@ func reconciliationProblems(s *api.Store) (found []Problem) {
 	if r.Unstable >= 100 || r.Unstable > 0 && 10*r.Unstable >= r.Checked {
 		found = append(found, Problem{
 			What: "Store " + s.Name + ": the field " + cmp.Or(r.UnstableField, "(unknown)") + " has a different value each time the query runs, in " +
-				human.Count(int(r.Unstable), "document"),
+				human.Pluralize(int(r.Unstable), "document"),
 			Risk: "reconciliation cannot tell when these documents have really changed, so it updates them only once an hour",
 			Fix:  "add an ORDER BY to the field's aggregate; or remove the current time and random values from the field",
 		})
@@ -57,13 +57,13 @@ func reconciliationProblems(s *api.Store) (found []Problem) {
 	return found
 }
 
-func driftProblems(s *api.Store) []Problem {
+func staleDocumentProblems(s *api.Store) []Problem {
 	d := s.Drift
 	if d == nil || !d.Recent {
 		return nil
 	}
 	p := Problem{
-		What: "Store " + s.Name + " has drifted: background passes found " + human.Count(int(d.Documents), "stale document") +
+		What: "Store " + s.Name + " has drifted: background passes found " + human.Pluralize(int(d.Documents), "stale document") +
 			" that no change explains",
 		Detail: "last found " + human.Seconds(d.AgeSeconds) + " ago; ids: " + strings.Join(d.Examples, ", "),
 		Risk:   "the documents were repaired, but others can be stale until the next pass; passes run more often until the store has been clean for an hour",
@@ -74,7 +74,7 @@ func driftProblems(s *api.Store) []Problem {
 		p.Detail += "; fields: " + strings.Join(d.Fields, ", ")
 	}
 	if d.Unrepaired > 0 {
-		p.Risk = human.Count(int(d.Unrepaired), "document") + " still differed after the repair"
+		p.Risk = human.Pluralize(int(d.Unrepaired), "document") + " still differed after the repair"
 		p.Fix = "check whether another program or an ingest pipeline changes or drops these documents"
 	}
 	return []Problem{p}

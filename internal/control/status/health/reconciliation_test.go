@@ -18,17 +18,17 @@ func TestReconciliation_ResultsAppearInStatus(t *testing.T) {
 		return &record.Pass{Request: record.Request{Why: "a gap"}, Began: now.Add(-30 * time.Second), Ended: now.Add(-10 * time.Second), PassProgress: p}
 	}
 	for _, test := range []struct {
-		passes            record.Passes
+		passes            record.ReconciliationState
 		activity, problem string
 	}{
-		{passes: record.Passes{Last: last(record.PassProgress{Checked: 1000, Unstable: 2})}, activity: compared},
-		{passes: record.Passes{Requested: &record.Request{Why: "a gap"}}, activity: "(a gap): no reconciliation has finished yet"},
-		{passes: record.Passes{Regular: "now()", Last: last(record.PassProgress{})}, activity: "(now()): the last complete reconciliation started 30"},
-		{passes: record.Passes{Last: last(record.PassProgress{Held: 60})}, activity: compared, problem: "kafkasync store adopt search"},
-		{passes: record.Passes{Last: last(record.PassProgress{Checked: 20, Unstable: 2, UnstableField: "tags"})}, activity: compared, problem: "the field tags has a different value"},
+		{passes: record.ReconciliationState{Last: last(record.PassProgress{Checked: 1000, Unstable: 2})}, activity: compared},
+		{passes: record.ReconciliationState{Requested: &record.Request{Why: "a gap"}}, activity: "(a gap): no reconciliation has finished yet"},
+		{passes: record.ReconciliationState{Regular: "now()", Last: last(record.PassProgress{})}, activity: "(now()): the last complete reconciliation started 30"},
+		{passes: record.ReconciliationState{Last: last(record.PassProgress{Held: 60})}, activity: compared, problem: "kafkasync store adopt search"},
+		{passes: record.ReconciliationState{Last: last(record.PassProgress{Checked: 20, Unstable: 2, UnstableField: "tags"})}, activity: compared, problem: "the field tags has a different value"},
 	} {
-		s := &api.Store{Name: "search", Reconciliation: api.ReconciliationOf(&test.passes, now)}
-		for i, got := range []string{fmt.Sprint(health.StoreActivities(s)), fmt.Sprint(health.ProblemsOf(s))} {
+		s := &api.Store{Name: "search", Reconciliation: api.NewReconciliationStatus(&test.passes, now)}
+		for i, got := range []string{fmt.Sprint(health.ProgressLinesOfStore(s)), fmt.Sprint(health.ProblemsOf(s))} {
 			if want := []string{test.activity, test.problem}[i]; !strings.Contains(got, want) || want == "" && got != "[]" {
 				t.Errorf("got %s, want %q", got, want)
 			}
@@ -36,16 +36,16 @@ func TestReconciliation_ResultsAppearInStatus(t *testing.T) {
 	}
 }
 
-func TestProblemsOf_ShowsDriftUntilTheStoreHasBeenCleanForAnHour(t *testing.T) {
+func TestStoreProblems_ReportStaleDocumentsUntilNoneAreFoundForAnHour(t *testing.T) {
 	found := time.Now()
-	f := &record.Generation{Drift: record.Drift{Documents: 3, Found: found, Examples: []string{"7", "9"}, Fields: []string{"price"}}}
+	gen := &record.Generation{Drift: record.Drift{Documents: 3, Found: found, Examples: []string{"7", "9"}, Fields: []string{"price"}}}
 	shown := func(after time.Duration) string {
-		return fmt.Sprint(health.ProblemsOf(&api.Store{Name: "search", Drift: api.DriftOf(f, found.Add(after))}))
+		return fmt.Sprint(health.ProblemsOf(&api.Store{Name: "search", Drift: api.NewStaleDocumentStatus(gen, found.Add(after))}))
 	}
 	if got := shown(2 * time.Hour); !strings.Contains(got, "3 stale documents") || !strings.Contains(got, "ids: 7, 9; fields: price") {
 		t.Errorf("got %s without a later pass, want the count, the ids and the fields", got)
 	}
-	f.Passes.Last = &record.Pass{Began: found.Add(time.Minute)}
+	gen.Passes.Last = &record.Pass{Began: found.Add(time.Minute)}
 	if early, late := shown(59*time.Minute), shown(time.Hour); early == "[]" || late != "[]" {
 		t.Errorf("got %s and then %s, want a problem for an hour", early, late)
 	}

@@ -10,18 +10,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// StoreActivities returns a store's work in progress, how its tables are tracked, and the results
-// of its last verification and reconciliation.
-func StoreActivities(s *api.Store) (all []Activity) {
+// ProgressLinesOfStore returns a store's work in progress, how its tables are tracked, and the
+// results of its last verification and reconciliation.
+func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 	if f := s.Filling; f != nil {
-		a := Activity{Text: "is running its initial load", Share: -1}
+		a := ProgressLine{Text: "is running its initial load", Share: -1}
 		if f.Why == record.WhyRepair {
 			a.Text = "is being repaired, because " + f.Why
 		} else if f.Why != "" {
 			a.Text = "is being reindexed, because " + f.Why
 		}
 		if f.Documents >= 0 {
-			a.Text += ": " + human.Count(int(f.Documents), "document")
+			a.Text += ": " + human.Pluralize(int(f.Documents), "document")
 		}
 		if f.Documents >= 0 && f.Total > f.Documents {
 			a.Text, a.Share = a.Text+" of about "+human.WithCommas(f.Total), float64(f.Documents)/float64(f.Total)
@@ -30,24 +30,24 @@ func StoreActivities(s *api.Store) (all []Activity) {
 	}
 	switch v := s.Verification; {
 	case v.IsRunning():
-		a := Activity{Text: "is being verified: " + human.Count(int(v.Checked), "document") + " so far", Share: -1}
+		a := ProgressLine{Text: "is being verified: " + human.Pluralize(int(v.Checked), "document") + " so far", Share: -1}
 		if s.Documents > 0 {
 			a.Share = min(1, float64(v.Checked)/float64(s.Documents))
 		}
 		all = append(all, a)
 	case v != nil:
-		a := Activity{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
+		a := ProgressLine{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
 		if !HasUnrepairedDocuments(s) { // otherwise a Problem shows the counts
 			a.Text += ": " + FormatVerification(&v.Counts)
 		}
 		all = append(all, a)
 	}
 	if e := s.Embeddings; e != nil {
-		all = append(all, Activity{Share: -1, Text: fmt.Sprintf("has embedded %s with %s (%s cut), and reused %s; %s pending",
-			human.Count(int(e.Embedded), "text"), human.Count(int(e.Tokens), "token"), human.WithCommas(int64(e.Cut)),
-			human.Count(int(e.Reused), "vector"), human.WithCommas(e.Pending))})
+		all = append(all, ProgressLine{Share: -1, Text: fmt.Sprintf("has embedded %s with %s (%s cut), and reused %s; %s pending",
+			human.Pluralize(int(e.Embedded), "text"), human.Pluralize(int(e.Tokens), "token"), human.WithCommas(int64(e.Cut)),
+			human.Pluralize(int(e.Reused), "vector"), human.WithCommas(e.Pending))})
 	}
-	return slices.Concat(all, tableStatusLines(s.Tables), reconciliationActivities(s.Reconciliation))
+	return slices.Concat(all, tableStatusLines(s.Tables), lastFullComparisonStatusLines(s.Reconciliation))
 }
 
 // ProblemsOf returns the problems of a store.
@@ -70,7 +70,7 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	if HasUnrepairedDocuments(s) {
 		found = append(found, verificationProblem(s))
 	}
-	found = slices.Concat(found, reconciliationProblems(s), driftProblems(s))
+	found = slices.Concat(found, reconciliationProblems(s), staleDocumentProblems(s))
 	for _, w := range s.Warnings {
 		found = append(found, problemOf(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
 	}
@@ -85,13 +85,13 @@ func StoreErrorProblem(s *api.Store) Problem {
 }
 
 func rejectedDocumentsProblem(s *api.Store) Problem {
-	b := storeButton("Retry", "The rejected documents will be reloaded from the database and written again.", api.SteerStore{Store: s.Name, Do: "retry"})
+	b := storeButton("Retry", "The rejected documents will be reloaded from the database and written again.", api.ManageStore{Store: s.Name, Do: "retry"})
 	p := Problem{
-		What: "Store " + s.Name + " has rejected " + human.Count(len(s.Refused), "document"), Risk: "these documents are missing or stale",
-		Fix: "correct the table rows, the store's query or the index mapping\nthen: " + b.Command, Buttons: []Button{b},
+		What: "Store " + s.Name + " has rejected " + human.Pluralize(len(s.Refused), "document"), Risk: "these documents are missing or stale",
+		Fix: "correct the table rows, the store's query or the index mapping\nthen: " + b.Command, Buttons: []StatusPageButton{b},
 	}
 	if s.MoreRefused {
-		p.What = "Store " + s.Name + " has rejected more than " + human.Count(len(s.Refused), "document")
+		p.What = "Store " + s.Name + " has rejected more than " + human.Pluralize(len(s.Refused), "document")
 	}
 	if len(s.Refused) > 0 {
 		p.Detail = "for example, document " + s.Refused[0].ID + ": " + s.Refused[0].Why
@@ -101,8 +101,8 @@ func rejectedDocumentsProblem(s *api.Store) Problem {
 
 func verificationProblem(s *api.Store) Problem {
 	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted.",
-		api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
-	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: FormatVerification(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
+		api.ManageStore{Store: s.Name, Do: "verify", Repair: true})
+	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: FormatVerification(&s.Verification.Counts), Fix: b.Command, Buttons: []StatusPageButton{b}}
 	if v := s.Verification; record.WouldDeleteMost(v.Checked+v.Extra, v.Checked, 0) {
 		p.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + p.Fix
 	}
@@ -124,10 +124,10 @@ func HasUnrepairedDocuments(s *api.Store) bool {
 // FormatVerification formats the result of a verification.
 func FormatVerification(c *record.Counts) string {
 	if c.Differences() == 0 {
-		return "it matches its query (" + human.Count(int(c.Checked), "document") + " checked)"
+		return "it matches its query (" + human.Pluralize(int(c.Checked), "document") + " checked)"
 	}
 	text := fmt.Sprintf("%s checked: %s missing, %s different, %s extra",
-		human.Count(int(c.Checked), "document"), human.WithCommas(c.Missing), human.WithCommas(c.Different), human.WithCommas(c.Extra))
+		human.Pluralize(int(c.Checked), "document"), human.WithCommas(c.Missing), human.WithCommas(c.Different), human.WithCommas(c.Extra))
 	if c.Repaired > 0 {
 		text += ", " + human.WithCommas(c.Repaired) + " repaired"
 	}

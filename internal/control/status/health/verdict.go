@@ -40,7 +40,7 @@ type Verdict struct {
 func Evaluate(s *api.Status, now time.Time) Verdict {
 	found := slices.Concat(
 		pipelineErrorProblems(s), nodeProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s), backfillProblems(s, now),
-		storeProblems(s), openGapProblems(s), delayProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
+		storeProblems(s), unrepairedMissedChangeProblems(s), delayedRedeliveryProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
 	)
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		switch {
@@ -76,7 +76,7 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 	case len(s.Pipelines) == 1:
 		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + storesInSyncText(s.Stores)
 	default:
-		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Count(len(s.Pipelines), "pipeline")) + storesInSyncText(s.Stores)
+		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Pluralize(len(s.Pipelines), "pipeline")) + storesInSyncText(s.Stores)
 	}
 	return v
 }
@@ -89,7 +89,7 @@ func storesInSyncText(stores []api.Store) string {
 	case 1:
 		return ", and store " + stores[0].Name + " is in sync"
 	}
-	return ", and " + human.Count(len(stores), "store") + " are in sync"
+	return ", and " + human.Pluralize(len(stores), "store") + " are in sync"
 }
 
 // pendingBackfillsText says that backfills are still sending the initial snapshot or resending
@@ -219,8 +219,8 @@ func pipelineLagProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-func delayProblems(s *api.Status) (found []Problem) {
-	for _, d := range SumDelays(s.Delays) {
+func delayedRedeliveryProblems(s *api.Status) (found []Problem) {
+	for _, d := range SummarizeRedeliveriesByDelay(s.Delays) {
 		due := "(due " + human.Duration(d.DelayMS) + " after each change)"
 		for _, e := range d.Errors {
 			which := due
@@ -237,12 +237,12 @@ func delayProblems(s *api.Status) (found []Problem) {
 		}
 		if d.Lost > 0 {
 			found = append(found, Problem{
-				What: human.Count(int(d.Lost), "delay message") + " " + due + " could not be sent, " +
+				What: human.Pluralize(int(d.Lost), "delay message") + " " + due + " could not be sent, " +
 					"because Kafka had already deleted the original messages",
 				Detail: "affected topics: " + human.ListUpTo(d.topicsWithLosses(), 3),
 				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\nthen " +
 					"clear this warning: " + api.Acknowledge{}.CommandLine(),
-				Buttons: []Button{acknowledgeButton()},
+				Buttons: []StatusPageButton{clearLostMessagesWarningButton()},
 			})
 		}
 	}
@@ -281,11 +281,11 @@ func idleConsumerProblems(s *api.Status) (found []Problem) {
 		}
 		one := Problem{
 			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind",
-				c.Group, human.Seconds(c.IdleSeconds), human.Count(int(c.Behind), "message")),
+				c.Group, human.Seconds(c.IdleSeconds), human.Pluralize(int(c.Behind), "message")),
 			Fix: "check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
 		}
 		if !c.Running {
-			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Count(int(c.Behind), "message"))
+			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Pluralize(int(c.Behind), "message"))
 			one.Fix = "start the consumer\nif the consumer is no longer needed, delete its consumer group"
 		}
 		found = append(found, one)

@@ -37,7 +37,7 @@ func missingTableProblems(s *api.Status) (found []Problem) {
 		one := mergeProblems(all)
 		one.What = fmt.Sprintf("Table %s of pipeline %s is not fully published", p.Uncovered[0].Table, p.Name)
 		if len(all) > 1 {
-			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Count(len(all), "table"), p.Name)
+			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Pluralize(len(all), "table"), p.Name)
 			one.Detail, one.cause = "for example: "+one.Detail, "" // the others may have other causes
 		}
 		found = append(found, one)
@@ -121,7 +121,7 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 	}) {
 		all := make([]Problem, len(of))
 		for i, b := range of {
-			all[i] = problemOf(b.LastError, human.Count(len(of), "backfill"), "the backfill of "+b.Table+": ")
+			all[i] = problemOf(b.LastError, human.Pluralize(len(of), "backfill"), "the backfill of "+b.Table+": ")
 		}
 		does, do := "is waiting", "are waiting"
 		if of[0].Ended != nil {
@@ -137,19 +137,19 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 		} else {
 			one = problemOf(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
-		one.Fix = appendIfMissing(one.Fix, "\n", acknowledgeFailureCommands(of))
+		one.Fix = appendIfMissing(one.Fix, "\n", commandsToDismissFailedBackfills(of))
 		found = append(found, one)
 	}
 	return found
 }
 
-// acknowledgeFailureCommands returns the CLI commands that dismiss the failed backfills among all.
-// It returns "" if none has failed, as when they are all blocked by an error but will retry.
-func acknowledgeFailureCommands(all []*api.Backfill) string {
+// commandsToDismissFailedBackfills returns the CLI commands that dismiss the failed backfills among
+// all. It returns "" if none has failed, as when they are all blocked by an error but will retry.
+func commandsToDismissFailedBackfills(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {
 		if b.State == "failed" && b.Table != "" { // a backfill without a table was stored by a later release
-			commands = append(commands, api.SteerBackfill{ID: b.ID, Do: "cancel"}.CommandLine())
+			commands = append(commands, api.ChangeBackfillState{ID: b.ID, Do: "cancel"}.CommandLine())
 		}
 	}
 	if len(commands) == 0 {
@@ -158,9 +158,9 @@ func acknowledgeFailureCommands(all []*api.Backfill) string {
 	return "to acknowledge the failure: " + joinFixes(commands)
 }
 
-// openGapProblems returns the gaps (missed changes) that no backfill is repairing, as one problem
-// per pipeline and cause.
-func openGapProblems(s *api.Status) (found []Problem) {
+// unrepairedMissedChangeProblems returns the gaps (missed changes) that no backfill is repairing,
+// as one problem per pipeline and cause.
+func unrepairedMissedChangeProblems(s *api.Status) (found []Problem) {
 	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
 		first, tables := gaps[0], map[string]bool{}
 		var fixes []string
@@ -170,7 +170,7 @@ func openGapProblems(s *api.Status) (found []Problem) {
 		}
 		what := first.Table
 		if len(tables) > 1 {
-			what = human.Count(len(tables), "table") + " of pipeline " + first.Pipeline
+			what = human.Pluralize(len(tables), "table") + " of pipeline " + first.Pipeline
 		}
 		found = append(found, Problem{
 			What: "Changes to " + what + " were not published", Detail: first.Cause + " (" + formatGapRanges(all, len(tables) > 1) + ")", Fix: joinFixes(fixes),

@@ -67,7 +67,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		},
 		{
 			"a table without a key", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.Uncovered{api.NewUncoveredTable("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
+				p.Uncovered = []api.UncapturedTable{api.NewUncapturedTable("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
 			})}, "Table public.notes of pipeline shop is not fully published: public.notes has no primary key | ALTER TABLE", 1, false,
 		},
 		{
@@ -77,19 +77,19 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 		},
 		{
 			"several tables that lack the same", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.Uncovered{
-					api.NewUncoveredTable("a", errors.New("it is published, and covered once a transaction has ended")),
-					api.NewUncoveredTable("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
-					api.NewUncoveredTable("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
+				p.Uncovered = []api.UncapturedTable{
+					api.NewUncapturedTable("a", errors.New("it is published, and covered once a transaction has ended")),
+					api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
+					api.NewUncapturedTable("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
 				}
 			})}, "3 tables of pipeline shop are not fully published: for example: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
 		},
 		{
 			"tables that lack different things, and many of them", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.Uncovered = []api.Uncovered{api.NewUncoveredTable("a", &kafkasync.Fault{What: "a is odd", Fix: "mend a; -- slow"})}
+				p.Uncovered = []api.UncapturedTable{api.NewUncapturedTable("a", &kafkasync.Fault{What: "a is odd", Fix: "mend a; -- slow"})}
 				for range 2 {
 					for i := range 21 {
-						p.Uncovered = append(p.Uncovered, api.NewUncoveredTable("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
+						p.Uncovered = append(p.Uncovered, api.NewUncapturedTable("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
 			})}, "43 tables of pipeline shop are not fully published: for example: a is odd | " +
@@ -180,7 +180,7 @@ func lastError(what, risk, fix string) api.LastError {
 	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
 
-func TestEvaluate_ReportsRejectedSchemaBeforePipelineWaits(t *testing.T) {
+func TestEvaluate_ReportsRejectedSchemaWhilePipelineIsStillStreaming(t *testing.T) {
 	refused := kafkasync.Fault{What: "subject products-value does not take the schema", Fix: "give the rule another topic"}
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}, RefusedSchemas: []kafkasync.Fault{refused}}}}
 	if got := health.Evaluate(&status, time.Now()).Problems; len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {

@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 )
 
-// RequireReady returns an error until every node can read backfills from the Raft log.
-func (b *Repository) RequireReady(ctx context.Context) error {
+// RequireSupportOnAllNodes returns an error until every node can read backfills from the Raft log.
+func (b *Repository) RequireSupportOnAllNodes(ctx context.Context) error {
 	err := b.Ready(ctx, false)
 	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		return &api.Refusal{Code: api.Unavailable, Fault: *fault}
@@ -26,9 +26,9 @@ func (b *Repository) RequireReady(ctx context.Context) error {
 // entries in one batch, so thousands take only a second or two.
 const maxConcurrentStarts = 64
 
-// Start stores a requested backfill for each of the tables. It continues if ctx is canceled, so
-// that a client that disconnects does not leave only some of them started.
-func (b *Repository) Start(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
+// StartBackfills stores a requested backfill for each of the tables. It continues if ctx is
+// canceled, so that a client that disconnects does not leave only some of them started.
+func (b *Repository) StartBackfills(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 	started, errs := make([]backfill.Backfill, len(tables)), make([]error, len(tables))
@@ -47,7 +47,7 @@ func (b *Repository) Start(ctx context.Context, tables []string, o api.StartBack
 	case len(failed) == 0:
 		return started, nil
 	case len(failed) == len(tables):
-		return nil, cluster.RefusalIfNoLeader(failed[0])
+		return nil, cluster.MapNoLeaderToUnavailable(failed[0])
 	default:
 		return nil, fmt.Errorf("%d of %d backfills could not be started (the others are running): %w", len(failed), len(tables), failed[0])
 	}

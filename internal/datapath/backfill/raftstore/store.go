@@ -22,33 +22,33 @@ import (
 // Raft stores backfills in the Raft state. It is implemented by *raftstate.Node.
 type Raft interface {
 	cluster.Peers
-	StoreBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error)
+	SaveBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error)
 }
 
 // Repository stores the backfills of one pipeline in the Raft state. It implements
 // backfill.Repository.
 type Repository struct {
 	Pipeline string
-	Mode     backfill.Mode // says which backfills start automatically
-	Rate     int           // maximum rows per second; 0: no limit
+	Mode     backfill.AutoStartMode // says which backfills start automatically
+	Rate     int                    // maximum rows per second; 0: no limit
 	Raft     Raft
 
 	mu      sync.Mutex
 	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
 	last    []backfill.Backfill          // the last result of Decode
-	// touchesChecked is when the other nodes were last asked whether their release supports fan-out
-	// backfills, and none said no.
-	touchesChecked time.Time
-	// allSupportTouches is set once every node has confirmed that its release supports fan-out
+	// fanOutSupportChecked is when the other nodes were last asked whether their release supports
+	// fan-out backfills, and none said no.
+	fanOutSupportChecked time.Time
+	// allSupportFanOut is set once every node has confirmed that its release supports fan-out
 	// backfills. The nodes are not asked again, because a completed upgrade is not undone.
-	allSupportTouches bool
+	allSupportFanOut bool
 }
 
 const (
-	// touchesSince identifies the first release that supports fan-out, in which a change
+	// fanOutSince identifies the first release that supports fan-out, in which a change
 	// republishes rows of other tables. An older node can read a fan-out backfill from Raft, but
 	// would not publish its rows if it became the leader.
-	touchesSince = raftstate.PausesSince
+	fanOutSince = raftstate.PausesSince
 	// recheckInterval is how often the other nodes are asked whether their release supports fan-out
 	// backfills, until all of them have answered.
 	recheckInterval = time.Minute
@@ -63,7 +63,7 @@ const (
 func (b *Repository) Ready(ctx context.Context, forFanOut bool) error {
 	state := b.Raft.Status()
 	b.mu.Lock()
-	known := !forFanOut || b.allSupportTouches || time.Since(b.touchesChecked) < recheckInterval
+	known := !forFanOut || b.allSupportFanOut || time.Since(b.fanOutSupportChecked) < recheckInterval
 	b.mu.Unlock()
 	if state.Backfilled && known {
 		return nil
@@ -75,14 +75,14 @@ func (b *Repository) Ready(ctx context.Context, forFanOut bool) error {
 	if !forFanOut {
 		return nil
 	}
-	if fault := cluster.OutdatedNodesFault(touchesSince, "touches", replies); fault != nil {
+	if fault := cluster.OutdatedNodesFault(fanOutSince, "touches", replies); fault != nil {
 		return fault
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.touchesChecked, b.allSupportTouches = time.Now(), true
+	b.fanOutSupportChecked, b.allSupportFanOut = time.Now(), true
 	for _, r := range replies {
-		b.allSupportTouches = b.allSupportTouches && r.Err == nil
+		b.allSupportFanOut = b.allSupportFanOut && r.Err == nil
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (b *Repository) Save(ctx context.Context, bf backfill.Backfill, closed []so
 	if changed.ID == 0 && changed.Data == "" && len(closed) == 0 {
 		return bf, nil
 	}
-	stored, err := b.Raft.StoreBackfill(ctx, b.Pipeline, changed, closed)
+	stored, err := b.Raft.SaveBackfill(ctx, b.Pipeline, changed, closed)
 	if errors.Is(err, raftstate.ErrBackfillChanged) {
 		return bf, fmt.Errorf("%w: %w", backfill.ErrChanged, err)
 	}

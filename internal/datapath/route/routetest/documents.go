@@ -46,7 +46,7 @@ func AssertDocumentsMatchRows(t *testing.T, open func(source.Selector) Loadable,
 				}
 				keys = append(keys, string(made[0].Key))
 			}
-			documents := loader.Documents(source.Query{Table: table})
+			documents := loader.NewDocumentReader(source.Query{Table: table})
 			if got, _, err := documents.Keys(t.Context(), "", maxRows); err != nil || !slices.Equal(got, keys) {
 				t.Errorf("%s: got the keys %.100q and %v, want %.100q", table, got, err, keys)
 			}

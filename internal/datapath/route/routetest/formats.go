@@ -54,8 +54,8 @@ func roundTripValues(t *testing.T, rules []route.Rule, format string, changes []
 		t.Fatal(err)
 	}
 	read := func(value []byte, _ route.Encoding) ([]byte, error) { return value, nil }
-	router.SetSchemaEncoderFactory(func(p route.Payload) (route.Encoder, error) {
-		made, err := schema.FromPayload(&p)
+	router.SetSchemaEncoderFactory(func(p route.PayloadLayout) (route.Encoder, error) {
+		made, err := schema.FromPayloadLayout(&p)
 		if err != nil {
 			return nil, err
 		}

@@ -84,13 +84,13 @@ func (a *Account) proxy(t testing.TB, server string, authenticate func(*handshak
 			a.mu.Lock()
 			a.databaseConns = append(a.databaseConns, client)
 			a.mu.Unlock()
-			go l.forward(authenticate) // ends when either side closes its connection
+			go l.authenticateAndRelayTraffic(authenticate) // ends when either side closes its connection
 		}
 	})
 	return listener.Addr().String()
 }
 
-func (l *handshake) forward(authenticate func(*handshake) error) {
+func (l *handshake) authenticateAndRelayTraffic(authenticate func(*handshake) error) {
 	if authenticate(l) == nil {
 		go func() {
 			_, _ = io.Copy(l.server, l.client)

@@ -35,7 +35,7 @@ type sharedServer[S interface{ Close() error }] struct {
 
 func (s *sharedServer[S]) getOrStart(t testing.TB, start func(context.Context) (S, error), need ...devstack.Component) S {
 	t.Helper()
-	tier.Default(t, tier.Integration)
+	tier.SetIfUnset(t, tier.Integration)
 	s.once.Do(func() {
 		// The server must outlive the test that starts it.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Minute)
@@ -98,7 +98,7 @@ func panicIfTestHangs(t testing.TB) {
 	timer := time.AfterFunc(longest, func() {
 		debug.SetTraceback("all")
 		//nolint:forbidigo // as go test does: nothing else ends a test that waits
-		panic(fmt.Sprintf("%s still runs after %s. It waits here:\n\n%s\n\nall goroutines:", t.Name(), longest, stackOf(t.Name())))
+		panic(fmt.Sprintf("%s still runs after %s. It waits here:\n\n%s\n\nall goroutines:", t.Name(), longest, goroutineStacksOfTest(t.Name())))
 	})
 	t.Cleanup(func() { timer.Stop() })
 }
@@ -109,8 +109,8 @@ func isNearTestTimeout(t testing.TB) bool {
 	return has && time.Until(end.(time.Time)) < time.Minute
 }
 
-// stackOf returns the stacks of the goroutines that run a test or its subtests.
-func stackOf(test string) string {
+// goroutineStacksOfTest returns the stacks of the goroutines that run a test or its subtests.
+func goroutineStacksOfTest(test string) string {
 	all := make([]byte, 16<<20)
 	all = all[:runtime.Stack(all, true)]
 	test, _, _ = strings.Cut(test, "/")
@@ -145,7 +145,7 @@ func Main(m *testing.M, last ...func() error) {
 // server.
 func InstallComponents(t testing.TB, components ...devstack.Component) {
 	t.Helper()
-	tier.Default(t, tier.Integration)
+	tier.SetIfUnset(t, tier.Integration)
 	if err := devstack.Install(t.Context(), os.Stderr, components...); err != nil {
 		t.Fatal(err)
 	}
@@ -156,12 +156,12 @@ func InstallComponents(t testing.TB, components ...devstack.Component) {
 // must start its own with devstack.StartPostgres.
 func Postgres(t testing.TB) *devstack.Postgres {
 	t.Helper()
-	return PostgresVersion(t, Version())
+	return SharedPostgresOfVersion(t, Version())
 }
 
-// PostgresVersion returns the process's Postgres of a version, as
+// SharedPostgresOfVersion returns the process's Postgres of a version, as
 // devstack.PostgresConfig names it.
-func PostgresVersion(t testing.TB, version string) *devstack.Postgres {
+func SharedPostgresOfVersion(t testing.TB, version string) *devstack.Postgres {
 	t.Helper()
 	one, _ := postgres.LoadOrStore(version, new(sharedServer[*devstack.Postgres]))
 	return one.(*sharedServer[*devstack.Postgres]).getOrStart(t, func(ctx context.Context) (*devstack.Postgres, error) {
@@ -172,7 +172,7 @@ func PostgresVersion(t testing.TB, version string) *devstack.Postgres {
 			// connections behind.
 			"max_connections": "400",
 		}})
-	}, devstack.PostgresVersion(version))
+	}, devstack.PostgresComponent(version))
 }
 
 func closePostgres() error {
@@ -220,7 +220,7 @@ func OpenSearch(t testing.TB) *devstack.OpenSearch {
 	if version := os.Getenv(elasticsearchVariable); version != "" {
 		return search.getOrStart(t, func(ctx context.Context) (*devstack.OpenSearch, error) {
 			return devstack.StartElasticsearch(ctx, version)
-		}, devstack.ElasticsearchVersion(version))
+		}, devstack.ElasticsearchComponent(version))
 	}
 	return search.getOrStart(t, devstack.SharedOpenSearch, devstack.ComponentOpenSearch)
 }
@@ -233,7 +233,7 @@ func Registry(t testing.TB) *devstack.Registry {
 }
 
 // Redis returns the process's Redis. Each test must use its own keys, for example by prefixing them
-// with Topic. A test that stops, configures or flushes its server must use OwnRedis.
+// with Topic. A test that stops, configures or flushes its server must use StartDedicatedRedis.
 func Redis(t testing.TB) *devstack.Redis {
 	t.Helper()
 	return redis.getOrStart(t, func(ctx context.Context) (*devstack.Redis, error) {
@@ -241,8 +241,8 @@ func Redis(t testing.TB) *devstack.Redis {
 	}, devstack.ComponentRedis)
 }
 
-// OwnRedis starts a Redis that ends with the test.
-func OwnRedis(t testing.TB, cfg devstack.RedisConfig) *devstack.Redis {
+// StartDedicatedRedis starts a Redis that ends with the test.
+func StartDedicatedRedis(t testing.TB, cfg devstack.RedisConfig) *devstack.Redis {
 	t.Helper()
 	var own sharedServer[*devstack.Redis]
 	t.Cleanup(func() {

@@ -21,12 +21,12 @@ type Broker interface {
 type Sender interface {
 	// Send returns nil once Kafka has acknowledged all the records. After an error, some of them
 	// may have been written anyway.
-	Send(ctx context.Context, letters []Letter) error
+	Send(ctx context.Context, letters []Record) error
 	Close()
 }
 
-// Letter is a record to send.
-type Letter struct {
+// Record is a record to send.
+type Record struct {
 	Key, Value []byte
 	Headers    []kafkasync.Header
 }

@@ -31,7 +31,7 @@ func (f *Feed) Close() {
 // Take implements group.PartitionReader. It overwrites the buffer's memory, as the reader for Kafka
 // does.
 func (f *Feed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*group.Record)) error {
-	if err := f.x.pass("Take, before"); err != nil {
+	if err := f.x.faultHook("Take, before"); err != nil {
 		return err
 	}
 	records, err := f.readNextRecords(buffer, maxRecords, size)
@@ -41,7 +41,7 @@ func (f *Feed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*gr
 	for i := range records {
 		each(&records[i])
 	}
-	return f.x.pass("Take, after")
+	return f.x.faultHook("Take, after")
 }
 
 // readNextRecords copies the next records that fit into buffer, and advances past them.

@@ -16,7 +16,7 @@ type Group struct {
 	members    []*Member
 	owner      map[rdkafka.PartitionKey]*Member
 	revoking   map[rdkafka.PartitionKey]bool
-	external   map[rdkafka.PartitionKey]bool // owned by an external member: see AssignToExternalMember
+	external   map[rdkafka.PartitionKey]bool // owned by an external member: see AssignToOtherProcess
 	committed  map[rdkafka.PartitionKey]rdkafka.Position
 }
 
@@ -73,9 +73,9 @@ func (g *Group) PartitionsPerMember() (counts []int) {
 	return counts
 }
 
-// AssignToExternalMember reassigns a partition to an external member. If lost is true, that member
+// AssignToOtherProcess reassigns a partition to an external member. If lost is true, that member
 // already owns it, as after the current owner's session timeout.
-func (g *Group) AssignToExternalMember(at rdkafka.PartitionKey, lost bool) {
+func (g *Group) AssignToOtherProcess(at rdkafka.PartitionKey, lost bool) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
 	g.external[at] = true
@@ -89,9 +89,9 @@ func (g *Group) AssignToExternalMember(at rdkafka.PartitionKey, lost bool) {
 	x.queueEvent(rdkafka.Revoked{Places: []rdkafka.Position{{Topic: at.Topic, Partition: at.Number}}, Lost: lost})
 }
 
-// ReturnFromExternalMember undoes AssignToExternalMember, provided that the previous owner has
+// ReclaimFromOtherProcess undoes AssignToOtherProcess, provided that the previous owner has
 // released the partition.
-func (g *Group) ReturnFromExternalMember(partition rdkafka.PartitionKey) {
+func (g *Group) ReclaimFromOtherProcess(partition rdkafka.PartitionKey) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
 	if g.owner[partition] == nil {

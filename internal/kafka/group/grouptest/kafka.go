@@ -195,8 +195,8 @@ func (k *Kafka) SetClock(ahead time.Duration) {
 	k.skew = ahead
 }
 
-// Log returns a copy of a partition's records.
-func (k *Kafka) Log(topic string, partition int32) []Record {
+// PartitionRecords returns a copy of a partition's records.
+func (k *Kafka) PartitionRecords(topic string, partition int32) []Record {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Clone(k.topics[topic].Partitions[partition].Records)
@@ -210,8 +210,8 @@ func (k *Kafka) InspectTopics(do func(topics map[string]*Topic)) {
 	do(k.topics)
 }
 
-// Violations returns the members' violations of the Kafka client's API contract.
-func (k *Kafka) Violations() []string {
+// ClientAPIMisuses returns the members' violations of the Kafka client's API contract.
+func (k *Kafka) ClientAPIMisuses() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Clone(k.violations)

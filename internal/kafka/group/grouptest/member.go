@@ -13,10 +13,10 @@ import (
 
 // Member is a simulated member of a consumer group. It implements group.Client.
 type Member struct {
-	k     *Kafka
-	group *Group
-	pass  func(point string) error
-	size  int
+	k         *Kafka
+	group     *Group
+	faultHook func(point string) error
+	size      int
 
 	// Failures seen in librdkafka after outages. A test may set these inside WithLock.
 	Ignored bool // its commits are never answered
@@ -42,7 +42,7 @@ type Member struct {
 // name such as "Poll, before", and fails if the hook returns an error.
 func (g *Group) Join(size int, faultHook func(point string) error) *Member {
 	x := &Member{
-		k: g.k, group: g, pass: faultHook, size: size,
+		k: g.k, group: g, faultHook: faultHook, size: size,
 		Feeds: map[rdkafka.PartitionKey]*Feed{}, signal: make(chan struct{}, 1), buffers: map[*rdkafka.Records][]byte{},
 	}
 	x.alive = time.AfterFunc(g.k.Session, x.expireSession)
@@ -64,8 +64,8 @@ func (x *Member) PeakBufferedBytes() int {
 	return x.maxHeld
 }
 
-// Size implements group.Events.
-func (x *Member) Size() int { return x.size }
+// ExpectedPartitionCount implements group.Events.
+func (x *Member) ExpectedPartitionCount() int { return x.size }
 
 // Close implements group.Member.
 func (x *Member) Close() {
@@ -124,13 +124,13 @@ func (x *Member) wakePoll() {
 // callWithFaultHook runs do under the lock. Before and after that, it calls the test's fault
 // injection hook, and returns the hook's error.
 func (x *Member) callWithFaultHook(name string, do func()) error {
-	if err := x.pass(name + ", before"); err != nil {
+	if err := x.faultHook(name + ", before"); err != nil {
 		return err
 	}
 	x.k.mu.Lock()
 	do()
 	x.k.mu.Unlock()
-	return x.pass(name + ", after")
+	return x.faultHook(name + ", after")
 }
 
 // Subscribe implements group.Events.
@@ -153,14 +153,14 @@ func (x *Member) joinGroup() {
 
 // Poll implements group.Events.
 func (x *Member) Poll(limit time.Duration) (event any, err error) {
-	if err := x.pass("Poll, before"); err != nil {
+	if err := x.faultHook("Poll, before"); err != nil {
 		return nil, err
 	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	x.WithLock(x.noticeExpulsion)
 	event = x.awaitEvent(timer.C)
-	if err := x.pass("Poll, after"); err != nil {
+	if err := x.faultHook("Poll, after"); err != nil {
 		return nil, err
 	}
 	x.WithLock(x.heartbeat)
@@ -217,11 +217,11 @@ func (x *Member) awaitEvent(limit <-chan time.Time) any {
 	}
 }
 
-// Wake implements group.Member.
-func (x *Member) Wake() { x.WithLock(func() { x.woken = true }) }
+// InterruptPoll implements group.Member.
+func (x *Member) InterruptPoll() { x.WithLock(func() { x.woken = true }) }
 
 // Assign implements group.Holder.
-func (x *Member) Assign(positions []rdkafka.Position) (feeds []group.Feed, err error) {
+func (x *Member) Assign(positions []rdkafka.Position) (feeds []group.PartitionReader, err error) {
 	err = x.callWithFaultHook("Assign", func() {
 		x.heartbeat()
 		for _, p := range positions {
@@ -272,7 +272,7 @@ func (x *Member) Unassign(positions []rdkafka.Position) error {
 func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 	positions = slices.Clone(positions)
 	generation := 0
-	if err := x.pass("Commit, before"); err != nil {
+	if err := x.faultHook("Commit, before"); err != nil {
 		return err
 	}
 	x.WithLock(func() {
@@ -284,7 +284,7 @@ func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 		if err := x.commit(positions, generation); err != nil {
 			return err
 		}
-		return x.pass("Commit, after")
+		return x.faultHook("Commit, after")
 	}
 	answer := func() {
 		err := x.commit(positions, generation)
@@ -299,18 +299,18 @@ func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 	} else {
 		time.AfterFunc(x.k.Trip, answer)
 	}
-	return x.pass("Commit, after")
+	return x.faultHook("Commit, after")
 }
 
 // commit is the coordinator's side of a commit.
 func (x *Member) commit(positions []rdkafka.Position, generation int) error {
-	if err := x.pass("Committing, before"); err != nil {
+	if err := x.faultHook("Committing, before"); err != nil {
 		return err
 	}
 	if err := x.storeOffsets(positions, generation); err != nil {
 		return err
 	}
-	return x.pass("Committing, after")
+	return x.faultHook("Committing, after")
 }
 
 func (x *Member) storeOffsets(positions []rdkafka.Position, generation int) error {

@@ -79,11 +79,11 @@ func (x *Member) FetchedEndOffset(topic string, partition int32) int64 {
 	}
 }
 
-// ExtendFetchWait implements group.Client. There is no tiered storage.
-func (x *Member) ExtendFetchWait() {}
+// AllowSlowTieredStorageReads implements group.Client. There is no tiered storage.
+func (x *Member) AllowSlowTieredStorageReads() {}
 
-// UnassignedPartitions implements group.PartitionOwnership.
-func (x *Member) UnassignedPartitions(_ context.Context, positions []rdkafka.Position) (kept []rdkafka.Position, err error) {
+// ExcludePartitionsOfOthers implements group.PartitionOwnership.
+func (x *Member) ExcludePartitionsOfOthers(_ context.Context, positions []rdkafka.Position) (kept []rdkafka.Position, err error) {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	for _, p := range positions {

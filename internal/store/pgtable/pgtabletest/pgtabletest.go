@@ -28,17 +28,17 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// Copy writes the rows of a table to the table of the same name in the schema copy, which it
-// creates with the SQL that the target prints. It calls inspect with the reasons for the rejected
-// rows, by ID. Afterwards it checks that the target finds each row by its key, and deletes the
-// rows.
-func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, conn *pgx.Conn, inspect func(rejected map[string]error)) {
+// CopyTableToTargetAndVerify writes the rows of a table to the table of the same name in the schema
+// copy, which it creates with the SQL that the target prints. It calls inspect with the reasons for
+// the rejected rows, by ID. Afterwards it checks that the target finds each row by its key, and
+// deletes the rows.
+func CopyTableToTargetAndVerify(t *testing.T, loader source.Loader, keys *route.Router, table string, conn *pgx.Conn, inspect func(rejected map[string]error)) {
 	t.Helper()
 	ctx, q := t.Context(), source.Query{Table: table, Exact: true}
 	_, name := source.SplitName(table)
 	target, err := pgtable.New(pgtable.Config{
 		URL: conn.Config().ConnString(), Table: "copy." + name, Keys: keys,
-		Columns: func(ctx context.Context) ([]source.ResultColumn, error) { return loader.Columns(ctx, q) },
+		Columns: func(ctx context.Context) ([]source.ResultColumn, error) { return loader.ResultColumns(ctx, q) },
 	}, "types")
 	must(t, err)
 	defer func() { must(t, target.Writer.(io.Closer).Close()) }()
@@ -48,7 +48,7 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 	must(t, err)
 	must(t, target.Marker.Create(ctx, generation, store.Owner{}))
 
-	docs, want := loadAllDocuments(t, loader.Documents(q)), map[string]uint64{}
+	docs, want := loadAllDocuments(t, loader.NewDocumentReader(q)), map[string]uint64{}
 	rejected, err := target.Writer.Write(ctx, generation, docs)
 	must(t, err)
 	inspect(rejected)
@@ -66,7 +66,7 @@ func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, 
 	}
 	// Empty kafkasync's table of row versions. The rows then look as if another program had
 	// inserted them, so DeleteOlder has to compute their document IDs from their primary keys.
-	_, err = conn.Exec(ctx, "TRUNCATE "+route.StoreStateTablePrefix("copy", name)+"_versions")
+	_, err = conn.Exec(ctx, "TRUNCATE "+route.BookkeepingTableNamePrefix("copy", name)+"_versions")
 	must(t, err)
 	must(t, target.Writer.DeleteOlder(ctx, generation, 2))
 	if got := listDocumentIDs(t, target.Reader); len(got) > 0 {

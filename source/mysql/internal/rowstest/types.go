@@ -22,8 +22,8 @@ type Type struct {
 // server prints.
 type Sample struct{ SQL, Want string }
 
-// samplesDecodedAsPrinted are values that are decoded as the server prints them.
-func samplesDecodedAsPrinted(sql ...string) (samples []Sample) {
+// samplesExpectingServerText are values that are decoded as the server prints them.
+func samplesExpectingServerText(sql ...string) (samples []Sample) {
 	for _, s := range sql {
 		samples = append(samples, Sample{SQL: s})
 	}
@@ -37,22 +37,22 @@ func Types() []Type {
 
 func numberTypes() []Type {
 	types := []Type{
-		{Name: "decimal(65,30)", Kind: source.Text, Values: samplesDecodedAsPrinted("0", "-0.000000000000000000000000000001",
+		{Name: "decimal(65,30)", Kind: source.Text, Values: samplesExpectingServerText("0", "-0.000000000000000000000000000001",
 			"99999999999999999999999999999999999.999999999999999999999999999999", "-99999999999999999999999999999999999.999999999999999999999999999999", "1.5")},
-		{Name: "decimal(65,0)", Kind: source.Text, Values: samplesDecodedAsPrinted("99999999999999999999999999999999999999999999999999999999999999999", "-1", "1000000000", "0")},
-		{Name: "decimal(30,30)", Kind: source.Text, Values: samplesDecodedAsPrinted("0.1", "-0.000000001", "0", "0.999999999999999999999999999999")},
-		{Name: "decimal(10,2) unsigned", Kind: source.Text, Values: samplesDecodedAsPrinted("12345678.90", "0.05")},
-		{Name: "bit(1)", Kind: source.Int, Shown: "v + 0", Values: samplesDecodedAsPrinted("b'0'", "b'1'")},
-		{Name: "bit(10)", Kind: source.Int, Shown: "v + 0", Values: samplesDecodedAsPrinted("b'1111111111'", "b'1'", "256")},
-		{Name: "bit(32)", Kind: source.Int, Shown: "v + 0", Values: samplesDecodedAsPrinted("4294967295")},
-		{Name: "bit(64)", Kind: source.BigInt, Shown: "v + 0", Values: samplesDecodedAsPrinted("18446744073709551615", "1")},
+		{Name: "decimal(65,0)", Kind: source.Text, Values: samplesExpectingServerText("99999999999999999999999999999999999999999999999999999999999999999", "-1", "1000000000", "0")},
+		{Name: "decimal(30,30)", Kind: source.Text, Values: samplesExpectingServerText("0.1", "-0.000000001", "0", "0.999999999999999999999999999999")},
+		{Name: "decimal(10,2) unsigned", Kind: source.Text, Values: samplesExpectingServerText("12345678.90", "0.05")},
+		{Name: "bit(1)", Kind: source.Int, Shown: "v + 0", Values: samplesExpectingServerText("b'0'", "b'1'")},
+		{Name: "bit(10)", Kind: source.Int, Shown: "v + 0", Values: samplesExpectingServerText("b'1111111111'", "b'1'", "256")},
+		{Name: "bit(32)", Kind: source.Int, Shown: "v + 0", Values: samplesExpectingServerText("4294967295")},
+		{Name: "bit(64)", Kind: source.BigInt, Shown: "v + 0", Values: samplesExpectingServerText("18446744073709551615", "1")},
 		{Name: "year", Kind: source.Int, Values: []Sample{{"2026", "2026"}, {"1901", "1901"}, {"2155", "2155"}, {"'0000'", "0"}}},
-		{Name: "tinyint(1)", Kind: source.Int, Values: samplesDecodedAsPrinted("1", "-128")},
+		{Name: "tinyint(1)", Kind: source.Int, Values: samplesExpectingServerText("1", "-128")},
 		{Name: "int zerofill", Kind: source.Int, Values: []Sample{{"42", "42"}}},
 	}
 	for precision := 1; precision <= 20; precision++ {
 		for _, scale := range []int{0, 1, precision / 2, precision} {
-			types = append(types, Type{Name: fmt.Sprintf("decimal(%d,%d)", precision, scale), Kind: source.Text, Values: samplesDecodedAsPrinted(
+			types = append(types, Type{Name: fmt.Sprintf("decimal(%d,%d)", precision, scale), Kind: source.Text, Values: samplesExpectingServerText(
 				"-0.1", "0.9", fmt.Sprintf("1e%d - 1e-%d", precision-scale, scale), fmt.Sprintf("1e-%d - 1e%d", scale, precision-scale), "987654321.123456789 MOD 1e"+fmt.Sprintf("%d", precision-scale),
 			)})
 		}
@@ -69,8 +69,8 @@ func numberTypes() []Type {
 			kind = source.BigInt
 		}
 		types = append(types,
-			Type{Name: i.name, Kind: kind, Values: samplesDecodedAsPrinted(i.minValue, i.maxValue, "0", "-1")},
-			Type{Name: i.name + " unsigned", Kind: kind, Values: samplesDecodedAsPrinted("0", i.maxValue, i.unsigned)})
+			Type{Name: i.name, Kind: kind, Values: samplesExpectingServerText(i.minValue, i.maxValue, "0", "-1")},
+			Type{Name: i.name + " unsigned", Kind: kind, Values: samplesExpectingServerText("0", i.maxValue, i.unsigned)})
 	}
 	return types
 }
@@ -100,27 +100,27 @@ func floatTypes() []Type {
 func textTypes() []Type {
 	long := func(n int) string { return fmt.Sprintf("REPEAT('é', %d)", n) }
 	types := []Type{
-		{Name: "char(5)", Kind: source.Text, Values: samplesDecodedAsPrinted("''", "'ab'", "'ab  '", "'日本🍵'", "'a b c'")},
+		{Name: "char(5)", Kind: source.Text, Values: samplesExpectingServerText("''", "'ab'", "'ab  '", "'日本🍵'", "'a b c'")},
 		// The column can hold more than 255 bytes, so a value's length takes two bytes.
-		{Name: "char(255)", Kind: source.Text, Values: samplesDecodedAsPrinted(long(255), "'x'")},
+		{Name: "char(255)", Kind: source.Text, Values: samplesExpectingServerText(long(255), "'x'")},
 		// 64 characters of utf8mb4 are 256 bytes, the smallest size with a two-byte length.
-		{Name: "char(64)", Kind: source.Text, Values: samplesDecodedAsPrinted(long(64), "'x'")},
-		{Name: "char(63)", Kind: source.Text, Values: samplesDecodedAsPrinted(long(63), "'x'")},
+		{Name: "char(64)", Kind: source.Text, Values: samplesExpectingServerText(long(64), "'x'")},
+		{Name: "char(63)", Kind: source.Text, Values: samplesExpectingServerText(long(63), "'x'")},
 		{Name: "char(0)", Kind: source.Text, Values: []Sample{{"''", ""}}},
-		{Name: "varchar(63)", Kind: source.Text, Values: samplesDecodedAsPrinted(long(63), "'v  '", `'a"b\\c\n\t€🍵'`, "'a\\0b'")},
-		{Name: "varchar(64)", Kind: source.Text, Values: samplesDecodedAsPrinted(long(64), "''")},
-		{Name: "varchar(5000)", Kind: source.Text, Values: samplesDecodedAsPrinted(long(5000))},
-		{Name: "tinytext", Kind: source.Text, Values: samplesDecodedAsPrinted(long(127))},
-		{Name: "text", Kind: source.Text, Values: samplesDecodedAsPrinted(long(20000), "''")},
-		{Name: "mediumtext", Kind: source.Text, Values: samplesDecodedAsPrinted(long(40000))},
-		{Name: "longtext", Kind: source.Text, Values: samplesDecodedAsPrinted(long(500000))},
-		{Name: "enum('a', 'b,c', 'é', '')", Kind: source.Text, Values: samplesDecodedAsPrinted("'a'", "'b,c'", "'é'", "''", "'nothing'", "0")},
-		{Name: "enum('é', 'ü') character set latin1", Kind: source.Text, Values: samplesDecodedAsPrinted("'é'", "'ü'")},
-		{Name: "enum('é', '日本') character set ucs2", Kind: source.Text, Values: samplesDecodedAsPrinted("'é'", "'日本'")},
-		{Name: "enum('a', 'é') character set binary", Kind: source.Text, Values: samplesDecodedAsPrinted("'é'")},
-		{Name: "set('a', 'b', 'é')", Kind: source.Text, Values: samplesDecodedAsPrinted("''", "'a'", "'é,a'", "7")},
-		{Name: "set('é', 'ü') character set cp850", Kind: source.Text, Values: samplesDecodedAsPrinted("'ü,é'")},
-		{Name: "json", Kind: source.Text, Only: "mariadb", Values: samplesDecodedAsPrinted(`'{"b":  1, "a": "€"}'`)},
+		{Name: "varchar(63)", Kind: source.Text, Values: samplesExpectingServerText(long(63), "'v  '", `'a"b\\c\n\t€🍵'`, "'a\\0b'")},
+		{Name: "varchar(64)", Kind: source.Text, Values: samplesExpectingServerText(long(64), "''")},
+		{Name: "varchar(5000)", Kind: source.Text, Values: samplesExpectingServerText(long(5000))},
+		{Name: "tinytext", Kind: source.Text, Values: samplesExpectingServerText(long(127))},
+		{Name: "text", Kind: source.Text, Values: samplesExpectingServerText(long(20000), "''")},
+		{Name: "mediumtext", Kind: source.Text, Values: samplesExpectingServerText(long(40000))},
+		{Name: "longtext", Kind: source.Text, Values: samplesExpectingServerText(long(500000))},
+		{Name: "enum('a', 'b,c', 'é', '')", Kind: source.Text, Values: samplesExpectingServerText("'a'", "'b,c'", "'é'", "''", "'nothing'", "0")},
+		{Name: "enum('é', 'ü') character set latin1", Kind: source.Text, Values: samplesExpectingServerText("'é'", "'ü'")},
+		{Name: "enum('é', '日本') character set ucs2", Kind: source.Text, Values: samplesExpectingServerText("'é'", "'日本'")},
+		{Name: "enum('a', 'é') character set binary", Kind: source.Text, Values: samplesExpectingServerText("'é'")},
+		{Name: "set('a', 'b', 'é')", Kind: source.Text, Values: samplesExpectingServerText("''", "'a'", "'é,a'", "7")},
+		{Name: "set('é', 'ü') character set cp850", Kind: source.Text, Values: samplesExpectingServerText("'ü,é'")},
+		{Name: "json", Kind: source.Text, Only: "mariadb", Values: samplesExpectingServerText(`'{"b":  1, "a": "€"}'`)},
 	}
 	var many, numbers string
 	for i := range 300 {
@@ -130,11 +130,11 @@ func textTypes() []Type {
 		}
 	}
 	types = append(types,
-		Type{Name: "enum(" + many[2:] + ")", Kind: source.Text, Values: samplesDecodedAsPrinted("'e0'", "'e255'", "'e299'")},
-		Type{Name: "set('first'" + numbers + ")", Kind: source.Text, Values: samplesDecodedAsPrinted("'first'", "'s62'", "18446744073709551615", "'s7,s62'")})
+		Type{Name: "enum(" + many[2:] + ")", Kind: source.Text, Values: samplesExpectingServerText("'e0'", "'e255'", "'e299'")},
+		Type{Name: "set('first'" + numbers + ")", Kind: source.Text, Values: samplesExpectingServerText("'first'", "'s62'", "18446744073709551615", "'s7,s62'")})
 	for charset, texts := range charsetSamples() {
 		for _, name := range []string{"char(20)", "varchar(20)", "text"} {
-			types = append(types, Type{Name: name + " character set " + charset, Kind: source.Text, Values: samplesDecodedAsPrinted(texts...)})
+			types = append(types, Type{Name: name + " character set " + charset, Kind: source.Text, Values: samplesExpectingServerText(texts...)})
 		}
 	}
 	return types
@@ -171,26 +171,26 @@ func charsetSamples() map[string][]string {
 
 func binaryTypes() []Type {
 	return []Type{
-		{Name: "binary(4)", Only: "mysql", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("''", "'a'", "X'00ff00'", "X'00000000'", "'abcd'")},
-		{Name: "binary(5)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("''", "'a  '", "X'00ff00'")},
-		{Name: "binary(255)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("'a'", "REPEAT('x', 255)")},
-		{Name: "varbinary(5)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("''", "X'00ff00'")},
-		{Name: "varbinary(300)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("REPEAT(X'00', 300)")},
-		{Name: "char(5) character set binary", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("X'ff00'")},
-		{Name: "tinyblob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("X'00ff'")},
-		{Name: "blob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("X'00ff'", "''", "REPEAT(X'fe', 65535)")},
-		{Name: "mediumblob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("REPEAT(X'fe', 70000)")},
-		{Name: "longblob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("REPEAT(X'fe', 70000)")},
-		{Name: "geometry", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("ST_GeomFromText('POINT(1 2)')", "ST_GeomFromText('LINESTRING(0 0, 1 1)', 4326)")},
-		{Name: "point", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("ST_GeomFromText('POINT(1 2)')")},
-		{Name: "vector(3)", Only: "mysql", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("TO_VECTOR('[1, 2, 3]')")},
+		{Name: "binary(4)", Only: "mysql", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("''", "'a'", "X'00ff00'", "X'00000000'", "'abcd'")},
+		{Name: "binary(5)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("''", "'a  '", "X'00ff00'")},
+		{Name: "binary(255)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("'a'", "REPEAT('x', 255)")},
+		{Name: "varbinary(5)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("''", "X'00ff00'")},
+		{Name: "varbinary(300)", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("REPEAT(X'00', 300)")},
+		{Name: "char(5) character set binary", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("X'ff00'")},
+		{Name: "tinyblob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("X'00ff'")},
+		{Name: "blob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("X'00ff'", "''", "REPEAT(X'fe', 65535)")},
+		{Name: "mediumblob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("REPEAT(X'fe', 70000)")},
+		{Name: "longblob", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("REPEAT(X'fe', 70000)")},
+		{Name: "geometry", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("ST_GeomFromText('POINT(1 2)')", "ST_GeomFromText('LINESTRING(0 0, 1 1)', 4326)")},
+		{Name: "point", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("ST_GeomFromText('POINT(1 2)')")},
+		{Name: "vector(3)", Only: "mysql", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("TO_VECTOR('[1, 2, 3]')")},
 	}
 }
 
 func timeTypes() []Type {
 	return []Type{
-		{Name: "date", Kind: source.Text, Values: samplesDecodedAsPrinted("'2026-11-21'", "'1000-01-01'", "'9999-12-31'", "'0001-02-03'")},
-		{Name: "time", Kind: source.Text, Values: samplesDecodedAsPrinted("'10:50:00'", "'-838:59:59'", "'838:59:59'", "'00:00:00'", "'-00:00:01'")},
+		{Name: "date", Kind: source.Text, Values: samplesExpectingServerText("'2026-11-21'", "'1000-01-01'", "'9999-12-31'", "'0001-02-03'")},
+		{Name: "time", Kind: source.Text, Values: samplesExpectingServerText("'10:50:00'", "'-838:59:59'", "'838:59:59'", "'00:00:00'", "'-00:00:01'")},
 		{Name: "time(1)", Kind: source.Text, Values: []Sample{{"'10:50:00.5'", "10:50:00.5"}, {"'-00:00:00.1'", "-00:00:00.1"}, {"'-1:02:03'", "-01:02:03"}}},
 		{Name: "time(2)", Kind: source.Text, Values: []Sample{{"'-00:00:01.99'", "-00:00:01.99"}, {"'-00:00:02.00'", "-00:00:02"}, {"'838:59:58.99'", "838:59:58.99"}}},
 		{Name: "time(3)", Kind: source.Text, Values: []Sample{{"'-100:00:01.999'", "-100:00:01.999"}, {"'00:00:00.010'", "00:00:00.01"}}},
@@ -214,23 +214,23 @@ func timeTypes() []Type {
 // zeroDateTypes returns the types with dates that do not exist.
 func zeroDateTypes() []Type {
 	return []Type{
-		{Name: "date", Kind: source.Text, Values: samplesDecodedAsPrinted("'0000-00-00'", "'2026-00-00'", "'2026-11-00'", "'0000-01-00'")},
-		{Name: "datetime", Kind: source.Text, Values: samplesDecodedAsPrinted("'0000-00-00 00:00:00'", "'2026-00-00 10:50:00'", "'2026-11-00 00:00:00'")},
-		{Name: "datetime(3)", Kind: source.Text, Values: samplesDecodedAsPrinted("'0000-00-00 00:00:00'", "'2026-00-01 10:50:00.5'")},
-		{Name: "timestamp null", Kind: source.Text, Values: samplesDecodedAsPrinted("'0000-00-00 00:00:00'")},
-		{Name: "timestamp(6) null", Kind: source.Text, Values: samplesDecodedAsPrinted("'0000-00-00 00:00:00'")},
+		{Name: "date", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00'", "'2026-00-00'", "'2026-11-00'", "'0000-01-00'")},
+		{Name: "datetime", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00 00:00:00'", "'2026-00-00 10:50:00'", "'2026-11-00 00:00:00'")},
+		{Name: "datetime(3)", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00 00:00:00'", "'2026-00-01 10:50:00.5'")},
+		{Name: "timestamp null", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00 00:00:00'")},
+		{Name: "timestamp(6) null", Kind: source.Text, Values: samplesExpectingServerText("'0000-00-00 00:00:00'")},
 		// The day does not exist, but the server does not check that in this sql_mode.
-		{Name: "date", Kind: source.Text, Values: samplesDecodedAsPrinted("'2026-02-31'")},
+		{Name: "date", Kind: source.Text, Values: samplesExpectingServerText("'2026-02-31'")},
 	}
 }
 
 func uuidAndInetTypes() []Type {
 	return []Type{
-		{Name: "uuid", Only: "mariadb", Kind: source.Text, Values: samplesDecodedAsPrinted("'7F9C24E8-3B12-1FEF-91E0-56A2D5A5A5A5'", "'01932c07-209c-7b2a-a123-000000000000'", "'00000000-0000-0000-0000-000000000000'")},
-		{Name: "inet4", Only: "mariadb", Kind: source.Text, Values: samplesDecodedAsPrinted("'10.0.0.1'", "'0.0.0.0'", "'10.0.0.0'", "'255.255.255.255'")},
-		{Name: "inet6", Only: "mariadb", Kind: source.Text, Values: samplesDecodedAsPrinted("'::'", "'::1'", "'2001:DB8::'", "'::ffff:192.0.2.1'", "'::192.0.2.1'", "'::1:2'", "'::ffff:0:1'",
+		{Name: "uuid", Only: "mariadb", Kind: source.Text, Values: samplesExpectingServerText("'7F9C24E8-3B12-1FEF-91E0-56A2D5A5A5A5'", "'01932c07-209c-7b2a-a123-000000000000'", "'00000000-0000-0000-0000-000000000000'")},
+		{Name: "inet4", Only: "mariadb", Kind: source.Text, Values: samplesExpectingServerText("'10.0.0.1'", "'0.0.0.0'", "'10.0.0.0'", "'255.255.255.255'")},
+		{Name: "inet6", Only: "mariadb", Kind: source.Text, Values: samplesExpectingServerText("'::'", "'::1'", "'2001:DB8::'", "'::ffff:192.0.2.1'", "'::192.0.2.1'", "'::1:2'", "'::ffff:0:1'",
 			"'1:0:2:3:4:5:6:7'", "'1:0:0:2:0:0:0:3'", "'1:2:3:4:5:6:7:0'", "'fe80::1:0:0:1'", "'0:0:1::'", "'::0.0.1.0'", "'1:0:0:2:3:0:0:4'")},
-		{Name: "binary(16)", Only: "mariadb", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("'a'")},
-		{Name: "binary(4)", Only: "mariadb", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesDecodedAsPrinted("''", "'abcd'")},
+		{Name: "binary(16)", Only: "mariadb", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("'a'")},
+		{Name: "binary(4)", Only: "mariadb", Kind: source.Binary, Shown: "LOWER(HEX(v))", Values: samplesExpectingServerText("''", "'abcd'")},
 	}
 }
