@@ -41,7 +41,7 @@ type groupMember struct {
 	worker      *worker
 	working     sync.WaitGroup // the workers
 	wakeMu      sync.Mutex
-	groupClosed bool // group.Wake must not be called any more
+	groupClosed bool // group.InterruptPoll must not be called any more
 
 	idleWait time.Duration // how long Poll may wait while a partition is idle
 

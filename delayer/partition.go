@@ -61,8 +61,8 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 			}
 		})
 		// Read the clock after the records, not before. A message is resent at the latest one delay
-		// after c.seen, so c.seen must not be earlier than the time the record was written. That
-		// could happen if the process read the clock, was paused, and then read the records.
+		// after c.readAt, so c.readAt must not be earlier than the time the record was written.
+		// That could happen if the process read the clock, was paused, and then read the records.
 		c.readAt = m.clock.readNodeAndBrokerTime().node
 		if unreadable != nil {
 			m.status.logUndecodableRecord(p.position.Topic, p.position.Partition, unreadable)
@@ -167,8 +167,9 @@ func (p *partition) offsetToCommit(delay int64, now clockReading, topicHasDelay 
 	return position
 }
 
-// messageChunk buffers the messages to resend from one read of a partition (Feed.Take), in order,
-// and the offset at which that read ended. The messages point into the memory of the field records.
+// messageChunk buffers the messages to resend from one read of a partition (PartitionReader.Take),
+// in order, and the offset at which that read ended. The messages point into the memory of the
+// field records.
 type messageChunk struct {
 	records rdkafka.Records
 	held    []waitingMessage

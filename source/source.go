@@ -122,17 +122,22 @@ type Repairable interface {
 	// history lacks it is rejected, so that a stale standby or a restored copy is not mistaken for
 	// the original server.
 	RecoverFromLogLoss(ctx context.Context, from, earlier Position, memory Memory) (Position, error)
-	// ValidateSeek returns nil if the server can be read from `to` on, and reports whether
-	// that skips changes which reading from `from` would have published.
+	// ValidateSeek checks an operator's request to move the pipeline from its current position,
+	// `from`, to the position `to`. It moves nothing. It returns an error if reading cannot start
+	// at `to`, for example because the server has already discarded that WAL or binlog.
+	//
+	// skips is true if the move is forward, so the changes in between would never be published. It
+	// is also true if the two positions cannot be compared, as when `from` is empty.
 	ValidateSeek(ctx context.Context, from, to Position) (skips bool, err error)
-	// DropSlot makes the server discard the WAL that it retains for the pipeline (Postgres: drops
-	// the slot). A missing slot is not an error. Release refuses to drop a slot that another
-	// program has created or is reading.
+	// DropSlot drops the pipeline's Postgres replication slot, so that the server can discard the
+	// WAL that it retains for the pipeline. It does nothing if there is no slot, as on MySQL and
+	// MariaDB. It fails and keeps the slot if a client is reading it, or if it cannot be the
+	// pipeline's: a physical slot, or one of another database or output plugin.
 	DropSlot(ctx context.Context) error
 	// DropServerObjects removes everything that the pipeline has created on the database server
 	// (Postgres: the slot and the publication). It leaves an object in place if the role may not
 	// drop it or another program may need it, and returns the statements that would drop it. The
-	// slot is treated as in Release.
+	// slot is treated as in DropSlot.
 	DropServerObjects(ctx context.Context) (left []string, err error)
 }
 

@@ -130,8 +130,8 @@ type VersionReader interface {
 // the result does not say which ID each entry belongs to.
 type HashLister interface {
 	// ListHashes returns the version and hash of each listed document that exists, in any order. It
-	// may miss writes since the last Refresher.Refresh. It returns nothing if the index does not
-	// support this kind of read.
+	// may miss writes that a Refresher has not yet made searchable. It returns nothing if the index
+	// does not support this kind of read.
 	ListHashes(ctx context.Context, generation string, ids []string) ([]Stored, error)
 }
 

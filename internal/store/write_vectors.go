@@ -94,7 +94,7 @@ type Embedder interface {
 	// tokens were used, and tests whether an embedding API that has failed works again. It returns
 	// why an API is unavailable, or nil.
 	CheckProvidersAndSaveUsage(ctx context.Context, leader Leader) error
-	// CanEmbedNow reports whether Write can compute all of these vectors now.
+	// CanEmbedNow reports whether EmbedAndWrite can compute all of these vectors now.
 	CanEmbedNow(leader Leader, embeds []record.Embed) bool
 	// Counts returns the counters since the Embedder was built.
 	Counts() record.EmbedCounts

@@ -95,7 +95,7 @@ func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 }
 
 // markTablesAsMissingSkippedWAL marks each captured table as having missed the changes that an
-// earlier command skipped: those from r.lost.from to the current position. A table that is
+// earlier command skipped: those from r.skipped.from to the current position. A table that is
 // temporarily not captured is left out, because its missed changes are recorded when capture
 // resumes. If no tables are stored yet, nothing happens, and a later commit tries again.
 func (r *PipelineState) markTablesAsMissingSkippedWAL() {

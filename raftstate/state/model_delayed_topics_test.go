@@ -41,8 +41,8 @@ func (m *model) pairs() (pairs map[pairKey]kafkasync.Pair, named map[string][]Re
 	return pairs, named, revision
 }
 
-// mergeUse returns the stored pair after another Use. Topics differ only if both IDs are known and
-// differ.
+// mergeUse returns the stored pair after another RegisterTopicForRedelivery. Topics differ only if
+// both IDs are known and differ.
 func mergeUse(known, now kafkasync.Pair) kafkasync.Pair {
 	first := known.Topic == ""
 	if first {

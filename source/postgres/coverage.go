@@ -47,7 +47,7 @@ type captureTracker struct {
 	// compared holds the database's tables as last compared with the stored list of captured
 	// tables.
 	compared        []inventoryEntry
-	schemaHash      string                           // tableInventory.shape of the same comparison
+	schemaHash      string                           // the inventory's hash in the same comparison
 	awaitingCapture map[string]*tableAwaitingCapture // by membership
 	// problems maps the name of each table whose changes are not all captured to the reason. Each
 	// call to inspectTables starts it afresh.

@@ -232,7 +232,7 @@ func inactiveSlots(ctx context.Context, conn *pgx.Conn, own string, others []str
 
 // DropOldSlotsSQL returns statements that drop slots the pipeline may have used before its slot
 // setting changed; the server retains WAL for them. They may belong to someone else, so each
-// statement is commented out. DropOldSlotsSQL returns nothing if Release or DropServerObjects has
+// statement is commented out. DropOldSlotsSQL returns nothing if DropSlot or DropServerObjects has
 // just found the configured slot, because then the name has not changed.
 func (s *Source) DropOldSlotsSQL(ctx context.Context) (statements []string, err error) {
 	if s.slotExistedAtLastDrop.Load() {

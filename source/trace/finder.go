@@ -30,7 +30,7 @@ type Page struct {
 type Conn interface {
 	documents.Conn
 	// FindAffectedDocumentKeys returns up to PageKeys distinct keys in cursor order, and the cursor
-	// of the last key. If the server rejects the statement or cancels it after a timeout, Find
+	// of the last key. If the server rejects the statement or cancels it after a timeout, it
 	// returns a *LookupError, and the connection remains usable.
 	FindAffectedDocumentKeys(ctx context.Context, page Page) (keys [][]source.Value, last string, err error)
 }

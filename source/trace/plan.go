@@ -237,27 +237,34 @@ func (p *selectPlanner) rankAsNextInJoinOrder(it *fromItem) int {
 	return rankOuter
 }
 
-// planNextFromItem appends the best-ranked FROM item to the join order, together with the
-// conditions that its rows must satisfy to affect a document.
+// planNextFromItem appends the best-ranked FROM item to the join order and gives it its guards: the
+// conditions that its rows must satisfy to affect a document. The guards are later used to find the
+// documents of a changed row. A condition that contains a subquery needs special handling:
 //
-// A condition with a subquery is left out, because the subquery comes after the item. Below, table
-// a gets only `a.x = r.y`, so its documents are found even if the row of b was deleted too:
+// Normally it is no guard, because the subquery's tables come after the item. Below, the only guard
+// of table a is `a.x = r.y`. So a deleted row of a leads to its documents even if the matching row
+// of b was deleted too:
 //
 //	SELECT r.id FROM r JOIN a ON a.x = r.y AND EXISTS (SELECT 1 FROM b WHERE b.x = a.y)
 //
-// If only such a condition joins the item to the document key, the subquery comes first, without
-// its references to the item. Below, table b gets `b.x = r.y`, and then table a gets the EXISTS:
+// If it is the item's only link to the document key, and a semi-join such as EXISTS or IN, it does
+// become a guard. The subquery's tables then come first, without the conditions that reference the
+// item. Below, the order is r, b, a. The guard of b is `b.x = r.y`, and that of a is the EXISTS:
 //
 //	SELECT r.id, (SELECT sum(a.z) FROM a
 //	  WHERE EXISTS (SELECT 1 FROM b WHERE b.y = a.id AND b.x = r.y)) AS s
 //	FROM r
 //
-// That works only for a semi-join. With NOT EXISTS, no row of b leads from table a to the document
-// key, so changes to table a cannot be mapped to documents.
+// NOT EXISTS cannot be such a link. Below, a row of table a counts precisely if no row of b joins
+// it to r, so changes to table a cannot be mapped to documents:
 //
-// A subquery in the ON clause of a left join sees the rows of the nullable side before ON filters
-// them. Below, a new row of b makes a row of table a fail ON. The affected document must still be
-// found by joining through that rejected row:
+//	SELECT r.id, (SELECT count(*) FROM a
+//	  WHERE NOT EXISTS (SELECT 1 FROM b WHERE b.y = a.id AND b.x = r.id)) AS n
+//	FROM r
+//
+// If the condition is in the ON clause of a left join, its subquery comes right after the item, and
+// is joined to the item's real rows, including those that the condition rejects. Below, a new row
+// of b makes a row of table a fail ON. The document that loses this row is found through it:
 //
 //	SELECT r.id, a.z FROM r LEFT JOIN a
 //	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))

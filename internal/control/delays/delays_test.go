@@ -29,7 +29,7 @@ type memoryRegistry struct {
 	changed  chan struct{}
 	unnamed  bool // no pair is matched by a rule
 	revision uint64
-	refuse   error // returned by Release
+	refuse   error // returned by UnregisterTopicForRedelivery
 }
 
 func (b *memoryRegistry) TopicsWithRedelivery() ([]kafkasync.Pair, <-chan struct{}) {

@@ -26,7 +26,7 @@ type Dependencies struct {
 	OpenSink   func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
 	ReachKafka func(ctx context.Context) error
 	// CheckWriters returns a warning for each pipeline from another config file that has recently
-	// written to the topics, as kafka.CheckWriters does.
+	// written to the topics, as kafka.CheckForOtherPipelinesOnTopics does.
 	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding
 	// ListenHTTP replaces the listener of http.listen; nil listens there.
 	ListenHTTP  func(ctx context.Context) (net.Listener, error)

@@ -78,7 +78,7 @@ func (d *simDatabase) Open(ctx context.Context, from source.Position, memory sou
 	return &watchedStream{Stream: stream, db: d, read: from, caughtUp: time.Now()}, nil
 }
 
-// watchedStream implements source.Watched. Without that, the lag of an idle pipeline grows.
+// watchedStream implements source.LagReporter. Without that, the lag of an idle pipeline grows.
 type watchedStream struct {
 	source.Stream
 

@@ -40,8 +40,8 @@ type autoRecovery struct {
 	since time.Time // when that loss was first seen
 }
 
-// skippableLease is a pipeline's lease with the extra methods that recovery needs, above all Skip,
-// which moves the checkpoint past lost changes. *raftstate.Lease implements it.
+// skippableLease is a pipeline's lease with the extra methods that recovery needs, above all
+// SkipChangesUpTo, which moves the checkpoint past lost changes. *raftstate.Lease implements it.
 type skippableLease interface {
 	pipeline.Lease
 	PositionMinutesAgo() source.Position

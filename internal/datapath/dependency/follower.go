@@ -201,7 +201,7 @@ func (gen *Generation) readsTable(table string) bool {
 }
 
 // AppendDocumentMessages implements pipeline.Dependents. If the changed row contains the keys of
-// the affected documents, Append appends a message for each. Otherwise it queues a query for those
+// the affected documents, it appends a message for each. Otherwise it queues a query for those
 // documents or, if they cannot be found that way, a reconciliation of the whole index.
 func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
 	for _, e := range t.followed.Load().byTable[c.Table.Name] {

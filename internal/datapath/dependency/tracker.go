@@ -81,7 +81,7 @@ type Tracker struct {
 	queue    *queue
 	followed atomic.Pointer[trackedIndexes] // nil before the first run
 
-	// Prepare sets these each time the pipeline starts.
+	// SelectTablesToCapture sets these each time the pipeline starts.
 	checkpoint func() source.Position
 	captured   route.StoreRequirements
 }
@@ -130,8 +130,9 @@ func (t *Tracker) SelectTablesToCapture(ctx context.Context, run pipeline.StoreC
 		return nil
 	}
 	// The pipeline has skipped part of the WAL or binlog, so each index that depends on joined
-	// tables must be compared in full with its query. Tracker.Gaps normally requests that for
-	// missed changes. It is not called for a skip, which the Raft state machine records by itself.
+	// tables must be compared in full with its query. Tracker.HandleMissedChanges normally requests
+	// that for missed changes. It is not called for a skip, which the Raft state machine records by
+	// itself.
 	for i := range generations {
 		if gen := &generations[i]; len(tableDependenciesOf(t.cfg.Router, gen)) > 0 {
 			if err := t.cfg.Records.RequestReconciliation(ctx, gen, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {

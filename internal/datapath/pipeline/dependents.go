@@ -27,19 +27,21 @@ type Dependents interface {
 	// with the query. That fully repairs a table that stores only join, so the result holds just
 	// the gaps that also need a backfill.
 	HandleMissedChanges(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
-	// BeginTracking is called once the source is open, before the first call of Append.
+	// BeginTracking is called once the source is open, before the first call of
+	// AppendDocumentMessages.
 	BeginTracking(ctx context.Context)
 	// AppendDocumentMessages appends a message for each affected document whose ID follows from the
 	// changed row itself. For the other documents it queues background work: a query that finds
 	// them, or a full comparison of the store's target with its query.
 	AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
 	// HandleDDL queues a full comparison of target and query for each store that a batch's DDL
-	// affects. It is called before Append.
+	// affects. It is called before AppendDocumentMessages.
 	HandleDDL(tables []source.Alteration)
 	// Run processes the queue until ctx is canceled, or returns ErrRestart.
 	Run(ctx context.Context, out Sender) error
-	// LastQueuedJobID returns an ID that covers everything Append and HandleDDL have queued so far.
-	// Done reports whether all work up to such an ID has been published or stored.
+	// LastQueuedJobID returns an ID that covers everything AppendDocumentMessages and HandleDDL
+	// have queued so far. JobsDoneUpTo reports whether all work up to such an ID has been published
+	// or stored.
 	LastQueuedJobID() uint64
 	JobsDoneUpTo(mark uint64) bool
 }

@@ -109,7 +109,7 @@ func TestLag_KnownOnlyToLeaseHolder(t *testing.T) {
 	s.beginRun(4, "at", now.Add(time.Minute))
 	s.beginRun(5, "at", now.Add(2*time.Minute)) // another run, after Postgres was away
 	lag(3600 - 60)
-	// Another node had the lease in between, without a call of Left.
+	// Another node had the lease in between, without a call of ResetAfterLosingLeadership.
 	s.beginRun(7, "at", later.Add(-time.Second))
 	lag(1)
 }

@@ -179,7 +179,7 @@ func TestBuffer_ReusedWithAnotherRouterAppliesThatRoutersRules(t *testing.T) {
 	}
 }
 
-// A pipeline's reader calls Columns while its publisher routes changes, and a check may run
+// A pipeline's reader calls WantedColumns while its publisher routes changes, and a check may run
 // concurrently with both.
 func TestRouter_IsSafeForConcurrentUse(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})

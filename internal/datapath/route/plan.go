@@ -59,8 +59,8 @@ func (r *Router) WantedColumns(table string, available, primaryKey []string) ([]
 
 // newMessageLayout returns the message layout of a table, and reserves the table's topic so that no
 // other table uses it by accident. It runs at the table's first change. Reserving the topic
-// earlier, in Columns, would be wrong, because a source also calls Columns for tables that never
-// have a change of their own, such as partitions.
+// earlier, in WantedColumns, would be wrong, because a source also calls WantedColumns for tables
+// that never have a change of their own, such as partitions.
 func (r *Router) newMessageLayout(table *source.Table) (*tableMessageLayout, error) {
 	rule := r.findRule(table.Name)
 	if rule == nil {

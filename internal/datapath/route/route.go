@@ -41,7 +41,7 @@ type Router struct {
 
 // New returns the router of a pipeline. The rules must already have been validated by package
 // config. New fails if a table that a rule names without wildcards has an invalid or conflicting
-// topic. Columns and Topics check later whether the tables fit their rules.
+// topic. WantedColumns and Topics check later whether the tables fit their rules.
 func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
 	r := &Router{pipeline: pipeline, enc: enc, rules: compileTableRulePatterns(rules), named: map[string]claim{}}
 	err := r.reserveTopicsOfNonWildcardRules()

@@ -147,8 +147,8 @@ func (r *Router) topicNameWithoutReserving(table string, rule *rule) (string, er
 
 // TablesWithUnusableTopic returns the tables that cannot be published because of their topic, each
 // with the reason. Usually an earlier table in the list maps to the same topic name; the name may
-// also be invalid. Refused reserves no topics, so a source can use it to exclude a table before its
-// first change.
+// also be invalid. The method reserves no topics, so a source can use it to exclude a table before
+// its first change.
 func (r *Router) TablesWithUnusableTopic(tables []string) map[string]error {
 	claims, refused := maps.Clone(r.named), map[string]error{}
 	for _, table := range tables {

@@ -145,9 +145,10 @@ func (l *messageLog) failoverTime() time.Time {
 	return l.failover
 }
 
-// updatePendingRedeliveryCount updates l.behind for a received message. kafkasync sends each
-// message again after a delay, and l.behind is the number of rows whose newest message has not
-// arrived that second time yet. The second copy of an older message does not reduce the number.
+// updatePendingRedeliveryCount updates l.rowsAwaitingRedelivery for a received message. kafkasync
+// sends each message again after a delay, and that field is the number of rows whose newest message
+// has not arrived that second time yet. The second copy of an older message does not reduce the
+// number.
 //
 // Messages that will not be sent again are ignored. A backfill sends such messages once it has run
 // for longer than the delay.

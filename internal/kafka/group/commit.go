@@ -111,8 +111,10 @@ func (a *Assignment[P]) restoreOffsets(ctx context.Context, assigned []*Partitio
 			restored = append(restored, last)
 		}
 	}
-	// Commit the restored offsets. If this process exits now, its successor then still sees the old
-	// topic ID and detects that messages were lost.
+	// The offsets were restored from a.Last, which exists only in this process's memory, so commit
+	// them to Kafka now. Each is committed with its old metadata, which holds the ID of the deleted
+	// topic. Even if this process exits, the partition's next owner then reads that ID, sees that
+	// it differs from the current one, and detects that messages were lost.
 	a.commitNow(ctx, restored)
 }
 

@@ -53,7 +53,7 @@ type CommitReader interface {
 // responseTimeout. It is safe for concurrent use.
 type Offsets struct {
 	Admin    TopicAdmin
-	Consumer CommitReader // only FetchOffsets and Refresh need it
+	Consumer CommitReader // only FetchOffsets and FetchCommittedOffsets need it
 	// KeepLeaderless makes FetchOffsets return leaderless partitions instead of failing.
 	KeepLeaderless bool
 }
@@ -166,8 +166,8 @@ func (o *Offsets) FetchStartAndEnd(ctx context.Context, partitions []PartitionOf
 	return nil
 }
 
-// ErrNoCommits is the error of Refresh and FetchOffsets if the member's own client fails
-// to fetch the committed offsets.
+// ErrNoCommits is the error of FetchCommittedOffsets and FetchOffsets if the member's own client
+// fails to fetch the committed offsets.
 var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
 
 // FetchCommittedOffsets updates the committed offsets and metadata of partitions.

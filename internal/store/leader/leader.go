@@ -50,7 +50,7 @@ type Leader struct {
 	pipelines      supervisor.Pipelines
 	log            *slog.Logger
 	started        time.Time
-	changed        wait.Signal // see Changed
+	changed        wait.Signal // see StoreStateChanged
 	announced      wait.Signal // signaled when the news of any store changes
 	decoded        decodedRecords
 	starting       chan struct{} // a semaphore for resetOffsetsAndStartBackfill
