@@ -109,7 +109,7 @@ func TestThroughputRatio_ComparesSamplesOfSameRound(t *testing.T) {
 		r.addSample("bulk", ours, sample{rows: 1000, took: took})
 		r.addSample(sameRecords, bareProducer, sample{rows: 1000, took: took / 2})
 	}
-	if got := r.seriesFor("bulk", ours).medianRateRatio(r.seriesFor("bulk", recvlogical)); got != 2 {
+	if got := r.seriesFor("bulk", ours).medianThroughputRatio(r.seriesFor("bulk", recvlogical)); got != 2 {
 		t.Errorf("got %v, want 2", got)
 	}
 	if got := r.markdown(); !strings.Contains(got, "| bulk | kafkasync to Kafka | 333 (100 to 1000) | 2.00 (2.00 to 2.00) | 0.50 (0.50 to 0.50) |") {

@@ -9,12 +9,12 @@ import (
 )
 
 // database is a server that the benchmark has started, with the table "products". Its method
-// runMaintenance runs the server's background maintenance, which would otherwise slow down only one
-// side of a comparison. "Log" here means the WAL or the binlog.
+// vacuumOrRotateLog runs the server's background maintenance, which would otherwise slow down only
+// one side of a comparison. "Log" here means the WAL or the binlog.
 type database interface {
 	session
 
-	nameAndHeaderValues() databaseLabels
+	displayNameAndSampleHeaders() databaseLabels
 	// versionAndRowSize returns the version, with the settings that differ from the defaults, and
 	// the average size of a row in bytes.
 	versionAndRowSize(ctx context.Context) (version string, width float64, err error)
@@ -23,22 +23,22 @@ type database interface {
 	createProductsTable(ctx context.Context, rows int) error
 	connect(ctx context.Context) (session, error)
 
-	runMaintenance(ctx context.Context) error
+	vacuumOrRotateLog(ctx context.Context) error
 	// commitDummyUpdate updates one row, which makes all earlier transactions available to readers
 	// of the log.
 	commitDummyUpdate(ctx context.Context) error
 	logEnd(ctx context.Context) (logPosition, error)
 	parsePosition(position string) (logPosition, error) // "" is the beginning of the log
 
-	// senderThreadID returns the ID of the server process or thread that streams the log to a
-	// pipeline, or 0 if there is none yet.
-	senderThreadID(ctx context.Context, pipeline string) (tid int, err error)
+	// replicationSenderThreadID returns the ID of the server process or thread that streams the log
+	// to a pipeline, or 0 if there is none yet.
+	replicationSenderThreadID(ctx context.Context, pipeline string) (tid int, err error)
 	// endReplicationConns returns once the server no longer streams to any stopped node.
 	endReplicationConns(ctx context.Context) error
-	// restartWouldSkipLogUpTo reports whether a restart of kafkasync would skip all WAL or binlog
+	// tryAdvanceRestartPosition reports whether a restart of kafkasync would skip all WAL or binlog
 	// before target. Call it once kafkasync's checkpoint has reached target. The checkpoint alone
 	// does not suffice for Postgres, which may start decoding at an earlier position.
-	restartWouldSkipLogUpTo(ctx context.Context, target logPosition) (bool, error)
+	tryAdvanceRestartPosition(ctx context.Context, target logPosition) (bool, error)
 	// discardOldLog discards the existing WAL or binlog: a baseline reader such as pg_recvlogical
 	// will not get it, and the server may remove it.
 	discardOldLog(ctx context.Context) error
@@ -82,9 +82,9 @@ func databaseKinds() map[string]databaseKind {
 
 const sources = "postgres, mysql or mariadb"
 
-// updateSQL returns a statement that updates all rows, or those that match a WHERE clause.
-func updateSQL(where string) string {
+// updateProductsSQL returns a statement that updates all rows, or those that match a WHERE clause.
+func updateProductsSQL(where string) string {
 	return strings.TrimSpace("UPDATE products SET featured = NOT featured, updated_at = now() " + where)
 }
 
-func updateOneSQL(id int64) string { return updateSQL(fmt.Sprintf("WHERE id = %d", id)) }
+func updateOneProductSQL(id int64) string { return updateProductsSQL(fmt.Sprintf("WHERE id = %d", id)) }

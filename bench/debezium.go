@@ -90,10 +90,10 @@ func (b *bench) debeziumPublisher(tuned bool) publisher {
 }
 
 func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*publisherRun, error) {
-	if err := errors.Join(b.db.runMaintenance(ctx), b.db.endReplicationConns(ctx)); err != nil {
+	if err := errors.Join(b.db.vacuumOrRotateLog(ctx), b.db.endReplicationConns(ctx)); err != nil {
 		return nil, err
 	}
-	table := b.db.nameAndHeaderValues().table
+	table := b.db.displayNameAndSampleHeaders().table
 	p := &publisherRun{pipeline: peerDebezium, topic: "debezium." + table}
 	if err := b.createTopic(ctx, p.topic); err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*pu
 		return nil, err
 	}
 	p.end = func(ctx context.Context) error {
-		return errors.Join(p.End(syscall.SIGKILL), b.db.removePipeline(ctx, p.pipeline))
+		return errors.Join(p.SignalAndWait(syscall.SIGKILL), b.db.removePipeline(ctx, p.pipeline))
 	}
 	if err := b.warmDebezium(ctx, p); err != nil {
 		return nil, errors.Join(err, p.end(ctx))
@@ -136,7 +136,7 @@ func (b *bench) debeziumCommand(ctx context.Context, heap, table string, tuned b
 			return nil, fmt.Errorf("configuring Debezium: %w", err)
 		}
 	}
-	jars, err := devstack.DebeziumJars()
+	jars, err := devstack.DebeziumJarsDir()
 	if err != nil {
 		return nil, err
 	}
@@ -172,6 +172,6 @@ func (b *bench) warmDebezium(ctx context.Context, p *publisherRun) error {
 	}
 	b.progressf("Debezium was ready after %.1f s", time.Since(began).Seconds())
 	n := min(b.o.rows, debeziumWarmUp)
-	_, err = b.measureCommitToKafka(ctx, p, n, updateSQL(fmt.Sprintf("WHERE id <= %d", n)))
+	_, err = b.measureCommitToKafka(ctx, p, n, updateProductsSQL(fmt.Sprintf("WHERE id <= %d", n)))
 	return err
 }

@@ -80,7 +80,7 @@ func (b *bench) measureLatency(
 	if err != nil {
 		return l, err
 	}
-	took, err := b.writeSteadily(ctx, t, change)
+	took, err := b.updateRowsAtFixedRate(ctx, t, change)
 	if err != nil {
 		return l, err
 	}
@@ -106,7 +106,7 @@ func (b *bench) measureChildToParentLatency(ctx context.Context, table string) (
 	if err := b.createTopic(ctx, table); err != nil {
 		return l, err
 	}
-	notes := strings.TrimSuffix(b.db.nameAndHeaderValues().table, "products") + table
+	notes := strings.TrimSuffix(b.db.displayNameAndSampleHeaders().table, "products") + table
 	p, err := b.writeNodeConfig(ctx, table, table, notes)
 	if err != nil {
 		return l, err
@@ -190,13 +190,13 @@ func (b *bench) warmUpConnections(ctx context.Context, run process, warm <-chan 
 			return true, nil
 		default:
 		}
-		return false, errors.Join(run.checkAlive(), b.db.exec(ctx, updateOneSQL(int64(b.o.rows))))
+		return false, errors.Join(run.checkAlive(), b.db.exec(ctx, updateOneProductSQL(int64(b.o.rows))))
 	})
 }
 
-// writeSteadily updates rows on a fixed schedule, which late writes do not shift. It returns the
-// total duration.
-func (b *bench) writeSteadily(ctx context.Context, t *rowTimestamps, change func(id int64) string) (time.Duration, error) {
+// updateRowsAtFixedRate updates rows on a fixed schedule, which late writes do not shift. It
+// returns the total duration.
+func (b *bench) updateRowsAtFixedRate(ctx context.Context, t *rowTimestamps, change func(id int64) string) (time.Duration, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var conns []session

@@ -101,17 +101,17 @@ func (o options) validate() error {
 		return fmt.Errorf("-format is %q: want json, avro, protobuf or json_schema", o.format)
 	case o.products != 0 && o.products < minProducts:
 		return fmt.Errorf("-products is %d: want 0, or at least %d", o.products, minProducts)
-	case o.runsBenchmark(partBackground) && o.only != partBackground:
+	case o.shouldRunBenchmark(partBackground) && o.only != partBackground:
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partBackground)
-	case o.runsBenchmark(partEmbeddings) && o.only != partEmbeddings:
+	case o.shouldRunBenchmark(partEmbeddings) && o.only != partEmbeddings:
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partEmbeddings)
 	case o.peer != "" && o.peer != peerDebezium && o.peer != peerPGSync:
 		return fmt.Errorf("-peer is %q: want %s or %s", o.peer, peerDebezium, peerPGSync)
-	case o.peer == peerDebezium && !o.runsBenchmark(partCommit) && !o.runsBenchmark(partLatency):
+	case o.peer == peerDebezium && !o.shouldRunBenchmark(partCommit) && !o.shouldRunBenchmark(partLatency):
 		return fmt.Errorf("-peer is measured in the parts %s and %s: want one of them in -only", partCommit, partLatency)
-	case o.peer == peerPGSync && !o.runsBenchmark(partStores):
+	case o.peer == peerPGSync && !o.shouldRunBenchmark(partStores):
 		return fmt.Errorf("-peer is measured in the part %s: want it in -only, on Postgres and with -products", partStores)
-	case o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), func(name string) bool { return !o.runsBenchmark(name) }):
+	case o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), func(name string) bool { return !o.shouldRunBenchmark(name) }):
 		return fmt.Errorf("-only is %s: want of %s, and a source and sizes that leave none of them out", o.only, strings.Join(benchmarkNames(), ", "))
 	}
 	for _, p := range o.selectedBenchmarks() {

@@ -37,10 +37,10 @@ func startMariaDB(ctx context.Context) (database, error) {
 	})
 }
 
-func openMySQL(ctx context.Context, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error), redo string, m *mysql) (database, error) {
+func openMySQL(ctx context.Context, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error), redoLogSizeSetting string, m *mysql) (database, error) {
 	// The buffer pool holds the whole table, and the redo log all changes of a round. With less,
 	// the server would still be flushing pages while its binlog is read.
-	server, err := start(ctx, devstack.MySQLConfig{Settings: map[string]string{"innodb_buffer_pool_size": "1G", redo: "2G"}})
+	server, err := start(ctx, devstack.MySQLConfig{Settings: map[string]string{"innodb_buffer_pool_size": "1G", redoLogSizeSetting: "2G"}})
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (m *mysql) close(ctx context.Context) error {
 	return errors.Join(m.mysqlSession.close(ctx), m.server.Close())
 }
 
-func (m *mysql) nameAndHeaderValues() databaseLabels { return m.labels }
+func (m *mysql) displayNameAndSampleHeaders() databaseLabels { return m.labels }
 
 func (m *mysql) versionAndRowSize(ctx context.Context) (version string, width float64, err error) {
 	if err := m.exec(ctx, "ANALYZE TABLE products"); err != nil {
@@ -84,7 +84,7 @@ func (m *mysql) sourceConfig() string {
 
 // createProductsTable creates the same table as for Postgres.
 func (m *mysql) createProductsTable(ctx context.Context, rows int) error {
-	statements := []string{mysqlTable, fmt.Sprintf(mysqlProcedure, updateSQL("WHERE id = i")), fmt.Sprintf(mysqlRows, "SELECT 1 n")}
+	statements := []string{mysqlTable, fmt.Sprintf(mysqlProcedure, updateProductsSQL("WHERE id = i")), fmt.Sprintf(mysqlRows, "SELECT 1 n")}
 	for n := 1; n < rows; n *= 2 { // each statement doubles the number of rows
 		statements = append(statements, fmt.Sprintf(mysqlRows, fmt.Sprintf("SELECT id + %d n FROM products WHERE id <= %d", n, rows-n)))
 	}
@@ -171,8 +171,8 @@ func (s mysqlSession) close(context.Context) error {
 	return err
 }
 
-// runMaintenance rotates the binlog.
-func (m *mysql) runMaintenance(ctx context.Context) error {
+// vacuumOrRotateLog rotates the binlog.
+func (m *mysql) vacuumOrRotateLog(ctx context.Context) error {
 	if err := m.exec(ctx, "FLUSH BINARY LOGS"); err != nil {
 		return fmt.Errorf("beginning a file of the log: %w", err)
 	}
@@ -180,7 +180,7 @@ func (m *mysql) runMaintenance(ctx context.Context) error {
 }
 
 func (m *mysql) commitDummyUpdate(ctx context.Context) error {
-	if err := m.exec(ctx, updateOneSQL(1)); err != nil {
+	if err := m.exec(ctx, updateOneProductSQL(1)); err != nil {
 		return fmt.Errorf("marking the end: %w", err)
 	}
 	return nil
@@ -207,9 +207,9 @@ func (m *mysql) parsePosition(position string) (logPosition, error) {
 	return logPosition(n), nil
 }
 
-// senderThreadID returns the binlog dump thread. There is only one, because only one node runs at a
-// time.
-func (m *mysql) senderThreadID(ctx context.Context, _ string) (tid int, err error) {
+// replicationSenderThreadID returns the binlog dump thread. There is only one, because only one
+// node runs at a time.
+func (m *mysql) replicationSenderThreadID(ctx context.Context, _ string) (tid int, err error) {
 	rows, err := m.server.Query(ctx, "", m.thread+"command LIKE 'Binlog Dump%'")
 	if err != nil || len(rows) == 0 {
 		return 0, err
@@ -237,11 +237,14 @@ func (m *mysql) endReplicationConns(ctx context.Context) error {
 	return nil
 }
 
-// restartWouldSkipLogUpTo always returns true, because a node starts reading exactly at its
+// tryAdvanceRestartPosition always returns true, because a node starts reading exactly at its
 // checkpoint.
-func (m *mysql) restartWouldSkipLogUpTo(context.Context, logPosition) (bool, error) { return true, nil }
+func (m *mysql) tryAdvanceRestartPosition(context.Context, logPosition) (bool, error) {
+	return true, nil
+}
 
-// discardOldLog purges the binlog files before the current one, which runMaintenance has started.
+// discardOldLog purges the binlog files before the current one, which vacuumOrRotateLog has
+// started.
 func (m *mysql) discardOldLog(ctx context.Context) error {
 	if err := m.exec(ctx, "PURGE BINARY LOGS BEFORE now()"); err != nil {
 		return fmt.Errorf("removing files of the log: %w", err)

@@ -43,33 +43,33 @@ func benchmarkNames() []string {
 func (o options) selectedBenchmarks() []benchmarkPart {
 	var parts []benchmarkPart
 	for _, p := range pipelineBenchmarks() {
-		if o.isBenchmarkSelected(p.name) && (p.name != partLatency || o.latency > 0) {
+		if o.passesOnlyFlagFilter(p.name) && (p.name != partLatency || o.latency > 0) {
 			parts = append(parts, p)
 		}
 	}
 	return parts
 }
 
-func (o options) isBenchmarkSelected(name string) bool {
+func (o options) passesOnlyFlagFilter(name string) bool {
 	return o.only == "" || slices.Contains(strings.Split(o.only, ","), name)
 }
 
-// runsBenchmark reports whether the named benchmark runs with these command-line flags.
-func (o options) runsBenchmark(name string) bool {
+// shouldRunBenchmark reports whether the named benchmark runs with these command-line flags.
+func (o options) shouldRunBenchmark(name string) bool {
 	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
-		return o.isBenchmarkSelected(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
+		return o.passesOnlyFlagFilter(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.selectedBenchmarks(), func(p benchmarkPart) bool { return p.name == name })
 }
 
-func (o options) runsStoreBenchmarks() bool {
-	return o.runsSingleStoreBenchmark() || len(o.manyStoresBenchmarks()) > 0
+func (o options) needsOpenSearch() bool {
+	return o.shouldBenchmarkIndexers() || len(o.manyStoresBenchmarks()) > 0
 }
 
-// runsSingleStoreBenchmark reports whether the flags select a benchmark of a single store (an index
+// shouldBenchmarkIndexers reports whether the flags select a benchmark of a single store (an index
 // or table that is kept in sync with a query).
-func (o options) runsSingleStoreBenchmark() bool {
-	return o.runsBenchmark(partStores) || o.runsBenchmark(partEdits) || o.runsBenchmark(partBackground) || o.runsBenchmark(partEmbeddings)
+func (o options) shouldBenchmarkIndexers() bool {
+	return o.shouldRunBenchmark(partStores) || o.shouldRunBenchmark(partEdits) || o.shouldRunBenchmark(partBackground) || o.shouldRunBenchmark(partEmbeddings)
 }
 
 // measureAllAndReport runs all selected benchmarks and returns the report.
@@ -85,12 +85,12 @@ func (b *bench) measureAllAndReport(ctx context.Context) (string, error) {
 		}
 	}
 	var table string
-	if b.o.runsBenchmark(partTable) {
+	if b.o.shouldRunBenchmark(partTable) {
 		if table, err = b.benchmarkAgainstMaterializedView(ctx); err != nil {
 			return "", err
 		}
 	}
-	if !b.o.runsStoreBenchmarks() {
+	if !b.o.needsOpenSearch() {
 		return r.markdown() + table, nil
 	}
 	stores, err := b.compareStores(ctx)
@@ -145,7 +145,7 @@ const commitToLast = "one UPDATE, from its COMMIT to the last message"
 // UPDATE until its last message is in Kafka. The program is already streaming when the UPDATE
 // starts.
 func (b *bench) compareBulkUpdateLatency(ctx context.Context, round int, r *benchReport) error {
-	return b.forEachPublisherRotated(round, func(p publisher) error {
+	return b.forEachPublisherInRotatingOrder(round, func(p publisher) error {
 		s, err := b.measureBulkUpdate(ctx, p)
 		if err != nil {
 			return err
@@ -167,7 +167,7 @@ func (b *bench) measureBulkUpdate(ctx context.Context, p publisher) (s sample, e
 	if err := b.awaitIdle(ctx); err != nil {
 		return s, err
 	}
-	return b.measureCommitToKafka(ctx, run, b.o.rows, updateSQL(""))
+	return b.measureCommitToKafka(ctx, run, b.o.rows, updateProductsSQL(""))
 }
 
 func (b *bench) measureLatencyRound(ctx context.Context, round int, r *benchReport) error {
@@ -177,14 +177,14 @@ func (b *bench) measureLatencyRound(ctx context.Context, round int, r *benchRepo
 	}
 	b.progressf("round %d: latency: of touched rows: %s", round, l)
 	r.touched = append(r.touched, l)
-	return b.forEachPublisherRotated(round, func(p publisher) error {
-		l, err := b.measureLatency(ctx, p.start, updateOneSQL, nil)
+	return b.forEachPublisherInRotatingOrder(round, func(p publisher) error {
+		l, err := b.measureLatency(ctx, p.start, updateOneProductSQL, nil)
 		if err != nil {
 			return err
 		}
 		b.progressf("round %d: latency: %s: %s", round, p.name, l)
 		r.latencies[p.name] = append(r.latencies[p.name], l)
-		if l, err = b.measureLatency(ctx, p.start, updateOneSQL, occupyCores); err != nil {
+		if l, err = b.measureLatency(ctx, p.start, updateOneProductSQL, occupyCores); err != nil {
 			return err
 		}
 		b.progressf("round %d: latency with busy cores: %s: %s", round, p.name, l)

@@ -51,7 +51,7 @@ func (p *postgres) close(ctx context.Context) error {
 	return errors.Join(p.postgresSession.close(ctx), p.server.Close())
 }
 
-func (p *postgres) nameAndHeaderValues() databaseLabels {
+func (p *postgres) displayNameAndSampleHeaders() databaseLabels {
 	return databaseLabels{server: "Postgres", table: "public.products", pos: "0/16B3748"}
 }
 
@@ -93,7 +93,7 @@ func (p *postgres) createProductsTable(ctx context.Context, rows int) error {
 				%s;
 				COMMIT;
 			END LOOP;
-		END $$`, rows, updateSQL("WHERE id = i")))
+		END $$`, rows, updateProductsSQL("WHERE id = i")))
 	if err != nil {
 		return fmt.Errorf("creating table products: %w", err)
 	}
@@ -130,7 +130,7 @@ func (s postgresSession) close(ctx context.Context) error {
 	return s.conn.Close(ctx)
 }
 
-func (p *postgres) runMaintenance(ctx context.Context) error {
+func (p *postgres) vacuumOrRotateLog(ctx context.Context) error {
 	if err := p.exec(ctx, "VACUUM ANALYZE products"); err != nil {
 		return fmt.Errorf("cleaning the table: %w", err)
 	}
@@ -154,7 +154,7 @@ func (p *postgres) logEnd(ctx context.Context) (logPosition, error) {
 
 // commitDummyUpdate commits synchronously, which also flushes all earlier commits.
 func (p *postgres) commitDummyUpdate(ctx context.Context) error {
-	if err := p.exec(ctx, "BEGIN; SET LOCAL synchronous_commit = on; "+updateOneSQL(1)+"; COMMIT"); err != nil {
+	if err := p.exec(ctx, "BEGIN; SET LOCAL synchronous_commit = on; "+updateOneProductSQL(1)+"; COMMIT"); err != nil {
 		return fmt.Errorf("marking the end: %w", err)
 	}
 	return nil
@@ -167,10 +167,10 @@ const recvlogicalSlot = "alone"
 // pipeline.
 func replicationSlotName(pipeline string) string { return "kafkasync_" + pipeline }
 
-// senderThreadID returns the walsender of a pipeline's slot, once the slot has a confirmed
-// position. Before that, the slot is still being created, and may begin after changes that are
-// written now.
-func (p *postgres) senderThreadID(ctx context.Context, pipeline string) (tid int, err error) {
+// replicationSenderThreadID returns the walsender of a pipeline's slot, once the slot has a
+// confirmed position. Before that, the slot is still being created, and may begin after changes
+// that are written now.
+func (p *postgres) replicationSenderThreadID(ctx context.Context, pipeline string) (tid int, err error) {
 	return p.walsender(ctx, replicationSlotName(pipeline))
 }
 
@@ -186,14 +186,14 @@ func (p *postgres) walsender(ctx context.Context, slot string) (pid int, err err
 // endReplicationConns does nothing, because a walsender ends with its connection.
 func (p *postgres) endReplicationConns(context.Context) error { return nil }
 
-// restartWouldSkipLogUpTo tries to advance the slot's restart_lsn, and reports whether restart_lsn
-// has reached target. After a restart, Postgres decodes from restart_lsn and not from the confirmed
-// position, so it could decode a large, already confirmed transaction again.
+// tryAdvanceRestartPosition tries to advance the slot's restart_lsn, and reports whether
+// restart_lsn has reached target. After a restart, Postgres decodes from restart_lsn and not from
+// the confirmed position, so it could decode a large, already confirmed transaction again.
 //
 // Advancing restart_lsn takes two steps. A CHECKPOINT logs the running transactions. Then
 // commitDummyUpdate commits a small transaction, so that the reader has a later position to
 // confirm.
-func (p *postgres) restartWouldSkipLogUpTo(ctx context.Context, target logPosition) (past bool, err error) {
+func (p *postgres) tryAdvanceRestartPosition(ctx context.Context, target logPosition) (past bool, err error) {
 	if err := p.checkpoint(ctx); err != nil {
 		return false, err
 	}

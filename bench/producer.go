@@ -27,7 +27,7 @@ func (b *bench) benchmarkPlainCProducer(ctx context.Context, round int, r *bench
 	if err := b.awaitIdle(ctx); err != nil {
 		return err
 	}
-	s, err := b.measureBareProducer(ctx, fmt.Sprint("bare", round))
+	s, err := b.measurePlainCProducer(ctx, fmt.Sprint("bare", round))
 	if err != nil {
 		return err
 	}
@@ -42,19 +42,19 @@ func (b *bench) warmKafka(ctx context.Context) error {
 	const enough, maxRounds = 5_000_000, 5
 	b.progressf("warming Kafka up")
 	for i := range min(maxRounds, (enough+b.o.rows-1)/b.o.rows) {
-		if _, err := b.measureBareProducer(ctx, fmt.Sprint("warm-up", i)); err != nil {
+		if _, err := b.measurePlainCProducer(ctx, fmt.Sprint("warm-up", i)); err != nil {
 			return fmt.Errorf("warming Kafka up: %w", err)
 		}
 	}
 	return nil
 }
 
-// measureBareProducer writes the records of the bulk UPDATE into a new topic.
-func (b *bench) measureBareProducer(ctx context.Context, into string) (s sample, err error) {
-	if err := b.createTopic(ctx, into); err != nil {
+// measurePlainCProducer writes the records of the bulk UPDATE into a new topic.
+func (b *bench) measurePlainCProducer(ctx context.Context, topic string) (s sample, err error) {
+	if err := b.createTopic(ctx, topic); err != nil {
 		return s, err
 	}
-	p, free, err := b.openProducer(into)
+	p, free, err := b.openProducer(topic)
 	if err != nil {
 		return s, err
 	}
@@ -76,7 +76,7 @@ func (b *bench) measureBareProducer(ctx context.Context, into string) (s sample,
 // produceRecordPerRow writes a record for each row of the table, with the same key, value and
 // headers as kafkasync's, and waits until all are acknowledged.
 func (b *bench) produceRecordPerRow(ctx context.Context, p *C.producer) error {
-	headers, free := b.kafkasyncHeadersInC()
+	headers, free := b.allocCMessageHeaders()
 	defer free()
 	const step = 10_000 // ctx is checked between steps
 	seq := time.Now().UnixMicro()
@@ -93,9 +93,9 @@ func (b *bench) produceRecordPerRow(ctx context.Context, p *C.producer) error {
 	return nil
 }
 
-// kafkasyncHeadersInC returns the headers that kafkasync writes, in C memory.
-func (b *bench) kafkasyncHeadersInC() (headers *[C.MAX_HEADERS]C.header, free func()) {
-	labels := b.db.nameAndHeaderValues()
+// allocCMessageHeaders returns the headers that kafkasync writes, in C memory.
+func (b *bench) allocCMessageHeaders() (headers *[C.MAX_HEADERS]C.header, free func()) {
+	labels := b.db.displayNameAndSampleHeaders()
 	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: labels.table, Committed: time.Now(), Pos: labels.pos, Delay: noDelay}
 	all, _ := m.AppendHeaders(nil, nil)
 	headers = (*[C.MAX_HEADERS]C.header)(C.calloc(C.MAX_HEADERS, C.sizeof_header))

@@ -59,22 +59,23 @@ func (b *bench) buildKafkasync(ctx context.Context) (binary string, err error) {
 	return binary, nil
 }
 
-// writeNodeConfig writes the config file of a node with its own data directory and pipeline. notes
-// names a child table whose changes republish the parent row in products, or is "" for none.
-func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, notes string) (*program, error) {
+// writeNodeConfig writes the config file of a node with its own data directory and pipeline.
+// childTable names a child table whose changes republish the parent row in products, or is "" for
+// none.
+func (b *bench) writeNodeConfig(ctx context.Context, pipeline, topic, childTable string) (*program, error) {
 	p := &program{binary: b.binary, file: filepath.Join(b.dir, pipeline+".yaml"), log: filepath.Join(b.dir, pipeline+".log"), parsePosition: b.db.parsePosition}
 	var err error
 	if p.address, err = devstack.FreeAddress(ctx); err != nil {
 		return nil, err
 	}
-	table := b.db.nameAndHeaderValues().table
+	table := b.db.displayNameAndSampleHeaders().table
 	var format, registry string // the binary of -binary may predate these keys
 	if b.registry != nil {
 		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())
 	}
 	text := registry + fmt.Sprintf(configText, pipeline, filepath.Join(b.dir, pipeline+".data"), p.address, token, b.kafka.Brokers(), pipeline, b.db.sourceConfig(), table, topic, noDelay, format)
-	if notes != "" {
-		text += fmt.Sprintf("      - {match: %q, publish: false, touches: [{%s: {id: product_id}}]}\n", notes, table)
+	if childTable != "" {
+		text += fmt.Sprintf("      - {match: %q, publish: false, touches: [{%s: {id: product_id}}]}\n", childTable, table)
 	}
 	if err := os.WriteFile(p.file, []byte(text), 0o600); err != nil {
 		return nil, fmt.Errorf("writing the configuration: %w", err)
@@ -106,7 +107,7 @@ func (p process) checkAlive() error {
 
 // stop shuts a node down cleanly.
 func (p process) stop() error {
-	if err := p.End(syscall.SIGTERM); err != nil {
+	if err := p.SignalAndWait(syscall.SIGTERM); err != nil {
 		return err
 	}
 	if code := p.ExitCode(); code != 0 {

@@ -17,7 +17,7 @@ type publisher struct {
 // publisherRun is one run of a publisher.
 type publisherRun struct {
 	process
-	pipeline string // the name to pass to database.senderThreadID
+	pipeline string // the name to pass to database.replicationSenderThreadID
 	topic    string
 	end      func(context.Context) error
 }
@@ -31,9 +31,9 @@ func (b *bench) publishers() []publisher {
 	return all
 }
 
-// forEachPublisherRotated calls measure with each publisher, and rotates their order from round to
-// round.
-func (b *bench) forEachPublisherRotated(round int, measure func(publisher) error) error {
+// forEachPublisherInRotatingOrder calls measure with each publisher, and rotates their order from
+// round to round.
+func (b *bench) forEachPublisherInRotatingOrder(round int, measure func(publisher) error) error {
 	all := b.publishers()
 	for i := range all {
 		p := all[(i+round)%len(all)]
@@ -68,7 +68,7 @@ func (b *bench) startKafkasync(ctx context.Context) (*publisherRun, error) {
 // counts from the start of the statement, because kafkasync reads a large transaction while it is
 // being written.
 func (b *bench) measureCommitToKafka(ctx context.Context, p *publisherRun, rows int, change string) (s sample, err error) {
-	server, err := b.db.senderThreadID(ctx, p.pipeline)
+	server, err := b.db.replicationSenderThreadID(ctx, p.pipeline)
 	if err != nil {
 		return s, err
 	}

@@ -27,7 +27,7 @@ type workload struct {
 func (b *bench) workloads() []workload {
 	bulk := workload{
 		name: fmt.Sprintf("one UPDATE of %d rows", b.o.rows), rows: b.o.rows,
-		sql: updateSQL(""),
+		sql: updateProductsSQL(""),
 	}
 	if b.o.txs == 0 {
 		return []workload{bulk}
@@ -99,7 +99,7 @@ func (b *bench) measureReader(ctx context.Context, reader string, w workload, en
 
 // skipReadersToLogEnd moves the start positions of all readers to the end of the WAL or binlog.
 func (b *bench) skipReadersToLogEnd(ctx context.Context) error {
-	if err := b.db.runMaintenance(ctx); err != nil {
+	if err := b.db.vacuumOrRotateLog(ctx); err != nil {
 		return err
 	}
 	target, err := b.db.logEnd(ctx)
@@ -129,7 +129,7 @@ func (b *bench) awaitRestartPositionPast(ctx context.Context, run process, targe
 		if at, err := b.program.fetchCheckpoint(ctx); err != nil || at < target {
 			return false, err
 		}
-		return b.db.restartWouldSkipLogUpTo(ctx, target)
+		return b.db.tryAdvanceRestartPosition(ctx, target)
 	})
 }
 
@@ -140,7 +140,7 @@ func (b *bench) awaitReplicationConn(ctx context.Context, pipeline string, alive
 		if err := alive(); err != nil {
 			return false, err
 		}
-		tid, err = b.db.senderThreadID(ctx, pipeline)
+		tid, err = b.db.replicationSenderThreadID(ctx, pipeline)
 		return tid != 0, err
 	})
 	if err != nil {

@@ -79,13 +79,13 @@ func (l *sampleSeries) median(f func(sample) float64) float64 {
 	return medianOfSorted(sortedValues(l.samples, f))
 }
 
-// medianRateRatio returns the median of the per-round ratios to base. The ratio of the medians
-// would be noisier, because rounds differ more than the two measurements within a round.
-func (l *sampleSeries) medianRateRatio(base *sampleSeries) float64 {
-	return medianOfSorted(l.rateRatiosByRound(base))
+// medianThroughputRatio returns the median of the per-round ratios to base. The ratio of the
+// medians would be noisier, because rounds differ more than the two measurements within a round.
+func (l *sampleSeries) medianThroughputRatio(base *sampleSeries) float64 {
+	return medianOfSorted(l.throughputRatiosByRound(base))
 }
 
-func (l *sampleSeries) rateRatiosByRound(base *sampleSeries) []float64 {
+func (l *sampleSeries) throughputRatiosByRound(base *sampleSeries) []float64 {
 	ratios := make([]float64, 0, len(l.samples))
 	for i := range min(len(l.samples), len(base.samples)) {
 		ratios = append(ratios, l.samples[i].rowsPerSecond()/base.samples[i].rowsPerSecond())
@@ -178,18 +178,18 @@ func (r *benchReport) writeRow(text *strings.Builder, l *sampleSeries) {
 // writeRatioCell prints the cell with the ratio of l to base; it is empty if base is nil.
 func (r *benchReport) writeRatioCell(text *strings.Builder, l, base *sampleSeries) {
 	if base != nil {
-		ratios := l.rateRatiosByRound(base)
+		ratios := l.throughputRatiosByRound(base)
 		fmt.Fprintf(text, " %.2f (%.2f to %.2f)", medianOfSorted(ratios), ratios[0], ratios[len(ratios)-1])
 	}
 	text.WriteString(" |")
 }
 
 // writeLatencyTable prints the medians of the rounds, if there are any.
-func writeLatencyTable(text *strings.Builder, rounds []latency, meanwhile string) {
+func writeLatencyTable(text *strings.Builder, rounds []latency, captionSuffix string) {
 	if len(rounds) == 0 {
 		return
 	}
-	fmt.Fprintf(text, "\nFrom the moment a writer knew of its commit until a consumer had the message%s:\n\n", meanwhile)
+	fmt.Fprintf(text, "\nFrom the moment a writer knew of its commit until a consumer had the message%s:\n\n", captionSuffix)
 	text.WriteString("| transactions/s | p50 ms | p99 ms | slowest ms | kafkasync's CPU | peak memory MB |\n|---|---|---|---|---|---|\n|")
 	column := func(format string, f func(latency) float64) {
 		values := sortedValues(rounds, f)

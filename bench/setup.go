@@ -50,7 +50,7 @@ func (b *bench) startServersAndBuild(ctx context.Context) (err error) {
 	if b.o.peer == peerPGSync {
 		wanted = append(wanted, devstack.ComponentRedis)
 	}
-	if b.o.runsStoreBenchmarks() {
+	if b.o.needsOpenSearch() {
 		wanted = append(wanted, devstack.ComponentOpenSearch)
 	}
 	if err := devstack.Install(ctx, b.progress, wanted...); err != nil {
@@ -130,12 +130,12 @@ func (b *bench) progressf(format string, args ...any) {
 	_, _ = fmt.Fprintf(b.progress, time.Now().Format("15:04:05 ")+format+"\n", args...)
 }
 
-// pollEvery calls ask at once and then every d, until it returns done or an error, or ctx ends.
-func pollEvery(ctx context.Context, d time.Duration, ask func() (done bool, err error)) error {
+// pollEvery calls check at once and then every d, until it returns done or an error, or ctx ends.
+func pollEvery(ctx context.Context, d time.Duration, check func() (done bool, err error)) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()
 	for {
-		if done, err := ask(); done || err != nil {
+		if done, err := check(); done || err != nil {
 			return err
 		}
 		select {

@@ -91,25 +91,25 @@ type shop struct {
 func (b *bench) storeScenarios() []scenario {
 	changes := []measureStep{(*shop).measureVariantUpdates, (*shop).measurePriceUpdate, (*shop).measureCategoryRename, (*shop).measurePeakMemory}
 	operations := []measureStep{(*shop).measureIdleCPU, (*shop).measureStoreWaitCommand, (*shop).measureSmallCategoryRename}
-	plain := b.kafkasyncStarter(storeSetup{delay: noDelay})
+	plain := b.kafkasyncIndexerStartFunc(storeSetup{delay: noDelay})
 	// Each bulk change starts from a freshly loaded index. Otherwise only the second would pay for
 	// merging away the documents that the first replaced.
-	edits := scenario{"edits", b.measureIndexer(plain, (*shop).measureBulkUpdateWhileIdle, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
-	if b.o.runsBenchmark(partBackground) {
+	edits := scenario{"edits", b.measureIndexer(plain, (*shop).measureBulkUpdateBaseline, (*shop).measureLatencyDuringReindex, (*shop).measureLatencyDuringBulkUpdate)}
+	if b.o.shouldRunBenchmark(partBackground) {
 		return b.throttledReconcileScenarios()
 	}
-	if b.o.runsBenchmark(partEmbeddings) {
+	if b.o.shouldRunBenchmark(partEmbeddings) {
 		return b.embeddingScenarios()
 	}
-	if !b.o.runsBenchmark(partStores) {
+	if !b.o.shouldRunBenchmark(partStores) {
 		return []scenario{edits}
 	}
 	sides := []scenario{
 		{"kafkasync", b.measureIndexer(plain, slices.Concat([]measureStep{(*shop).measureStoreVerifyCommand}, changes, operations)...)},
 		edits,
-		{"`kafka: embedded`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: noDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
-		{"two joins", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: noDelay, stock: true}), (*shop).measureUpdateTwoJoinsAway)},
+		{"`kafka: embedded`", b.measureIndexer(b.kafkasyncIndexerStartFunc(storeSetup{delay: noDelay, embedded: true}), changes...)},
+		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncIndexerStartFunc(storeSetup{delay: shortDelay}), (*shop).measureUnusedColumnUpdate, (*shop).measureRedeliveryCost)},
+		{"two joins", b.measureIndexer(b.kafkasyncIndexerStartFunc(storeSetup{delay: noDelay, stock: true}), (*shop).measureNestedJoinTableUpdate)},
 		{"`_bulk` alone", b.measureBulkAPIBaseline},
 		{"the database alone", b.measureDatabaseBaseline},
 	}
@@ -122,12 +122,12 @@ func (b *bench) storeScenarios() []scenario {
 // compareStores measures the benchmarks that need OpenSearch, and returns their report.
 func (b *bench) compareStores(ctx context.Context) (report string, err error) {
 	b.progressf("starting OpenSearch")
-	engine, err := devstack.StartOpenSearchWith(ctx, "-Xms1g -Xmx1g")
+	engine, err := devstack.StartOpenSearchWithJVMOptions(ctx, "-Xms1g -Xmx1g")
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
-	if b.o.runsSingleStoreBenchmark() {
+	if b.o.shouldBenchmarkIndexers() {
 		if report, err = b.compareIndexers(ctx, engine); err != nil {
 			return "", err
 		}
@@ -148,7 +148,7 @@ func (b *bench) compareIndexers(ctx context.Context, engine *devstack.OpenSearch
 	sides := b.storeScenarios()
 	rounds := make([][]metricValues, len(sides))
 	for round := range b.o.rounds + 1 {
-		if round == 0 && b.o.runsBenchmark(partBackground) { // a pass follows a whole initial load anyway
+		if round == 0 && b.o.shouldRunBenchmark(partBackground) { // a pass follows a whole initial load anyway
 			continue
 		}
 		for turn := range sides {
@@ -192,9 +192,9 @@ func (s *shop) withDatabase(ctx context.Context, measure func(context.Context, *
 	return measure(ctx, s)
 }
 
-// changePrices changes half of all prices, so that they are above all others, and returns how many
-// seconds that took.
-func (s *shop) changePrices(ctx context.Context) (float64, error) {
+// timeUpdateOfHalfThePrices changes half of all prices, so that they are above all others, and
+// returns how many seconds that took.
+func (s *shop) timeUpdateOfHalfThePrices(ctx context.Context) (float64, error) {
 	began := time.Now()
 	err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + 1000 WHERE id <= %d", s.products/2))
 	return time.Since(began).Seconds(), err
@@ -285,7 +285,7 @@ func (s *shop) measurePriceUpdate(ctx context.Context, p *indexer, f metricValue
 	if c.writesBefore, err = s.countWrites(ctx); err != nil {
 		return err
 	}
-	if f[updateTime], err = s.changePrices(ctx); err != nil {
+	if f[updateTime], err = s.timeUpdateOfHalfThePrices(ctx); err != nil {
 		return fmt.Errorf("changing prices: %w", err)
 	}
 	c.committed = time.Now()

@@ -67,7 +67,7 @@ func (b *bench) measureLoadWithVectors(dimensions int) func(context.Context, *sh
 			f[storeCPU], f[engineCPU] = s.microsecondsPerProduct(own), s.microsecondsPerProduct(engine-before)
 			return errors.Join(ownErr, err)
 		}
-		f, err := b.measureIndexer(b.kafkasyncStarter(setup), cpu, (*shop).measurePeakMemory)(ctx, s)
+		f, err := b.measureIndexer(b.kafkasyncIndexerStartFunc(setup), cpu, (*shop).measurePeakMemory)(ctx, s)
 		if texts, _ := provider.ReadAndResetRequestCounts(); err == nil && dimensions > 0 && texts != s.products {
 			err = fmt.Errorf("got %d texts embedded, want %d", texts, s.products)
 		}
@@ -85,7 +85,7 @@ func (b *bench) measureDirectVectorIndexing(ctx context.Context, s *shop) (metri
 	const perRequest, senders = 1000, 4
 	var vectors [perRequest][]byte
 	for i := range vectors {
-		vectors[i], _ = json.Marshal(devembed.Vector("bench", fmt.Sprint(i), smallVectors)) // never fails for finite numbers
+		vectors[i], _ = json.Marshal(devembed.FakeEmbedding("bench", fmt.Sprint(i), smallVectors)) // never fails for finite numbers
 	}
 	_, err := s.sendRequest(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`))
 	if err := errors.Join(err, b.awaitIdle(ctx)); err != nil {

@@ -48,8 +48,8 @@ type storeSetup struct {
 	embed           string // embedConfig, or ""
 }
 
-// kafkasyncStarter returns a function that starts a node and its store process.
-func (b *bench) kafkasyncStarter(setup storeSetup) func(context.Context, *shop) (*indexer, error) {
+// kafkasyncIndexerStartFunc returns a function that starts a node and its store process.
+func (b *bench) kafkasyncIndexerStartFunc(setup storeSetup) func(context.Context, *shop) (*indexer, error) {
 	return func(ctx context.Context, s *shop) (*indexer, error) {
 		address, err := devstack.FreeAddress(ctx)
 		if err != nil {
@@ -86,11 +86,13 @@ func (b *bench) kafkasyncStarter(setup storeSetup) func(context.Context, *shop) 
 		}
 		stores, err := devstack.StartProcess("kafkasync stores", command(ctx, "stores"), file+".stores.log")
 		if err != nil {
-			return nil, errors.Join(err, node.End(syscall.SIGKILL))
+			return nil, errors.Join(err, node.SignalAndWait(syscall.SIGKILL))
 		}
 		p.main, p.other = stores.PID(), node.PID()
 		p.alive = func() error { return errors.Join(process{stores}.checkAlive(), process{node}.checkAlive()) }
-		p.end = func() error { return errors.Join(stores.End(syscall.SIGKILL), node.End(syscall.SIGKILL)) }
+		p.end = func() error {
+			return errors.Join(stores.SignalAndWait(syscall.SIGKILL), node.SignalAndWait(syscall.SIGKILL))
+		}
 		return p, nil
 	}
 }
@@ -151,7 +153,7 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error
 	}
 	return &indexer{
 		began: began, main: daemon.PID(), other: redis.PID(), alive: process{daemon}.checkAlive,
-		end: func() error { return errors.Join(daemon.End(syscall.SIGKILL), redis.Close()) },
+		end: func() error { return errors.Join(daemon.SignalAndWait(syscall.SIGKILL), redis.Close()) },
 	}, nil
 }
 
@@ -165,7 +167,7 @@ func (b *bench) measureBulkAPIBaseline(ctx context.Context, s *shop) (metricValu
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.changePrices(ctx); err != nil {
+	if _, err := s.timeUpdateOfHalfThePrices(ctx); err != nil {
 		return nil, fmt.Errorf("changing prices: %w", err)
 	}
 	changed, err := b.timeDirectBulkIndexing(ctx, s, "price >= 1000", "price:>=1000", s.products/2)
@@ -222,6 +224,6 @@ func (b *bench) measureDatabaseBaseline(ctx context.Context, s *shop) (f metricV
 		}
 	}
 	f = metricValues{fillRate: float64(s.products) / time.Since(began).Seconds()}
-	f[updateTime], err = s.changePrices(ctx)
+	f[updateTime], err = s.timeUpdateOfHalfThePrices(ctx)
 	return f, err
 }

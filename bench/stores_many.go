@@ -105,7 +105,7 @@ func (o options) manyStoresBenchmarks() []manyStoresPart {
 	return slices.DeleteFunc([]manyStoresPart{
 		{partMany, "Many stores on one node", o.manySizes, "", many, (*manyStores).measureSteadyState},
 		{partRestarts, "Restarts, with `backfill_rate: max`", o.restartSizes, "max", restarts, (*manyStores).measureRestarts},
-	}, func(p manyStoresPart) bool { return !o.runsBenchmark(p.name) })
+	}, func(p manyStoresPart) bool { return !o.shouldRunBenchmark(p.name) })
 }
 
 // compareManyStores runs the benchmark p for each number of stores and kind of broker, and returns
@@ -238,7 +238,7 @@ func (f *manyStores) measureRestartAfterSignal(ctx context.Context, name string,
 		return err
 	}
 	began := time.Now()
-	if err := f.process.End(signal); err != nil {
+	if err := f.process.SignalAndWait(signal); err != nil {
 		return err
 	}
 	got[name+restartStop] = time.Since(began).Seconds()

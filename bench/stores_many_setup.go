@@ -80,7 +80,7 @@ func (f *manyStores) withLoadedStores(ctx context.Context, measure func(*manySto
 	if err := f.startNode(ctx); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, f.process.End(syscall.SIGKILL)) }()
+	defer func() { err = errors.Join(err, f.process.SignalAndWait(syscall.SIGKILL)) }()
 	if err := f.awaitLoaded(ctx); err != nil {
 		return nil, fmt.Errorf("loading the stores: %w", err)
 	}

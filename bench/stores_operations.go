@@ -81,10 +81,10 @@ func (s *shop) medianLatency(ctx context.Context, statement string, await func(t
 }
 
 // sendStoreCommand sends a command about the store to the node.
-func (p *indexer) sendStoreCommand(ctx context.Context, do string) error {
-	code, err := p.node.callHTTPAPI(ctx, http.MethodPost, "/api/stores/search/"+do, struct{}{}, &api.Result{})
+func (p *indexer) sendStoreCommand(ctx context.Context, action string) error {
+	code, err := p.node.callHTTPAPI(ctx, http.MethodPost, "/api/stores/search/"+action, struct{}{}, &api.Result{})
 	if err == nil && code != http.StatusOK {
-		err = fmt.Errorf("store %s: got the status %d", do, code)
+		err = fmt.Errorf("store %s: got the status %d", action, code)
 	}
 	return err
 }
@@ -155,10 +155,10 @@ func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err er
 	return c, nil
 }
 
-// measureBulkUpdateWhileIdle measures how long a bulk UPDATE takes to be indexed while nothing else
+// measureBulkUpdateBaseline measures how long a bulk UPDATE takes to be indexed while nothing else
 // changes. measureLatencyDuringBulkUpdate compares its own time with this baseline. A VACUUM then
 // removes the dead rows.
-func (s *shop) measureBulkUpdateWhileIdle(ctx context.Context, p *indexer, f metricValues) error {
+func (s *shop) measureBulkUpdateBaseline(ctx context.Context, p *indexer, f metricValues) error {
 	change, err := s.raisePrices(ctx, 5000)
 	if err != nil {
 		return err
@@ -219,9 +219,9 @@ type engineWork struct {
 	cpu    time.Duration
 }
 
-// searchEngineUsageAfterPause pauses, waits for the store to catch up, and returns the search
+// pauseThenReadSearchEngineUsage pauses, waits for the store to catch up, and returns the search
 // engine's cumulative work.
-func (s *shop) searchEngineUsageAfterPause(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
+func (s *shop) pauseThenReadSearchEngineUsage(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
 	if err := errors.Join(sleep(ctx, pause), p.sendStoreCommand(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
@@ -235,7 +235,7 @@ func (s *shop) searchEngineUsageAfterPause(ctx context.Context, p *indexer, paus
 // after a delay, and the engine's work is measured for both.
 func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricValues) error {
 	// lets the engine merge the segments of the initial load
-	before, err := s.searchEngineUsageAfterPause(ctx, p, shortDelay/2)
+	before, err := s.pauseThenReadSearchEngineUsage(ctx, p, shortDelay/2)
 	if err != nil {
 		return err
 	}
@@ -246,27 +246,27 @@ func (s *shop) measureRedeliveryCost(ctx context.Context, p *indexer, f metricVa
 	committed := time.Now()
 	// Wait for the segment merges and garbage collection that follow the writes. Otherwise their
 	// cost would be attributed to the second delivery of the messages instead of the first.
-	first, err := s.searchEngineUsageAfterPause(ctx, p, shortDelay-time.Second)
+	first, err := s.pauseThenReadSearchEngineUsage(ctx, p, shortDelay-time.Second)
 	if err != nil {
 		return err
 	}
-	both, err := s.searchEngineUsageAfterPause(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
+	both, err := s.pauseThenReadSearchEngineUsage(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
 	f[writesPerChange] = float64(both.writes-before.writes) / float64(changed)
 	f[delayCost] = float64(both.cpu-first.cpu) / float64(first.cpu-before.cpu)
 	return err
 }
 
 func (s *shop) measureUnusedColumnUpdate(ctx context.Context, p *indexer, f metricValues) error {
-	before, err := s.searchEngineUsageAfterPause(ctx, p, 0)
+	before, err := s.pauseThenReadSearchEngineUsage(ctx, p, 0)
 	if err = errors.Join(err, s.exec(ctx, "UPDATE categories SET visits = visits + 1")); err != nil {
 		return fmt.Errorf("changing an unread column: %w", err)
 	}
-	after, err := s.searchEngineUsageAfterPause(ctx, p, 0)
+	after, err := s.pauseThenReadSearchEngineUsage(ctx, p, 0)
 	f[unreadWrites] = float64(after.writes - before.writes)
 	return err
 }
 
-func (s *shop) measureUpdateTwoJoinsAway(ctx context.Context, p *indexer, f metricValues) error {
+func (s *shop) measureNestedJoinTableUpdate(ctx context.Context, p *indexer, f metricValues) error {
 	var newest struct {
 		Hits struct{ Hits [1]struct{ Sort [1]int64 } }
 	}

@@ -118,7 +118,7 @@ func (b *bench) measureMaterializedView(ctx context.Context, s *shop, f metricVa
 		return err
 	}
 	f[insertLoad], f[refreshTime] = float64(s.products)/inserted.Seconds(), milliseconds(refreshed)
-	f[plainUpdate], err = s.changePrices(ctx)
+	f[plainUpdate], err = s.timeUpdateOfHalfThePrices(ctx)
 	return err
 }
 
@@ -127,12 +127,12 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 	if err := s.exec(ctx, fmt.Sprintf(copyTable, "stored")); err != nil {
 		return fmt.Errorf("creating the target: %w", err)
 	}
-	p, err := b.kafkasyncStarter(storeSetup{delay: noDelay, table: "public.stored"})(ctx, s)
+	p, err := b.kafkasyncIndexerStartFunc(storeSetup{delay: noDelay, table: "public.stored"})(ctx, s)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, p.end()) }()
-	if err := s.awaitRows(ctx, p, "true", s.products); err != nil {
+	if err := s.awaitMatchingRowsInTarget(ctx, p, "true", s.products); err != nil {
 		return fmt.Errorf("filling: %w", err)
 	}
 	f[tableLoad] = float64(s.products) / time.Since(p.began).Seconds()
@@ -141,17 +141,17 @@ func (b *bench) measureTableStore(ctx context.Context, s *shop, f metricValues) 
 	}
 	var took []time.Duration
 	f[storeSingle], took, err = s.measureSingleSKUUpdates(ctx, func(product int, sku string) error {
-		return s.awaitSQL(ctx, p, 500*time.Microsecond, "SELECT strpos(skus::text, $2) > 0 FROM stored WHERE id = $1", product, sku)
+		return s.pollUntilQueryTrue(ctx, p, 500*time.Microsecond, "SELECT strpos(skus::text, $2) > 0 FROM stored WHERE id = $1", product, sku)
 	})
 	if err := errors.Join(err, b.awaitIdle(ctx)); err != nil {
 		return err
 	}
 	f[tableP50], f[tableP99] = milliseconds(percentile(took, 50)), milliseconds(percentile(took, 99))
-	if f[storeUpdate], err = s.changePrices(ctx); err != nil {
+	if f[storeUpdate], err = s.timeUpdateOfHalfThePrices(ctx); err != nil {
 		return fmt.Errorf("changing prices: %w", err)
 	}
 	committed := time.Now()
-	err = s.awaitRows(ctx, p, "price >= 1000", s.products/2)
+	err = s.awaitMatchingRowsInTarget(ctx, p, "price >= 1000", s.products/2)
 	f[tableCatchUp] = time.Since(committed).Seconds()
 	return err
 }
@@ -179,15 +179,16 @@ func (s *shop) measureSingleSKUUpdates(ctx context.Context, await func(product i
 	return milliseconds(percentile(updates, 50)), waits, nil
 }
 
-// awaitRows waits until the products from 1 to last satisfy a condition in the target. It counts
-// the rows only once the last one has arrived, because a count takes CPU from the store.
-func (s *shop) awaitRows(ctx context.Context, p *indexer, condition string, last int) error {
-	return s.awaitSQL(ctx, p, 50*time.Millisecond, fmt.Sprintf(`SELECT CASE WHEN EXISTS (SELECT FROM stored WHERE id = $1::bigint AND %s)
+// awaitMatchingRowsInTarget waits until the products from 1 to last satisfy a condition in the
+// target. It counts the rows only once the last one has arrived, because a count takes CPU from the
+// store.
+func (s *shop) awaitMatchingRowsInTarget(ctx context.Context, p *indexer, condition string, last int) error {
+	return s.pollUntilQueryTrue(ctx, p, 50*time.Millisecond, fmt.Sprintf(`SELECT CASE WHEN EXISTS (SELECT FROM stored WHERE id = $1::bigint AND %s)
 		THEN (SELECT count(*) FROM stored WHERE %[1]s) = $1 ELSE false END`, condition), last)
 }
 
-// awaitSQL polls until a query returns true.
-func (s *shop) awaitSQL(ctx context.Context, p *indexer, interval time.Duration, sql string, args ...any) error {
+// pollUntilQueryTrue polls until a query returns true.
+func (s *shop) pollUntilQueryTrue(ctx context.Context, p *indexer, interval time.Duration, sql string, args ...any) error {
 	return pollEvery(ctx, interval, func() (done bool, err error) {
 		if err := s.conn.QueryRow(ctx, sql, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&done); err != nil {
 			return false, fmt.Errorf("reading the target: %w", err)

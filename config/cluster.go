@@ -91,10 +91,10 @@ func (r *reader) readClusterTLS(cluster *yamlMapping, to *ClusterTLS) {
 
 // readNode reads one entry. seen maps the ids and addresses of the earlier nodes, which must be
 // unique, to the paths of their entries.
-func (r *reader) readNode(f field, several bool, seen map[string]string) Node {
+func (r *reader) readNode(f field, multiNode bool, seen map[string]string) Node {
 	n := r.readObject(f, "id", "raft", "http", "raft_listen", "http_listen")
 	n.requireKey("id", "name the node, such as id: a")
-	if several {
+	if multiNode {
 		n.requireKey("raft", "write the host:port at which the other nodes reach this node, such as raft: 10.0.0.1:7400")
 		n.requireKey("http", "write the host:port of the node's status page, such as http: 10.0.0.1:7480")
 	}
@@ -121,7 +121,7 @@ func (r *reader) readNode(f field, several bool, seen map[string]string) Node {
 		}
 		t, _ := n.readString(a.key)
 		r.checkUnique(t, "address", joinKeyPath(f.path, a.key), seen)
-		if several && !isDialable(address) {
+		if multiNode && !isDialable(address) {
 			r.reportProblem(t.at, fmt.Sprintf("%s is %s, which the other nodes cannot connect to", joinKeyPath(f.path, a.key), t.quoted),
 				"write a host and port that the other nodes can reach; to listen on a different address, set "+a.listen)
 		}

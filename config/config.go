@@ -106,7 +106,7 @@ func LoadPart(path string, keys ...string) (*Config, error) {
 	})
 }
 
-func load(path string, used func(key string) bool) (*Config, error) {
+func load(path string, isNeeded func(key string) bool) (*Config, error) {
 	data, err := readFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -120,7 +120,7 @@ func load(path string, used func(key string) bool) (*Config, error) {
 	case err != nil:
 		return nil, fmt.Errorf("reading the configuration: %w", err)
 	}
-	r := &reader{file: path, env: os.LookupEnv, used: used}
+	r := &reader{file: path, env: os.LookupEnv, used: isNeeded}
 	return r.read(data)
 }
 

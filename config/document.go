@@ -89,7 +89,7 @@ func (r *reader) reportSyntaxError(err error) {
 	if known, ok := errors.AsType[yaml.Error](err); ok {
 		at = known.GetToken()
 		switch message := known.GetMessage(); {
-		case at != nil && r.view.unredactKeysIfPropertiesSyntax(r.view.line(at.Position.Line)):
+		case at != nil && r.view.unredactKeysIfJavaPropertiesFile(r.view.line(at.Position.Line)):
 			what = "this line has the syntax of a .properties file, not of YAML"
 			fix = "write \"key: value\""
 		case at != nil && strings.Contains(r.view.line(at.Position.Line)+r.view.line(at.Position.Line-1), "\u00a0"):
@@ -185,7 +185,7 @@ func maxNestingDepth(tokens token.Tokens) int {
 }
 
 func isControlChar(c rune) bool {
-	return c < ' ' && c != '\n' && c != '\t' || c == 0x7f || isPlaceholderRune(c)
+	return c < ' ' && c != '\n' && c != '\t' || c == 0x7f || isReservedNoncharacter(c)
 }
 
 // collectAnchors returns the values of the file's anchors, by name.
@@ -232,9 +232,9 @@ var (
 	unescape = strings.NewReplacer("\ufdd0", "{", "\ufdd1", "}", "\ufdd2", ":", "\ufdd3", "*", "\ufdd4", "%", "\ufdd5", "@")
 )
 
-// isPlaceholderRune reports whether c is in the range of noncharacters that escape uses. Unicode
-// reserves them for internal use, so no valid config contains them.
-func isPlaceholderRune(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef' }
+// isReservedNoncharacter reports whether c is in the range of noncharacters that escape uses.
+// Unicode reserves them for internal use, so no valid config contains them.
+func isReservedNoncharacter(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef' }
 
 // tokenize splits the file into YAML's tokens.
 func tokenize(source string) token.Tokens {
@@ -255,13 +255,13 @@ func tokenize(source string) token.Tokens {
 	for _, tk := range tokens {
 		tk.Value, tk.Origin = unescape.Replace(tk.Value), unescape.Replace(tk.Origin)
 	}
-	return addEmptyValueAfterLoneYAMLTags(joinBrokerAddressTokens(tokens))
+	return padValuelessYAMLTags(joinBrokerAddressTokens(tokens))
 }
 
-// addEmptyValueAfterLoneYAMLTags adds an empty value after a tag that has none, as in password:
+// padValuelessYAMLTags adds an empty value after a tag that has none, as in password:
 // !Secret1. Otherwise the parser would take the following keys as its value, and they would be
 // reported as missing.
-func addEmptyValueAfterLoneYAMLTags(tokens token.Tokens) token.Tokens {
+func padValuelessYAMLTags(tokens token.Tokens) token.Tokens {
 	var ended token.Tokens
 	for i, tk := range tokens {
 		ended.Add(tk)
@@ -294,7 +294,7 @@ func joinBrokerAddressTokens(tokens token.Tokens) token.Tokens {
 		case token.SequenceEndType, token.MappingEndType:
 			open = open[:max(0, len(open)-1)]
 		default:
-			if len(open) > 0 && open[len(open)-1] && i+2 < len(tokens) && isUnspacedColonPair(tk, tokens[i+1], tokens[i+2]) {
+			if len(open) > 0 && open[len(open)-1] && i+2 < len(tokens) && areTokensJoinedByBareColon(tk, tokens[i+1], tokens[i+2]) {
 				value := tokens[i+2]
 				tk = token.String(tk.Value+":"+value.Value, tk.Origin+":"+value.Origin, tk.Position)
 				i += 2
@@ -323,9 +323,9 @@ func lastMappingKey(tokens token.Tokens) string {
 	return ""
 }
 
-// isUnspacedColonPair reports whether the tokens are plain text, a colon and plain text without a
-// blank between them.
-func isUnspacedColonPair(before, colon, after *token.Token) bool {
+// areTokensJoinedByBareColon reports whether the tokens are plain text, a colon and plain text
+// without a blank between them.
+func areTokensJoinedByBareColon(before, colon, after *token.Token) bool {
 	return colon.Type == token.MappingValueType &&
 		before.Indicator == token.NotIndicator && after.Indicator == token.NotIndicator &&
 		before.Position.Line == colon.Position.Line && colon.Position.Line == after.Position.Line &&

@@ -93,9 +93,9 @@ func (r *reader) readTopicDefaults(f field, c *kafka.Topics) {
 	}
 }
 
-// readKafkaProperties reads the properties of librdkafka or of a topic. refused returns why a
+// readKafkaProperties reads the properties of librdkafka or of a topic. whyForbidden returns why a
 // property cannot be set, or "".
-func (r *reader) readKafkaProperties(f field, refused func(string) string) map[string]string {
+func (r *reader) readKafkaProperties(f field, whyForbidden func(string) string) map[string]string {
 	pairs, _ := r.readMappingEntries(f)
 	if len(pairs) == 0 {
 		return nil
@@ -103,7 +103,7 @@ func (r *reader) readKafkaProperties(f field, refused func(string) string) map[s
 	properties := make(map[string]string, len(pairs))
 	for _, pair := range pairs {
 		name := pair.key.Value
-		if why := refused(name); why != "" {
+		if why := whyForbidden(name); why != "" {
 			r.reportProblem(pair.key, fmt.Sprintf("%s cannot set %s: %s", f.path, name, why), "remove the line")
 			continue
 		}

@@ -115,7 +115,7 @@ func (s *redactor) visitToken(before, tk, after *token.Token) {
 		} else {
 			s.hideValue(tk)
 		}
-	case s.subtree != nil && s.subtree.class == classSecret && !isColonOfSubtreeKey(s.subtree, before, tk):
+	case s.subtree != nil && s.subtree.class == classSecret && !isColonAfterSubtreeRootKey(s.subtree, before, tk):
 		if isEnvOrFileReference(tk.Value) {
 			s.unredactToken(tk)
 		}
@@ -221,7 +221,7 @@ func isMappingKey(before, tk *token.Token) bool {
 	}
 }
 
-func isColonOfSubtreeKey(s *keySubtree, before, tk *token.Token) bool {
+func isColonAfterSubtreeRootKey(s *keySubtree, before, tk *token.Token) bool {
 	return tk.Type == token.MappingValueType && before != nil &&
 		before.Position.Line == s.line && before.Position.Column == s.column
 }
@@ -288,9 +288,9 @@ var (
 	propertyOfAuth = regexp.MustCompile(`^(bootstrap|security|sasl|ssl)(\.[a-z]+)+`)
 )
 
-// unredactKeysIfPropertiesSyntax reports whether text is written as in a .properties file. If so,
+// unredactKeysIfJavaPropertiesFile reports whether text is written as in a .properties file. If so,
 // it reveals the names in the file that match propertyOfAuth.
-func (v *redactedFile) unredactKeysIfPropertiesSyntax(text string) bool {
+func (v *redactedFile) unredactKeysIfJavaPropertiesFile(text string) bool {
 	if !properties.MatchString(text) {
 		return false
 	}

@@ -45,7 +45,7 @@ func (r *reader) readTableRules(f field, remedy string, pipelineName text, syste
 	for _, entry := range entries {
 		one := r.readRule(entry, pipelineName, routes)
 		one.rule.Spares = systemSchemas
-		r.checkRuleReachable(routes.all[first:], one)
+		r.checkRuleNotShadowed(routes.all[first:], one)
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
 	}
@@ -75,7 +75,7 @@ func (r *reader) readRule(f field, pipeline text, routes *allPipelineRules) pars
 	if f, ok := o.get("ignore"); ok {
 		one.rule.Ignore = r.readColumnNames(f, "list columns, such as [updated_at]; an update of only these columns publishes no message")
 	}
-	if r.readsAsPublishFalse(o, &one) {
+	if r.readPublishDisabled(o, &one) {
 		return one
 	}
 	if t, ok := o.readString("topic"); ok {
@@ -86,19 +86,19 @@ func (r *reader) readRule(f field, pipeline text, routes *allPipelineRules) pars
 		one.rule.Payload = r.readPayloadColumns(f)
 	}
 	r.readKeyAndValueFormats(o, &one)
-	if o.isSetToAlternative("truncate", "send", "skip") {
+	if o.readTwoValueEnumAsBool("truncate", "send", "skip") {
 		one.rule.Truncate = route.SkipTruncate
 	}
 	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+
 		"or 0 (the default) to disable recurring backfills")
-	r.readRedeliveryAndTombstoneKeys(o, &one, routes)
+	r.readDelayAndTombstoneSettings(o, &one, routes)
 	return one
 }
 
 func (r *reader) readMatchPattern(o *yamlMapping, one *parsedRule) bool {
 	o.requireKey("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
-		r.reportProblem(f.errorToken(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
+		r.reportProblem(f.errorPositionToken(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
 		return false
 	}
 	t, ok := o.readString("match")
@@ -114,10 +114,10 @@ func (r *reader) readMatchPattern(o *yamlMapping, one *parsedRule) bool {
 	return true
 }
 
-// readRedeliveryAndTombstoneKeys reads a rule's delay setting (send each message a second time
+// readDelayAndTombstoneSettings reads a rule's delay setting (send each message a second time
 // after this long) and its tombstones setting. The two exclude each other: in a compacted topic, a
 // message that is sent again after the row's tombstone would bring the deleted row back.
-func (r *reader) readRedeliveryAndTombstoneKeys(o *yamlMapping, one *parsedRule, routes *allPipelineRules) {
+func (r *reader) readDelayAndTombstoneSettings(o *yamlMapping, one *parsedRule, routes *allPipelineRules) {
 	delay, ok := defaultDelay, true
 	if _, given := o.get("delay"); given {
 		delay, ok = o.readDuration("delay", minDelay, maxDelay,
@@ -130,7 +130,7 @@ func (r *reader) readRedeliveryAndTombstoneKeys(o *yamlMapping, one *parsedRule,
 			if len(routes.delays) == maxDelays+1 {
 				at := o.at
 				if f, ok := o.get("delay"); ok {
-					at = f.errorToken()
+					at = f.errorPositionToken()
 				}
 				r.reportProblem(at, fmt.Sprintf("the config file has too many distinct delays (this is the %dth): each delay needs its own consumer group",
 					maxDelays+1),
@@ -165,7 +165,7 @@ func (r *reader) readPayloadColumns(f field) []route.Column {
 	seen := map[string]bool{}
 	add := func(at field, name, column text) {
 		if seen[name.value] {
-			r.reportProblem(at.errorToken(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
+			r.reportProblem(at.errorPositionToken(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
 				"column another name in the payload, as {new_name: column}")
 		}
 		seen[name.value] = true
@@ -181,7 +181,7 @@ func (r *reader) readPayloadColumns(f field) []route.Column {
 		}
 		pairs, _ := r.readMappingEntries(entry)
 		if len(pairs) == 0 {
-			r.reportProblem(entry.errorToken(), entry.path+" names no column", fix)
+			r.reportProblem(entry.errorPositionToken(), entry.path+" names no column", fix)
 		}
 		for _, pair := range pairs {
 			if t, ok := r.readScalar(pair, false); ok {
@@ -225,12 +225,12 @@ func (r *reader) readTablesToRepublish(o *yamlMapping, one *parsedRule) {
 	}
 	entries, _ := r.readList(f, touchFix)
 	if len(entries) > route.MaxFanOutRules {
-		r.reportProblem(f.errorToken(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxFanOutRules))
+		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxFanOutRules))
 	}
 	for _, entry := range entries {
 		if node, _ := r.resolveAliases(entry.node); node != nil {
 			if _, ok := node.(ast.MapNode); !ok {
-				r.reportProblem(entry.errorToken(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
+				r.reportProblem(entry.errorPositionToken(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
 				continue
 			}
 		}
@@ -253,7 +253,7 @@ func (r *reader) readTableToRepublish(f field) route.Touch {
 		columns = slices.Delete(columns, at, at+1)
 	}
 	if ok && len(columns) == 0 {
-		r.reportProblem(f.errorToken(), f.path+" does not say which related rows to publish", touchFix)
+		r.reportProblem(f.errorPositionToken(), f.path+" does not say which related rows to publish", touchFix)
 	}
 	for _, column := range columns {
 		text, ok := r.readScalar(column, false)
@@ -271,9 +271,9 @@ func (r *reader) readTableToRepublish(f field) route.Touch {
 	return t
 }
 
-// readsAsPublishFalse reads publish: false, with which a rule publishes only the related rows that
+// readPublishDisabled reads publish: false, with which a rule publishes only the related rows that
 // its touches setting names.
-func (r *reader) readsAsPublishFalse(o *yamlMapping, one *parsedRule) bool {
+func (r *reader) readPublishDisabled(o *yamlMapping, one *parsedRule) bool {
 	publish, ok := o.readBool("publish")
 	if !ok || publish {
 		return false

@@ -68,14 +68,14 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
 		raw = node.GetToken().Value
 	case *ast.NullNode:
-		r.reportProblem(f.errorToken(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
+		r.reportProblem(f.errorPositionToken(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
 		return text{}, false
 	case ast.MapNode:
-		r.reportProblem(f.errorToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
+		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that contains a colon or starts with { in quotes")
 		return text{}, false
 	default:
-		r.reportProblem(f.errorToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
+		r.reportProblem(f.errorPositionToken(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that starts with [ in quotes")
 		return text{}, false
 	}
@@ -83,7 +83,7 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 	// or publication may have such a name.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
-		r.reportProblem(f.errorToken(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
+		r.reportProblem(f.errorPositionToken(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
 		return text{}, false
 	}
 	value, ok := r.expandReferences(f, raw, secret)
@@ -95,10 +95,10 @@ func (r *reader) readScalar(f field, secret bool) (text, bool) {
 		if raw != "" {
 			fix = "put a value in the referenced variable or file, or remove the key"
 		}
-		r.reportProblem(f.errorToken(), f.path+" is empty", fix)
+		r.reportProblem(f.errorPositionToken(), f.path+" is empty", fix)
 		return text{}, false
 	}
-	t := text{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.errorToken()}
+	t := text{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.errorPositionToken()}
 	if aliased { // the anchor may be at a key whose value is a secret
 		t.quoted = `"*..."`
 		if alias, ok := f.node.(*ast.AliasNode); ok && anchorName.MatchString(alias.Value.GetToken().Value) {
@@ -142,9 +142,9 @@ func (o *yamlMapping) readBool(key string) (value, ok bool) {
 	return false, false
 }
 
-// isSetToAlternative reports whether a key that allows exactly two values is set to alternative
+// readTwoValueEnumAsBool reports whether a key that allows exactly two values is set to alternative
 // rather than defaultValue. Any third value is reported as a config error.
-func (o *yamlMapping) isSetToAlternative(key, defaultValue, alternative string) bool {
+func (o *yamlMapping) readTwoValueEnumAsBool(key, defaultValue, alternative string) bool {
 	t, ok := o.readString(key)
 	word := strings.ToLower(t.value)
 	if ok && word != defaultValue && word != alternative {
@@ -248,7 +248,7 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 				what = "a ${ } reference in the value cannot be expanded"
 				fix = "check the names inside ${ }, or write $${ for a literal ${"
 			}
-			r.reportProblem(f.errorToken(), f.path+": "+what, fix)
+			r.reportProblem(f.errorPositionToken(), f.path+": "+what, fix)
 			return "", false
 		}
 		out.WriteString(value)

@@ -61,7 +61,7 @@ type Place struct {
 
 // ReferencedFilePaths returns the paths of the files that the store refers to.
 func (s *Store) ReferencedFilePaths() []string {
-	paths := s.Target.Files()
+	paths := s.Target.ReferencedFilePaths()
 	for _, e := range s.Embed {
 		paths = append(paths, e.CA)
 	}
@@ -169,7 +169,7 @@ func (r *reader) readPipelineNameOfStore(s *yamlMapping, c *Config) string {
 	case !ok && len(names) > 1:
 		s.requireKey("pipeline", "name the pipeline that publishes the table: "+strings.Join(names, " or "))
 	case ok && !slices.Contains(names, t.value):
-		r.reportProblem(t.at, fmt.Sprintf("there is no pipeline %s", t.quoted), typo.Suggest(t.value, names, "the pipelines are "+strings.Join(names, ", ")))
+		r.reportProblem(t.at, fmt.Sprintf("there is no pipeline %s", t.quoted), typo.DidYouMean(t.value, names, "the pipelines are "+strings.Join(names, ", ")))
 	}
 	return t.value
 }
@@ -222,7 +222,7 @@ func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 		one.Target.Kind = kind.Name
 		o := r.readObject(f, kind.ConfigKeyNames()...)
 		for _, key := range kind.Keys {
-			r.readTargetKey(o, key, &one.Target)
+			r.readStoreTargetSetting(o, key, &one.Target)
 		}
 	}
 	if one.Target.Kind == "" && !s.bad {
@@ -230,8 +230,8 @@ func (r *reader) readStoreTarget(s *yamlMapping, one *Store, embedded bool) {
 	}
 }
 
-// readTargetKey validates one key of a target, and stores its value.
-func (r *reader) readTargetKey(o *yamlMapping, key targets.Key, into *targets.Config) {
+// readStoreTargetSetting validates one key of a target, and stores its value.
+func (r *reader) readStoreTargetSetting(o *yamlMapping, key targets.Key, into *targets.Config) {
 	if key.Required {
 		o.requireKey(key.Name, key.Fix)
 	}

@@ -72,7 +72,7 @@ func (r *reader) checkSharedTopics(routes *allPipelineRules) {
 			continue
 		}
 		if before.pipeline.value == one.pipeline.value && before.rule.Match == one.rule.Match {
-			continue // checkRuleReachable has already reported that this rule is never reached
+			continue // checkRuleNotShadowed has already reported that this rule is never reached
 		}
 		if why, _, fix := route.TopicSharingProblem(before.rule, one.rule); why != "" {
 			r.reportConflict(at, fmt.Sprintf("the topic %s is also used by %s, and %s", one.quotedTopic(), before.path, why), fix)
@@ -97,9 +97,9 @@ func (r *reader) rejectDelayOnCompactedTopic(topics *kafka.Topics, routes *allPi
 	}
 }
 
-// checkRuleReachable reports a rule that is never reached, because an earlier rule matches all of
+// checkRuleNotShadowed reports a rule that is never reached, because an earlier rule matches all of
 // its tables.
-func (r *reader) checkRuleReachable(earlier []parsedRule, one parsedRule) {
+func (r *reader) checkRuleNotShadowed(earlier []parsedRule, one parsedRule) {
 	schema, _, _ := route.ParseTablePattern(one.rule.Match)
 	for _, before := range earlier {
 		if wide, _, _ := route.ParseTablePattern(before.rule.Match); wide != schema && slices.Contains(one.rule.Spares, schema) {

@@ -77,7 +77,7 @@ func TestOAuthToken_AuthenticatesEveryKafkaClient(t *testing.T) {
 	}
 	t.Cleanup(cluster.Close)
 	expires := time.Now().Add(time.Hour)
-	devaws.RequireTokens(cluster, func(token string) (time.Time, error) {
+	devaws.RequireOAuthBearerTokens(cluster, func(token string) (time.Time, error) {
 		if token != "sesame" {
 			return expires, errors.New("wrong token")
 		}

@@ -87,7 +87,7 @@ func deduplicateByRow(rows *group.MessageIndexByRow, messages []kafkasync.Messag
 	for i := range messages {
 		newer := &messages[i]
 		if newer.Op == kafkasync.Truncated {
-			rows.Forget()
+			rows.IgnoreMessagesSoFar()
 			continue
 		}
 		at, found := rows.Find(messages, newer)

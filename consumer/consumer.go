@@ -73,7 +73,7 @@ type Consumer struct {
 	lastRead  map[rdkafka.PartitionKey]lastRead         // partitions that this process has released
 	// Topics that did not exist when Run first joined the group.
 	missing map[string]bool
-	running *handlers
+	running *runningHandlers
 }
 
 // New checks cfg and returns its consumer. It starts nothing: Run does.
@@ -101,7 +101,7 @@ func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 func newWithBroker(cfg Config, b broker.Broker) *Consumer {
 	return &Consumer{
 		cfg: cfg, broker: b, log: cfg.Logger.With("consumer", cfg.Name), status: newStatus(),
-		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{}, lastRead: map[rdkafka.PartitionKey]lastRead{}, running: newHandlers(),
+		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{}, lastRead: map[rdkafka.PartitionKey]lastRead{}, running: newRunningHandlers(),
 	}
 }
 
@@ -129,10 +129,10 @@ func (c *Consumer) Run(ctx context.Context, h Handler) error {
 			return err
 		}
 	}
-	c.missing, c.running = nil, newHandlers()
+	c.missing, c.running = nil, newRunningHandlers()
 	ctx = context.WithValue(ctx, staleRowWarnerKey{}, &staleRowWarner{log: c.log})
 	err := c.consumeAndRejoinOnError(ctx, h)
-	return errors.Join(err, c.running.closeAndCheckDrained())
+	return errors.Join(err, c.running.closeAndCheckAllReturned())
 }
 
 // consumeAndRejoinOnError keeps rejoining the group until ctx ends or a permanent error occurs.

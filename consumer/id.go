@@ -33,7 +33,7 @@ func ID[T comparable](m *kafkasync.Message) (T, error) {
 		var none T
 		return none, err
 	}
-	return readID[T](plan, m)
+	return decodeRowID[T](plan, m)
 }
 
 // IDs returns the ids of a batch, deduplicated and in order. T is as for ID. A truncate has no id
@@ -45,7 +45,7 @@ func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
 	}
 	ids, seen := make([]T, 0, len(batch)), make(map[T]bool, len(batch))
 	for i := range batch {
-		id, err := readID[T](plan, &batch[i])
+		id, err := decodeRowID[T](plan, &batch[i])
 		if err != nil {
 			// Do not use Failed, which would claim that the other messages succeeded.
 			return nil, fmt.Errorf("message at offset %d of partition %d of topic %s: %w", batch[i].Offset, batch[i].Partition, batch[i].Topic, err)
@@ -69,8 +69,8 @@ func unquotedText(raw json.RawMessage) string {
 	return string(raw)
 }
 
-// readColumn parses a column into a value, whose type isColumnType must accept.
-func readColumn(into reflect.Value, c column) error {
+// decodeColumn parses a column into a value, whose type isColumnType must accept.
+func decodeColumn(into reflect.Value, c column) error {
 	if string(c.raw) == "null" {
 		return fmt.Errorf("column %s is null", c.name)
 	}
@@ -94,7 +94,7 @@ func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 		into.SetString(s)
 		return nil
 	case reflect.Bool:
-		return readBoolColumn(into, s, quoted)
+		return parseBoolColumn(into, s, quoted)
 	case reflect.Float32, reflect.Float64:
 		f, err := strconv.ParseFloat(s, into.Type().Bits())
 		if err == nil && f != f {
@@ -103,7 +103,7 @@ func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 		into.SetFloat(f)
 		return unwrapNumError(err)
 	case reflect.Array:
-		return readHexColumn(into, s)
+		return parseHexColumn(into, s)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		n, err := strconv.ParseUint(s, 10, into.Type().Bits()) // quoted with `bigint: string`
 		into.SetUint(n)
@@ -115,7 +115,7 @@ func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 	}
 }
 
-// unwrapNumError strips the function name and input from a strconv error. readColumn's error
+// unwrapNumError strips the function name and input from a strconv error. decodeColumn's error
 // already quotes the input.
 func unwrapNumError(err error) error {
 	if e, ok := errors.AsType[*strconv.NumError](err); ok {
@@ -124,7 +124,7 @@ func unwrapNumError(err error) error {
 	return err
 }
 
-func readBoolColumn(into reflect.Value, s string, quoted bool) error {
+func parseBoolColumn(into reflect.Value, s string, quoted bool) error {
 	if quoted || s != "true" && s != "false" {
 		return errors.New("expected true or false")
 	}
@@ -132,8 +132,8 @@ func readBoolColumn(into reflect.Value, s string, quoted bool) error {
 	return nil
 }
 
-// readHexColumn parses hexadecimal digits; a UUID may have dashes.
-func readHexColumn(into reflect.Value, s string) error {
+// parseHexColumn parses hexadecimal digits; a UUID may have dashes.
+func parseHexColumn(into reflect.Value, s string) error {
 	const uuid = 16
 	if into.Len() == uuid && len(s) == 2*uuid+4 {
 		s = strings.ReplaceAll(s, "-", "")
@@ -208,8 +208,8 @@ func isColumnType(t reflect.Type) bool {
 	}
 }
 
-// readID decodes the row id of a message. p must come from idDecoderFor[T].
-func readID[T comparable](p *idDecoder, m *kafkasync.Message) (id T, err error) {
+// decodeRowID decodes the row id of a message. p must come from idDecoderFor[T].
+func decodeRowID[T comparable](p *idDecoder, m *kafkasync.Message) (id T, err error) {
 	if m.Op == kafkasync.Truncated {
 		return id, fmt.Errorf("the message has no row id, because it reports a TRUNCATE of table %s", m.Table)
 	}
@@ -256,7 +256,7 @@ func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) e
 			if len(columns) > 1 && unquotedText(c.raw) != string(key) {
 				continue
 			}
-			err := readColumn(into, c)
+			err := decodeColumn(into, c)
 			if err == nil {
 				return nil
 			}
@@ -278,7 +278,7 @@ func (p *idDecoder) decodeFromPayload(into reflect.Value, key, payload []byte) e
 		for _, c := range columns {
 			if c.name == f.column {
 				found = true
-				if err := readColumn(into.Field(f.at), c); err != nil {
+				if err := decodeColumn(into.Field(f.at), c); err != nil {
 					return err
 				}
 			}
@@ -301,7 +301,7 @@ func (p *idDecoder) decodeFromKey(into reflect.Value, key []byte) error {
 		if into.Kind() == reflect.Bool {
 			quoted = key
 		}
-		return readColumn(into, column{"of the key", quoted})
+		return decodeColumn(into, column{"of the key", quoted})
 	}
 	parts := []json.RawMessage{key}
 	if len(p.fields) > 1 {
@@ -312,7 +312,7 @@ func (p *idDecoder) decodeFromKey(into reflect.Value, key []byte) error {
 		parts[0] = quoted
 	}
 	for i, f := range p.fields {
-		if err := readColumn(into.Field(f.at), column{f.column, parts[i]}); err != nil {
+		if err := decodeColumn(into.Field(f.at), column{f.column, parts[i]}); err != nil {
 			return err
 		}
 	}

@@ -37,7 +37,7 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 	if err != nil {
 		return nil, nil, err
 	}
-	partitions := (&rdkafka.Offsets{Admin: admin}).Partitions
+	partitions := (&rdkafka.Offsets{Admin: admin}).ListPartitions
 	if reader, ok := admin.(rdkafka.EndsReader); ok {
 		partitions = reader.EndOffsets // shared with the other consumers that are starting
 	}
@@ -220,14 +220,14 @@ func (c Config) checkTopicExists(ctx context.Context, topic string) error {
 		return err
 	}
 	defer rdkafka.CloseWithTimeout(admin.Close)
-	found, err := (&rdkafka.Offsets{Admin: admin}).Partitions(ctx, []string{topic})
+	found, err := (&rdkafka.Offsets{Admin: admin}).ListPartitions(ctx, []string{topic})
 	if err != nil {
 		return err
 	}
 	if len(found) == 0 {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the destination topic %s does not exist", topic),
-			Fix: rdkafka.ToolCommand("kafka-topics.sh", c.Brokers, c.Kafka) + " --create --topic " + topic,
+			Fix: rdkafka.CLICommandPrefix("kafka-topics.sh", c.Brokers, c.Kafka) + " --create --topic " + topic,
 		}
 	}
 	return nil

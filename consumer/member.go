@@ -36,7 +36,7 @@ type groupMember struct {
 	files  rdkafka.CredentialFiles // certificate files as of the client's creation
 
 	*group.Assignment[*partition]
-	*handlers
+	*runningHandlers
 
 	worker      *worker
 	working     sync.WaitGroup // the workers
@@ -57,7 +57,7 @@ type groupMember struct {
 
 func newGroupMember(c *Consumer, joined group.Client, h Handler) *groupMember {
 	m := &groupMember{
-		cfg: &c.cfg, log: c.log, status: c.status, group: joined, handlers: c.running,
+		cfg: &c.cfg, log: c.log, status: c.status, group: joined, runningHandlers: c.running,
 		pollInterval: c.pollInterval, polls: make(chan offsetPoll, 1), lastRead: c.lastRead, missing: c.missing, warned: map[string]time.Time{},
 	}
 	if m.buffers = new(sync.Pool); c.cfg.pool != nil {
@@ -143,7 +143,7 @@ func (m *groupMember) handleWorkerExitsAndOffsetPolls(ctx context.Context) error
 				return err
 			}
 		case s := <-m.polls:
-			if err := m.handleOffsetPoll(s); err != nil {
+			if err := m.handlePolledBrokerOffsets(s); err != nil {
 				return err
 			}
 		default:
@@ -158,7 +158,7 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 	p.cancel(nil)
 	if m.lingering[p.PartitionKey] == p {
 		delete(m.lingering, p.PartitionKey)
-		m.status.clearStuckHandler(p.PartitionKey)
+		m.status.clearStuckHandlerFlag(p.PartitionKey)
 		return nil
 	}
 	if p.gap == nil {
@@ -186,7 +186,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 		m.updateFetchErrorStatus(ctx, p, b != nil)
 		if b == nil {
 			limit = min(limit, m.idleWait)
-			switch err := p.readError(); {
+			switch err := p.readingStoppedError(); {
 			case err == nil:
 			case rdkafka.IsOutOfRange(err), errors.Is(err, errRecreated), errors.Is(err, errOffsetMoved):
 				gone = append(gone, rdkafka.Position{Topic: p.Topic, Partition: p.Number})
@@ -200,7 +200,7 @@ func (m *groupMember) startWorkers(ctx context.Context) (pollWait time.Duration,
 		p.busy, p.cancel, limit = true, cancel, min(limit, commitEvery)
 		m.working.Go(func() { m.worker.processBatches(handling, p, b) })
 	}
-	return limit, m.Restart(ctx, gone)
+	return limit, m.RestartPartitions(ctx, gone)
 }
 
 // fetchErrorTTL is how long after its last fetch error a partition counts as healthy again.
@@ -357,21 +357,22 @@ func isTransient(err error) bool {
 	return !errors.As(err, new(*onGapError)) && (errors.As(err, new(*rejoinError)) || rdkafka.IsTransient(err))
 }
 
-// handlers tracks the running handler calls of one Run, also when it rejoins the group: a handler
-// may outlive its group membership, and a reassigned partition must wait for its previous handler.
-type handlers struct {
+// runningHandlers tracks the running handler calls of one Run, also when it rejoins the group: a
+// handler may outlive its group membership, and a reassigned partition must wait for its previous
+// handler.
+type runningHandlers struct {
 	ended chan *partition // partitions whose workers have exited
 	// over is closed when Run returns. After that, nothing receives from the channel ended.
 	over      chan struct{}
 	lingering map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
 }
 
-func newHandlers() *handlers {
-	return &handlers{ended: make(chan *partition, 16), over: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
+func newRunningHandlers() *runningHandlers {
+	return &runningHandlers{ended: make(chan *partition, 16), over: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
 }
 
-// closeAndCheckDrained returns ErrDrain if a handler still runs.
-func (h *handlers) closeAndCheckDrained() error {
+// closeAndCheckAllReturned returns ErrDrain if a handler still runs.
+func (h *runningHandlers) closeAndCheckAllReturned() error {
 	for more := true; more; {
 		select {
 		case p := <-h.ended:

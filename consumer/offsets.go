@@ -80,7 +80,7 @@ func (m *groupMember) applyOffsetFromAppDatabase(ctx context.Context, f *group.P
 	// The end offset in f was fetched before the stored offset was loaded, and the partition's
 	// former owner may have handled newer messages in between. So fetch the end offset again.
 	if stored.Offset > f.End {
-		fresh, _, err := group.FetchOffsetsOf(ctx, m.group, []rdkafka.Position{{Topic: f.Topic, Partition: f.Number}})
+		fresh, _, err := group.FetchPartitionOffsets(ctx, m.group, []rdkafka.Position{{Topic: f.Topic, Partition: f.Number}})
 		if err != nil {
 			return nil, stored, fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 		}
@@ -93,13 +93,13 @@ func (m *groupMember) applyOffsetFromAppDatabase(ctx context.Context, f *group.P
 	return &resumed, stored, nil
 }
 
-// storedOffsetGoneError returns the error that ends Run when the offset saved in the application's
-// database no longer exists in Kafka. The error asks the user to correct that offset, because
-// Kafka's tools cannot reset it.
+// storedOffsetOutOfRangeError returns the error that ends Run when the offset saved in the
+// application's database no longer exists in Kafka. The error asks the user to correct that offset,
+// because Kafka's tools cannot reset it.
 //
 // The messages may have been deleted, or the partition's log may have been truncated. Resuming at
 // the oldest message after a truncation would repeat the effects of all messages.
-func (c Config) storedOffsetGoneError(g *Gap) error {
+func (c Config) storedOffsetOutOfRangeError(g *Gap) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the stored offset of consumer %s: %s",

@@ -64,7 +64,7 @@ type partition struct {
 }
 
 // nextBatch returns the next batch. It returns nil if no record has arrived, the worker is
-// stopping, or the partition cannot be read (see readError).
+// stopping, or the partition cannot be read (see readingStoppedError).
 func (p *partition) nextBatch() *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,11 +81,11 @@ func (p *partition) nextBatch() *batch {
 	if !ok {
 		records = &rdkafka.Records{}
 	}
-	err := p.feed.Take(records, p.maxRecords, p.maxBytes, func(r *group.Record) {
+	err := p.feed.TakeFetchedRecords(records, p.maxRecords, p.maxBytes, func(r *group.Record) {
 		b.add(&p.decode, r)
 		p.newest = r.Written
 	})
-	end, reached := records.End()
+	end, reached := records.PartitionEndOffset()
 	if records.Size() <= maxBatch { // a buffer that grew for one large record is freed
 		p.buffers.Put(records)
 	}
@@ -124,15 +124,16 @@ func (p *partition) takeFetchError() error {
 	return err
 }
 
-// readError returns why no more records can be taken, or nil.
-func (p *partition) readError() error {
+// readingStoppedError returns why no more records can be taken, or nil.
+func (p *partition) readingStoppedError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.readErr
 }
 
-// stopReading stops nextBatch from returning more records, and sets the reason for readError.
-// Records already taken are still handled, because they may no longer exist anywhere else.
+// stopReading stops nextBatch from returning more records, and sets the reason for
+// readingStoppedError. Records already taken are still handled, because they may no longer exist
+// anywhere else.
 func (p *partition) stopReading(why error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -45,13 +45,13 @@ func (m *groupMember) pollOffsetsPeriodically(ctx context.Context) {
 	}
 }
 
-// handleOffsetPoll compares the assigned partitions with the result of an offset poll. It returns
-// an error if a partition is stalled.
-func (m *groupMember) handleOffsetPoll(s offsetPoll) error {
+// handlePolledBrokerOffsets compares the assigned partitions with the result of an offset poll. It
+// returns an error if a partition is stalled.
+func (m *groupMember) handlePolledBrokerOffsets(s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoinError{s.lost}
 	}
-	if err := m.status.lastErrorIfOlderThan(s.began); err != nil && m.pollProvesErrorResolved(s, err) {
+	if err := m.status.lastErrorIfOlderThan(s.began); err != nil && m.canClearErrorAfterOffsetPoll(s, err) {
 		m.status.setError(nil)
 	}
 	for i := range s.partitions {
@@ -83,9 +83,9 @@ func (m *groupMember) handleOffsetPoll(s offsetPoll) error {
 	return nil
 }
 
-// pollProvesErrorResolved reports whether the successful offset poll s proves that err, the error
-// shown in Status, no longer applies.
-func (m *groupMember) pollProvesErrorResolved(s offsetPoll, err error) bool {
+// canClearErrorAfterOffsetPoll reports whether the successful offset poll s proves that err, the
+// error shown in Status, no longer applies.
+func (m *groupMember) canClearErrorAfterOffsetPoll(s offsetPoll, err error) bool {
 	if !m.HasNoPendingAssignOrCommit() {
 		return false // the pending requests clear the error once they succeed
 	}

@@ -97,7 +97,7 @@ func (o *offsetClient) readPartitionDeadLetters(ctx context.Context, position rd
 				return others, err
 			}
 		}
-		if _, reached := records.End(); reached {
+		if _, reached := records.PartitionEndOffset(); reached {
 			return others, nil
 		}
 		if records.Len() > 0 {

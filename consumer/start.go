@@ -61,11 +61,11 @@ func commitMetadataByTopic(found []group.Partition) map[string]offsetCommitMetad
 	return known
 }
 
-// chooseStart decides where reading a partition starts: at the committed offset if there is one, at
-// start if the topic is new to the group, and at the beginning if the partition was added later.
-// known comes from commitMetadataByTopic, and count is the topic's partition count.
-func chooseStart(p *group.Partition, known map[string]offsetCommitMetadata, count int64, start Start, now time.Time) startPoint {
-	origin, found := known[p.Topic]
+// choosePartitionStartPoint decides where reading a partition starts: at the committed offset if
+// there is one, at start if the topic is new to the group, and at the beginning if the partition
+// was added later. metadataByTopic comes from commitMetadataByTopic.
+func choosePartitionStartPoint(p *group.Partition, metadataByTopic map[string]offsetCommitMetadata, partitionCount int64, start Start, now time.Time) startPoint {
+	origin, found := metadataByTopic[p.Topic]
 	b := startPoint{offset: p.Committed, meta: offsetCommitMetadata{id: p.ID, count: origin.count, from: origin.from}}
 	if p.Committed >= 0 {
 		b.gap = detectLostMessages(p)
@@ -76,7 +76,7 @@ func chooseStart(p *group.Partition, known map[string]offsetCommitMetadata, coun
 	}
 	b.offset = p.Begin
 	if !found {
-		b.meta.count = count
+		b.meta.count = partitionCount
 		switch {
 		case start.latest:
 			b.offset, b.meta.from = p.End, now.UnixMilli()
@@ -139,7 +139,7 @@ func (c Config) messagesExpiredError(g *Gap, found []group.Partition) error {
 		Risk: fmt.Sprintf("%d messages that this consumer has not read; its copy of the affected rows may be stale", lost),
 		Fix: fmt.Sprintf("stop all of the consumer's processes and run: %s --group %s %s --reset-offsets --to-earliest --execute; "+
 			"then start the consumer and repair its copy of the rows: kafkasync consumer rebuild %s. Alternatively, handle lost messages in Config.OnGap",
-			rdkafka.ToolCommand("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
+			rdkafka.CLICommandPrefix("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
 	}
 }
 
@@ -151,11 +151,11 @@ type lastRead struct {
 	onGapCalledAt time.Time // when OnGap was called for the last accepted gap; zero if none
 }
 
-// seekTimestampAfterLogTruncation returns the time from which a partition must be reread, or zero
+// rewindTimeAfterLogTruncation returns the time from which a partition must be reread, or zero
 // if it can resume at the committed offset. After a log truncation (an unclean election),
 // librdkafka finds the next offset out of range. By the time the partition restarts, the log may
 // have grown past that offset again, with records that were never read (KIP-320).
-func (l *lastRead) seekTimestampAfterLogTruncation(f *group.Partition) time.Time {
+func (l *lastRead) rewindTimeAfterLogTruncation(f *group.Partition) time.Time {
 	// A committed offset above l.offset means that another process has read further since.
 	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset {
 		return time.Time{}
@@ -177,10 +177,10 @@ func (m *groupMember) chooseStartOffsets(ctx context.Context, found []*group.Par
 		if err != nil {
 			return nil, nil, err
 		}
-		b := chooseStart(f, known, counts[f.Topic], m.cfg.Start, time.Now())
+		b := choosePartitionStartPoint(f, known, counts[f.Topic], m.cfg.Start, time.Now())
 		last := m.lastRead[f.Key()]
 		if b.gap == nil && f.Committed >= 0 {
-			b.since = last.seekTimestampAfterLogTruncation(f)
+			b.since = last.rewindTimeAfterLogTruncation(f)
 		}
 		// The topic did not exist when Run started, so all of its messages are newer than that.
 		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] {
@@ -217,7 +217,7 @@ func (m *groupMember) handleLostMessages(ctx context.Context, f *group.Partition
 			b.gap = nil
 		}
 	case m.cfg.LoadOffset != nil && b.gap.Cause != errRecreated.Error():
-		return m.cfg.storedOffsetGoneError(b.gap)
+		return m.cfg.storedOffsetOutOfRangeError(b.gap)
 	case !b.gap.triggersBackfill():
 		return m.cfg.messagesExpiredError(b.gap, all)
 	default:

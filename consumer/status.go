@@ -94,10 +94,10 @@ func (s *status) removePartition(p *partition) {
 	delete(s.partitions, p)
 }
 
-// clearStuckHandler clears the Stuck flag of a partition. The flag was set because the partition
-// was revoked and assigned again while its old handler call was still running. That call has now
-// returned.
-func (s *status) clearStuckHandler(at rdkafka.PartitionKey) {
+// clearStuckHandlerFlag clears the Stuck flag of a partition. The flag was set because the
+// partition was revoked and assigned again while its old handler call was still running. That call
+// has now returned.
+func (s *status) clearStuckHandlerFlag(at rdkafka.PartitionKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p, one := range s.partitions {

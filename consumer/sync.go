@@ -104,7 +104,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 			failed = append(failed, Failed(*m, fmt.Errorf("the message is for the table %s, but Sync.Table is %s", m.Table, s.Table)))
 			continue
 		case m.Op != kafkasync.Truncated:
-			id, err := readID[K](plan, m)
+			id, err := decodeRowID[K](plan, m)
 			if err != nil {
 				failed = append(failed, Failed(*m, err))
 				continue
@@ -116,21 +116,21 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 			continue
 		}
 		// This message is a TRUNCATE. Write the rows collected so far, and then truncate.
-		err := s.apply(ctx, rows)
-		if hasOnlyMessageFailures(err) {
+		err := s.syncChangedAndStaleRows(ctx, rows)
+		if isNilOrPerMessageFailure(err) {
 			err = errors.Join(err, s.Truncate(ctx, Version(m)))
 		}
-		if failed = append(failed, err); !hasOnlyMessageFailures(err) {
+		if failed = append(failed, err); !isNilOrPerMessageFailure(err) {
 			return errors.Join(failed...)
 		}
 		rows = newChangedRows[K]()
 	}
-	return errors.Join(append(failed, s.apply(ctx, rows))...)
+	return errors.Join(append(failed, s.syncChangedAndStaleRows(ctx, rows))...)
 }
 
-// hasOnlyMessageFailures reports whether err is nil or consists only of Failed errors, so that the
-// other messages can proceed.
-func hasOnlyMessageFailures(err error) bool { return err == nil || failedMessages(err) != nil }
+// isNilOrPerMessageFailure reports whether err is nil or consists only of Failed errors, so that
+// the other messages can proceed.
+func isNilOrPerMessageFailure(err error) bool { return err == nil || failedMessages(err) != nil }
 
 // syncRows loads rows from the primary, and upserts or deletes them in the store.
 func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error {
@@ -141,7 +141,7 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 	if err != nil {
 		return err
 	}
-	if again := rows.idsPossiblyNotYetVisible(func(id K) bool { _, ok := loaded[id]; return ok }); len(again) > 0 {
+	if again := rows.missingIDsToLoadAgain(func(id K) bool { _, ok := loaded[id]; return ok }); len(again) > 0 {
 		if !wait.For(ctx, reloadAfter) {
 			return context.Cause(ctx)
 		}
@@ -168,7 +168,7 @@ func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error 
 	if len(found) > 0 {
 		err = errors.Join(err, s.Upsert(ctx, found))
 	}
-	if len(missing) > 0 && hasOnlyMessageFailures(err) {
+	if len(missing) > 0 && isNilOrPerMessageFailure(err) {
 		err = errors.Join(err, s.Delete(ctx, missing))
 	}
 	return err
@@ -258,10 +258,10 @@ func (r *changedRows[K]) add(id K, m *kafkasync.Message) {
 	}
 }
 
-// idsPossiblyNotYetVisible returns the ids of inserted or recently updated rows that Load did not
+// missingIDsToLoadAgain returns the ids of inserted or recently updated rows that Load did not
 // find. These rows may exist after all, because a commit can reach WAL and binlog readers slightly
 // before other sessions see it.
-func (r *changedRows[K]) idsPossiblyNotYetVisible(loaded func(id K) bool) []K {
+func (r *changedRows[K]) missingIDsToLoadAgain(loaded func(id K) bool) []K {
 	var ids []K
 	for _, id := range r.ids {
 		m := r.newest[id]
@@ -276,11 +276,11 @@ func (r *changedRows[K]) idsPossiblyNotYetVisible(loaded func(id K) bool) []K {
 // staleRowsPerLoad is how many of the ids from Sync.Stale are passed to one call of Load.
 const staleRowsPerLoad = 1000
 
-// apply loads the changed rows and writes them to the store. If one of the messages ends a
-// backfill, apply also rechecks the stored rows that are older than the backfill.
-func (s Sync[K, Row]) apply(ctx context.Context, rows *changedRows[K]) error {
+// syncChangedAndStaleRows loads the changed rows and writes them to the store. If one of the
+// messages ends a backfill, apply also rechecks the stored rows that are older than the backfill.
+func (s Sync[K, Row]) syncChangedAndStaleRows(ctx context.Context, rows *changedRows[K]) error {
 	err := s.syncRows(ctx, rows)
-	if rows.sweep == nil || !hasOnlyMessageFailures(err) {
+	if rows.sweep == nil || !isNilOrPerMessageFailure(err) {
 		return err
 	}
 	if s.Stale == nil {
@@ -353,7 +353,7 @@ func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasy
 			}
 			err := s.syncRows(ctx, rows)
 			failed = errors.Join(failed, err)
-			if !hasOnlyMessageFailures(err) {
+			if !isNilOrPerMessageFailure(err) {
 				return failed
 			}
 		}

@@ -48,7 +48,7 @@ func (b *batch) reset(brokerClockUnknown bool) {
 // addDueMessages appends the messages of a partition that are due, until the batch is full.
 func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	first := len(b.messages)
-	b.rows.Forget() // messages of different partitions do not collapse
+	b.rows.IgnoreMessagesSoFar() // messages of different partitions do not collapse
 	for h, c := p.firstUnbatchedMessage(); h != nil; h, c = p.firstUnbatchedMessage() {
 		due, ok := h.dueTime(c.readAt, delay, now)
 		if !ok || !b.add(h, due) {
@@ -66,28 +66,28 @@ func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 // for the same row, the older of the two is dropped; the order of the rest does not change. A
 // message with the field For is exempt. Only the named consumer reads it, so it cannot replace a
 // message that all consumers need.
-func (b *batch) add(h *waitingMessage, at due) bool {
-	size := sizeOf(&h.Message)
+func (b *batch) add(msg *waitingMessage, at due) bool {
+	size := sizeOf(&msg.Message)
 	b.full = b.full || b.hasProbe && b.probe || len(b.messages) > 0 && b.size+size > batchBytes
 	if b.full {
 		return false
 	}
-	if h.afterTruncate {
-		b.rows.Forget()
+	if msg.afterTruncate {
+		b.rows.IgnoreMessagesSoFar()
 	}
 	b.size += size
-	b.hasProbe = b.hasProbe || h.appended
-	if h.For == "" {
-		if other, ok := b.rows.Find(b.messages, &h.Message); ok {
-			b.collapsed[h.Topic]++
-			if b.messages[other].Seq > h.Seq {
+	b.hasProbe = b.hasProbe || msg.appended
+	if msg.For == "" {
+		if other, ok := b.rows.Find(b.messages, &msg.Message); ok {
+			b.collapsed[msg.Topic]++
+			if b.messages[other].Seq > msg.Seq {
 				return true
 			}
 			b.messages[other].Topic = "" // marks it for removal by removeOlderDuplicates
 		}
 		b.rows.RecordNewestMessageIndex(len(b.messages))
 	}
-	b.messages, b.due = append(b.messages, h.Message), append(b.due, at)
+	b.messages, b.due = append(b.messages, msg.Message), append(b.due, at)
 	return true
 }
 

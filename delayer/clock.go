@@ -30,8 +30,8 @@ type Clock struct {
 // in tests.
 func NewClock(now func() time.Time) *Clock { return &Clock{now: now, base: now()} }
 
-// Appended records the broker timestamp of a record that has just been acknowledged.
-func (c *Clock) Appended(brokerTimestamp time.Time) {
+// ObserveBrokerTime records the broker timestamp of a record that has just been acknowledged.
+func (c *Clock) ObserveBrokerTime(brokerTimestamp time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	since := c.now().Sub(c.base) // read under the lock, so that it never decreases
@@ -65,10 +65,10 @@ func (c *Clock) readNodeAndBrokerTime() clockReading {
 	return clockReading{node: node.UnixMilli(), broker: node.Add(max(c.newest, c.previous)).UnixMilli(), known: c.known}
 }
 
-// nowToCompareWithRecord returns the time to compare a record's timestamp with. For LogAppendTime
+// nowForTimestampType returns the time to compare a record's timestamp with. For LogAppendTime
 // that is the brokers' time. A CreateTime timestamp comes from the unknown clock of another node,
 // so the delay must have passed by both the brokers' time and this node's.
-func (r clockReading) nowToCompareWithRecord(isLogAppendTime bool) int64 {
+func (r clockReading) nowForTimestampType(isLogAppendTime bool) int64 {
 	if isLogAppendTime {
 		return r.broker
 	}

@@ -24,7 +24,7 @@ func newClocks(node, broker time.Duration) *clocks {
 func (c *clocks) acknowledge(after time.Duration) {
 	written := c.true.Add(c.broker)
 	c.true = c.true.Add(after)
-	c.clock.Appended(written)
+	c.clock.ObserveBrokerTime(written)
 }
 
 // behind returns how far the Clock is behind the brokers' clock.
@@ -121,8 +121,8 @@ func TestClockReading_SelectsClockByTimestampType(t *testing.T) {
 		{200, 100, 100, 100},
 	} {
 		r := clockReading{node: tt.node, broker: tt.broker, known: true}
-		if r.nowToCompareWithRecord(true) != tt.appended || r.nowToCompareWithRecord(false) != tt.created {
-			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d", tt.node, tt.broker, r.nowToCompareWithRecord(true), r.nowToCompareWithRecord(false), tt.appended, tt.created)
+		if r.nowForTimestampType(true) != tt.appended || r.nowForTimestampType(false) != tt.created {
+			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d", tt.node, tt.broker, r.nowForTimestampType(true), r.nowForTimestampType(false), tt.appended, tt.created)
 		}
 	}
 }

@@ -52,7 +52,9 @@ func TestGroupClient_InMemoryFakePassesConformanceSuite(t *testing.T) {
 						<-time.After(time.Millisecond)
 					}
 				},
-				purge: func(_ *testing.T, topic string, partition int32, before int64) { m.Purge(topic, partition, before) },
+				purge: func(_ *testing.T, topic string, partition int32, before int64) {
+					m.DeleteRecordsBefore(topic, partition, before)
+				},
 				join: func(t *testing.T, name string) membership {
 					x := m.Group(name).Join(4, (&process{}).pass)
 					t.Cleanup(x.Close)
@@ -114,7 +116,7 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 			// lists the partitions before it leads them.
 			devtest.Eventually(t, time.Minute, func() string {
 				offsets := rdkafka.Offsets{Admin: admin}
-				found, err := offsets.Partitions(t.Context(), []string{topic})
+				found, err := offsets.ListPartitions(t.Context(), []string{topic})
 				if err == nil {
 					err = offsets.FetchStartAndEnd(t.Context(), found)
 				}
@@ -138,7 +140,7 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 				Name: name, Delay: conformDelay, Brokers: strings.Split(brokers, ","), Logger: slog.New(slog.DiscardHandler),
 				Properties: map[string]string{"max.poll.interval.ms": "6000"}, // so that a silent member leaves, at the end of its session
 			}
-			joined, err := cfg.openKafka(4)
+			joined, err := cfg.joinConsumerGroup(4)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -316,7 +318,7 @@ func (x *testMember) read(partition int32, n, maxRecords, size int) (offsets []i
 	x.t.Helper()
 	x.until("records", func() bool {
 		taken := 0
-		err := x.feeds[partition].Take(&rdkafka.Records{}, maxRecords, size, func(r *group.Record) {
+		err := x.feeds[partition].TakeFetchedRecords(&rdkafka.Records{}, maxRecords, size, func(r *group.Record) {
 			if want := fmt.Sprintf(`{"id":%d}`, r.Offset); string(r.Value) != want || !r.Appended && x.topic != "products" {
 				x.t.Fatalf("got the value %s, want %s, of LogAppendTime", r.Value, want)
 			}
@@ -482,7 +484,7 @@ func outOfRange(t *testing.T, x *testMember, offset int64) {
 	x.assign(places)
 	x.until("an error", func() bool {
 		n := 0
-		err := x.feeds[0].Take(&rdkafka.Records{}, 100, 1<<20, func(*group.Record) { n++ })
+		err := x.feeds[0].TakeFetchedRecords(&rdkafka.Records{}, 100, 1<<20, func(*group.Record) { n++ })
 		if n > 0 || err != nil && !rdkafka.IsOutOfRange(err) && !rdkafka.IsTransient(err) {
 			t.Fatalf("got %d records, error %v, want that the offset is out of range", n, err)
 		}

@@ -118,7 +118,7 @@ func (w *crashRuns) runOnce(t *testing.T) error {
 // after the committed offsets.
 func (w *crashRuns) uncommitted() (n int) {
 	for _, p := range w.audit().promises {
-		at := w.Group(GroupOf("kafkasync", crashDelay)).Committed("products", p.partition)
+		at := w.Group(ConsumerGroupName("kafkasync", crashDelay)).Committed("products", p.partition)
 		if p.Delay == crashDelay && len(p.delayMessages) > 0 && p.r.Offset >= at {
 			n++
 		}
@@ -134,7 +134,7 @@ func (w *crashRuns) finished() bool {
 		return false
 	}
 	for p, end := range w.pair("products", crashDelay).Ends {
-		if at := w.Group(GroupOf("kafkasync", crashDelay)).Committed("products", int32(p)); at != end {
+		if at := w.Group(ConsumerGroupName("kafkasync", crashDelay)).Committed("products", int32(p)); at != end {
 			return false
 		}
 	}
@@ -149,7 +149,7 @@ func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit
 		w := &crashRuns{simulation: sw, crash: &crash{mode: m, at: point, nth: nth}, written: make(chan struct{})}
 		w.Session, w.latency = 600*time.Millisecond, 90*time.Millisecond
 		w.topic("products", 2, crashDelay)
-		w.Group(GroupOf("kafkasync", crashDelay))
+		w.Group(ConsumerGroupName("kafkasync", crashDelay))
 		var other *running
 		if accompanied {
 			other = w.node(nil).run(crashDelay)

@@ -59,7 +59,7 @@ type Config struct {
 	Clock  *Clock
 	Logger *slog.Logger
 
-	open func(partitions int) (membership, error) // openKafka, except in tests
+	open func(partitions int) (membership, error) // joinConsumerGroup, except in tests
 }
 
 // Delayer resends the messages that have one particular delay.
@@ -84,7 +84,7 @@ func New(cfg Config) (*Delayer, error) {
 		return nil, errors.New("delayer: Config.Brokers is required")
 	}
 	if cfg.open == nil {
-		cfg.open = cfg.openKafka
+		cfg.open = cfg.joinConsumerGroup
 	}
 	log := cfg.Logger.With("delay", cfg.Delay.String())
 	return &Delayer{
@@ -92,8 +92,8 @@ func New(cfg Config) (*Delayer, error) {
 	}, nil
 }
 
-// GroupOf returns the name of the consumer group for a delay.
-func GroupOf(name string, delay time.Duration) string {
+// ConsumerGroupName returns the name of the consumer group for a delay.
+func ConsumerGroupName(name string, delay time.Duration) string {
 	return fmt.Sprintf("%s-delayer-%d", name, delay.Milliseconds())
 }
 

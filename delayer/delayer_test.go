@@ -76,7 +76,7 @@ func TestClockSkew_AtMostOneMessageIsResentEarly(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *simulation) {
-				w.SetClock(tt.broker)
+				w.SetClockSkew(tt.broker)
 				w.topic("products", 2, delay)
 				w.send("products", 1, 50, delay)
 				r := w.node(ahead(tt.node)).run(delay)
@@ -196,12 +196,12 @@ func TestClockSkew_WallClockJumpHasNoEffect(t *testing.T) {
 func TestClockSkew_FollowsBrokerClockSetBack(t *testing.T) {
 	const delay = 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {
-		w.SetClock(10 * time.Minute)
+		w.SetClockSkew(10 * time.Minute)
 		w.topic("products", 1, delay)
 		r := w.node(nil).run(delay)
 		w.send("products", 1, 1, delay)
 		w.sleep(2 * delay)
-		w.SetClock(0)
+		w.SetClockSkew(0)
 		w.send("products", 2, 20, delay)
 		w.sleep(time.Minute)
 		w.send("products", 21, 40, delay)

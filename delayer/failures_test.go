@@ -265,8 +265,8 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 		line   string // a part of the expected log line
 		odd    bool   // there are delay messages whose messages were deleted
 	}{
-		{"records are deleted while nobody is there", true, func(w *simulation) { w.Purge("products", 0, 20) }, 20, "records were deleted", false},
-		{"records are deleted that are held", false, func(w *simulation) { w.Purge("products", 0, 20) }, 0, "", true},
+		{"records are deleted while nobody is there", true, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 20, "records were deleted", false},
+		{"records are deleted that are held", false, func(w *simulation) { w.DeleteRecordsBefore("products", 0, 20) }, 0, "", true},
 		{"a topic is created again while nobody is there", true, func(w *simulation) {
 			w.Drop("products")
 			w.Create("products", 1, false)
@@ -423,7 +423,7 @@ func TestRun_ResendsBufferedMessagesEvenIfKafkaHasDeletedThem(t *testing.T) {
 		w.send("products", 1001, 20_000, delay) // the member holds the next thousand, which are due later
 		w.sleep(time.Second)
 		held := n.seats[0].Feeds[rdkafka.KeyOf("products", 0)].Offset
-		w.Purge("products", 0, 19_990)
+		w.DeleteRecordsBefore("products", 0, 19_990)
 		w.sleep(2 * delay)
 		r.stop()
 		kept := map[string]bool{}
@@ -484,7 +484,7 @@ func TestRun_SkipsRecordsWrittenWhileTopicDelayWasDisabled(t *testing.T) {
 				}
 				w.sleep(delay)
 				w.send("products", 11, 20, 0)
-				w.Purge("products", 0, 25) // the first 10 messages, their delay messages, and 5 of those that have none
+				w.DeleteRecordsBefore("products", 0, 25) // the first 10 messages, their delay messages, and 5 of those that have none
 				w.use("products", delay)
 				if len(topics) == 1 {
 					r = n.run(delay)

@@ -16,7 +16,7 @@ func (c Config) explainKafkaError(err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
-		fault.What = "Kafka does not allow kafkasync to use the consumer group " + GroupOf(c.Name, c.Delay)
+		fault.What = "Kafka does not allow kafkasync to use the consumer group " + ConsumerGroupName(c.Name, c.Delay)
 		fault.Fix = rdkafka.GrantACLCommand(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to read at least one of the topics that have a delay of " + c.Delay.String()
@@ -50,6 +50,6 @@ func (c Config) leaderlessFault(partitions []group.Partition) error {
 		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka has no leader for %d partition(s), including partition %d of topic %s", count, first.Number, first.Topic),
 		Risk: "the delay messages of these partitions are late; other partitions are not affected",
 		Fix: "start the brokers that host " +
-			"these partitions: " + rdkafka.ToolCommand("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
+			"these partitions: " + rdkafka.CLICommandPrefix("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
 	}
 }

@@ -12,7 +12,7 @@ import (
 func Fetched(cfg *Config, tell func(statistics string)) {
 	made := *cfg
 	cfg.open = func(partitions int) (membership, error) {
-		joined, err := made.openKafka(partitions)
+		joined, err := made.joinConsumerGroup(partitions)
 		if err != nil {
 			return nil, err
 		}

@@ -20,13 +20,13 @@ const (
 	fetchedBytes   = 8 << 20
 )
 
-// openKafka joins the consumer group, with buffers sized for about this many partitions.
-func (c Config) openKafka(partitions int) (membership, error) {
+// joinConsumerGroup joins the consumer group, with buffers sized for about this many partitions.
+func (c Config) joinConsumerGroup(partitions int) (membership, error) {
 	admin, err := rdkafka.NewAdmin("kafkasync-delayer", c.Brokers, c.Properties, c.Token)
 	if err != nil {
 		return nil, c.badSettingsFault(err)
 	}
-	member, err := group.Join(admin, c.Brokers, GroupOf(c.Name, c.Delay), partitions, c.consumerSettings(partitions), c.Logger)
+	member, err := group.Join(admin, c.Brokers, ConsumerGroupName(c.Name, c.Delay), partitions, c.consumerSettings(partitions), c.Logger)
 	if err != nil {
 		return nil, c.badSettingsFault(err)
 	}

@@ -164,7 +164,7 @@ func (s *kafkaFixture) write(ctx context.Context, made func() []kafkasync.Messag
 	return s.sink.Publish(ctx, made())
 }
 
-func (s *kafkaFixture) group() string { return delayer.GroupOf(s.topic, s.delay) }
+func (s *kafkaFixture) group() string { return delayer.ConsumerGroupName(s.topic, s.delay) }
 
 // ask sends a request to the brokers, with a time limit.
 func ask[T any](t testing.TB, question func(context.Context) (T, error)) T {
@@ -421,7 +421,7 @@ func (s *kafkaFixture) settings(name string, pairs ...kafkasync.Pair) delayer.Co
 		Pairs:      func() ([]kafkasync.Pair, <-chan struct{}) { return pairs, nil },
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return kafka.Open(ctx, kafka.Config{Brokers: []string{s.brokers}}, kafka.Options{
-				Appended: clock.Appended, InFlight: kafka.DefaultInFlight / 2,
+				Appended: clock.ObserveBrokerTime, InFlight: kafka.DefaultInFlight / 2,
 			})
 		},
 	}

@@ -88,7 +88,7 @@ func TestLeaderless_OffsetIsValidatedAfterElection(t *testing.T) {
 		w.RemoveLeader("products", 0)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Minute)
-		w.Purge("products", 0, 20)
+		w.DeleteRecordsBefore("products", 0, 20)
 		w.RestoreLeader("products", 0)
 		w.sleep(delay)
 		r.stop()

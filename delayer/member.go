@@ -154,7 +154,7 @@ func (m *groupMember) readRecords(ctx context.Context) (int, error) {
 			ended = append(ended, p.position)
 		}
 	}
-	return sum, m.Restart(ctx, ended)
+	return sum, m.RestartPartitions(ctx, ended)
 }
 
 // sendDueMessages collects the messages whose delay has passed, and hands them to the publisher
@@ -204,7 +204,7 @@ func (m *groupMember) handleOffsetPoll(ctx context.Context, s offsetPoll) error 
 		return s.ended
 	}
 	m.status.SetError(nil) // Kafka is reachable
-	m.showFetchErrors()
+	m.updateFetchErrorStatus()
 	if err := m.checkForStalledPartitions(s); err != nil {
 		return err
 	}
@@ -232,7 +232,7 @@ func (m *groupMember) handleOffsetPoll(ctx context.Context, s offsetPoll) error 
 			p.end = f.End
 		}
 	}
-	return m.Restart(ctx, others)
+	return m.RestartPartitions(ctx, others)
 }
 
 // handleBatchAck handles the acknowledgement of the batch in flight.

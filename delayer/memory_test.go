@@ -228,7 +228,7 @@ func (s *memSink) Publish(ctx context.Context, msgs []kafkasync.Message) (err er
 		return err
 	}
 	if !appended.IsZero() {
-		s.clock.Appended(appended)
+		s.clock.ObserveBrokerTime(appended)
 	}
 	return nil
 }

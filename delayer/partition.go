@@ -54,7 +54,7 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 		c.reset(p.afterTruncate)
 		n := 0
 		var unreadable error
-		err = p.feed.Take(&c.records, m.maxRecords, m.maxChunkBytes, func(r *group.Record) {
+		err = p.feed.TakeFetchedRecords(&c.records, m.maxRecords, m.maxChunkBytes, func(r *group.Record) {
 			n++
 			if problem := m.decoder.decodeIntoChunk(c, p.position.Topic, p.position.Partition, r); problem != nil {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
@@ -74,7 +74,7 @@ func (p *partition) bufferFetchedRecords(m *groupMember) (int, error) {
 				p.newest = c.newest
 			}
 		}
-		if end, reached := c.records.End(); reached {
+		if end, reached := c.records.PartitionEndOffset(); reached {
 			p.taken = max(p.taken, end)
 		}
 		if len(c.held) > 0 {
@@ -151,7 +151,7 @@ func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) 
 	if ok {
 		return due.at, 0
 	}
-	return due.at, max(1, min(h.written+delay-now.nowToCompareWithRecord(h.appended), c.readAt+delay-now.node))
+	return due.at, max(1, min(h.written+delay-now.nowForTimestampType(h.appended), c.readAt+delay-now.node))
 }
 
 // offsetToCommit returns the offset to commit, with its metadata. topicHasDelay is false if the
@@ -189,7 +189,7 @@ func (c *messageChunk) reset(afterTruncate bool) {
 	c.newest, c.afterTruncate = 0, afterTruncate
 }
 
-// due is a message's due time in Unix milliseconds, on the clock that nowToCompareWithRecord
+// due is a message's due time in Unix milliseconds, on the clock that nowForTimestampType
 // selects.
 type due struct {
 	at       int64
@@ -214,7 +214,7 @@ const never = 1 << 60
 // record was certainly written before this node read it, so the message is also due once the delay
 // has passed since readAt.
 func (h *waitingMessage) dueTime(readAt, delay int64, now clockReading) (due, bool) {
-	clock := now.nowToCompareWithRecord(h.appended)
+	clock := now.nowForTimestampType(h.appended)
 	at := h.written + delay
 	if clock >= at {
 		return due{at, h.appended}, true

@@ -156,7 +156,7 @@ func (n *node) open(delay time.Duration, partitions int) (membership, error) {
 	if err := n.pass("Open"); err != nil {
 		return nil, err
 	}
-	x := n.w.Group(GroupOf("kafkasync", delay)).Join(partitions, n.pass)
+	x := n.w.Group(ConsumerGroupName("kafkasync", delay)).Join(partitions, n.pass)
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	n.sized = append(n.sized, partitions)

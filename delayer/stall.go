@@ -85,13 +85,13 @@ func (m *groupMember) recordFetchError(ctx context.Context, p *partition, err er
 	m.status.setFetchError(err)
 }
 
-// showFetchErrors clears the fetch errors that are resolved, and shows a remaining one in the
-// status. An error counts as resolved if it has not recurred for pollInterval, and a fetch response
-// has carried the partition's end offset.
+// updateFetchErrorStatus clears the fetch errors that are resolved, and shows a remaining one in
+// the status. An error counts as resolved if it has not recurred for pollInterval, and a fetch
+// response has carried the partition's end offset.
 //
 // librdkafka repeats most errors twice a second. The second condition is for authorization errors,
 // which it reports only once: while they last, fetch responses carry no end offset.
-func (m *groupMember) showFetchErrors() {
+func (m *groupMember) updateFetchErrorStatus() {
 	var last error
 	for _, p := range m.order {
 		if p.fetchErr != nil && time.Since(p.fetchErrAt) > pollInterval && m.group.FetchedEndOffset(p.position.Topic, p.position.Partition) >= 0 {

@@ -151,12 +151,12 @@ func endOffsetWhenDelayWasConfigured(p *group.Partition, pair *kafkasync.Pair) i
 }
 
 // setOffsetFromTime sets the start offset of a partition that is to be read from the time s.since.
-// at is the offset of the first record at or after that time.
-func (s *startPoint) setOffsetFromTime(at int64) {
+// offsetAtTime is the offset of the first record at or after that time.
+func (s *startPoint) setOffsetFromTime(offsetAtTime int64) {
 	switch {
 	case s.cause == logTruncated:
-		s.offset = max(at, s.offset)
-	case at <= s.offset: // no record predates since, so the pair is new: see expiredAge
+		s.offset = max(offsetAtTime, s.offset)
+	case offsetAtTime <= s.offset: // no record predates since, so the pair is new: see expiredAge
 		s.cause = resumed
 	}
 }

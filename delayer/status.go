@@ -76,9 +76,9 @@ func (s *Status) SetError(err error) {
 	s.err = rdkafka.MoreInformativeError(s.err, err)
 }
 
-// Stalled sets the error that blocks publishing; nil clears it. Snapshot prefers it to other
+// SetStallError sets the error that blocks publishing; nil clears it. Snapshot prefers it to other
 // errors.
-func (s *Status) Stalled(err error) {
+func (s *Status) SetStallError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stallErr = err
@@ -111,7 +111,7 @@ func (s *Status) countAcked(b *batch, now clockReading) {
 			c = s.countsFor(b.messages[i].Topic)
 		}
 		c.Resent++
-		c.Late.Observe(float64(max(0, now.nowToCompareWithRecord(b.due[i].appended)-b.due[i].at))/1000, 1)
+		c.Late.Observe(float64(max(0, now.nowForTimestampType(b.due[i].appended)-b.due[i].at))/1000, 1)
 	}
 	for topic, n := range b.collapsed {
 		s.countsFor(topic).Collapsed += n

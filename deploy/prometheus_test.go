@@ -16,7 +16,7 @@ func TestAlerts_PassPromtoolTests(t *testing.T) {
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentPrometheus); err != nil {
 		t.Fatal(err)
 	}
-	promtool, err := devstack.PrometheusProgram("promtool")
+	promtool, err := devstack.PrometheusProgramPath("promtool")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -61,7 +61,7 @@ func (a *chaosCluster) writeConfigVersion(id string, version int) {
 func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	t.Helper()
 	for range nodeIDs {
-		fronts = append(fronts, devtest.Address(t))
+		fronts = append(fronts, devtest.FreeAddress(t))
 	}
 	var err error
 	a.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{
@@ -81,12 +81,12 @@ func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 func (a *chaosCluster) connect(t testing.TB, id, kafka string) {
 	t.Helper()
 	this := func(*net.TCPConn) string { return id }
-	server := devtest.Address(t)
+	server := devtest.FreeAddress(t)
 	a.network.proxy(t, tcpProxy{address: server, server: a.db.addr(), to: toDatabase, from: this})
 	a.network.proxy(t, tcpProxy{address: kafka, server: a.kafka.Behind(kafka), to: toKafka, from: this})
 	a.sites[id].env = append(a.sites[id].env, "DATABASE="+server, "KAFKA="+kafka)
 
-	listens, reached := a.raft[id], devtest.Address(t)
+	listens, reached := a.raft[id], devtest.FreeAddress(t)
 	a.network.proxy(t, tcpProxy{address: reached, server: listens, to: id, from: func(c *net.TCPConn) string { return a.dialingNode(t, c) }})
 	a.text = strings.Replace(a.text, fmt.Sprintf("raft: %q", listens), fmt.Sprintf("raft: %q, raft_listen: %q", reached, listens), 1)
 	a.raft[id] = reached

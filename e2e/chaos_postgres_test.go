@@ -22,7 +22,7 @@ type postgresDatabase struct {
 
 func startPostgresDatabase(t testing.TB, rows int) *postgresDatabase {
 	t.Helper()
-	version := devtest.Version()
+	version := devtest.DefaultPostgresVersion()
 	devtest.InstallComponents(t, devstack.ComponentPostgres, devstack.PostgresComponent(version))
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Version:  version,

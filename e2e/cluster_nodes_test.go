@@ -35,9 +35,9 @@ func newTestCluster(t testing.TB, f flavour, kafka, pipelines string) *testClust
 	dir := t.TempDir()
 	var list []string
 	for _, id := range nodeIDs {
-		s := &site{binary: binary(t, f), dir: filepath.Join(dir, id), http: devtest.Address(t), env: []string{"KAFKASYNC_NODE=" + id}}
+		s := &site{binary: binary(t, f), dir: filepath.Join(dir, id), http: devtest.FreeAddress(t), env: []string{"KAFKASYNC_NODE=" + id}}
 		s.file = filepath.Join(dir, "kafkasync-"+id+".yaml")
-		c.sites[id], c.raft[id] = s, devtest.Address(t)
+		c.sites[id], c.raft[id] = s, devtest.FreeAddress(t)
 		if err := os.MkdirAll(s.dir, 0o700); err != nil {
 			t.Fatal(err)
 		}

@@ -131,7 +131,7 @@ func TestEmbeddedBroker_LargeIndexIsRecheckedWithoutWritesAfterNodeIsKilled(t *t
 	rows := envInt(t, "E2E_REPAIR_ROWS", 50_000)
 	devtest.InstallComponents(t, devstack.ComponentOpenSearch)
 	// as in the benchmarks
-	engine, err := devstack.StartOpenSearchWith(t.Context(), "-Xms1g -Xmx1g")
+	engine, err := devstack.StartOpenSearchWithJVMOptions(t.Context(), "-Xms1g -Xmx1g")
 	if err != nil {
 		t.Fatal(err)
 	}

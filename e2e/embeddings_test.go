@@ -39,7 +39,7 @@ func startProvider(t *testing.T) (*devembed.Provider, string) {
 func takeVectors(docs map[string]map[string]any, model string) (problem string) {
 	for id, doc := range docs {
 		got, _ := doc["embedding"].([]any)
-		want := devembed.Vector(model, fmt.Sprint(doc["text"]), embedDimensions)
+		want := devembed.FakeEmbedding(model, fmt.Sprint(doc["text"]), embedDimensions)
 		if !slices.EqualFunc(got, want, func(a any, b float32) bool { return float32(a.(float64)) == b }) {
 			problem = fmt.Sprintf("document %s: got the vector %v, want that of %q from the model %s", id, got, doc["text"], model)
 		}
@@ -198,7 +198,7 @@ func TestEmbeddings_EachTextIsSentToProviderOnce(t *testing.T) {
 }
 
 func (e *embedFixture) checkProviderOutage() {
-	e.provider.Fail(devembed.Broken)
+	e.provider.SetFault(devembed.Broken)
 	execute(e.t, e.database, "UPDATE products SET name = 'new ' || name, price = 5 WHERE id <= 50", "DELETE FROM products WHERE id > 590")
 	e.runForAllStores("store wait", "Not included: the pending vectors of 50 documents")
 	for name := range e.targets {
@@ -211,7 +211,7 @@ func (e *embedFixture) checkProviderOutage() {
 
 	// Only the targets know what is pending.
 	e.node.kill(e.t)
-	e.provider.Fail(devembed.None)
+	e.provider.SetFault(devembed.None)
 	e.restart()
 	e.wantTextsEmbedded("an outage", 50)
 
@@ -223,7 +223,7 @@ func (e *embedFixture) checkProviderOutage() {
 
 // checkModelChange changes the model during an outage, which keeps the new index incomplete.
 func (e *embedFixture) checkModelChange() {
-	e.provider.Fail(devembed.Broken)
+	e.provider.SetFault(devembed.Broken)
 	e.edit("model: small", "model: large")
 	e.run("reload", 0)
 	e.awaitAll("a refusal in place, and a loaded index", func(s *api.Store) bool {
@@ -232,7 +232,7 @@ func (e *embedFixture) checkModelChange() {
 	if problem := e.compare("search", "small"); problem != "" {
 		e.t.Errorf("before the new index is complete: %s", problem)
 	}
-	e.provider.Fail(devembed.None)
+	e.provider.SetFault(devembed.None)
 	e.run("store wait search", 0)
 	for name := range e.targets {
 		model := map[bool]string{true: "large", false: "small"}[name == "search"]
@@ -266,7 +266,7 @@ func TestEmbeddings_EachVectorMatchesItsDocumentTextDespiteFaults(t *testing.T) 
 	for n, i := range w.r.Perm(len(faults)) {
 		outage := outages[n%len(outages)]
 		w.runFault(storeFault{faults[i].name + " and " + string(outage), func() func() {
-			provider.Fail(outage)
+			provider.SetFault(outage)
 			provider.ReadAndResetRequestCounts()
 			eventually(t, time.Minute, func() string {
 				w.change(50)
@@ -277,7 +277,7 @@ func TestEmbeddings_EachVectorMatchesItsDocumentTextDespiteFaults(t *testing.T) 
 			})
 			end := faults[i].begin()
 			return func() {
-				provider.Fail(devembed.None)
+				provider.SetFault(devembed.None)
 				end()
 			}
 		}}, envInt(t, "E2E_STORES", 2700)/len(faults))

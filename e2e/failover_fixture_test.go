@@ -45,7 +45,7 @@ func onEachDatabase(t *testing.T, version string, test func(t *testing.T, flavou
 
 // virtualAddress returns an address that forwards to whichever server primary returns.
 func virtualAddress(t *testing.T, primary func() string) string {
-	address := devtest.Address(t)
+	address := devtest.FreeAddress(t)
 	newFaultyNetwork(t).proxy(t, tcpProxy{address: address, moved: primary, to: toDatabase, from: func(*net.TCPConn) string { return "" }})
 	return address
 }
@@ -85,7 +85,7 @@ func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
 				if version >= "17" {
 					// Otherwise the published WAL could be ahead of the new primary's.
 					execute(t, old.URL("shop"), fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", standby.StandbySlot()), "SELECT pg_reload_conf()")
-					must(t, standby.WaitSlot(t.Context(), "kafkasync_shop", "0/0"))
+					must(t, standby.WaitSlotSynced(t.Context(), "kafkasync_shop", "0/0"))
 				}
 				must(t, standby.WaitReplayed(t.Context(), query[string](t, old.URL("shop"), "SELECT pg_current_wal_flush_lsn()::text")))
 			},

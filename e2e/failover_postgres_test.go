@@ -83,7 +83,7 @@ func TestPostgresFailover_FollowsPromotedStandby(t *testing.T) {
 	if err := w.standby.Restart(t.Context(), devstack.Fast); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.standby.WaitSlot(t.Context(), "kafkasync_followed", "0/0"); err != nil {
+	if err := w.standby.WaitSlotSynced(t.Context(), "kafkasync_followed", "0/0"); err != nil {
 		t.Fatal(err)
 	}
 	samples := watch(t, l.url, "kafkasync_followed", s)

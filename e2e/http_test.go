@@ -134,7 +134,7 @@ func (s *site) checkSecondProcessFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	elsewhere := strings.Replace(string(text), s.http, devtest.Address(t), 1)
+	elsewhere := strings.Replace(string(text), s.http, devtest.FreeAddress(t), 1)
 	for _, second := range []struct{ name, file, want string }{
 		{"the same file", string(text), "the HTTP address " + s.http + " is in use by another process"},
 		{"another address, the same data_dir", elsewhere, "another process is using the data directory"},

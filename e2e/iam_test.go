@@ -53,7 +53,7 @@ func TestIAM_AuthenticatesEveryConnection(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(cluster.Close)
-			devaws.RequireTokens(cluster, account.VerifyKafkaToken)
+			devaws.RequireOAuthBearerTokens(cluster, account.VerifyKafkaToken)
 			pipeline, prefix := fmt.Sprint("iam", sites.Add(1)), devtest.Topic(t)+":"
 			s := newSite(t, plain, "", "")
 			s.env = account.Env()

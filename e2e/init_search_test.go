@@ -23,7 +23,7 @@ func TestInit_WritesIndexMappingAndCheckFlagsTimeZoneDependentQuery(t *testing.T
 		t.Fatal(err)
 	}
 	said := s.mustRun(t, "init", "--store", "opensearch="+devtest.OpenSearch(t).URL(), "--table", "logs", "--query", "logs.sql",
-		"--database", url, "--brokers", devtest.Kafka(t).Brokers(), "--listen", devtest.Address(t))
+		"--database", url, "--brokers", devtest.Kafka(t).Brokers(), "--listen", devtest.FreeAddress(t))
 	read := func(name string) string {
 		text, err := os.ReadFile(filepath.Join(s.dir, name))
 		if err != nil {

@@ -59,7 +59,7 @@ func TestInit_ConfiguresStoreOverThreeTables(t *testing.T) {
 		"FROM products p LEFT JOIN categories c ON c.id = p.category_id;\n"
 	initialize := []string{
 		"init", "--store", "http=" + receiver.URL, "--table", "products", "--query", "products.sql",
-		"--database", url, "--brokers", devtest.Kafka(t).Brokers(), "--listen", devtest.Address(t),
+		"--database", url, "--brokers", devtest.Kafka(t).Brokers(), "--listen", devtest.FreeAddress(t),
 	}
 	check := []string{"check"}
 
@@ -125,7 +125,7 @@ const teapot = "INSERT INTO categories VALUES (1, 'kitchen'); INSERT INTO produc
 // newInitSite returns a directory that holds only storeQuery, in products.sql.
 func newInitSite(t *testing.T, program string) *site {
 	t.Helper()
-	s := &site{binary: program, dir: t.TempDir(), http: devtest.Address(t)}
+	s := &site{binary: program, dir: t.TempDir(), http: devtest.FreeAddress(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
 	if err := os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(storeQuery), 0o600); err != nil {
 		t.Fatal(err)

@@ -131,7 +131,7 @@ func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	}
 
 	execute(t, url, "CREATE TABLE lamps_of_the_package (id int PRIMARY KEY)")
-	s := &site{binary: program, dir: root.dir, file: root.file("etc/kafkasync/kafkasync.yaml"), http: devtest.Address(t)}
+	s := &site{binary: program, dir: root.dir, file: root.file("etc/kafkasync/kafkasync.yaml"), http: devtest.FreeAddress(t)}
 	if _, errs, code := s.command(t, "run"); code != 1 || !strings.Contains(errs, "kafkasync init") {
 		t.Errorf("run without a file: got exit status %d and %q, want 1 and kafkasync init", code, errs)
 	}
@@ -219,7 +219,7 @@ func TestInit_WritesMySQLConfigThatCheckAccepts(t *testing.T) {
 			s.file = filepath.Join(s.dir, "kafkasync.yaml")
 			// A URL as applications write it: with password and database, and mysql:// even for
 			// MariaDB.
-			said := s.mustRun(t, "init", "--database", fmt.Sprintf("mysql://%s:pass%%2Fword@%s/%s", user, server.Addr(), name), "--brokers", brokers, "--listen", devtest.Address(t))
+			said := s.mustRun(t, "init", "--database", fmt.Sprintf("mysql://%s:pass%%2Fword@%s/%s", user, server.Addr(), name), "--brokers", brokers, "--listen", devtest.FreeAddress(t))
 			text, err := os.ReadFile(s.file)
 			if err != nil {
 				t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 // A network that lost or duplicated bytes would inject faults that TCP never shows.
 func TestFaultyNetwork_DeliversHeldBytesOnceAndInOrder(t *testing.T) {
 	l := newFaultyNetwork(t)
-	server, address, unharmed := listen(t, "127.0.0.1:0"), devtest.Address(t), devtest.Address(t)
+	server, address, unharmed := listen(t, "127.0.0.1:0"), devtest.FreeAddress(t), devtest.FreeAddress(t)
 	l.proxy(t, tcpProxy{address: address, server: server.Addr().String(), to: "b", from: func(*net.TCPConn) string { return "a" }})
 	l.proxy(t, tcpProxy{address: unharmed, server: server.Addr().String(), to: toKafka, from: func(*net.TCPConn) string { return "a" }})
 	client, served := connection(t, address, server)
@@ -63,7 +63,7 @@ func TestFaultyNetwork_DeliversHeldBytesOnceAndInOrder(t *testing.T) {
 // A proxy's client must see the server's refusal, half-close and reset as they are.
 func TestTCPProxy_PropagatesCloseResetAndRefusal(t *testing.T) {
 	l := newFaultyNetwork(t)
-	behind, address := devtest.Address(t), devtest.Address(t)
+	behind, address := devtest.FreeAddress(t), devtest.FreeAddress(t)
 	l.proxy(t, tcpProxy{address: address, server: behind, to: "b", from: func(*net.TCPConn) string { return "a" }})
 	refused := func() string {
 		conn, err := dial(t, address)

@@ -39,7 +39,7 @@ type site struct {
 // of those sections.
 func newSite(t testing.TB, f flavour, kafka, pipelines string) *site {
 	t.Helper()
-	s := &site{binary: binary(t, f), dir: t.TempDir(), http: devtest.Address(t)}
+	s := &site{binary: binary(t, f), dir: t.TempDir(), http: devtest.FreeAddress(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
 	// Unique, because the tests share a Kafka and the name prefixes the consumer groups.
 	s.name = fmt.Sprintf("e2e-%d-%d", os.Getpid(), sites.Add(1))

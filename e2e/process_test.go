@@ -64,7 +64,7 @@ func (p process) signal(t testing.TB, sig syscall.Signal) {
 // kill ends the process with SIGKILL, if it still runs, and waits.
 func (p process) kill(t testing.TB) {
 	t.Helper()
-	if err := p.End(syscall.SIGKILL); err != nil {
+	if err := p.SignalAndWait(syscall.SIGKILL); err != nil {
 		t.Error(err)
 	}
 }
@@ -83,7 +83,7 @@ func (p process) exit(t testing.TB) int {
 // stacks sends SIGQUIT to a hung process and returns its goroutine dump.
 func (p process) stacks(t testing.TB) string {
 	t.Helper()
-	if err := p.End(syscall.SIGQUIT); err != nil {
+	if err := p.SignalAndWait(syscall.SIGQUIT); err != nil {
 		t.Log(err)
 	}
 	return p.Tail(1000)

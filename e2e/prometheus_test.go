@@ -68,7 +68,7 @@ func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 func startPrometheus(t *testing.T, target string) string {
 	t.Helper()
 	devtest.InstallComponents(t, devstack.ComponentPrometheus)
-	program, err := devstack.PrometheusProgram("prometheus")
+	program, err := devstack.PrometheusProgramPath("prometheus")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -56,7 +56,7 @@ func TestReload_AppliesChangesOfStores(t *testing.T) {
 	execute(t, url, "INSERT INTO products VALUES (2, 'cup')")
 	has("2:map[id:2]")
 
-	s.write(t, withStore("SELECT id, name FROM products")+"registry: {url: 'http://"+devtest.Address(t)+"'}\n")
+	s.write(t, withStore("SELECT id, name FROM products")+"registry: {url: 'http://"+devtest.FreeAddress(t)+"'}\n")
 	says("the stores: section", "has changes in registry")
 	if _, errs, code := s.command(t, "store", "retry", "app"); code != 0 || !strings.Contains(errs, "the stores: section") {
 		t.Errorf("store retry: got exit status %d and %q, want a warning", code, errs)

@@ -117,7 +117,9 @@ func (s *tableFixture) awaitEqual(after string) {
 func (s *tableFixture) awaitError(parts ...string) {
 	s.t.Helper()
 	s.awaitStores(s.t, fmt.Sprint(parts), func(all []api.Store) bool {
-		return slices.ContainsFunc(all, func(one api.Store) bool { return contains("", fmt.Sprint(health.ProblemsOf(&one)), parts...) == "" })
+		return slices.ContainsFunc(all, func(one api.Store) bool {
+			return contains("", fmt.Sprint(health.ProblemsOfStore(&one)), parts...) == ""
+		})
 	})
 }
 
@@ -125,7 +127,7 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	t.Parallel()
 	server := devtest.Postgres(t)
 	s := &tableFixture{t: t, database: devtest.DatabaseOn(t, server), query: shopQuery}
-	s.site = &site{binary: binary(t, raced), dir: t.TempDir(), http: devtest.Address(t)}
+	s.site = &site{binary: binary(t, raced), dir: t.TempDir(), http: devtest.FreeAddress(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
 	execute(t, s.database, shopSchema)
 	must(t, os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(shopQuery), 0o600))

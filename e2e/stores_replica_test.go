@@ -28,7 +28,7 @@ type replicaFixture struct {
 // TestReadReplica_IsUsedOnlyIfCaughtUpAndNotDivergedFromPrimary.
 func TestReadReplica_IsUsedToVerifyCacheButItsStaleRowsAreNeverWritten(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, devtest.Version(), func(t *testing.T, flavour string, db *failoverDB) {
+	onEachDatabase(t, devtest.DefaultPostgresVersion(), func(t *testing.T, flavour string, db *failoverDB) {
 		db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +
 			thousandRows(func(int) string { return "repeat('x', 2000)" }))
 		s := &replicaFixture{storeSite: newStoreSiteOn(t, "embedded", db.sourceDB, productsRule), db: db, flavour: flavour, replica: db.standby()}

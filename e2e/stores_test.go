@@ -97,7 +97,7 @@ func (s *searchFixture) run(query string) {
 func (s *searchFixture) awaitStatusText(parts ...string) {
 	s.t.Helper()
 	s.awaitStores(s.t, fmt.Sprint(parts), func(stores []api.Store) bool {
-		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, health.ProblemsOf(&stores[0]), health.ProgressLinesOfStore(&stores[0])), parts...) == ""
+		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, health.ProblemsOfStore(&stores[0]), health.ProgressLinesOfStore(&stores[0])), parts...) == ""
 	})
 }
 

@@ -137,7 +137,7 @@ func packages(t *testing.T) (python, modules string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	installed, err := devstack.NodePackages(t.Context(), t.Output(), "example-node", content(t, "node/package.json"), content(t, "node/package-lock.json"))
+	installed, err := devstack.InstallNodePackages(t.Context(), t.Output(), "example-node", content(t, "node/package.json"), content(t, "node/package-lock.json"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 // railsReader is a store.Reader for the table in which the Rails application keeps its documents.
 type railsReader struct{ db *pgxpool.Pool }
 
-func (r railsReader) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
+func (r railsReader) DocumentHashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	rows, _ := r.db.Query(ctx, "SELECT id, document::text FROM product_documents WHERE document IS NOT NULL AND id = ANY($1)", ids)
 	hashes := map[string]uint64{}
 	var id, body string
@@ -89,7 +89,7 @@ func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 	t.Run("it forgets old deletes", func(t *testing.T) {
 		target := open(t, "secret")
 		w.exec(t, "INSERT INTO product_documents VALUES ('old', NULL, 2, now() - interval '1 day'), ('recent', NULL, 2, now())")
-		err := target.Writer.DeleteOlder(t.Context(), "fill", 4)
+		err := target.Writer.DeleteBelowVersion(t.Context(), "fill", 4)
 		var left string
 		if err == nil {
 			err = w.primary.QueryRow(t.Context(), "SELECT string_agg(id, ' ') FROM product_documents").Scan(&left)

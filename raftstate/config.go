@@ -160,9 +160,9 @@ func (c Config) withDefaults() Config {
 
 // raftConfig returns the configuration of the Raft library. Pre-vote stays enabled (the default),
 // so a node that cannot win an election does not disrupt the cluster by starting one.
-func (c Config) raftConfig(incarnation string) *raft.Config {
+func (c Config) raftConfig(dataDirID string) *raft.Config {
 	rc := raft.DefaultConfig()
-	rc.LocalID = serverID(c.ID, incarnation)
+	rc.LocalID = serverID(c.ID, dataDirID)
 	timeout := c.ElectionTimeout
 	// A single node elects itself at once, and frequent checks of its leader lease would only cause
 	// idle wakeups.

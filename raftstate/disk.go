@@ -177,7 +177,7 @@ func (d *disk) hasRaftStarted() bool {
 	return d.running
 }
 
-// resumeAfterRaftTermWriteError lets a blocked SetUint64 return. SetUint64 blocks after it has
+// unblockFailedTermWrite lets a blocked SetUint64 return. SetUint64 blocks after it has
 // failed to store the Raft term, so that the node cannot talk to its peers in a term that is not on
 // disk. This method is called once, when the node has been disconnected or Raft has stopped.
-func (d *disk) resumeAfterRaftTermWriteError() { close(d.released) }
+func (d *disk) unblockFailedTermWrite() { close(d.released) }

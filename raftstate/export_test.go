@@ -40,7 +40,7 @@ func (n *Node) ObserveApply(fn func(Applied)) {
 // Incarnations returns the suffrage of each member, by its ID in the Raft configuration.
 func (n *Node) Incarnations() map[string]string {
 	members := map[string]string{}
-	r, err := n.runningRaft()
+	r, err := n.raftIfRunning()
 	if err != nil {
 		return members
 	}
@@ -52,7 +52,7 @@ func (n *Node) Incarnations() map[string]string {
 
 // TakeSnapshot replaces the node's log, except for its newest entries, by a snapshot.
 func (n *Node) TakeSnapshot() error {
-	r, err := n.runningRaft()
+	r, err := n.raftIfRunning()
 	if err != nil {
 		return err
 	}

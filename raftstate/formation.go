@@ -76,7 +76,7 @@ func (f *clusterFormation) checkPeerConflicts(found pollResult, now time.Time, t
 		return nil
 	}
 	if !isMember(known.members, f.self.id) {
-		return notMemberFault(Peer{ID: f.self.id, Address: f.address}, known.id)
+		return foreignClusterFault(Peer{ID: f.self.id, Address: f.address}, known.id)
 	}
 	return checkMajorityLost(known.members, append(nodeInfos(found), f.self))
 }

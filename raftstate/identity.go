@@ -26,12 +26,12 @@ const (
 	awaited = "awaited"
 )
 
-func serverID(id, incarnation string) raft.ServerID {
-	return raft.ServerID(appendDataDirID(id, incarnation))
+func serverID(id, dataDirID string) raft.ServerID {
+	return raft.ServerID(appendDataDirID(id, dataDirID))
 }
 
-func serverAddress(address, incarnation string) raft.ServerAddress {
-	return raft.ServerAddress(appendDataDirID(address, incarnation))
+func serverAddress(address, dataDirID string) raft.ServerAddress {
+	return raft.ServerAddress(appendDataDirID(address, dataDirID))
 }
 
 func appendDataDirID(idOrAddress, dataDirID string) string {
@@ -76,7 +76,7 @@ func (s *storage) claimForNode(id string) error {
 			return fmt.Errorf("checking the data directory for existing state: %w", err)
 		}
 		if existing {
-			return s.damagedFault(errors.New("the directory contains state but no node id"))
+			return s.damagedDataDirFault(errors.New("the directory contains state but no node id"))
 		}
 		if err := s.log.Set([]byte(keyNode), []byte(id)); err != nil {
 			return fmt.Errorf("writing the node id to the data directory: %w", err)

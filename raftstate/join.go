@@ -49,7 +49,7 @@ type discovery struct {
 func newDiscovery(n *Node, s *storage) *discovery {
 	return &discovery{
 		cfg: n.cfg, caller: n.caller, storage: s, addressOverrides: &n.addressOverrides, address: n.address(), process: n.process, seen: map[Peer]nodeInfo{},
-		admitted: n.admitted, staleCallers: n.staleCallers, fatal: n.fatal, setWaiting: n.setWaitReason,
+		admitted: n.admitted, staleCallers: n.staleCallers, fatal: n.fatal, setWaiting: n.setNotParticipatingReason,
 	}
 }
 
@@ -170,7 +170,7 @@ func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 			// The next election needs the current addresses, and those in the Raft configuration
 			// may be stale.
 			if !inspected {
-				s.refreshAddresses(ctx, r)
+				s.refreshMemberAddresses(ctx, r)
 				inspected = true
 			}
 			continue
@@ -188,7 +188,7 @@ func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error 
 // If there is no leader, it checks whether a majority of the data directories is lost. It returns
 // only fatal errors.
 func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error {
-	members, found := s.refreshAddresses(ctx, r)
+	members, found := s.refreshMemberAddresses(ctx, r)
 	if err := s.checkNoDuplicateOfThisNode(ctx, members, found); err != nil {
 		return err
 	}
@@ -243,9 +243,9 @@ func (s *discovery) checkNoDuplicateOfThisNode(ctx context.Context, members []ra
 	return nil
 }
 
-// refreshAddresses polls the other nodes and updates the members' addresses. It discards replies
-// from nodes of other clusters.
-func (s *discovery) refreshAddresses(ctx context.Context, r *raft.Raft) ([]raft.Server, pollResult) {
+// refreshMemberAddresses polls the other nodes and updates the members' addresses. It discards
+// replies from nodes of other clusters.
+func (s *discovery) refreshMemberAddresses(ctx context.Context, r *raft.Raft) ([]raft.Server, pollResult) {
 	members := r.GetConfiguration().Configuration().Servers
 	found := s.caller.pollNodes(ctx, s.otherNodes(members))
 	of := found.replies[:0]

@@ -37,7 +37,7 @@ type Lease struct {
 }
 
 func newLease(n *Node, pipeline string, r state.PipelineState) *Lease {
-	intact, earlier := splitPositionsAtSpace(r.Intact)
+	intact, earlier := decodeCheckpointExtras(r.Intact)
 	return &Lease{
 		node:           n,
 		pipeline:       pipeline,
@@ -107,7 +107,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 		return nil
 	}
 	l.n++
-	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: joinPositionsWithSpace(l.sourceState, l.history.recordPosition(p, time.Now()))}
+	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: encodeCheckpointExtras(l.sourceState, l.history.recordPosition(p, time.Now()))}
 	l.mu.Unlock()
 
 	start := time.Now()
@@ -333,17 +333,17 @@ func (t *positionHistory) recordPosition(p source.Position, now time.Time) (minu
 	return t.earlier
 }
 
-// joinPositionsWithSpace packs the values of Lease.SourceSpecificState and Lease.PositionMinutesAgo
+// encodeCheckpointExtras packs the values of Lease.SourceSpecificState and Lease.PositionMinutesAgo
 // into one string, separated by a space. They share one field of the commit command (Intact),
 // because older releases could not decode an additional field. Those releases ignore what follows
 // the space (MySQL), or ignore the whole value, which only makes them overestimate missed changes
 // (Postgres).
 
-func joinPositionsWithSpace(sourceState, minutesAgo source.Position) source.Position {
+func encodeCheckpointExtras(sourceState, minutesAgo source.Position) source.Position {
 	return sourceState + " " + minutesAgo
 }
 
-func splitPositionsAtSpace(stored source.Position) (sourceState, minutesAgo source.Position) {
+func decodeCheckpointExtras(stored source.Position) (sourceState, minutesAgo source.Position) {
 	first, second, _ := strings.Cut(string(stored), " ")
 	return source.Position(first), source.Position(second)
 }

@@ -22,13 +22,13 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	if pipeline == "" {
 		return errors.New("acquiring a pipeline's lease: the pipeline has no name")
 	}
-	leave, err := n.reservePipelineLease(pipeline)
+	leave, err := n.registerHoldLeaseCall(pipeline)
 	if err != nil {
 		return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 	}
 	defer leave()
 	for {
-		t, err := n.awaitTerm(ctx)
+		t, err := n.awaitLeadership(ctx)
 		if err != nil {
 			return fmt.Errorf("waiting for the lease of pipeline %q: %w", pipeline, err)
 		}
@@ -51,8 +51,9 @@ func (n *Node) HoldLease(ctx context.Context, pipeline string, fn func(ctx conte
 	}
 }
 
-// reservePipelineLease registers a HoldLease call for a pipeline, or fails if there is one already.
-func (n *Node) reservePipelineLease(pipeline string) (leave func(), err error) {
+// registerHoldLeaseCall registers a HoldLease call for a pipeline, or fails if there is one
+// already.
+func (n *Node) registerHoldLeaseCall(pipeline string) (leave func(), err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.phase >= closing {
@@ -71,8 +72,8 @@ func (n *Node) reservePipelineLease(pipeline string) (leave func(), err error) {
 	}, nil
 }
 
-// awaitTerm waits until this node leads, and returns its term.
-func (n *Node) awaitTerm(ctx context.Context) (*leadershipTerm, error) {
+// awaitLeadership waits until this node leads, and returns its term.
+func (n *Node) awaitLeadership(ctx context.Context) (*leadershipTerm, error) {
 	for {
 		n.mu.Lock()
 		phase, t, changed := n.phase, n.term, n.changed
@@ -127,7 +128,7 @@ func (n *Node) acquireLease(ctx context.Context, t *leadershipTerm, pipeline str
 // the lease.
 func (n *Node) assignClusterID(ctx context.Context, t *leadershipTerm) error {
 	for {
-		r, err := n.leadingRaft()
+		r, err := n.raftIfLeader()
 		if err != nil {
 			return err
 		}

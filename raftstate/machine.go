@@ -52,13 +52,13 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 		m.haltOnUndecodable(fmt.Sprintf("entry %d of the Raft log", entry.Index), err)
 		return outcome{err: m.err}
 	}
-	revision := m.state.Revision()
+	revision := m.state.RedeliveryRevision()
 	r, err := m.state.Apply(c)
 	// Wake the watchers if the list of topics with delayed redelivery has changed. The revision
 	// grows with each change of that list, but also with each change of a member's redelivery
 	// rules, so the command that sets those rules is excluded.
-	if _, registers := c.(state.SetRedeliveryRules); !registers && m.state.Revision() != revision {
-		m.notifyDelaysChanged()
+	if _, registers := c.(state.SetRedeliveryRules); !registers && m.state.RedeliveryRevision() != revision {
+		m.notifyRedeliveryTopicsChanged()
 	}
 	out := outcome{record: r, err: err}
 	if m.observe != nil {
@@ -79,9 +79,10 @@ func (m *stateMachine) haltOnUndecodable(what string, cause error) {
 	close(m.broken)
 }
 
-// notifyDelaysChanged wakes the goroutines that wait for a change of the redelivery topics. m.mu is
-// held, so that no reader gets the list from before a change with the channel from after it.
-func (m *stateMachine) notifyDelaysChanged() {
+// notifyRedeliveryTopicsChanged wakes the goroutines that wait for a change of the redelivery
+// topics. m.mu is held, so that no reader gets the list from before a change with the channel from
+// after it.
+func (m *stateMachine) notifyRedeliveryTopicsChanged() {
 	close(m.redeliveryTopicsChanged)
 	m.redeliveryTopicsChanged = make(chan struct{})
 }
@@ -118,7 +119,7 @@ func (m *stateMachine) Restore(from io.ReadCloser) error {
 		return fmt.Errorf("restoring snapshot: %w", err)
 	}
 	m.state = s
-	m.notifyDelaysChanged() // even if the pairs are unchanged: a spurious wakeup is harmless
+	m.notifyRedeliveryTopicsChanged() // even if the pairs are unchanged: a spurious wakeup is harmless
 	return nil
 }
 
@@ -161,7 +162,7 @@ func (m *stateMachine) redeliveryRulesOfMember(member string) []RedeliveryRule {
 func (m *stateMachine) redeliveryTopicsAndRules() (topics []kafkasync.Pair, rules []RedeliveryRule, revision uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.state.TopicsWithRedelivery(), slices.Concat(slices.Collect(maps.Values(m.state.RedeliveryRules()))...), m.state.Revision()
+	return m.state.TopicsWithRedelivery(), slices.Concat(slices.Collect(maps.Values(m.state.RedeliveryRules()))...), m.state.RedeliveryRevision()
 }
 
 // status returns the part of Status that the replicated state holds.

@@ -33,9 +33,9 @@ type membership struct {
 }
 
 // proposer submits changes to Raft. propose and changeConfiguration return once a quorum has stored
-// the change. runningRaft returns the Raft instance, or ErrStopped if the node has closed.
+// the change. raftIfRunning returns the Raft instance, or ErrStopped if the node has closed.
 type proposer interface {
-	runningRaft() (*raft.Raft, error)
+	raftIfRunning() (*raft.Raft, error)
 	propose(ctx context.Context, c state.Command) (state.PipelineState, error)
 	changeConfiguration(ctx context.Context, step func(*raft.Raft) raft.Future) error
 }
@@ -54,7 +54,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, member := range m.addressOverrides.members(r) {
+	for _, member := range m.addressOverrides.membersWithCurrentAddresses(r) {
 		address, _ := splitAddress(member.Address)
 		switch {
 		case nodeIDOf(member.ID) == p.ID && address == p.Address:
@@ -83,7 +83,7 @@ func checkPeer(p Peer) error {
 func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	members := m.addressOverrides.members(r)
+	members := m.addressOverrides.membersWithCurrentAddresses(r)
 	if !isMember(members, id) {
 		return ErrNotMember
 	}
@@ -135,9 +135,9 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	members := m.addressOverrides.members(r)
+	members := m.addressOverrides.membersWithCurrentAddresses(r)
 	if !isMember(members, id) {
-		return m.nonMemberFault(ctx, id, address)
+		return m.joinRefusedFault(ctx, id, address)
 	}
 	// The caller must be reachable at the address that it gives, and no other process may run under
 	// its ID: a second process with the same ID would replace the first, which has the node's data.
@@ -180,7 +180,7 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 // removeStaleMembersOfNode removes a node's Raft members other than keep. They are left from data
 // directories that the node had before. m.mu must be held.
 func (m *membership) removeStaleMembersOfNode(ctx context.Context, id string, keep raft.ServerID) error {
-	r, err := m.proposer.runningRaft()
+	r, err := m.proposer.raftIfRunning()
 	if err != nil {
 		return err
 	}
@@ -195,14 +195,14 @@ func (m *membership) removeStaleMembersOfNode(ctx context.Context, id string, ke
 	return nil
 }
 
-// nonMemberFault returns the Fault for a join request from a non-member: nodeRemovedFault if the
-// node has data, otherwise notMemberFault.
-func (m *membership) nonMemberFault(ctx context.Context, id, address string) error {
+// joinRefusedFault returns the Fault for a join request from a non-member: nodeRemovedFault if the
+// node has data, otherwise foreignClusterFault.
+func (m *membership) joinRefusedFault(ctx context.Context, id, address string) error {
 	w, err := m.caller.fetchNodeInfo(ctx, address)
 	if err == nil && !w.empty && w.id == id {
 		return nodeRemovedFault(Peer{ID: id, Address: address})
 	}
-	return notMemberFault(Peer{ID: id, Address: address}, m.cfg.ID)
+	return foreignClusterFault(Peer{ID: id, Address: address}, m.cfg.ID)
 }
 
 // maintainWhileLeader runs for as long as this node is the leader. It promotes nonvoters that have
@@ -262,7 +262,7 @@ func (m *membership) applyPendingChanges(ctx context.Context, r *raft.Raft, self
 func (m *membership) caughtUpNonvoters(ctx context.Context, r *raft.Raft) map[raft.ServerID]bool {
 	committed := r.CommitIndex()
 	var learners []Peer
-	for _, member := range m.addressOverrides.members(r) {
+	for _, member := range m.addressOverrides.membersWithCurrentAddresses(r) {
 		if member.Suffrage != raft.Voter && !isAwaitingJoin(member) {
 			address, _ := splitAddress(member.Address)
 			learners = append(learners, Peer{ID: nodeIDOf(member.ID), Address: address})
@@ -303,16 +303,16 @@ func (n *Node) removeMember(ctx context.Context, r *raft.Raft, id string) error 
 	if id == n.cfg.ID {
 		// Raft would keep this node as the leader until its removal is committed, and then step
 		// down silently. The others would notice only after an election timeout.
-		if err := n.requestTransfer(ctx, ""); err != nil {
+		if err := n.requestLeadershipTransfer(ctx, ""); err != nil {
 			return err
 		}
-		return n.removeViaNextLeader(ctx, id)
+		return n.askNextLeaderToRemoveSelf(ctx, id)
 	}
 	return n.membership.remove(ctx, r, id)
 }
 
-// removeViaNextLeader asks the next leader to remove this node.
-func (n *Node) removeViaNextLeader(ctx context.Context, id string) error {
+// askNextLeaderToRemoveSelf asks the next leader to remove this node.
+func (n *Node) askNextLeaderToRemoveSelf(ctx context.Context, id string) error {
 	for {
 		_, err := n.runOnLeader(ctx, askRemove, codec.PutString(nil, id), func(*raft.Raft) ([]byte, error) {
 			return nil, errors.New("this node became the leader again before it could be removed: retry the removal")

@@ -93,22 +93,22 @@ func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 	for {
 		select {
 		case <-ctx.Done():
-			n.setTerm(nil, ErrStopped)
+			n.replaceLeadershipTerm(nil, ErrStopped)
 			return nil
 		case <-n.machine.broken:
 			err := n.machine.failure()
-			n.setTerm(nil, err)
+			n.replaceLeadershipTerm(nil, err)
 			return fmt.Errorf("running node %q: %w", n.cfg.ID, err)
 		case err := <-n.fatal:
-			n.setTerm(nil, err)
+			n.replaceLeadershipTerm(nil, err)
 			return fmt.Errorf("running node %q: %w", n.cfg.ID, err)
 		case h := <-n.handovers:
-			h.done <- n.drainAndTransfer(ctx, h)
+			h.done <- n.endLeasesAndTransferLeadership(ctx, h)
 		case leading := <-leads:
 			if leading {
 				n.beginTerm(ctx)
 			} else {
-				n.setTerm(nil, ErrLeadershipLost)
+				n.replaceLeadershipTerm(nil, ErrLeadershipLost)
 			}
 		}
 	}
@@ -118,7 +118,7 @@ func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 // If the node listens for peers, it also starts maintaining the cluster's membership.
 func (n *Node) beginTerm(ctx context.Context) {
 	t := &leadershipTerm{ended: make(chan struct{})}
-	n.setTerm(t, ErrLeadershipLost)
+	n.replaceLeadershipTerm(t, ErrLeadershipLost)
 	n.mu.Lock()
 	r, w := n.raft, n.mux
 	n.mu.Unlock()
@@ -129,9 +129,9 @@ func (n *Node) beginTerm(ctx context.Context) {
 	}
 }
 
-// setTerm ends the current term, if any, with the given cause and replaces it with t. t is nil if
-// this node is not the leader.
-func (n *Node) setTerm(t *leadershipTerm, cause error) {
+// replaceLeadershipTerm ends the current term, if any, with the given cause and replaces it with t.
+// t is nil if this node is not the leader.
+func (n *Node) replaceLeadershipTerm(t *leadershipTerm, cause error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.term != nil {
@@ -186,9 +186,9 @@ func (n *Node) address() string {
 	return address
 }
 
-// setWaitReason records why this node cannot participate yet, and logs the reason if it is new. nil
-// clears the reason.
-func (n *Node) setWaitReason(why error) {
+// setNotParticipatingReason records why this node cannot participate yet, and logs the reason if it
+// is new. nil clears the reason.
+func (n *Node) setNotParticipatingReason(why error) {
 	n.mu.Lock()
 	changed := why != nil && (n.waiting == nil || n.waiting.Error() != why.Error())
 	n.waiting = why

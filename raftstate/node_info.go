@@ -141,8 +141,9 @@ func (v *addressOverrides) currentAddress(member raft.ServerAddress) raft.Server
 	return member
 }
 
-// members returns the members of the Raft configuration with their present addresses.
-func (v *addressOverrides) members(r *raft.Raft) []raft.Server {
+// membersWithCurrentAddresses returns the members of the Raft configuration with their present
+// addresses.
+func (v *addressOverrides) membersWithCurrentAddresses(r *raft.Raft) []raft.Server {
 	members := slices.Clone(r.GetConfiguration().Configuration().Servers)
 	for i, m := range members {
 		members[i].Address = v.currentAddress(m.Address)

@@ -116,9 +116,9 @@ func decodeAnswer(data []byte) ([]byte, error) {
 }
 
 // decodeRemoteError decodes another node's error so that it wraps the given sentinel error.
-func decodeRemoteError(r *codec.Reader, of error) error {
-	text := strings.TrimPrefix(r.Text(), of.Error())
-	return errors.Join(r.CheckFullyDecoded(), fmt.Errorf("%w%s", of, text))
+func decodeRemoteError(r *codec.Reader, sentinel error) error {
+	text := strings.TrimPrefix(r.Text(), sentinel.Error())
+	return errors.Join(r.CheckFullyDecoded(), fmt.Errorf("%w%s", sentinel, text))
 }
 
 // servePeerConn reads and answers the one request of a connection.
@@ -166,7 +166,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 	if q.kind == askProcess {
 		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.process), nil
 	}
-	r, err := n.leadingRaft()
+	r, err := n.raftIfLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +199,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error)
 		if err := body.CheckFullyDecoded(); err != nil {
 			return nil, err
 		}
-		return nil, n.requestTransfer(ctx, to)
+		return nil, n.requestLeadershipTransfer(ctx, to)
 	default:
 		return nil, fmt.Errorf("this version of kafkasync does not support cluster requests of type %d", q.kind)
 	}
@@ -239,10 +239,10 @@ func (n *Node) checkRaftHandshake(h raftHandshake) error {
 	return nil
 }
 
-// leadingRaft returns the Raft instance; it fails with ErrLeadershipLost on a node that does not
+// raftIfLeader returns the Raft instance; it fails with ErrLeadershipLost on a node that does not
 // lead.
-func (n *Node) leadingRaft() (*raft.Raft, error) {
-	r, err := n.runningRaft()
+func (n *Node) raftIfLeader() (*raft.Raft, error) {
+	r, err := n.raftIfRunning()
 	if err != nil {
 		return nil, err
 	}
@@ -252,9 +252,9 @@ func (n *Node) leadingRaft() (*raft.Raft, error) {
 	return r, nil
 }
 
-// runningRaft returns the Raft instance; it fails with ErrStopped on a node that has not opened, or
-// has closed.
-func (n *Node) runningRaft() (*raft.Raft, error) {
+// raftIfRunning returns the Raft instance; it fails with ErrStopped on a node that has not opened,
+// or has closed.
+func (n *Node) raftIfRunning() (*raft.Raft, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.raft == nil || n.phase == closed {

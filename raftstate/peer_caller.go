@@ -99,7 +99,7 @@ func (c *peerClient) fetchNodeInfo(ctx context.Context, address string) (nodeInf
 }
 
 // pollNodes requests the nodeInfo of the given nodes concurrently.
-func (c *peerClient) pollNodes(ctx context.Context, of []Peer) pollResult {
+func (c *peerClient) pollNodes(ctx context.Context, peers []Peer) pollResult {
 	ctx, cancel := context.WithTimeout(ctx, max(4*c.cfg.ElectionTimeout, peerDialTimeout))
 	defer cancel()
 	var (
@@ -107,7 +107,7 @@ func (c *peerClient) pollNodes(ctx context.Context, of []Peer) pollResult {
 		group sync.WaitGroup
 		s     = pollResult{hangUps: map[Peer]error{}}
 	)
-	for _, p := range of {
+	for _, p := range peers {
 		group.Go(func() {
 			w, err := c.fetchNodeInfo(ctx, p.Address)
 			mu.Lock()
@@ -161,11 +161,11 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 	if id == n.cfg.ID {
 		return n.callRequestHandler(ctx, payload)
 	}
-	r, err := n.runningRaft()
+	r, err := n.raftIfRunning()
 	if err != nil {
 		return nil, fmt.Errorf("querying node %q: %w", id, err)
 	}
-	m, ok := findNewestRaftServerByNodeID(n.addressOverrides.members(r), id)
+	m, ok := findNewestRaftServerByNodeID(n.addressOverrides.membersWithCurrentAddresses(r), id)
 	if !ok {
 		return nil, fmt.Errorf("querying node %q: %w", id, ErrNotMember)
 	}
@@ -180,7 +180,7 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 // runOnLeader calls local if this node is the leader, and otherwise forwards the request to the
 // leader.
 func (n *Node) runOnLeader(ctx context.Context, kind requestKind, body []byte, local func(*raft.Raft) ([]byte, error)) ([]byte, error) {
-	r, err := n.runningRaft()
+	r, err := n.raftIfRunning()
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	n.raft = r
 	n.mu.Unlock()
 	defer func() { err = errors.Join(err, n.shutdown(alive, r)) }()
-	defer n.startLeaderWatch(alive, r, w, disc)()
+	defer n.startLeaderLossWatcher(alive, r, w, disc)()
 	n.advanceLifecyclePhase(opening, open)
 	n.electSoleVoter(r, transport)
 	return n.trackLeadership(ctx, r.LeaderCh())
@@ -125,7 +125,7 @@ func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, f
 		r, err = raft.NewRaft(rc, n.machine, s.log, s.log, s.snaps, transport)
 		if err != nil {
 			// A snapshot from a newer release does not mean that the directory is damaged.
-			err = cmp.Or(n.machine.failure(), s.damagedFault(err))
+			err = cmp.Or(n.machine.failure(), s.damagedDataDirFault(err))
 		}
 		return err
 	})
@@ -156,12 +156,12 @@ func (n *Node) watchDisk(ctx context.Context, d *disk, w *mux) {
 		w.closeRaftConns()
 	case <-ctx.Done(): // Raft has ended
 	}
-	d.resumeAfterRaftTermWriteError()
+	d.unblockFailedTermWrite()
 }
 
-// startLeaderWatch runs discovery.watchForLeaderLoss in the background if the node has a mux, and
-// returns a function that stops it.
-func (n *Node) startLeaderWatch(ctx context.Context, r *raft.Raft, w *mux, disc *discovery) (end func()) {
+// startLeaderLossWatcher runs discovery.watchForLeaderLoss in the background if the node has a mux,
+// and returns a function that stops it.
+func (n *Node) startLeaderLossWatcher(ctx context.Context, r *raft.Raft, w *mux, disc *discovery) (end func()) {
 	watching, stop := context.WithCancel(ctx)
 	if w != nil {
 		n.tasks.Go(func() {

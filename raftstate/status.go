@@ -65,7 +65,7 @@ func (n *Node) Status() Status {
 	s.Role = roleName(r.State())
 	s.Applied = r.AppliedIndex() // read first, so that Applied <= Committed
 	s.Committed = r.CommitIndex()
-	s.Nodes = membersOf(n.addressOverrides.members(r), leader)
+	s.Nodes = membersOf(n.addressOverrides.membersWithCurrentAddresses(r), leader)
 	return s
 }
 
@@ -199,13 +199,13 @@ func hasLostData(m raft.Server, nodes []nodeInfo) bool {
 	return lost
 }
 
-// notMemberFault is for a node that found a cluster to which it does not belong.
-func notMemberFault(node Peer, of string) error {
+// foreignClusterFault is for a node that found a cluster to which it does not belong.
+func foreignClusterFault(node Peer, memberID string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q already belongs to a cluster that does not include node %q", of, node.ID),
+		What:  fmt.Sprintf("node %q already belongs to a cluster that does not include node %q", memberID, node.ID),
 		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster instead, rename the data "+
-			"directory of node %q", node.MemberAddCommandLine(), of),
+			"directory of node %q", node.MemberAddCommandLine(), memberID),
 	}
 }
 
@@ -233,10 +233,10 @@ func nodeRemovedFault(node Peer) error {
 
 // clonedDataDirFault is for a node that found another process running on a copy of its data
 // directory.
-func clonedDataDirFault(node, at string) error {
+func clonedDataDirFault(node, address string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine", node, at),
+		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine", node, address),
 		Risk:  "the cluster's replicated state, because two processes would vote as the same Raft member",
 		Fix:   "leave this node stopped; to add it as another node, give it a new id and an empty data directory: see kafkasync member add --help",
 	}

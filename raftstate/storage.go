@@ -91,7 +91,7 @@ func (s *storage) open(c Config) error {
 			Err:   err,
 		}
 	case errors.Is(err, bbolt.ErrInvalid), errors.Is(err, bbolt.ErrChecksum), errors.Is(err, bbolt.ErrVersionMismatch):
-		return s.damagedFault(err)
+		return s.damagedDataDirFault(err)
 	case err != nil:
 		return fmt.Errorf("opening Raft log: %w", err)
 	}
@@ -124,9 +124,9 @@ func (s *storage) checkNoRaftLogEntriesLost() error {
 	}
 	switch {
 	case first > covered+1:
-		return s.damagedFault(fmt.Errorf("the Raft log starts at entry %d, but the snapshots end at %d", first, covered))
+		return s.damagedDataDirFault(fmt.Errorf("the Raft log starts at entry %d, but the snapshots end at %d", first, covered))
 	case first == 0 && covered == 0 && formed:
-		return s.damagedFault(errors.New("its Raft log and its snapshots are missing"))
+		return s.damagedDataDirFault(errors.New("its Raft log and its snapshots are missing"))
 	}
 	return nil
 }
@@ -163,13 +163,13 @@ func (s *storage) convertPanicToCorruptionError(readFiles func() error) (err err
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = s.damagedFault(fmt.Errorf("reading the directory: %v", p))
+			err = s.damagedDataDirFault(fmt.Errorf("reading the directory: %v", p))
 		}
 	}()
 	return readFiles()
 }
 
-func (s *storage) damagedFault(cause error) error {
+func (s *storage) damagedDataDirFault(cause error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the data directory %s is damaged", s.dir),

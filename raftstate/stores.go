@@ -20,10 +20,10 @@ func (n *Node) EncodedStoreState(name string) string {
 	return bucketValue(n.machine, state.StoreRecordsBucket(), name)
 }
 
-// ChangeStore replaces a store's record with the result of change, and returns once a quorum has
-// stored it. "" means no record. Only the leader may call it, and calls for the same store must not
-// overlap.
-func (n *Node) ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error {
+// UpdateStoreState replaces a store's record with the result of change, and returns once a quorum
+// has stored it. "" means no record. Only the leader may call it, and calls for the same store must
+// not overlap.
+func (n *Node) UpdateStoreState(ctx context.Context, name string, change func(record string) (string, error)) error {
 	// Apply all committed entries first. Otherwise a newly elected leader could pass an outdated
 	// record to change, and so overwrite the previous leader's last update.
 	if err := n.barrier(ctx); err != nil {
@@ -47,7 +47,7 @@ func (n *Node) IndexOwnershipValue(key string) string {
 }
 
 // UpdateIndexOwnershipValue replaces the value that IndexOwnershipValue returns for key with the
-// result of change. The rules of ChangeStore apply.
+// result of change. The rules of UpdateStoreState apply.
 func (n *Node) UpdateIndexOwnershipValue(ctx context.Context, key string, change func(value string) string) error {
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)

@@ -27,7 +27,7 @@ type handover struct {
 // Kafka has acknowledged. That way they do not fail, and nothing is published twice.
 func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	_, err := n.runOnLeader(ctx, askTransfer, codec.PutString(nil, to), func(*raft.Raft) ([]byte, error) {
-		return nil, n.requestTransfer(ctx, to)
+		return nil, n.requestLeadershipTransfer(ctx, to)
 	})
 	if err != nil {
 		return fmt.Errorf("transferring leadership: %w", err)
@@ -35,9 +35,9 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	return nil
 }
 
-// requestTransfer passes the request to trackLeadership, which begins and ends terms, and waits for
-// the result.
-func (n *Node) requestTransfer(ctx context.Context, to string) error {
+// requestLeadershipTransfer passes the request to trackLeadership, which begins and ends terms, and
+// waits for the result.
+func (n *Node) requestLeadershipTransfer(ctx context.Context, to string) error {
 	h := handover{to: to, deadline: time.Now().Add(drainTimeout), done: make(chan error, 1)}
 	if deadline, ok := ctx.Deadline(); ok {
 		h.deadline = deadline
@@ -57,11 +57,11 @@ func (n *Node) requestTransfer(ctx context.Context, to string) error {
 	}
 }
 
-// drainAndTransfer hands leadership over while this node keeps running. It first cancels the
-// callers of HoldLease and waits for them to return. The Raft library refuses commands during a
-// transfer, so their last commits would otherwise fail.
-func (n *Node) drainAndTransfer(ctx context.Context, h handover) error {
-	r, err := n.leadingRaft()
+// endLeasesAndTransferLeadership hands leadership over while this node keeps running. It first
+// cancels the callers of HoldLease and waits for them to return. The Raft library refuses commands
+// during a transfer, so their last commits would otherwise fail.
+func (n *Node) endLeasesAndTransferLeadership(ctx context.Context, h handover) error {
+	r, err := n.raftIfLeader()
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (n *Node) drainAndTransfer(ctx context.Context, h handover) error {
 	case m.Suffrage != raft.Voter:
 		return fmt.Errorf("node %q cannot become the leader: it has not caught up with the Raft log, so it is not a voter yet", h.to)
 	}
-	n.setTerm(nil, ErrLeadershipLost)
+	n.replaceLeadershipTerm(nil, ErrLeadershipLost)
 	drained := make(chan struct{})
 	go func() {
 		t.holders.Wait()
@@ -103,7 +103,7 @@ func (n *Node) drainAndTransfer(ctx context.Context, h handover) error {
 func (n *Node) transferToBestVoter(ctx context.Context, r *raft.Raft, to string) error {
 	var voters []Peer
 	servers := map[string]raft.Server{}
-	for _, m := range n.addressOverrides.members(r) {
+	for _, m := range n.addressOverrides.membersWithCurrentAddresses(r) {
 		address, _ := splitAddress(m.Address)
 		if m.Suffrage == raft.Voter && m.ID != n.memberID() && (to == "" || to == nodeIDOf(m.ID)) {
 			voters = append(voters, Peer{ID: nodeIDOf(m.ID), Address: address})

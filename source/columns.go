@@ -43,14 +43,15 @@ func ChooseColumnsToDecode(s Selector, table string, logged Definition, current 
 	}
 	for _, name := range slices.Concat(s.Key(table, logged.PrimaryKey), now.PrimaryKey) {
 		if slices.Contains(added, name) && slices.Contains(wanted, name) {
-			return nil, nil, rowsPredateKeyFault(table, name, logged, now)
+			return nil, nil, keyColumnAddedLaterFault(table, name, logged, now)
 		}
 	}
 	return wanted, logged.PrimaryKey, nil
 }
 
-// rowsPredateKeyFault returns the Fault for rows that were written before a key column was added.
-func rowsPredateKeyFault(table, column string, logged, now Definition) *kafkasync.Fault {
+// keyColumnAddedLaterFault returns the Fault for rows that were written before a key column was
+// added.
+func keyColumnAddedLaterFault(table, column string, logged, now Definition) *kafkasync.Fault {
 	fix := "remove key: and payload: from the rule for " + table + " until the pipeline has published these older changes; " +
 		"their messages will identify each row by the table's previous primary key: " + strings.Join(logged.PrimaryKey, ", ")
 	if len(logged.PrimaryKey) == 0 {

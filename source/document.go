@@ -125,8 +125,9 @@ type Documents interface {
 // Replicated loads documents from a read replica instead of the primary. A Documents value
 // implements this interface if a read replica is configured.
 type Replicated interface {
-	// OnReplica reads the primary's position, and waits up to timeout for the replica to replay it.
-	// Each statement of the result sees at least the commits that were visible before the call, or
-	// fails. Later commits may be missing, so the result is for comparisons and never for writes.
-	OnReplica(ctx context.Context, timeout time.Duration) (Documents, error)
+	// ReaderOnReplica reads the primary's position, and waits up to timeout for the replica to
+	// replay it. Each statement of the result sees at least the commits that were visible before
+	// the call, or fails. Later commits may be missing, so the result is for comparisons and never
+	// for writes.
+	ReaderOnReplica(ctx context.Context, timeout time.Duration) (Documents, error)
 }

@@ -122,9 +122,9 @@ const (
 	FormUUID    TextFormat = "uuid"
 )
 
-// PrintsValuesLike reports whether equal values have the same text in columns of the forms f and
+// FormatsValuesSameAs reports whether equal values have the same text in columns of the forms f and
 // other.
-func (f TextFormat) PrintsValuesLike(other TextFormat) bool {
+func (f TextFormat) FormatsValuesSameAs(other TextFormat) bool {
 	integer := func(f TextFormat) bool { return f == FormInt || f == FormBigInt }
 	return f != FormUnknown && f == other || integer(f) && integer(other)
 }

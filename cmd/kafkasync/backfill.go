@@ -90,7 +90,7 @@ func newBackfillListCmd() *cobra.Command {
 		Short:   "List backfills and their progress",
 		Example: "  kafkasync backfill list\n  kafkasync backfill list --json",
 		Args:    cobra.NoArgs,
-		RunE: r.withClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
+		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			if follow {
 				return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, nil)
 			}
@@ -112,16 +112,16 @@ func newBackfillListCmd() *cobra.Command {
 	return cmd
 }
 
-func newBackfillActionCmd(do, short, long string) *cobra.Command {
-	return adminCommand(&cobra.Command{
-		Use: do + " ID", Short: short, Long: long, Example: "  kafkasync backfill " + do + " 7", Args: needArgs("ID"),
+func newBackfillActionCmd(action, short, long string) *cobra.Command {
+	return asAdminAPICommand(&cobra.Command{
+		Use: action + " ID", Short: short, Long: long, Example: "  kafkasync backfill " + action + " 7", Args: needArgs("ID"),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if _, err := strconv.ParseUint(args[0], 10, 64); err != nil {
 				return usageErrorf("%q is not a backfill ID: 'kafkasync backfill list' shows the IDs", args[0])
 			}
 			return nil
 		},
-	}, nil, func(args []string) (string, any) { return "/api/backfills/" + args[0] + "/" + do, struct{}{} })
+	}, nil, func(args []string) (string, any) { return "/api/backfills/" + args[0] + "/" + action, struct{}{} })
 }
 
 // progressLine returns a backfill as one line, with a bar if the number of rows is known.
@@ -279,7 +279,7 @@ func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
 	if f.ids != nil {
 		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
 	}
-	ended = f.seen.recordPoll(all) && rest == ""
+	ended = f.seen.recordStatesAndCheckAllEnded(all) && rest == ""
 	return ended, f.printProgress(all, rest)
 }
 
@@ -289,7 +289,7 @@ func (f *backfillWatcher) printProgress(all []api.Backfill, footer string) error
 	var text strings.Builder
 	redrawn := isTerminal(f.out)
 	if redrawn && f.drawn > 0 {
-		if _, err := fmt.Fprintf(unescapedWriter(f.out), "\x1b[%dA\x1b[J", f.drawn); err != nil {
+		if _, err := fmt.Fprintf(unwrapControlCharEscaper(f.out), "\x1b[%dA\x1b[J", f.drawn); err != nil {
 			return err
 		}
 	}
@@ -334,9 +334,9 @@ type backfillOutcome struct {
 	err error
 }
 
-// recordPoll records the backfills that one poll returned, and reports whether all have ended.
-// Recurring backfills (refreshes) do not count, because they never end.
-func (o *backfillOutcome) recordPoll(all []api.Backfill) (ended bool) {
+// recordStatesAndCheckAllEnded records the backfills that one poll returned, and reports whether
+// all have ended. Recurring backfills (refreshes) do not count, because they never end.
+func (o *backfillOutcome) recordStatesAndCheckAllEnded(all []api.Backfill) (ended bool) {
 	first := o.old == nil
 	if first {
 		o.old = map[uint64]bool{}

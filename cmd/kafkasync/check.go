@@ -70,8 +70,8 @@ If the config file lists several nodes, --node selects the node for this machine
 // its severity is ok.
 const hint kafkasync.Severity = "hint"
 
-// displaySeverity returns the severity as it is printed.
-func displaySeverity(f *setup.Finding) kafkasync.Severity {
+// severityForDisplay returns the severity as it is printed.
+func severityForDisplay(f *setup.Finding) kafkasync.Severity {
 	if f.Severity == kafkasync.SeverityOK && f.Fix != "" {
 		return hint
 	}
@@ -95,7 +95,7 @@ func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 // summarizeFindings is reportFindings for a terminal: errors first, and passed checks as a count.
 func summarizeFindings(w io.Writer, findings []setup.Finding) error {
 	sortFindings(findings, true)
-	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool { return displaySeverity(&f) == kafkasync.SeverityOK })
+	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool { return severityForDisplay(&f) == kafkasync.SeverityOK })
 	var text strings.Builder
 	if len(attention) > 0 {
 		appendFindings(&text, attention)
@@ -111,7 +111,7 @@ func sortFindings(findings []setup.Finding, errorsFirst bool) {
 		slices.Reverse(levels)
 	}
 	slices.SortStableFunc(findings, func(a, b setup.Finding) int {
-		return slices.Index(levels, displaySeverity(&a)) - slices.Index(levels, displaySeverity(&b))
+		return slices.Index(levels, severityForDisplay(&a)) - slices.Index(levels, severityForDisplay(&b))
 	})
 }
 
@@ -145,7 +145,7 @@ func appendFindings(text *strings.Builder, findings []setup.Finding) {
 		if f.Fix != "" && (!again || findings[i-1].Fix != f.Fix) {
 			said += "\n" + withLabel("to fix", f.Fix)
 		}
-		rows[i] = []string{f.ID, string(displaySeverity(&f)), said}
+		rows[i] = []string{f.ID, string(severityForDisplay(&f)), said}
 	}
 	appendTable(text, rows)
 }

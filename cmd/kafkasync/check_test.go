@@ -105,7 +105,7 @@ func TestCheck_FailsIfOutputCannotBeWritten(t *testing.T) {
 }
 
 func TestCheck_ContinuesWhenDatabaseIsDown(t *testing.T) {
-	path := configFileWithBroker(t, embedded(t), "http: {listen: '"+devtest.Address(t)+"'}", "data_dir: '"+t.TempDir()+"'")
+	path := configFileWithBroker(t, embedded(t), "http: {listen: '"+devtest.FreeAddress(t)+"'}", "data_dir: '"+t.TempDir()+"'")
 	got := checked(t, path)
 	for id, want := range map[string]string{"P04": "error shop", "K01": "ok ", "K02": "ok ", "C02": "ok ", "C05": "ok "} {
 		if got[id] != want {

@@ -67,13 +67,13 @@ func loadPartialConfig(cmd *cobra.Command, file string, keys ...string) (*config
 	return config.LoadPart(path, keys...)
 }
 
-// mayUseInstalledConfig reports whether the system-wide config file at path lists the node at
+// systemConfigListsNode reports whether the system-wide config file at path lists the node at
 // address. The user did not ask for that file, so its token and certificate must not be used for
 // any other node.
 //
 // If the file cannot be used and admin is true, the error explains why there is no token. Read-only
 // commands get no error, because they may work without a token.
-func mayUseInstalledConfig(path, address string, admin bool) (bool, error) {
+func systemConfigListsNode(path, address string, admin bool) (bool, error) {
 	cfg, err := config.LoadPart(path, "cluster.nodes", "http.listen")
 	switch {
 	case err == nil && isConfiguredNodeAddress(cfg, address):

@@ -89,7 +89,7 @@ func TestConsume_SucceedsWhenInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	// With a group, the broker is not contacted before the first poll.
-	got := command(ctx, "consume", "products", "--brokers", devtest.Address(t), "--group", "g")
+	got := command(ctx, "consume", "products", "--brokers", devtest.FreeAddress(t), "--group", "g")
 	if got.exit != 0 || got.stdout+got.stderr != "" {
 		t.Errorf("got %+v, want success and nothing printed", got)
 	}

@@ -72,7 +72,7 @@ func (g *consumerGroupFlags) fetchLag(ctx context.Context, cmd *cobra.Command, n
 		return c, nil, err
 	}
 	if len(g.topics) == 0 {
-		if c.Topics, err = committedTopics(ctx, c); err != nil {
+		if c.Topics, err = topicsWithCommittedOffsets(ctx, c); err != nil {
 			return c, nil, err
 		}
 	}
@@ -83,9 +83,9 @@ func (g *consumerGroupFlags) fetchLag(ctx context.Context, cmd *cobra.Command, n
 	return c, all, err
 }
 
-// committedTopics returns the topics for which a consumer has committed offsets. It does not query
-// other topics, because one of them may have no leader.
-func committedTopics(ctx context.Context, c consumer.Config) ([]string, error) {
+// topicsWithCommittedOffsets returns the topics for which a consumer has committed offsets. It does
+// not query other topics, because one of them may have no leader.
+func topicsWithCommittedOffsets(ctx context.Context, c consumer.Config) ([]string, error) {
 	cfg := kafka.Config{Brokers: c.Brokers, Properties: c.Kafka, Token: c.Token}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

@@ -41,7 +41,7 @@ func (l *dlqFlags) addFlags(cmd *cobra.Command) {
 
 // forEachDeadLetter calls do for each selected dead letter, and returns the number of records that
 // are not dead letters.
-func (l *dlqFlags) forEachDeadLetter(ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error) (others int, err error) {
+func (l *dlqFlags) forEachDeadLetter(ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error) (skipped int, err error) {
 	since := time.Time{}
 	if l.since != "" {
 		if since, err = time.Parse(time.RFC3339, l.since); err != nil {

@@ -38,7 +38,7 @@ func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logge
 
 // useEmbeddedBroker points cfg at the embedded broker of the running node.
 func useEmbeddedBroker(cfg *config.Config) error {
-	endpoint, err := embedded.Find(cfg.DataDir)
+	endpoint, err := embedded.FindEndpoint(cfg.DataDir)
 	cfg.Kafka.Brokers, cfg.Kafka.Properties = endpoint.Brokers, endpoint.Properties
 	return err
 }

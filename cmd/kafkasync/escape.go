@@ -37,9 +37,9 @@ func isTerminalControlChar(r rune) bool {
 	return r != '\n' && r != '\t' && (unicode.IsControl(r) || r >= utf8.RuneSelf && unicode.Is(unicode.Bidi_Control, r))
 }
 
-// unescapedWriter returns the writer that an escaper wraps, for our own cursor movements and for
-// logs, which quote their values.
-func unescapedWriter(w io.Writer) io.Writer {
+// unwrapControlCharEscaper returns the writer that an escaper wraps, for our own cursor movements
+// and for logs, which quote their values.
+func unwrapControlCharEscaper(w io.Writer) io.Writer {
 	if e, ok := w.(controlCharEscaper); ok {
 		return e.raw
 	}

@@ -22,7 +22,7 @@ var (
 	WriteMessageJSON = writeMessageJSON
 	ReadBuild        = readBuildInfo
 	FirstFile        = firstExistingFile
-	UseInstalled     = mayUseInstalledConfig
+	UseInstalled     = systemConfigListsNode
 )
 
 type Finding = setup.Finding

@@ -72,7 +72,7 @@ func listen(t *testing.T) net.Listener {
 // configFile writes a config file whose servers do not exist, and appends lines to it.
 func configFile(t *testing.T, lines ...string) string {
 	t.Helper()
-	return configFileWithBroker(t, devtest.Address(t), lines...)
+	return configFileWithBroker(t, devtest.FreeAddress(t), lines...)
 }
 
 // configFileWithBroker is configFile with Kafka at the given address.
@@ -83,7 +83,7 @@ func configFileWithBroker(t *testing.T, broker string, lines ...string) string {
 		"  brokers: ['" + broker + "']",
 		"pipelines:",
 		"  - name: shop",
-		"    source: {postgres: {url: 'postgres://cdc@" + devtest.Address(t) + "/shop'}}",
+		"    source: {postgres: {url: 'postgres://cdc@" + devtest.FreeAddress(t) + "/shop'}}",
 		"    tables:",
 		"      - {match: public.products, topic: products}",
 		"      - {match: public.*}",

@@ -33,7 +33,7 @@ role "awaited" was added but has not joined yet.`,
 		Example: `  kafkasync member list
   kafkasync member list --json | jq -r '.[] | select(.reachable | not) | .id'`,
 		Args: cobra.NoArgs,
-		RunE: r.withClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
+		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			answer, err := node.Status(cmd.Context())
 			if err != nil {
 				return err
@@ -52,7 +52,7 @@ role "awaited" was added but has not joined yet.`,
 func writeMembers(w io.Writer, c api.Cluster) error {
 	rows := [][]string{{"NODE", "ROLE", "BEHIND", "HTTP", "RAFT"}}
 	for _, n := range c.Nodes {
-		rows = append(rows, []string{n.ID, n.Role, health.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known"), cmp.Or(n.Raft, "none")})
+		rows = append(rows, []string{n.ID, n.Role, health.FormatRaftLag(n, c.Leader), cmp.Or(n.Address, "not known"), cmp.Or(n.Raft, "none")})
 	}
 	var text strings.Builder
 	appendTable(&text, rows)
@@ -67,7 +67,7 @@ func writeMembers(w io.Writer, c api.Cluster) error {
 }
 
 func newMemberAddCmd() *cobra.Command {
-	return destructiveCommand(&cobra.Command{
+	return asDestructiveAdminCommand(&cobra.Command{
 		Use:   "add NODE RAFT-ADDRESS",
 		Short: "Add a node to the cluster",
 		Long: `Adds a node to the cluster. The node joins when it starts with an empty data directory,
@@ -84,7 +84,7 @@ find its peers.`,
 }
 
 func newMemberRemoveCmd() *cobra.Command {
-	return destructiveCommand(&cobra.Command{
+	return asDestructiveAdminCommand(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster",
 		Long: `Removes a node from the cluster permanently. If the node is running, it exits. If it is
@@ -101,7 +101,7 @@ The command is rejected if the remaining reachable nodes would not be a majority
 }
 
 func newMemberTransferCmd() *cobra.Command {
-	return destructiveCommand(&cobra.Command{
+	return asDestructiveAdminCommand(&cobra.Command{
 		Use:   "transfer [NODE]",
 		Short: "Transfer leadership to another node",
 		Long: `Transfers leadership to the given node, or to the most up-to-date node. The pipelines

@@ -28,7 +28,7 @@ func threeNodeConfig(t *testing.T, http ...string) string {
 	t.Helper()
 	var nodes []string
 	for i, address := range http {
-		nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, devtest.Address(t), address))
+		nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, devtest.FreeAddress(t), address))
 	}
 	return configFile(t, "http: {token: s3cret}", "cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}")
 }
@@ -53,12 +53,12 @@ func TestMemberList_PrintsNodes(t *testing.T) {
 
 func TestStatus_FailsOverToNextNode(t *testing.T) {
 	alive := node(t, statusHandler(t, unhealthy()))
-	got := command(t.Context(), "status", "-c", threeNodeConfig(t, devtest.Address(t), alive, devtest.Address(t)))
+	got := command(t.Context(), "status", "-c", threeNodeConfig(t, devtest.FreeAddress(t), alive, devtest.FreeAddress(t)))
 	if got.exit != 0 || got.stderr != "" {
 		t.Errorf("got %+v, want the status of the node that answers", got)
 	}
-	first, second := devtest.Address(t), devtest.Address(t)
-	got = command(t.Context(), "status", "-c", threeNodeConfig(t, first, second, devtest.Address(t)))
+	first, second := devtest.FreeAddress(t), devtest.FreeAddress(t)
+	got = command(t.Context(), "status", "-c", threeNodeConfig(t, first, second, devtest.FreeAddress(t)))
 	if want := "no node responds at " + first + " or " + second + " or "; got.exit != 1 || !strings.Contains(got.stderr, want) {
 		t.Errorf("got %+v, want exit 1 and %q", got, want)
 	}
@@ -68,11 +68,11 @@ func TestStatus_PrefersNodeThatKnowsLeader(t *testing.T) {
 	lost := unhealthy()
 	lost.Cluster.Leader = ""
 	alone, led := node(t, statusHandler(t, lost)), node(t, statusHandler(t, unhealthy()))
-	got := command(t.Context(), "status", "-c", threeNodeConfig(t, alone, devtest.Address(t), led))
+	got := command(t.Context(), "status", "-c", threeNodeConfig(t, alone, devtest.FreeAddress(t), led))
 	if got.exit != 0 || !strings.Contains(got.stdout, "leader a") {
 		t.Errorf("got %+v, want what the node says that knows the leader", got)
 	}
-	got = command(t.Context(), "status", "-c", threeNodeConfig(t, alone, devtest.Address(t), devtest.Address(t)))
+	got = command(t.Context(), "status", "-c", threeNodeConfig(t, alone, devtest.FreeAddress(t), devtest.FreeAddress(t)))
 	if got.exit != 0 || !strings.Contains(got.stdout, "no leader") {
 		t.Errorf("got %+v, want what there is", got)
 	}
@@ -94,9 +94,9 @@ func TestNodeClient_DoesNotWaitForFrozenNode(t *testing.T) {
 		command    []string
 		want       string
 	}{
-		{"the first of the file", threeNodeConfig(t, frozen(), led, devtest.Address(t)), []string{"status"}, "leader a"},
+		{"the first of the file", threeNodeConfig(t, frozen(), led, devtest.FreeAddress(t)), []string{"status"}, "leader a"},
 		{"two", threeNodeConfig(t, frozen(), alone, frozen()), []string{"member", "list"}, "10.0.0.1:7480"},
-		{"an order", threeNodeConfig(t, frozen(), obeys, devtest.Address(t)), []string{"member", "transfer", "--yes"}, "Done."},
+		{"an order", threeNodeConfig(t, frozen(), obeys, devtest.FreeAddress(t)), []string{"member", "transfer", "--yes"}, "Done."},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -112,7 +112,7 @@ func TestNodeClient_DoesNotWaitForFrozenNode(t *testing.T) {
 func TestAdminCommand_TriesNextNodeOnlyIfRequestWasNotDelivered(t *testing.T) {
 	var path, body string
 	obeys := node(t, recordingHandler(t, api.Result{Done: true, Text: "Done."}, &path, &body))
-	got := command(t.Context(), "member", "transfer", "--yes", "-c", threeNodeConfig(t, devtest.Address(t), obeys, devtest.Address(t)))
+	got := command(t.Context(), "member", "transfer", "--yes", "-c", threeNodeConfig(t, devtest.FreeAddress(t), obeys, devtest.FreeAddress(t)))
 	if got.exit != 0 || path != "POST /api/transfer" {
 		t.Errorf("got %+v and %q, want it given to the node that answers", got, path)
 	}
@@ -122,7 +122,7 @@ func TestAdminCommand_TriesNextNodeOnlyIfRequestWasNotDelivered(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 	})
-	got = command(t.Context(), "member", "transfer", "--yes", "-c", threeNodeConfig(t, hangsUp, obeys, devtest.Address(t)))
+	got = command(t.Context(), "member", "transfer", "--yes", "-c", threeNodeConfig(t, hangsUp, obeys, devtest.FreeAddress(t)))
 	if got.exit != 1 || path != "" || !strings.Contains(got.stderr, "no node responds at "+hangsUp) {
 		t.Errorf("got %+v and %q, want it given to nobody else", got, path)
 	}
@@ -138,7 +138,7 @@ func TestAdminCommand_PrefersNodeThatKnowsLeader(t *testing.T) {
 		}
 		http.Error(w, "not ready: no leader is known", http.StatusServiceUnavailable)
 	})
-	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", threeNodeConfig(t, alone, obeys, devtest.Address(t)))
+	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", threeNodeConfig(t, alone, obeys, devtest.FreeAddress(t)))
 	if got.exit != 0 || path != "POST /api/pipelines/shop/recover" {
 		t.Errorf("got %+v and %q, want it given to the node that is ready", got, path)
 	}
@@ -165,10 +165,10 @@ func TestNodeFlag_RequiredInCluster(t *testing.T) {
 }
 
 func TestCheck_ProbesOtherNodes(t *testing.T) {
-	free, other := devtest.Address(t), listen(t)
+	free, other := devtest.FreeAddress(t), listen(t)
 	defer other.Close()
 	text := fmt.Sprintf("cluster: {nodes: [{id: a, raft: '%s', http: '%s'}, {id: b, raft: '%s', http: '10.0.0.2:1'}, {id: c, raft: '%s', http: '10.0.0.3:1'}]}",
-		free, devtest.Address(t), other.Addr(), devtest.Address(t))
+		free, devtest.FreeAddress(t), other.Addr(), devtest.FreeAddress(t))
 	file := configFileWithBroker(t, embedded(t), text, "data_dir: '"+t.TempDir()+"'")
 	got := command(t.Context(), "check", "-c", file, "--node", "a")
 	for _, want := range []string{
@@ -190,7 +190,7 @@ func TestCheck_WarnsOfEvenNodeCount(t *testing.T) {
 	for n := 1; n <= 4; n++ {
 		var nodes []string
 		for i := range n {
-			nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, devtest.Address(t), devtest.Address(t)))
+			nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, devtest.FreeAddress(t), devtest.FreeAddress(t)))
 		}
 		file := configFileWithBroker(t, broker, "cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}", "data_dir: '"+t.TempDir()+"'")
 		got := checked(t, file, "--node", "n1")["C09"]

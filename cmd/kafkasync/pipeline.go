@@ -36,13 +36,13 @@ Delay messages for changes published before the pause are still sent.`
 // newPipelineActionCmd returns the command 'kafkasync pipeline ACTION', such as pause or resume.
 // The command sends request to the pipeline's HTTP endpoint for that action.
 func newPipelineActionCmd(action, short, long string, request any) *cobra.Command {
-	return adminCommand(&cobra.Command{
+	return asAdminAPICommand(&cobra.Command{
 		Use: action + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + action + " shop", Args: needArgs("PIPELINE"),
 	}, (*nodeClientFlags).completePipelineNames, func(args []string) (string, any) { return pipelineAPIPath(args[0], action), request })
 }
 
 func newPipelineDropCmd() *cobra.Command {
-	return destructiveCommand(&cobra.Command{
+	return asDestructiveAdminCommand(&cobra.Command{
 		Use:   "drop PIPELINE",
 		Short: "Drop a pipeline's replication slot, publication and saved position",
 		Long: `Stops a pipeline and, on Postgres, drops its replication slot and publication, which
@@ -70,7 +70,7 @@ func newTableCmd() *cobra.Command {
 }
 
 func newTableForgetCmd() *cobra.Command {
-	return destructiveCommand(&cobra.Command{
+	return asDestructiveAdminCommand(&cobra.Command{
 		Use:   "forget PIPELINE TABLE",
 		Short: "Forget a table that the config file no longer captures",
 		Long: `Removes a table from the pipeline's list of captured tables, and deletes the record of
@@ -92,7 +92,7 @@ func newMissedChangesCmd() *cobra.Command {
 }
 
 func newDismissMissedChangesCmd() *cobra.Command {
-	return destructiveCommand(&cobra.Command{
+	return asDestructiveAdminCommand(&cobra.Command{
 		Use:   "close PIPELINE TABLE",
 		Short: "Mark a table's gaps (missed changes) as closed",
 		Long: `Deletes the record of a table's gaps: ranges of changes that were not published. A
@@ -122,7 +122,7 @@ func newPositionShowCmd() *cobra.Command {
 		Example: `  kafkasync position show shop
   kafkasync position show shop --json | jq -r .position`,
 		Args: needArgs("PIPELINE"),
-		RunE: r.withClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
+		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
 			answer, err := node.Status(cmd.Context())
 			if err != nil {
 				return err
@@ -144,7 +144,7 @@ func newPositionShowCmd() *cobra.Command {
 }
 
 func newPositionSetCmd() *cobra.Command {
-	return destructiveCommand(&cobra.Command{
+	return asDestructiveAdminCommand(&cobra.Command{
 		Use:   "set PIPELINE POSITION",
 		Short: "Move a pipeline's position backward or forward",
 		Long: `Restarts a pipeline at another position. The database server must still have the WAL or
@@ -200,13 +200,13 @@ func findPipeline(s api.Status, name string) (api.Pipeline, error) {
 		}
 		names = append(names, p.Name)
 	}
-	fix := typo.Suggest(name, names, "the node's pipelines are: "+strings.Join(names, ", "))
+	fix := typo.DidYouMean(name, names, "the node's pipelines are: "+strings.Join(names, ", "))
 	return api.Pipeline{}, &kafkasync.Fault{What: fmt.Sprintf("there is no pipeline %s", name), Fix: fix}
 }
 
 func newRecoverCmd() *cobra.Command {
 	var request api.Recover
-	cmd := adminCommand(&cobra.Command{
+	cmd := asAdminAPICommand(&cobra.Command{
 		Use:   "recover PIPELINE (--new-slot | --adopt-slot | --skip-to POSITION --accept-gap)",
 		Short: "Restart a stopped pipeline, and record the lost changes as gaps",
 		Long: `Restarts a pipeline that cannot resume automatically, because the WAL or binlog that it
@@ -234,7 +234,7 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,
 		Args: needArgs("PIPELINE"),
 		PreRunE: func(*cobra.Command, []string) error {
-			if countRecoveryModes(request) != 1 {
+			if countSelectedRecoveryModes(request) != 1 {
 				return usageErrorf("recover needs exactly one of the flags --new-slot, --adopt-slot or --skip-to")
 			}
 			if request.SkipTo != "" && !request.AcceptGap {
@@ -251,8 +251,8 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 	return cmd
 }
 
-// countRecoveryModes returns how many recovery modes a request selects.
-func countRecoveryModes(request api.Recover) (ways int) {
+// countSelectedRecoveryModes returns how many recovery modes a request selects.
+func countSelectedRecoveryModes(request api.Recover) (ways int) {
 	for _, way := range []bool{request.NewSlot, request.AdoptSlot, request.SkipTo != ""} {
 		if way {
 			ways++

@@ -177,6 +177,6 @@ func truncateToScreen(text string, columns, rows int) string {
 }
 
 func isTerminal(out io.Writer) bool {
-	file, ok := unescapedWriter(out).(*os.File)
+	file, ok := unwrapControlCharEscaper(out).(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }

@@ -41,7 +41,7 @@ func (f *processFlags) configPath() string {
 
 // newLogger returns the logger that everything in the process writes to.
 func (f *processFlags) newLogger(cmd *cobra.Command) (*slog.Logger, error) {
-	w, options := unescapedWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: f.level}
+	w, options := unwrapControlCharEscaper(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: f.level}
 	switch f.format {
 	case "text":
 		return slog.New(slog.NewTextHandler(w, options)), nil
@@ -52,8 +52,8 @@ func (f *processFlags) newLogger(cmd *cobra.Command) (*slog.Logger, error) {
 	}
 }
 
-// catchHangups delivers SIGHUP, which would otherwise kill the process, until stop is called.
-func catchHangups() (hangups <-chan os.Signal, stop func()) {
+// catchSIGHUP delivers SIGHUP, which would otherwise kill the process, until stop is called.
+func catchSIGHUP() (hangups <-chan os.Signal, stop func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP)
 	return signals, func() { signal.Stop(signals) }

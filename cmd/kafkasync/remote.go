@@ -31,8 +31,8 @@ func (r *nodeClientFlags) newClient(cmd *cobra.Command, keys ...string) (*client
 	return newNodeClient(cmd, r.file, r.address, keys...)
 }
 
-// withClient returns the RunE of a command that needs a client of the node.
-func (r *nodeClientFlags) withClient(run func(*cobra.Command, []string, *client.Client) error, keys ...string) func(*cobra.Command, []string) error {
+// runEWithNodeClient returns the RunE of a command that needs a client of the node.
+func (r *nodeClientFlags) runEWithNodeClient(run func(*cobra.Command, []string, *client.Client) error, keys ...string) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		node, err := r.newClient(cmd, keys...)
 		if err != nil {
@@ -68,9 +68,9 @@ func (r *nodeClientFlags) completeNodeIDs(cmd *cobra.Command, args []string, _ s
 // (*remote).completeNodeIDs.
 type completion = func(r *nodeClientFlags, cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective)
 
-// adminCommand makes cmd send the request that build creates from the arguments. complete may be
-// nil.
-func adminCommand(cmd *cobra.Command, complete completion, build func(args []string) (path string, request any)) *cobra.Command {
+// asAdminAPICommand makes cmd send the request that build creates from the arguments. complete may
+// be nil.
+func asAdminAPICommand(cmd *cobra.Command, complete completion, build func(args []string) (path string, request any)) *cobra.Command {
 	var r nodeClientFlags
 	r.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -86,12 +86,12 @@ func adminCommand(cmd *cobra.Command, complete completion, build func(args []str
 	return cmd
 }
 
-// destructiveCommand is adminCommand for destructive commands: without --yes, the request is a dry
-// run.
-func destructiveCommand(cmd *cobra.Command, complete completion, build func(args []string, dry bool) (path string, request any)) *cobra.Command {
+// asDestructiveAdminCommand is asAdminAPICommand for destructive commands: without --yes, the
+// request is a dry run.
+func asDestructiveAdminCommand(cmd *cobra.Command, complete completion, build func(args []string, dry bool) (path string, request any)) *cobra.Command {
 	var yes bool
 	cmd.Flags().BoolVar(&yes, "yes", false, yesText)
-	return adminCommand(cmd, complete, func(args []string) (string, any) { return build(args, !yes) })
+	return asAdminAPICommand(cmd, complete, func(args []string) (string, any) { return build(args, !yes) })
 }
 
 // executeAndPrint sends a request to the node and prints the result. After a dry run it returns an
@@ -117,8 +117,8 @@ func (r *nodeClientFlags) executeAndPrint(cmd *cobra.Command, path string, reque
 }
 
 // pipelineAPIPath returns the path for an admin command about a pipeline.
-func pipelineAPIPath(name, what string) string {
-	return "/api/pipelines/" + url.PathEscape(name) + "/" + what
+func pipelineAPIPath(name, action string) string {
+	return "/api/pipelines/" + url.PathEscape(name) + "/" + action
 }
 
 // writeResult prints the result of an admin command as text.

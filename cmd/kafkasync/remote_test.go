@@ -163,7 +163,7 @@ func TestAdminCommand_PrintsSuggestedRemedyOnFailure(t *testing.T) {
 			}
 		})
 	}
-	address := devtest.Address(t)
+	address := devtest.FreeAddress(t)
 	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", configFile(t, "http: {listen: '"+address+"', token: s3cret}"))
 	if got.exit != 1 || !strings.Contains(got.stderr, "no node responds at "+address) {
 		t.Errorf("nobody there: got %+v", got)

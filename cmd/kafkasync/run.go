@@ -69,7 +69,7 @@ type runFlags struct {
 // run runs the node until the command's context ends. main cancels it on SIGTERM, and node.Run then
 // shuts down gracefully.
 func (r *runFlags) run(cmd *cobra.Command) error {
-	hangups, release := catchHangups()
+	hangups, release := catchSIGHUP()
 	defer release()
 	log, err := r.newLogger(cmd)
 	if err != nil {
@@ -90,7 +90,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	}
 	p := &nodeProcess{cfg: cfg, log: log, hangups: hangups, file: r.file}
 	if r.stores && len(cfg.Cluster.Nodes) < 2 {
-		p.child = &storesSupervisor{args: r.childArgs(), stderr: unescapedWriter(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
+		p.child = &storesSupervisor{args: r.childArgs(), stderr: unwrapControlCharEscaper(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
 	}
 	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Apply: p.reload, Logger: log})
 	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }
@@ -126,7 +126,7 @@ func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 	} else {
 		context.AfterFunc(ctx, stopChild)
 	}
-	parts.PendingConfig, parts.Reload = p.watcher.PendingChanges, p.watcher.Reload
+	parts.PendingConfig, parts.Reload = p.watcher.UnappliedConfigWarnings, p.watcher.Reload
 	if p.node, err = node.New(p.cfg, parts, p.log); err != nil {
 		return err
 	}

@@ -42,8 +42,9 @@ func newEphemeralDir(cfg *config.Config) (string, error) {
 	return dir, nil
 }
 
-// makeEphemeral changes cfg so that the run shares nothing with a normal run of the same file.
-func makeEphemeral(cfg *config.Config, dir string) {
+// isolateConfigForEphemeralRun changes cfg so that the run shares nothing with a normal run of the
+// same file.
+func isolateConfigForEphemeralRun(cfg *config.Config, dir string) {
 	cfg.Ephemeral, cfg.DataDir = true, dir
 	cfg.Pipelines = slices.Clone(cfg.Pipelines) // the reload watcher keeps the file's values
 	for i := range cfg.Pipelines {
@@ -84,7 +85,7 @@ func runEphemeral(ctx context.Context, p *nodeProcess, run func(context.Context)
 	// After Ctrl-C in a test run, the terminal sends SIGINT and the test fixture sends SIGTERM. As
 	// a second signal, SIGTERM would kill the node before the slot is dropped.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
-	makeEphemeral(p.cfg, dir)
+	isolateConfigForEphemeralRun(p.cfg, dir)
 	if p.child != nil {
 		p.child.args = append(p.child.args, "--ephemeral-dir", dir)
 	}

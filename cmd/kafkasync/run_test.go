@@ -167,7 +167,7 @@ pipelines:
 
 // A node runs, serves its status and shuts down gracefully although both of its servers are down.
 func TestRun_ServesUntilInterrupted(t *testing.T) {
-	address := devtest.Address(t)
+	address := devtest.FreeAddress(t)
 	dir := "data_dir: '" + t.TempDir() + "'"
 	path := configFile(t, "http: {listen: '"+address+"', read_token: secret}", dir)
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -192,7 +192,7 @@ func TestRun_ServesUntilInterrupted(t *testing.T) {
 	broker := embedded(t)
 	for name, tt := range map[string]struct{ http, dataDir, dir, address string }{
 		"the same file":    {address, dir, "ok ", "ok "},
-		"another address":  {devtest.Address(t), dir, "error ", "ok "},
+		"another address":  {devtest.FreeAddress(t), dir, "error ", "ok "},
 		"another data_dir": {address, "data_dir: '" + t.TempDir() + "'", "ok ", "error "},
 	} {
 		got := checked(t, configFileWithBroker(t, broker, "http: {listen: '"+tt.http+"'}", tt.dataDir, "cluster: {nodes: [{id: n1}]}"))

@@ -34,7 +34,7 @@ With --json --watch, each poll prints one line.`,
   kafkasync status --address 10.0.0.2:7480
   kafkasync status --json | jq '.pipelines[] | {name, state, lag_seconds}'`,
 		Args: cobra.NoArgs,
-		RunE: r.withClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
+		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			s := statusPrinter{out: cmd.OutOrStdout(), asJSON: r.asJSON, follow: follow}
 			if follow {
 				return watchStatus(cmd.Context(), node, s)
@@ -69,7 +69,7 @@ func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*c
 	}
 	unnamed := address != "" && path == installedFile && !cmd.Flags().Changed("config")
 	if unnamed {
-		use, err := mayUseInstalledConfig(path, address, len(keys) > 0)
+		use, err := systemConfigListsNode(path, address, len(keys) > 0)
 		if err != nil {
 			return nil, err
 		}
@@ -105,7 +105,7 @@ func newClusterClient(cfg *config.Config) (*client.Client, error) {
 // and keeps polling.
 func watchStatus(ctx context.Context, node *client.Client, s statusPrinter) error {
 	if !s.asJSON && isTerminal(s.out) {
-		t := &terminal{out: unescapedWriter(s.out)}
+		t := &terminal{out: unwrapControlCharEscaper(s.out)}
 		defer t.close()
 		s.out = controlCharEscaper{t}
 	}
@@ -174,7 +174,7 @@ func (s statusPrinter) showError(problem error) error {
 // timestampHeader returns a timestamp that separates consecutive updates, unless each one replaces
 // the last.
 func (s statusPrinter) timestampHeader() string {
-	if _, redrawn := unescapedWriter(s.out).(*terminal); redrawn || !s.follow {
+	if _, redrawn := unwrapControlCharEscaper(s.out).(*terminal); redrawn || !s.follow {
 		return ""
 	}
 	return time.Now().Format(time.TimeOnly) + "\n"

@@ -7,7 +7,7 @@ import (
 )
 
 func newAcknowledgeLostMessagesCmd() *cobra.Command {
-	return adminCommand(&cobra.Command{
+	return asAdminAPICommand(&cobra.Command{
 		Use:   "acknowledge",
 		Short: "Acknowledge lost delay messages",
 		Long: `Clears the report of lost delay messages from 'kafkasync status'. Later losses are

@@ -271,7 +271,7 @@ func TestStatus_JSONFlagPrintsServerResponseUnchanged(t *testing.T) {
 
 func TestStatus_WithoutNodeExplainsHowToStartOne(t *testing.T) {
 	t.Chdir(t.TempDir())
-	address := devtest.Address(t)
+	address := devtest.FreeAddress(t)
 	byFile := configFile(t, "http: {listen: '"+address+"'}")
 	for _, args := range [][]string{{"--address", address}, {"-c", byFile}, {"-c", byFile, "--json"}} {
 		got := command(t.Context(), append([]string{"status"}, args...)...)

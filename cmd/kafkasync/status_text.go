@@ -32,8 +32,8 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	}
 	appendRedeliveryStatusTable(&text, s.Delays, now)
 	appendSection(&text, backfillTableRows(activeBackfills(s.Backfills), now))
-	appendSection(&text, missedChangesTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.IsProblem() })))
-	appendSection(&text, recentRepairTableRows(s.Repairs))
+	appendSection(&text, missedChangesTableRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.ShouldListAsProblem() })))
+	appendSection(&text, repairBackfillTableRows(s.Repairs))
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -88,7 +88,7 @@ func appendSection(text *strings.Builder, rows [][]string) {
 func appendCluster(text *strings.Builder, c api.Cluster) {
 	rows := [][]string{{"NODE", "ROLE", "BEHIND", "ADDRESS"}}
 	for _, n := range c.Nodes {
-		rows = append(rows, []string{n.ID, n.Role, health.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known")})
+		rows = append(rows, []string{n.ID, n.Role, health.FormatRaftLag(n, c.Leader), cmp.Or(n.Address, "not known")})
 	}
 	name := "cluster " + cmp.Or(c.ID, "(no id assigned yet)")
 	if !c.Troubled() {
@@ -195,10 +195,10 @@ func appendRedeliveryStatusTable(text *strings.Builder, all []api.Delay, now tim
 	for _, sum := range health.SummarizeRedeliveriesByDelay(all) {
 		shown = append(shown, sum.Worst()...)
 	}
-	appendSection(text, delayStatusTableRows(shown, now))
+	appendSection(text, redeliveryStatusTableRows(shown, now))
 }
 
-func delayStatusTableRows(delays []api.Delay, now time.Time) [][]string {
+func redeliveryStatusTableRows(delays []api.Delay, now time.Time) [][]string {
 	rows := [][]string{{"DELAYED TOPIC", "DELAY", "WAITING, AT MOST", "NEXT DUE", "LATE"}}
 	lossy := slices.ContainsFunc(delays, func(d api.Delay) bool { return d.Lost > 0 })
 	if lossy {
@@ -224,7 +224,7 @@ func delayStatusTableRows(delays []api.Delay, now time.Time) [][]string {
 
 func consumerTableRows(s *api.Status) [][]string {
 	rows := [][]string{{"CONSUMER", "LAG (MESSAGES)", "STATE"}}
-	worst, more := s.WorstConsumers()
+	worst, more := s.MostLaggingConsumers()
 	for i := range worst {
 		rows = append(rows, []string{worst[i].Group, human.WithCommas(worst[i].Behind), health.ConsumerState(&worst[i])})
 	}
@@ -266,9 +266,9 @@ func missedChangesTableRows(gaps []api.Gap) [][]string {
 	return rows
 }
 
-// recentRepairTableRows returns a table of the backfills that repaired missed changes in the last
+// repairBackfillTableRows returns a table of the backfills that repaired missed changes in the last
 // day.
-func recentRepairTableRows(repairs []api.Repair) [][]string {
+func repairBackfillTableRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
 	for _, s := range health.SummarizeResentTablesByCause(repairs) {
 		rows = append(rows, []string{s.Pipeline, human.ListUpTo(s.Tables, 3), human.WithCommas(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72)})

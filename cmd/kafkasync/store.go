@@ -25,10 +25,10 @@ func newStoreCmd() *cobra.Command {
 	}
 	plain := func(cmd *cobra.Command) *cobra.Command {
 		cmd.PostRun = warnOfUnappliedConfigEdits
-		return adminCommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string) (string, any) { return storeAPIPath(args[0], cmd.Name()), api.ManageStore{} })
+		return asAdminAPICommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string) (string, any) { return storeAPIPath(args[0], cmd.Name()), api.ManageStore{} })
 	}
 	destructive := func(cmd *cobra.Command) *cobra.Command {
-		return destructiveCommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string, dry bool) (string, any) {
+		return asDestructiveAdminCommand(cmd, (*nodeClientFlags).completeStoreNames, func(args []string, dry bool) (string, any) {
 			return storeAPIPath(args[0], cmd.Name()), api.ManageStore{DryRun: dry}
 		})
 	}
@@ -66,8 +66,8 @@ func warnOfUnappliedConfigEdits(cmd *cobra.Command, _ []string) {
 }
 
 // storeAPIPath returns the path for a request about a store.
-func storeAPIPath(name, what string) string {
-	return "/api/stores/" + url.PathEscape(name) + "/" + what
+func storeAPIPath(name, action string) string {
+	return "/api/stores/" + url.PathEscape(name) + "/" + action
 }
 
 // completeStoreNames completes the first argument with the names of the stores that a node knows.
@@ -89,7 +89,7 @@ func newStoreListCmd() *cobra.Command {
 		Short:   "List stores with their document count, lag and rejected documents",
 		Example: "  kafkasync store list\n  kafkasync store list --json | jq '.[].refused'",
 		Args:    cobra.NoArgs,
-		RunE: r.withClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
+		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, _ []string, node *client.Client) error {
 			status, err := node.LeaderStatus(cmd.Context())
 			if err != nil {
 				return err
@@ -156,7 +156,7 @@ The comparison continues if this command is interrupted; 'kafkasync store list' 
 the result. kafkasync also verifies and repairs each store once a week, at a low rate.`,
 		Example: "  kafkasync store verify search\n  kafkasync store verify search --repair",
 		Args:    needArgs("STORE"),
-		RunE: r.withClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
+		RunE: r.runEWithNodeClient(func(cmd *cobra.Command, args []string, node *client.Client) error {
 			result, err := node.Execute(cmd.Context(), storeAPIPath(args[0], "verify"), request)
 			if err != nil {
 				return err
@@ -211,7 +211,7 @@ func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
 	if !asJSON {
 		escapeNewlines(v)
 	}
-	switch text := "Store " + name + ": " + health.FormatVerification(&v.Counts) + ".\n"; {
+	switch text := "Store " + name + ": " + health.FormatStoreVerifyResult(&v.Counts) + ".\n"; {
 	case asJSON:
 		err = writeJSON(w, v)
 	case v.Differences() > v.Repaired && !repairable:

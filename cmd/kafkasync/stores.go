@@ -41,10 +41,10 @@ refer to.`,
 }
 
 func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemeralDir string) error {
-	hangups, release := catchHangups()
+	hangups, release := catchSIGHUP()
 	defer release()
 	if supervised {
-		ctx, stop := contextUntilNodeDrained(cmd.Context(), os.Stdin)
+		ctx, stop := childProcessShutdownContext(cmd.Context(), os.Stdin)
 		defer stop()
 		cmd.SetContext(ctx)
 	}
@@ -58,7 +58,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	}
 	loaded := *cfg
 	if ephemeralDir != "" {
-		makeEphemeral(cfg, ephemeralDir)
+		isolateConfigForEphemeralRun(cfg, ephemeralDir)
 	}
 	// With the embedded broker, a separately started process would keep the broker's old address
 	// after a restart of the node
@@ -83,7 +83,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	}
 	watcher := reload.New(loaded, reload.Config{Path: flags.configPath, Apply: process.Reload, Logger: log.With("process", "stores")})
 	if !supervised { // otherwise the node already reports them
-		process.Warnings = watcher.PendingChanges
+		process.Warnings = watcher.UnappliedConfigWarnings
 	}
 	var watching sync.WaitGroup
 	defer watching.Wait()

@@ -83,7 +83,7 @@ func TestStatusWatch_PreservesScrollback(t *testing.T) {
 }
 
 func TestCheck_CollapsesPassedChecksOnlyInTerminal(t *testing.T) {
-	path := configFileWithBroker(t, embedded(t), "http: {listen: '"+devtest.Address(t)+"'}", "data_dir: '"+t.TempDir()+"'")
+	path := configFileWithBroker(t, embedded(t), "http: {listen: '"+devtest.FreeAddress(t)+"'}", "data_dir: '"+t.TempDir()+"'")
 	inTerminal := func(flags ...string) string {
 		outer, inner := openTerminal(t, 10)
 		drawn := make(chan string)

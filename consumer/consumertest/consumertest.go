@@ -50,10 +50,10 @@ func Run(t *testing.T, cfg consumer.Config, h consumer.Handler, script func(k *K
 // start starts a consumer.
 func (k *Kafka) start(h consumer.Handler) {
 	k.t.Helper()
-	k.startOn(k.log, h)
+	k.startConsumerOnBroker(k.log, h)
 }
 
-func (k *Kafka) startOn(b broker.Broker, h consumer.Handler) {
+func (k *Kafka) startConsumerOnBroker(b broker.Broker, h consumer.Handler) {
 	k.t.Helper()
 	c, err := consumer.NewOn(k.cfg, b)
 	if err != nil {

@@ -132,7 +132,7 @@ func (k *Kafka) FailCommits(err error) { k.log.failCommits(err) }
 
 // DeleteBefore deletes the records before an offset, as a topic's retention does.
 func (k *Kafka) DeleteBefore(topic string, partition int32, offset int64) {
-	k.log.Purge(topic, partition, offset)
+	k.log.DeleteRecordsBefore(topic, partition, offset)
 	synctest.Wait()
 }
 

@@ -121,7 +121,7 @@ func TestRecreatedTopic_IsDetectedOnPartitionThatMemberDidNotOwnBefore(t *testin
 			return nil
 		}})
 		k.log.group().SetCommitted(rdkafka.Position{Topic: "products", Partition: 1, Offset: 3, Metadata: group.FormatMetadata("id-1", Partitions, 0)}) // by the other process
-		k.startOn(&shared{k.log}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+		k.startConsumerOnBroker(&shared{k.log}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 			handled += len(batch)
 			return nil
 		}))
@@ -190,7 +190,7 @@ func TestStalledPartition_MakesConsumerRejoinGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
 		b := &stuck{inMemoryBroker: k.log}
-		k.startOn(b, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
+		k.startConsumerOnBroker(b, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
 		k.Pass(2 * time.Minute)
 		if b.members != 1 {
 			t.Errorf("got %d members, want one while there is nothing to read", b.members)
@@ -210,7 +210,7 @@ func TestRejoin_WaitsForPreviousHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls, running := 0, 0
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		k.startOn(&stuck{inMemoryBroker: k.log}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+		k.startConsumerOnBroker(&stuck{inMemoryBroker: k.log}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 			if batch[0].Partition == 1 {
 				return nil
 			}
@@ -315,7 +315,7 @@ func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
 func TestRejoin_AfterClientLosesBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
-		k.startOn(&moved{inMemoryBroker: k.log}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
+		k.startConsumerOnBroker(&moved{inMemoryBroker: k.log}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
 		k.Publish(changes(3)...)
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 3)

@@ -160,7 +160,7 @@ func TestCounter_CountsOnceAcrossKillsAndRebalances(t *testing.T) {
 			must(running[victim].Signal(syscall.SIGCONT))
 			continue
 		}
-		must(running[victim].End(syscall.SIGKILL))
+		must(running[victim].SignalAndWait(syscall.SIGKILL))
 		members(1)
 		running[victim] = start()
 	}

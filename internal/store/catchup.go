@@ -31,7 +31,7 @@ func (gen *generation) catchUpForWaitCommand(ctx context.Context, answer *record
 		return err
 	}
 	if waiting { // the last count may have run between two batches
-		if _, err := gen.listPendingVectors(ctx, 0); err != nil {
+		if _, err := gen.listDocsAwaitingEmbedding(ctx, 0); err != nil {
 			return err
 		}
 	}
@@ -73,7 +73,7 @@ func (gen *generation) awaitMessagesHandled(ctx context.Context) error {
 			own = c.Status().Partitions
 		}
 		var behind bool
-		behind, foreign = checkPartitionProgress(endOffsets, own)
+		behind, foreign = compareProgressWithEndOffsets(endOffsets, own)
 		return !behind || foreign, nil
 	})
 	if err == nil && foreign {
@@ -82,12 +82,12 @@ func (gen *generation) awaitMessagesHandled(ctx context.Context) error {
 	return err
 }
 
-// checkPartitionProgress compares the partitions assigned to this process with the topic's end
-// offsets. behind is set if an assigned partition has not reached its end. needsBarrier is set if
-// this process cannot tell alone whether all messages are handled, because another process has a
+// compareProgressWithEndOffsets compares the partitions assigned to this process with the topic's
+// end offsets. behind is set if an assigned partition has not reached its end. needsBarrier is set
+// if this process cannot tell alone whether all messages are handled, because another process has a
 // non-empty partition, or an end offset is unknown. The caller must then wait for the group's
 // committed offsets, with consumer.Barrier.
-func checkPartitionProgress(endOffsets []rdkafka.PartitionOffsets, assigned []consumer.PartitionStatus) (behind, needsBarrier bool) {
+func compareProgressWithEndOffsets(endOffsets []rdkafka.PartitionOffsets, assigned []consumer.PartitionStatus) (behind, needsBarrier bool) {
 	for _, partition := range endOffsets {
 		switch at := slices.IndexFunc(assigned, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {
 		case partition.Leaderless:

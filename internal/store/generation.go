@@ -207,9 +207,9 @@ func (gen *generation) indexingProgress() (record.Progress, error) {
 	return p, err
 }
 
-// reloadAndWrite loads documents from the database and writes them to the target, for a retry or a
-// repair. No Kafka message supplies a version in these cases, so it reserves one.
-func (gen *generation) reloadAndWrite(ctx context.Context, ids []string) error {
+// reloadAndWriteDocuments loads documents from the database and writes them to the target, for a
+// retry or a repair. No Kafka message supplies a version in these cases, so it reserves one.
+func (gen *generation) reloadAndWriteDocuments(ctx context.Context, ids []string) error {
 	version, err := gen.reserveDocumentVersion(ctx)
 	if err != nil {
 		return err

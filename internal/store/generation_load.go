@@ -106,7 +106,7 @@ func (gen *generation) purgeStaleDocsByVersion(ctx context.Context, version int6
 			Fix: "fix the cause of the rejections in the query or the target; or, to delete the rejected documents too: kafkasync store rebuild " + gen.store.cfg.Name,
 		}
 	}
-	return gen.target.Writer.DeleteOlder(ctx, gen.name, version)
+	return gen.target.Writer.DeleteBelowVersion(ctx, gen.name, version)
 }
 
 // makeThisIndexLive switches applications from the previous index generation, if any, to this
@@ -148,7 +148,7 @@ func (gen *generation) checkNewIndexMayReplaceOld(ctx context.Context, next, for
 	switch {
 	case err != nil && !errors.Is(err, ErrLost):
 		return err
-	case record.WouldDeleteMost(had, has, 0):
+	case record.WouldDeleteOverHalf(had, has, 0):
 		return record.NewMassDeleteBlockedError(name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
 	case next.MoreRefused && !former.MoreRefused && had > 0:
 		return record.NeedsApprovalError{Fault: &kafkasync.Fault{
@@ -169,7 +169,7 @@ func (gen *generation) retryRejectedDocuments(ctx context.Context, answer *recor
 	for _, r := range known.Refused {
 		ids = append(ids, r.ID)
 	}
-	if err := gen.reloadAndWrite(ctx, ids); err != nil {
+	if err := gen.reloadAndWriteDocuments(ctx, ids); err != nil {
 		return err
 	}
 	return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Retried: true})

@@ -64,7 +64,7 @@ func (gen *generation) checkForDataLoss(ctx context.Context, answer *record.Answ
 		if answer.InCharge && answer.Now.Sub(known.Marked) >= markInterval {
 			next++
 		}
-		if err := gen.target.Marker.CheckAndRaiseMark(ctx, gen.name, known.Mark, next); err != nil {
+		if err := gen.target.Marker.CheckAndRaiseDataLossCounter(ctx, gen.name, known.Mark, next); err != nil {
 			return err
 		}
 		if next > known.Mark {

@@ -38,7 +38,9 @@ func (e *fakeSearchEngine) Watch(_ context.Context, generation, next string) err
 	return errMoved
 }
 
-func (e *fakeSearchEngine) EndList(_ context.Context, next string) { e.ended = append(e.ended, next) }
+func (e *fakeSearchEngine) CloseListCursor(_ context.Context, next string) {
+	e.ended = append(e.ended, next)
+}
 
 func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, error) {
 	return e.found, nil
@@ -62,7 +64,7 @@ func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 			e.found = found
 			err := e.run(t.Context(), e.generation.checkIndexMappingFitsQuery)
 			var r record.Report
-			if e.generation.store.addStatus(&r); err != nil || len(r.Warnings) != len(found) {
+			if e.generation.store.fillStatusReport(&r); err != nil || len(r.Warnings) != len(found) {
 				t.Errorf("got the warnings %v and %v, want %v", r.Warnings, err, found)
 			}
 			wait.For(t.Context(), checkQueryInterval+time.Second)
@@ -95,7 +97,7 @@ func TestHealthCheck_IdleStoreChecksLessOftenAmongManyStoresUntilItWrites(t *tes
 				served := &record.Generation{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
 				s.answer.Store(&record.Answer{Record: record.Record{Served: served}})
 				var status record.Report
-				s.addStatus(&status)
+				s.fillStatusReport(&status)
 				s.reported.Store(&status)
 				if test.writes > 0 {
 					time.AfterFunc(test.writes, func() { s.written.Add(1); s.wakeTasks.Broadcast() })

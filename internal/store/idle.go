@@ -78,6 +78,6 @@ func (s *Store) isIdle(last *record.Answer) bool {
 		return false
 	}
 	var now record.Report
-	s.addStatus(&now)
+	s.fillStatusReport(&now)
 	return now.Ready && now.LastError == nil && reflect.DeepEqual(&now, s.reported.Load())
 }

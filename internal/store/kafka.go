@@ -22,11 +22,11 @@ type Client struct {
 }
 
 // KafkaClient returns the Client for real brokers. All stores that use the returned Client share
-// Kafka admin clients, so they must have the same brokers and credentials. Set onlyProcess if no
-// other process runs these stores; the stores then share Kafka consumers as well.
-func KafkaClient(onlyProcess bool) Client {
+// Kafka admin clients, so they must have the same brokers and credentials. Set isOnlyStoreProcess
+// if no other process runs these stores; the stores then share Kafka consumers as well.
+func KafkaClient(isOnlyStoreProcess bool) Client {
 	pool := group.NewPool()
-	pool.Exclusive = onlyProcess
+	pool.Exclusive = isOnlyStoreProcess
 	return Client{
 		NewConsumer: func(cfg consumer.Config) (*consumer.Consumer, error) { return consumer.New(cfg.WithPool(pool)) },
 		Lag: func(ctx context.Context, cfg consumer.Config) ([]consumer.PartitionLag, error) {

@@ -182,7 +182,7 @@ func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []k
 				return
 			}
 			taken, arrived := gen.smallTxns.takeQueuedMessages(batch[0].Partition, batch[0].Offset, beingWritten)
-			if err := gen.writeAheadOfConsumerLag(ctx, taken); err != nil {
+			if err := gen.writeSmallTxnsAheadOfBacklog(ctx, taken); err != nil {
 				gen.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
 					"they are applied in order instead", "err", err)
 			}
@@ -201,11 +201,11 @@ func (gen *generation) startPrioritizingSmallTxns(ctx context.Context, batch []k
 
 func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatch }
 
-// writeAheadOfConsumerLag loads and writes the documents of small transactions from the end of the
-// topic, before the lagging consumer reaches their messages. The caller holds a slot of the writer
-// semaphore.
-func (gen *generation) writeAheadOfConsumerLag(ctx context.Context, messages []kafkasync.Message) error {
-	w := gen.documentWorkForMessages(messages)
+// writeSmallTxnsAheadOfBacklog loads and writes the documents of small transactions from the end of
+// the topic, before the lagging consumer reaches their messages. The caller holds a slot of the
+// writer semaphore.
+func (gen *generation) writeSmallTxnsAheadOfBacklog(ctx context.Context, messages []kafkasync.Message) error {
+	w := gen.planWritesForMessages(messages)
 	if len(w.docs) == 0 {
 		return nil
 	}

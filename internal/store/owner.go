@@ -39,7 +39,7 @@ func (s *Store) indexesOfOtherStores(ctx context.Context, answer *record.Answer)
 	if s.cfg.Target.Owners == nil || own == (Owner{}) {
 		return nil, nil
 	}
-	claims, err := s.cfg.Target.Owners.Claims(ctx)
+	claims, err := s.cfg.Target.Owners.ListIndexOwners(ctx)
 	// Drop the indexes that are no conflict. Another store's index that applications do not read,
 	// because it is still loading or has lost its alias, is a conflict only as long as there is no
 	// live index. Otherwise, after this store has taken over the target with 'store adopt', the
@@ -136,7 +136,7 @@ func (gen *generation) moveAliasIfTargetIsOurs(ctx context.Context, answer *reco
 	if err := gen.store.checkMayReplaceOthersIndexes(answer, foreign); err != nil {
 		return err
 	}
-	if err := gen.target.Switch.Serve(ctx, gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
+	if err := gen.target.Switch.MakeLive(ctx, gen.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
 		return err
 	}
 	gen.removeIndexesOfEphemeralRuns(ctx, foreign)
@@ -168,7 +168,7 @@ func (gen *generation) labelIndexAsOursIfUnlabeled(ctx context.Context, answer *
 	if gen.claimed {
 		return nil
 	}
-	err := gen.target.Owners.Claim(ctx, gen.name, owner)
+	err := gen.target.Owners.SetOwnerIfUnset(ctx, gen.name, owner)
 	gen.claimed = err == nil
 	return err
 }
@@ -177,7 +177,7 @@ func (gen *generation) labelIndexAsOursIfUnlabeled(ctx context.Context, answer *
 // that name.
 func (s *Store) removeOwnIndex(ctx context.Context, answer *record.Answer, generation string) error {
 	if owners := s.cfg.Target.Owners; owners != nil {
-		claims, err := owners.Claims(ctx)
+		claims, err := owners.ListIndexOwners(ctx)
 		if err != nil || slices.ContainsFunc(claims, func(c Claim) bool {
 			return c.Generation == generation && c.Owner.IsKnownToDifferFrom(s.ownerIdentity(answer))
 		}) {

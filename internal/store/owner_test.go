@@ -19,7 +19,9 @@ type claimedTarget struct {
 	did    []string
 }
 
-func (c *claimedTarget) Claims(context.Context) ([]Claim, error) { return slices.Clone(c.claims), nil }
+func (c *claimedTarget) ListIndexOwners(context.Context) ([]Claim, error) {
+	return slices.Clone(c.claims), nil
+}
 
 func (c *claimedTarget) Create(_ context.Context, generation string, _ Owner) error {
 	c.did = append(c.did, "create "+generation)

@@ -114,13 +114,13 @@ func (gen *generation) startOrResumeReconciliation(ctx context.Context, passes *
 		// those are now disabled. After the table scan, a pass lists all IDs in the target, and
 		// that phase saves no position. Resuming would restart the listing after each deployment,
 		// and a large store might never get to another table scan.
-		if current.Walked || current.IsBackgroundCheck() && gen.store.backgroundPacer == nil {
+		if current.Walked || current.IsRoutineDriftCheck() && gen.store.backgroundPacer == nil {
 			end := &record.ReconciliationEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
 			return gen.store.commitEventViaLeader(ctx, record.Event{Generation: gen.name, Pass: end, RequestPass: current.Why})
 		}
 		gen.pass = newReconciliation(gen, passes, count)
 	}
-	gen.pass.countTargetRequestAsWork(time.Now().Add(-counting))
+	gen.pass.recordTargetRequestTime(time.Now().Add(-counting))
 	if err := gen.pass.runUnlessAbortedByLeader(ctx); err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (p *reconciliation) currentPacer() *pacer {
 		return cmp.Or(s.cfg.Budgets.repairs, p.unthrottled)
 	case answer.Hurry >= p.stored.ID:
 		return s.cfg.Budgets.waits
-	case p.stored.IsBackgroundCheck() && known.Passes.Regular == "" && !known.RepairedStaleDocsRecently(answer.Now):
+	case p.stored.IsRoutineDriftCheck() && known.Passes.Regular == "" && !known.RepairedStaleDocsRecently(answer.Now):
 		return s.backgroundPacer
 	}
 	return s.pacer
@@ -198,7 +198,7 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 	// Clear the error of the previous attempt now, and not when this attempt ends. A background
 	// reconciliation is throttled so much that it can take hours, and the status would show the old
 	// error all that time.
-	if p.stored.IsBackgroundCheck() {
+	if p.stored.IsRoutineDriftCheck() {
 		p.generation.store.setLastError("reconcile "+p.generation.name, nil)
 	}
 	if err := p.generation.documents.AwaitVisible(ctx, p.stored.CommitsToAwait()); err != nil {
@@ -208,7 +208,7 @@ func (p *reconciliation) compareAndRepairAllDocuments(ctx context.Context) error
 	// have loaded a document before that change, and not written it yet. The table scan would find
 	// the document correct, and the stale write would land afterwards. Periodic reconciliations
 	// need not wait, because the next one repairs such a document.
-	if !p.stored.IsBackgroundCheck() && p.stored.Why != p.generation.cachedRaftState().Passes.Regular {
+	if !p.stored.IsRoutineDriftCheck() && p.stored.Why != p.generation.cachedRaftState().Passes.Regular {
 		if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 			return err
 		}
@@ -262,7 +262,7 @@ func (p *reconciliation) collectMismatches(ctx context.Context, pairs map[string
 		}
 		// If other programs may write to the target, a background reconciliation does not touch the
 		// documents that they wrote. The weekly automatic run of 'store verify' deals with those.
-		leave := one.changedByOtherProgram() && p.stored.IsBackgroundCheck() && p.generation.target.Watcher == nil
+		leave := one.changedByOtherProgram() && p.stored.IsRoutineDriftCheck() && p.generation.target.Watcher == nil
 		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && !leave {
 			p.suspects[id] = one
 		}

@@ -23,13 +23,13 @@ type drift struct {
 	fields    []string
 }
 
-// findStaleDocsWithNoMessage rechecks the documents that seemed to differ from the query
+// findUnexplainedStaleDocs rechecks the documents that seemed to differ from the query
 // (p.suspects), and returns those that no pending Kafka message will update. It also removes the
 // documents that need no repair from p.suspects.
 //
 // The result raises an alarm, so a doubtful document is left out: it is repaired either way, and a
 // false alarm costs more than a missed one.
-func (p *reconciliation) findStaleDocsWithNoMessage(ctx context.Context) (found drift, err error) {
+func (p *reconciliation) findUnexplainedStaleDocs(ctx context.Context) (found drift, err error) {
 	// Most documents that seemed to differ only had a change in flight, which has been applied by
 	// now.
 	if found.documents, err = p.recompareQueryWithTarget(ctx, p.suspects); err != nil {
@@ -104,7 +104,7 @@ func (p *reconciliation) readDocuments(ctx context.Context, ids []string, each f
 	if !ok {
 		return nil
 	}
-	defer p.countTargetRequestAsWork(time.Now())
+	defer p.recordTargetRequestTime(time.Now())
 	for some := range slices.Chunk(ids, getBatchSize) {
 		docs, err := getter.Get(ctx, p.generation.name, some)
 		if err != nil {

@@ -183,10 +183,10 @@ func (r *passFixture) Write(_ context.Context, _ string, docs []Document) (map[s
 	return map[string]error{}, nil
 }
 
-func (r *passFixture) DeleteOlder(context.Context, string, int64) error { return nil }
-func (r *passFixture) TryWrite(context.Context, Document) error         { return nil }
+func (r *passFixture) DeleteBelowVersion(context.Context, string, int64) error { return nil }
+func (r *passFixture) TryWrite(context.Context, Document) error                { return nil }
 
-func (r *passFixture) Versions(_ context.Context, _ string, ids []string) (map[string]Stored, error) {
+func (r *passFixture) DocumentVersions(_ context.Context, _ string, ids []string) (map[string]Stored, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	stored := map[string]Stored{}
@@ -201,8 +201,8 @@ func (r *passFixture) Versions(_ context.Context, _ string, ids []string) (map[s
 	return stored, nil
 }
 
-func (r *passFixture) Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
-	stored, err := r.Versions(ctx, generation, ids)
+func (r *passFixture) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+	stored, err := r.DocumentVersions(ctx, generation, ids)
 	hashes := map[string]uint64{}
 	for id, one := range stored {
 		hashes[id] = one.Hash

@@ -12,8 +12,8 @@ import (
 // still differ.
 func (p *reconciliation) recheckAndRepairMismatches(ctx context.Context) (err error) {
 	var found drift
-	if p.stored.IsBackgroundCheck() && len(p.suspects) > 0 {
-		if found, err = p.findStaleDocsWithNoMessage(ctx); err != nil {
+	if p.stored.IsRoutineDriftCheck() && len(p.suspects) > 0 {
+		if found, err = p.findUnexplainedStaleDocs(ctx); err != nil {
 			return err
 		}
 	}
@@ -46,7 +46,7 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	if err := p.generation.awaitMessagesHandled(ctx); err != nil {
 		return err
 	}
-	if err := p.recountTarget(ctx); err != nil {
+	if err := p.recountDocumentsInTarget(ctx); err != nil {
 		return err
 	}
 	if err := p.recountDocumentsOnPrimary(ctx); err != nil {
@@ -63,12 +63,12 @@ func (p *reconciliation) repairMismatches(ctx context.Context) error {
 	return nil
 }
 
-// recountTarget counts the documents in the target again. The safety limit on mass deletes assumes
-// that the reconciliation will delete every counted document that has no row. An old count would
-// include documents that Kafka messages have deleted since, as after a truncate, and could trip the
-// limit needlessly.
-func (p *reconciliation) recountTarget(ctx context.Context) error {
-	defer p.countTargetRequestAsWork(time.Now())
+// recountDocumentsInTarget counts the documents in the target again. The safety limit on mass
+// deletes assumes that the reconciliation will delete every counted document that has no row. An
+// old count would include documents that Kafka messages have deleted since, as after a truncate,
+// and could trip the limit needlessly.
+func (p *reconciliation) recountDocumentsInTarget(ctx context.Context) error {
+	defer p.recordTargetRequestTime(time.Now())
 	if err := p.generation.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (p *reconciliation) writeWithholdingMassDeletes(ctx context.Context, docs [
 			inserts++
 		}
 	}
-	if deletes > 0 && !p.mayDelete(deletes, inserts) {
+	if deletes > 0 && !p.isWithinMassDeleteLimit(deletes, inserts) {
 		for _, d := range docs {
 			if isDelete(d) && len(p.held) < maxSuspects {
 				p.held[d.ID] = true
@@ -155,7 +155,7 @@ func (p *reconciliation) writeWithholdingMassDeletes(ctx context.Context, docs [
 		}
 		docs, p.progress.Held, deletes = slices.DeleteFunc(docs, isDelete), p.progress.Held+deletes, 0
 	}
-	if err := p.generation.writeLoaded(ctx, docs, rejected); err != nil {
+	if err := p.generation.writeLoadedDocuments(ctx, docs, rejected); err != nil {
 		return err
 	}
 	for _, d := range docs {
@@ -167,16 +167,16 @@ func (p *reconciliation) writeWithholdingMassDeletes(ctx context.Context, docs [
 	return nil
 }
 
-// mayDelete reports whether the deletes stay within the safety limit on mass deletes. Once the
-// table scan is complete, the number of documents without a row is known, and the limit is checked
-// against that total instead of this batch. If the table was emptied by mistake, even the first
-// batch is therefore refused.
-func (p *reconciliation) mayDelete(deletes, inserts int64) bool {
+// isWithinMassDeleteLimit reports whether the deletes stay within the safety limit on mass deletes.
+// Once the table scan is complete, the number of documents without a row is known, and the limit is
+// checked against that total instead of this batch. If the table was emptied by mistake, even the
+// first batch is therefore refused.
+func (p *reconciliation) isWithinMassDeleteLimit(deletes, inserts int64) bool {
 	if p.generation.store.runsWithEphemeralFlag() {
 		return true
 	}
 	if p.walked {
-		return p.guard.Allows(max(deletes, p.targetCount-p.progress.Checked), p.progress.Checked)
+		return p.guard.AllowsDeleting(max(deletes, p.targetCount-p.progress.Checked), p.progress.Checked)
 	}
-	return p.guard.Allows(deletes, p.targetCount+inserts-deletes)
+	return p.guard.AllowsDeleting(deletes, p.targetCount+inserts-deletes)
 }

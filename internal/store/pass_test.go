@@ -66,18 +66,18 @@ func (l *lister) ListHashes(ctx context.Context, generation string, ids []string
 	if l.refreshed != nil {
 		searchable = &passFixture{docs: l.refreshed}
 	}
-	stored, err := searchable.Versions(ctx, generation, ids)
+	stored, err := searchable.DocumentVersions(ctx, generation, ids)
 	return slices.Collect(maps.Values(stored)), err
 }
 
-func (l *lister) Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+func (l *lister) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
 	l.detailed += len(ids)
-	return l.passFixture.Hashes(ctx, generation, ids)
+	return l.passFixture.DocumentHashes(ctx, generation, ids)
 }
 
-func (l *lister) Versions(ctx context.Context, generation string, ids []string) (map[string]Stored, error) {
+func (l *lister) DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]Stored, error) {
 	l.detailed += len(ids)
-	return l.passFixture.Versions(ctx, generation, ids)
+	return l.passFixture.DocumentVersions(ctx, generation, ids)
 }
 
 func TestReconcile_ReadsOnlyDifferingDocumentsByID(t *testing.T) {

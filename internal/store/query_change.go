@@ -94,7 +94,7 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 		}
 	}
 	has, err := s.countDocuments(ctx, s.cfg.Definition, (had+1)/2)
-	if err == nil && reader == nil && (has == 0 || record.WouldDeleteMost(had, has, 0)) {
+	if err == nil && reader == nil && (has == 0 || record.WouldDeleteOverHalf(had, has, 0)) {
 		// The target holds what the previous query returns. If a migration has broken that query,
 		// the size of the table is the best estimate.
 		had, err = s.countDocuments(ctx, former.Definition, 2*has+1)
@@ -102,7 +102,7 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 			had, err = tableRows, nil
 		}
 	}
-	if err != nil || !record.WouldDeleteMost(had, has, 0) {
+	if err != nil || !record.WouldDeleteOverHalf(had, has, 0) {
 		return nil, err
 	}
 	return record.NewMassDeleteBlockedError(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
@@ -126,8 +126,8 @@ func (s *Store) countDocuments(ctx context.Context, d record.Definition, stopAt 
 	}
 }
 
-// fieldNames returns the sorted field names of a definition's documents.
-func (s *Store) fieldNames(ctx context.Context, d *record.Definition) ([]string, error) {
+// documentFieldNames returns the sorted field names of a definition's documents.
+func (s *Store) documentFieldNames(ctx context.Context, d *record.Definition) ([]string, error) {
 	columns, err := s.cfg.Columns(ctx, source.Query{Table: d.Table, SQL: d.Query})
 	names := make([]string, len(columns))
 	for i := range columns {
@@ -148,7 +148,7 @@ func (gen *generation) replaceBrokenQuery(ctx context.Context, answer *record.An
 	if gen.def.InPlace || s.cfg.Columns == nil || known.Fields != nil && !replaced {
 		return nil
 	}
-	fields, err := s.fieldNames(ctx, &gen.def)
+	fields, err := s.documentFieldNames(ctx, &gen.def)
 	var queryError *source.QueryError
 	switch {
 	case err == nil && known.Fields == nil:
@@ -158,7 +158,7 @@ func (gen *generation) replaceBrokenQuery(ctx context.Context, answer *record.An
 	case !replaced || s.whyQueryMustNotRun(own.Query) != nil:
 		return nil //nolint:nilerr // the consumer reports the query's error
 	}
-	if fields, err = s.fieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {
+	if fields, err = s.documentFieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {
 		return err
 	}
 	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",

@@ -48,8 +48,8 @@ func (s *scan) runRecheckQuery(ctx context.Context, query func() (rows int, err 
 	return err
 }
 
-// countTargetRequestAsWork accounts for the duration of a request to the target.
-func (s *scan) countTargetRequestAsWork(began time.Time) {
+// recordTargetRequestTime accounts for the duration of a request to the target.
+func (s *scan) recordTargetRequestTime(began time.Time) {
 	took := min(time.Since(began), maxFailedStep)
 	if s.work.Add(int64(took)); s.pacer().background {
 		s.pacer().budget.recordQueryTime(s.pacer(), took)
@@ -95,7 +95,7 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 	}
 	began := time.Now()
 	err := s.generation.makeWritesSearchable(ctx) // Reader.Hashes may see only refreshed writes
-	if s.countTargetRequestAsWork(began); err != nil {
+	if s.recordTargetRequestTime(began); err != nil {
 		return err
 	}
 	var helpers sync.WaitGroup
@@ -124,7 +124,7 @@ func (s *scan) walkTable(ctx context.Context, each func(map[string]comparison) e
 		}
 		began := time.Now()
 		err := s.generation.readTargetHashes(ctx, page.comparisons)
-		if s.countTargetRequestAsWork(began); err != nil {
+		if s.recordTargetRequestTime(began); err != nil {
 			return err
 		}
 		if err := each(page.comparisons); err != nil {
@@ -173,7 +173,7 @@ func (page *tablePage) load(ctx context.Context, from *generation, cursor string
 func (s *scan) listTargetIDs(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
 	return s.generation.listIDsBelowVersion(ctx, math.MaxInt64, func(ids []string) error {
-		s.countTargetRequestAsWork(began)
+		s.recordTargetRequestTime(began)
 		err := each(ids)
 		if err == nil && s.pacer().background {
 			err = s.pacer().awaitTurn(ctx)
@@ -225,7 +225,7 @@ func (s *scan) listDocsMissedByTableScan(ctx context.Context, each func(map[stri
 		}
 		began := time.Now()
 		stored, err := s.generation.readTargetStates(ctx, ids)
-		if s.countTargetRequestAsWork(began); err != nil {
+		if s.recordTargetRequestTime(began); err != nil {
 			return err
 		}
 		for id, got := range stored {
@@ -245,7 +245,7 @@ func (gen *generation) listIDsBelowVersion(ctx context.Context, below int64, eac
 		}
 		if err := each(ids); err != nil || next == "" {
 			if reader, ok := gen.target.Reader.(ListEnder); ok && next != "" {
-				reader.EndList(ctx, next)
+				reader.CloseListCursor(ctx, next)
 			}
 			return err
 		}

@@ -67,7 +67,7 @@ func (gen *generation) readTargetHashes(ctx context.Context, pairs map[string]co
 	if len(others) == 0 {
 		return nil
 	}
-	hashes, err := gen.target.Reader.Hashes(ctx, gen.name, others)
+	hashes, err := gen.target.Reader.DocumentHashes(ctx, gen.name, others)
 	for id, hash := range hashes {
 		pairs[id] = comparison{want: pairs[id].want, got: documentState{exists: true, hash: hash}}
 	}
@@ -120,13 +120,13 @@ func (gen *generation) loadQueryAndTargetHashes(ctx context.Context, ids []strin
 func (gen *generation) readTargetStates(ctx context.Context, ids []string) (map[string]documentState, error) {
 	states := make(map[string]documentState, len(ids))
 	if reader, ok := gen.target.Reader.(VersionReader); ok {
-		versions, err := reader.Versions(ctx, gen.name, ids)
+		versions, err := reader.DocumentVersions(ctx, gen.name, ids)
 		for id, one := range versions {
 			states[id] = documentState{exists: true, hash: one.Hash}
 		}
 		return states, err
 	}
-	hashes, err := gen.target.Reader.Hashes(ctx, gen.name, ids)
+	hashes, err := gen.target.Reader.DocumentHashes(ctx, gen.name, ids)
 	for id, hash := range hashes {
 		states[id] = documentState{exists: true, hash: hash}
 	}
@@ -136,7 +136,7 @@ func (gen *generation) readTargetStates(ctx context.Context, ids []string) (map[
 // makeWritesSearchable makes all acknowledged writes searchable.
 func (gen *generation) makeWritesSearchable(ctx context.Context) error {
 	if target, ok := gen.target.Reader.(Refresher); ok {
-		return target.FetchCommittedOffsets(ctx, gen.name)
+		return target.Refresh(ctx, gen.name)
 	}
 	return nil
 }

@@ -90,7 +90,7 @@ func (s *scan) awaitReplicaCatchUp(ctx context.Context, replicated source.Replic
 	if waits {
 		timeout = maxReplicaLag
 	}
-	documents, err := replicated.OnReplica(ctx, timeout)
+	documents, err := replicated.ReaderOnReplica(ctx, timeout)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (gen *generation) replicaWarnings() []kafkasync.Fault {
 // down or lags, instead of reading the primary. Only a routine background reconciliation waits, and
 // only if neither the store's freshness nor a 'store wait' command depends on it.
 func (p *reconciliation) shouldWaitForReplica() bool {
-	return p.stored.IsBackgroundCheck() && p.generation.cachedRaftState().Passes.Regular == "" && p.generation.store.answer.Load().Hurry < p.stored.ID
+	return p.stored.IsRoutineDriftCheck() && p.generation.cachedRaftState().Passes.Regular == "" && p.generation.store.answer.Load().Hurry < p.stored.ID
 }
 
 // recountDocumentsOnPrimary counts the query's documents again on the primary if the count from the
@@ -132,7 +132,7 @@ func (p *reconciliation) recountDocumentsOnPrimary(ctx context.Context) error {
 			deletes++
 		}
 	}
-	if deletes == 0 || p.mayDelete(deletes, 0) {
+	if deletes == 0 || p.isWithinMassDeleteLimit(deletes, 0) {
 		return nil
 	}
 	for page, first := (tablePage{}), true; first || page.next != ""; first = false {

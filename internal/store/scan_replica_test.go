@@ -33,7 +33,7 @@ func withReplica(t *testing.T, rows int, test func(*testing.T, *replicaFixture))
 	})
 }
 
-func (r *replicaFixture) OnReplica(context.Context, time.Duration) (source.Documents, error) {
+func (r *replicaFixture) ReaderOnReplica(context.Context, time.Duration) (source.Documents, error) {
 	if time.Now().Before(r.upAt) {
 		return nil, errors.New("the replica is down")
 	}
@@ -64,7 +64,7 @@ func (r *replicaFixture) runRequestedPass() record.Pass {
 
 func (r *replicaFixture) warnings() (all string) {
 	var report record.Report
-	r.generation.store.addStatus(&report)
+	r.generation.store.fillStatusReport(&report)
 	for _, w := range report.Warnings {
 		all += w.What
 	}

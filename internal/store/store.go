@@ -210,7 +210,7 @@ func (s *Store) sendStatusToLeader(ctx context.Context, r record.Report) (*recor
 	defer s.reporting.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	s.addStatus(&r)
+	s.fillStatusReport(&r)
 	answer, err := s.cfg.Report(ctx, &r)
 	if err != nil {
 		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
@@ -221,7 +221,7 @@ func (s *Store) sendStatusToLeader(ctx context.Context, r record.Report) (*recor
 	return &answer, nil
 }
 
-func (s *Store) addStatus(r *record.Report) {
+func (s *Store) fillStatusReport(r *record.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
@@ -310,7 +310,7 @@ func (s *Store) consumerConfig(gen *record.Generation) consumer.Config {
 	maps.Copy(properties, s.cfg.Kafka)
 	return consumer.Config{
 		Brokers: s.cfg.Brokers, Kafka: properties, Token: s.cfg.Token,
-		Topics: []string{gen.Definition.Topic}, Name: record.GroupName(s.cfg.Cluster, s.cfg.Name, gen.Name),
+		Topics: []string{gen.Definition.Topic}, Name: record.ConsumerGroupName(s.cfg.Cluster, s.cfg.Name, gen.Name),
 		Memory: 16 << 20, RetryMax: 5 * time.Second, Drain: 5 * time.Second, SkipForeign: true, Logger: s.cfg.Logger,
 	}
 }

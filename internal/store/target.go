@@ -47,8 +47,8 @@ type Writer interface {
 	// deleted, a higher version. An equal version is written again. The map holds, by ID, the
 	// reason for each document that the target rejects; all other documents were applied.
 	Write(ctx context.Context, generation string, docs []Document) (refused map[string]error, err error)
-	// DeleteOlder deletes all documents with a lower version.
-	DeleteOlder(ctx context.Context, generation string, version int64) error
+	// DeleteBelowVersion deletes all documents with a lower version.
+	DeleteBelowVersion(ctx context.Context, generation string, version int64) error
 	// TryWrite returns an error if the target is unreachable or would reject doc. It leaves no data
 	// behind. If doc has no body, TryWrite tests only the address and the credentials.
 	TryWrite(ctx context.Context, doc Document) error
@@ -62,9 +62,9 @@ type Marker interface {
 	// Create creates the index or key space with the given name, and sets its counter to 0. It does
 	// nothing if the index exists, and returns ErrLost if the existing index has another owner.
 	Create(ctx context.Context, generation string, owner Owner) error
-	// CheckAndRaiseMark returns ErrLost if the index's counter is missing or lower than least.
-	// Otherwise it raises the counter to next.
-	CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error
+	// CheckAndRaiseDataLossCounter returns ErrLost if the index's counter is missing or lower than
+	// least. Otherwise it raises the counter to next.
+	CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error
 }
 
 // Owner identifies the store that has created an index. A target keeps it as JSON beside the
@@ -91,19 +91,19 @@ type Claim struct {
 // Owners records in the target which store each index belongs to, so that two stores or two
 // kafkasync clusters do not overwrite each other's documents.
 type Owners interface {
-	// Claims lists the indexes that any kafkasync cluster has created in the target, with their
-	// owners. It omits the indexes and keys of other programs.
-	Claims(ctx context.Context) ([]Claim, error)
-	// Claim labels an index as belonging to the given store, unless the index already has such a
-	// label.
-	Claim(ctx context.Context, generation string, owner Owner) error
+	// ListIndexOwners lists the indexes that any kafkasync cluster has created in the target, with
+	// their owners. It omits the indexes and keys of other programs.
+	ListIndexOwners(ctx context.Context) ([]Claim, error)
+	// SetOwnerIfUnset labels an index as belonging to the given store, unless the index already has
+	// such a label.
+	SetOwnerIfUnset(ctx context.Context, generation string, owner Owner) error
 }
 
 // Reader reads back what a target holds.
 type Reader interface {
-	// Hashes returns the Hash of each listed document that exists. The hash is 0 if another program
-	// wrote or changed the document.
-	Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error)
+	// DocumentHashes returns the Hash of each listed document that exists. The hash is 0 if another
+	// program wrote or changed the document.
+	DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error)
 	// List returns one page of the IDs of documents whose version is missing or lower than below.
 	// after is "" for the first page, and then the previous call's next; next is "" on the last
 	// page. A document that is not written during the listing is returned at least once.
@@ -121,9 +121,9 @@ type Stored struct {
 // VersionReader is a Reader that can look up the versions of documents. The store uses it to skip
 // redundant writes, so a lookup must be cheaper than a write.
 type VersionReader interface {
-	// Versions returns the version and hash of each listed document that exists, by ID. Unlike
-	// Reader.Hashes, it sees every acknowledged write.
-	Versions(ctx context.Context, generation string, ids []string) (map[string]Stored, error)
+	// DocumentVersions returns the version and hash of each listed document that exists, by ID.
+	// Unlike Reader.Hashes, it sees every acknowledged write.
+	DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]Stored, error)
 }
 
 // HashLister is a Reader with a cheaper way to read the versions and hashes of documents, in which
@@ -145,16 +145,16 @@ type Getter interface {
 
 // Refresher is a Reader whose writes become searchable only after a while.
 type Refresher interface {
-	// FetchCommittedOffsets makes all acknowledged writes searchable.
-	FetchCommittedOffsets(ctx context.Context, generation string) error
+	// Refresh makes all acknowledged writes searchable.
+	Refresh(ctx context.Context, generation string) error
 }
 
 // ListEnder is a Reader whose List method keeps a cursor open on the server, such as an OpenSearch
 // scroll.
 type ListEnder interface {
-	// EndList releases an unfinished listing. next is the cursor that List returned last. A failed
-	// List has already released its listing.
-	EndList(ctx context.Context, next string)
+	// CloseListCursor releases an unfinished listing. next is the cursor that List returned last. A
+	// failed List has already released its listing.
+	CloseListCursor(ctx context.Context, next string)
 }
 
 // Mapper is implemented by a target whose fields are typed.
@@ -174,9 +174,9 @@ type Watcher interface {
 
 // Switch selects the index generation that applications see, as an index alias does.
 type Switch interface {
-	// Serve atomically makes the named index the only one that applications see. It replaces
+	// MakeLive atomically makes the named index the only one that applications see. It replaces
 	// another program's index or alias only if adopt is set.
-	Serve(ctx context.Context, generation string, adopt bool) error
+	MakeLive(ctx context.Context, generation string, adopt bool) error
 	// Watch checks that the alias still points to the named index. It restores a deleted alias, and
 	// returns an error if the alias points elsewhere. next names the index that is being built to
 	// replace this one, or is "".

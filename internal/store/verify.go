@@ -155,8 +155,8 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 	// Estimate how many documents have no row, for the safety limit on mass deletes: the target's
 	// count minus the table scan's count. If rows were deleted after the table scan, the number
 	// found so far can be higher, so take the larger of the two.
-	extra, guard := max(r.Extra, v.had-r.Checked), v.cachedRaftState().Passes.MassDeleteCountersAt(time.Now(), v.had)
-	if v.withheld = r.Automatic && r.Extra > 0 && !guard.Allows(extra, v.had-extra); v.withheld {
+	extra, guard := max(r.Extra, v.had-r.Checked), v.cachedRaftState().Passes.DeleteGuardForNewScan(time.Now(), v.had)
+	if v.withheld = r.Automatic && r.Extra > 0 && !guard.AllowsDeleting(extra, v.had-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
 	}
 	clear(v.suspects)
@@ -168,7 +168,7 @@ func (v *verifier) confirmMismatches(ctx context.Context) error {
 
 // repair rewrites documents, and counts those that are correct afterwards.
 func (v *verifier) repair(ctx context.Context, ids []string) error {
-	if err := v.reloadAndWrite(ctx, ids); err != nil {
+	if err := v.reloadAndWriteDocuments(ctx, ids); err != nil {
 		return err
 	}
 	now, err := v.loadQueryAndTargetHashes(ctx, ids)

@@ -51,7 +51,7 @@ type batchWork struct {
 	pass     string          // why the generation needs a pass; "" if it needs none
 }
 
-func (gen *generation) documentWorkForMessages(batch []kafkasync.Message) batchWork {
+func (gen *generation) planWritesForMessages(batch []kafkasync.Message) batchWork {
 	w, at := batchWork{docs: make([]Document, 0, len(batch))}, make(map[string]int, len(batch))
 	for i := range batch {
 		m := &batch[i]
@@ -61,7 +61,7 @@ func (gen *generation) documentWorkForMessages(batch []kafkasync.Message) batchW
 		}
 		version := consumer.Version(m)
 		if m.Op == kafkasync.Truncated {
-			if w.truncate = max(w.truncate, version); gen.cachedRaftState().ReadsInheritingTables() {
+			if w.truncate = max(w.truncate, version); gen.cachedRaftState().QueryReadsChildTables() {
 				w.pass = m.Table + " was truncated, and its inheriting tables may still have rows"
 			}
 			continue
@@ -71,7 +71,7 @@ func (gen *generation) documentWorkForMessages(batch []kafkasync.Message) batchW
 		// inherit from the store's table. In a target that cannot be read back, the purge deletes
 		// without a recheck, and would remove those tables' documents. Request a reconciliation
 		// instead.
-		if m.Sweep > 0 && m.For == "" && gen.target.Reader == nil && gen.cachedRaftState().ReadsInheritingTables() {
+		if m.Sweep > 0 && m.For == "" && gen.target.Reader == nil && gen.cachedRaftState().QueryReadsChildTables() {
 			w.pass = m.Table + " was backfilled without its inheriting tables"
 		} else {
 			w.sweep = max(w.sweep, m.Sweep)
@@ -94,9 +94,9 @@ func (gen *generation) documentWorkForMessages(batch []kafkasync.Message) batchW
 
 func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message) error {
 	if gen.target.Queue != nil {
-		return gen.forwardToQueue(ctx, batch)
+		return gen.forwardMessagesToQueueTarget(ctx, batch)
 	}
-	w := gen.documentWorkForMessages(batch)
+	w := gen.planWritesForMessages(batch)
 	// A target that cannot be read back cannot be compared with the query, so it is reconciled by a
 	// backfill that rewrites every row. Backfill messages name no transaction to wait for. So also
 	// wait until the transaction that made the reconciliation necessary is visible to queries.
@@ -111,7 +111,7 @@ func (gen *generation) applyBatch(ctx context.Context, batch []kafkasync.Message
 	}
 	if w.truncate > 0 { // the documents of later messages have higher versions, and survive
 		gen.truncating.Lock()
-		err := gen.target.Writer.DeleteOlder(ctx, gen.name, w.truncate)
+		err := gen.target.Writer.DeleteBelowVersion(ctx, gen.name, w.truncate)
 		gen.truncating.Unlock()
 		if err != nil {
 			return fmt.Errorf("deleting the documents of the truncated table %s: %w", gen.def.Table, err)
@@ -173,7 +173,7 @@ func newDocumentsWithVersion(ids []string, version int64) []Document {
 // document is recorded in Raft, and does not block the others.
 func (gen *generation) write(ctx context.Context, docs []Document) error {
 	return gen.loadDocumentsFromDB(ctx, docs, func(loaded []Document, rejected map[string]error) error {
-		return gen.writeLoaded(ctx, loaded, rejected)
+		return gen.writeLoadedDocuments(ctx, loaded, rejected)
 	})
 }
 
@@ -181,13 +181,13 @@ func (gen *generation) write(ctx context.Context, docs []Document) error {
 // semaphore.
 func (gen *generation) writeDocumentsWithSlotHeld(ctx context.Context, docs []Document) error {
 	return gen.loadDocumentsWithSlotHeld(ctx, docs, func(loaded []Document, rejected map[string]error) error {
-		return gen.writeLoaded(ctx, loaded, rejected)
+		return gen.writeLoadedDocuments(ctx, loaded, rejected)
 	})
 }
 
-// writeLoaded writes the documents that loaded successfully, and adds those that the target rejects
-// to rejected.
-func (gen *generation) writeLoaded(ctx context.Context, loaded []Document, rejected map[string]error) error {
+// writeLoadedDocuments writes the documents that loaded successfully, and adds those that the
+// target rejects to rejected.
+func (gen *generation) writeLoadedDocuments(ctx context.Context, loaded []Document, rejected map[string]error) error {
 	toWrite := loaded
 	if len(rejected) > 0 {
 		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return rejected[d.ID] != nil })

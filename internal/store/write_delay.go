@@ -9,13 +9,13 @@ import (
 // second copy of a change, sent minutes later): see consumer.Version.
 func isFromDelayedRedelivery(d *Document) bool { return d.Version%2 == 1 }
 
-// redundant reports whether the write for a delayed redelivery (the second copy of a message, sent
-// minutes later) can be skipped. The target must have the same content, and at least the version of
-// the first copy, which is d.Version-1.
+// isRedundantWrite reports whether the write for a delayed redelivery (the second copy of a
+// message, sent minutes later) can be skipped. The target must have the same content, and at least
+// the version of the first copy, which is d.Version-1.
 //
 // Equal content alone is not enough. If a row changes from A to B and back to A, a slow process may
 // still be about to write B. The target ignores that write only if it has stored a higher version.
-func redundant(d *Document, stored Stored) bool {
+func isRedundantWrite(d *Document, stored Stored) bool {
 	return stored.Version >= d.Version-1 && stored.Hash == Hash(d.Body)
 }
 
@@ -42,13 +42,13 @@ func (gen *generation) dropRedundantWrites(ctx context.Context, docs []Document)
 	if err != nil {
 		return nil, err
 	}
-	docs = slices.DeleteFunc(slices.Clone(docs), func(d Document) bool { return redundant(&d, stored[d.ID]) })
+	docs = slices.DeleteFunc(slices.Clone(docs), func(d Document) bool { return isRedundantWrite(&d, stored[d.ID]) })
 	var unrefreshed []string
 	for i := range docs {
 		if _, candidate := candidates[docs[i].ID]; candidate {
 			unrefreshed = append(unrefreshed, docs[i].ID)
 		}
 	}
-	stored, err = reader.Versions(ctx, gen.name, unrefreshed)
-	return slices.DeleteFunc(docs, func(d Document) bool { return redundant(&d, stored[d.ID]) }), err
+	stored, err = reader.DocumentVersions(ctx, gen.name, unrefreshed)
+	return slices.DeleteFunc(docs, func(d Document) bool { return isRedundantWrite(&d, stored[d.ID]) }), err
 }

@@ -14,7 +14,8 @@ import (
 //
 // The target's Writer appends one entry per message, in order, even for a deleted row. Document.ID
 // is the message's key, and Document.Body is its value. A truncate of the table arrives as a call
-// of Writer.DeleteOlder. Requests to purge stale documents after a backfill are not forwarded.
+// of Writer.DeleteBelowVersion. Requests to purge stale documents after a backfill are not
+// forwarded.
 type Queue interface {
 	// Trim deletes the queue entries that all of the application's readers have read, and returns
 	// warnings about those readers. Every process calls Trim every second. It may return ErrLost if
@@ -22,9 +23,9 @@ type Queue interface {
 	Trim(ctx context.Context, generation string) ([]kafkasync.Fault, error)
 }
 
-// forwardToQueue appends the table's messages to a target that is a message queue, such as a Redis
-// stream, without loading their rows.
-func (gen *generation) forwardToQueue(ctx context.Context, batch []kafkasync.Message) error {
+// forwardMessagesToQueueTarget appends the table's messages to a target that is a message queue,
+// such as a Redis stream, without loading their rows.
+func (gen *generation) forwardMessagesToQueueTarget(ctx context.Context, batch []kafkasync.Message) error {
 	docs, truncate := make([]Document, 0, len(batch)), int64(0)
 	for i := range batch {
 		switch m := &batch[i]; {
@@ -40,7 +41,7 @@ func (gen *generation) forwardToQueue(ctx context.Context, batch []kafkasync.Mes
 	// the whole batch, so a truncate that failed after the messages were appended would append them
 	// again with each retry.
 	if truncate > 0 {
-		if err := gen.target.Writer.DeleteOlder(ctx, gen.name, truncate); err != nil {
+		if err := gen.target.Writer.DeleteBelowVersion(ctx, gen.name, truncate); err != nil {
 			return err
 		}
 	}

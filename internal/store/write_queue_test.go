@@ -25,7 +25,7 @@ func (q *recordingQueue) Write(_ context.Context, _ string, docs []Document) (ma
 	return nil, nil
 }
 
-func (q *recordingQueue) DeleteOlder(_ context.Context, _ string, version int64) error {
+func (q *recordingQueue) DeleteBelowVersion(_ context.Context, _ string, version int64) error {
 	q.got = append(q.got, fmt.Sprint("truncate@", version))
 	return nil
 }

@@ -120,7 +120,7 @@ func (s *writeFixture) Write(_ context.Context, _ string, docs []Document) (map[
 	return rejected, nil
 }
 
-func (s *writeFixture) DeleteOlder(_ context.Context, _ string, version int64) error {
+func (s *writeFixture) DeleteBelowVersion(_ context.Context, _ string, version int64) error {
 	maps.DeleteFunc(s.docs, func(_ string, d Document) bool { return d.Version < version })
 	return nil
 }
@@ -302,7 +302,7 @@ func TestRun_StopsWritingWithoutLeaderIfTargetCannotRejectStaleWriters(t *testin
 		generationsAfter := func(d time.Duration) int {
 			wait.For(t.Context(), d)
 			var r record.Report
-			store.addStatus(&r)
+			store.fillStatusReport(&r)
 			return len(r.Generations)
 		}
 		got := []int{generationsAfter(time.Minute)}

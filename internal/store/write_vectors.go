@@ -69,10 +69,11 @@ type VectorReader interface {
 	// Vectors returns the stored vectors of the listed documents in the given fields, by document
 	// ID. It sees every acknowledged write, even before an index refresh.
 	Vectors(ctx context.Context, generation string, ids, fields []string) (map[string][]Vector, error)
-	// ListPending returns up to limit IDs of documents whose vectors are missing or outdated
-	// (VectorsPending), and their total number. It may miss writes since the last index refresh. It
-	// may also list a document that no longer exists, until the store writes a delete for that ID.
-	ListPending(ctx context.Context, generation string, limit int) (ids []string, total int64, err error)
+	// ListDocsAwaitingEmbedding returns up to limit IDs of documents whose vectors are missing or
+	// outdated (VectorsPending), and their total number. It may miss writes since the last index
+	// refresh. It may also list a document that no longer exists, until the store writes a delete
+	// for that ID.
+	ListDocsAwaitingEmbedding(ctx context.Context, generation string, limit int) (ids []string, total int64, err error)
 }
 
 // Leader lets an Embedder read and change the store's Raft state, through the cluster's leader.
@@ -150,16 +151,16 @@ func (gen *generation) checkEmbeddingProviders(ctx context.Context, answer *reco
 	return gen.target.Embedder.CheckProvidersAndSaveUsage(ctx, storeLeader{gen.store})
 }
 
-// listPendingVectors returns up to limit documents whose embeddings are not computed yet, and
-// counts them all.
-func (gen *generation) listPendingVectors(ctx context.Context, limit int) ([]string, error) {
+// listDocsAwaitingEmbedding returns up to limit documents whose embeddings are not computed yet,
+// and counts them all.
+func (gen *generation) listDocsAwaitingEmbedding(ctx context.Context, limit int) ([]string, error) {
 	reader, ok := gen.target.Reader.(VectorReader)
 	if !ok || len(gen.embedSettings()) == 0 {
 		return nil, nil
 	}
 	gen.countingVectors.Lock()
 	defer gen.countingVectors.Unlock()
-	ids, total, err := reader.ListPending(ctx, gen.name, limit)
+	ids, total, err := reader.ListDocsAwaitingEmbedding(ctx, gen.name, limit)
 	if err != nil {
 		return nil, fmt.Errorf("listing the documents that wait for a vector: %w", err)
 	}
@@ -171,17 +172,17 @@ func (gen *generation) updateUnembeddedDocCount(ctx context.Context, _ *record.A
 	if known.Stage == record.Planned {
 		return nil
 	}
-	_, err := gen.listPendingVectors(ctx, 0)
+	_, err := gen.listDocsAwaitingEmbedding(ctx, 0)
 	return err
 }
 
-// recountPendingVectors counts the documents whose embeddings are not computed yet. It refreshes
-// the index first, so that the count includes every acknowledged write.
-func (gen *generation) recountPendingVectors(ctx context.Context) error {
+// recountDocsAwaitingEmbedding counts the documents whose embeddings are not computed yet. It
+// refreshes the index first, so that the count includes every acknowledged write.
+func (gen *generation) recountDocsAwaitingEmbedding(ctx context.Context) error {
 	if err := gen.makeWritesSearchable(ctx); err != nil {
 		return err
 	}
-	_, err := gen.listPendingVectors(ctx, 0)
+	_, err := gen.listDocsAwaitingEmbedding(ctx, 0)
 	return err
 }
 
@@ -199,7 +200,7 @@ func (gen *generation) hasDocsAwaitingEmbedding(ctx context.Context) (bool, erro
 	if err := gen.makeWritesSearchable(ctx); err != nil {
 		return false, err
 	}
-	ids, err := gen.listPendingVectors(ctx, record.MaxRefused+1)
+	ids, err := gen.listDocsAwaitingEmbedding(ctx, record.MaxRefused+1)
 	rejected := rejectionReasons(known)
 	return slices.ContainsFunc(ids, func(id string) bool { return rejected[id] == "" }), err
 }
@@ -220,7 +221,7 @@ func (gen *generation) embedPendingDocuments(ctx context.Context, _ *record.Answ
 		if err := gen.awaitMessagesHandled(ctx); err != nil { // see repairMismatches
 			return err
 		}
-		ids, err := gen.listPendingVectors(ctx, maxKeys)
+		ids, err := gen.listDocsAwaitingEmbedding(ctx, maxKeys)
 		if err != nil {
 			return err
 		}
@@ -232,7 +233,7 @@ func (gen *generation) embedPendingDocuments(ctx context.Context, _ *record.Answ
 		if err := gen.write(ctx, newDocumentsWithVersion(ids, version)); err != nil {
 			return err
 		}
-		if err := gen.recountPendingVectors(ctx); err != nil {
+		if err := gen.recountDocsAwaitingEmbedding(ctx); err != nil {
 			return err
 		}
 		if gen.pendingVectors.Load() >= before && !wait.For(ctx, checkInterval) {
@@ -245,7 +246,7 @@ func (gen *generation) embedPendingDocuments(ctx context.Context, _ *record.Answ
 // refuseUnsafeEmbeddingModelChange returns an error if the configured embedding model would
 // overwrite another model's vectors while applications search them.
 func (s *Store) refuseUnsafeEmbeddingModelChange(known *record.Record) error {
-	field := known.FieldWithChangedModel(&s.cfg.Definition)
+	field := known.VectorFieldWithChangedModel(&s.cfg.Definition)
 	if field == "" || s.runsWithEphemeralFlag() {
 		return nil
 	}

@@ -94,11 +94,11 @@ func (r *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// markTablesAsMissingSkippedWAL marks each captured table as having missed the changes that an
+// recordGapsForSkippedChanges marks each captured table as having missed the changes that an
 // earlier command skipped: those from r.skipped.from to the current position. A table that is
 // temporarily not captured is left out, because its missed changes are recorded when capture
 // resumes. If no tables are stored yet, nothing happens, and a later commit tries again.
-func (r *PipelineState) markTablesAsMissingSkippedWAL() {
+func (r *PipelineState) recordGapsForSkippedChanges() {
 	if r.skipped == nil || len(r.Covered) == 0 {
 		return
 	}
@@ -123,9 +123,9 @@ func isTableDropped(c source.Coverage) bool {
 	return dropped
 }
 
-// missedRangesOfUndroppedTables returns all ranges of missed changes, including those whose end is
+// gapsExceptDroppedTables returns all ranges of missed changes, including those whose end is
 // not known yet. It omits those of dropped tables, which no backfill can repair.
-func (r *PipelineState) missedRangesOfUndroppedTables() []source.Gap {
+func (r *PipelineState) gapsExceptDroppedTables() []source.Gap {
 	dropped := map[string]bool{}
 	for _, c := range r.Covered {
 		if isTableDropped(c) {

@@ -131,9 +131,9 @@ func (s *State) TopicsWithRedelivery() []kafkasync.Pair { return s.redeliveryTop
 // Apply updates in place.
 func (s *State) RedeliveryRules() map[string][]RedeliveryRule { return s.rulesByMember }
 
-// Revision returns a counter that every change of the redelivery topics or redelivery rules
-// increments.
-func (s *State) Revision() uint64 { return s.revision }
+// RedeliveryRevision returns a counter that every change of the redelivery topics or redelivery
+// rules increments.
+func (s *State) RedeliveryRevision() uint64 { return s.revision }
 
 // HasAppliedBackfillCommand reports whether a command about backfills was ever applied.
 func (s *State) HasAppliedBackfillCommand() bool { return s.lastBackfill > 0 }
@@ -170,7 +170,7 @@ func (s *State) commitPosition(c Commit) (PipelineState, error) {
 		return r, fmt.Errorf("the commit has no position: %w", errRejected)
 	}
 	r.N, r.Position, r.Intact = c.N, c.Position, c.Intact
-	r.markTablesAsMissingSkippedWAL()
+	r.recordGapsForSkippedChanges()
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
@@ -209,7 +209,7 @@ func (s *State) skipChanges(c SkipChanges) (PipelineState, error) {
 	}
 	r.Declared, r.Position, r.Intact = true, c.Position, ""
 	if c.Position != "" {
-		r.markTablesAsMissingSkippedWAL()
+		r.recordGapsForSkippedChanges()
 	}
 	s.pipelines[c.Pipeline] = r
 	return r, nil

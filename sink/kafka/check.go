@@ -63,7 +63,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 // returns 0, so that the caller skips the topic checks, which would time out one by one.
 func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Finding) {
 	reach := checkReach
-	if allBrokersRefuse(ctx, s.cfg.Brokers) {
+	if allBrokersRefuseConnections(ctx, s.cfg.Brokers) {
 		reach = refusedReach
 	}
 	brokers, err := s.contactAllBrokers(ctx, reach)
@@ -76,9 +76,10 @@ func (s *Sink) checkBrokersRespond(ctx context.Context) (int, []kafkasync.Findin
 	}}
 }
 
-// allBrokersRefuse reports whether every address refuses the connection or has an unknown host
-// name. An address that is silent for refusedReach may just be slow, and does not count.
-func allBrokersRefuse(ctx context.Context, brokers []string) bool {
+// allBrokersRefuseConnections reports whether every address refuses the connection or has an
+// unknown host name. An address that is silent for refusedReach may just be slow, and does not
+// count.
+func allBrokersRefuseConnections(ctx context.Context, brokers []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, refusedReach)
 	defer cancel()
 	answers := make(chan error, len(brokers))
@@ -109,7 +110,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 	case isUnknownTopic(err):
 		return s.checkMissingTopic(ctx, t, err)
 	case err != nil:
-		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.topicFault(t.Name, err))}
+		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.explainTopicError(t.Name, err))}
 	}
 	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
@@ -160,13 +161,13 @@ func (s *Sink) checkMissingTopic(ctx context.Context, t Topic, missing error) []
 		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.missingTopicFault(t.Name, missing))}
 	}
 	if err := s.tryCreate(ctx, s.topicSpec(t.Name, nil), true); err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.topicFault(t.Name, err))}
+		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.explainTopicError(t.Name, err))}
 	}
 	findings := []kafkasync.Finding{{
 		ID: "K02", Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, human.PluralizeWithoutCommas(s.cfg.partitions(), "partition")),
 	}}
-	if short := s.checkRetentionTime(t, s.topicSpec(t.Name, s.cfg.defaultSettings()).Config); t.Delay > 0 && short != nil {
+	if short := s.checkRetentionTime(t, s.topicSpec(t.Name, s.cfg.defaultTopicSettings()).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
 			"which has a delay of %s", retentionTime, t.Name, t.Delay)
 		short.Fix = fmt.Sprintf("remove %s from kafka.topics.config, or set it to %d or more", retentionTime, (t.Delay + retentionMargin).Milliseconds())
@@ -190,7 +191,7 @@ const maxReplicas = 1000
 // checkTotalPartitions adds up the partitions of the topics that will be created. Hosted Kafka
 // services limit the total, which a dry run per topic does not reveal.
 func (s *Sink) checkTotalPartitions(ctx context.Context, topics []Topic, brokers int) []kafkasync.Finding {
-	there, err := (&rdkafka.Offsets{Admin: s.admin}).Partitions(ctx, topicNames(topics))
+	there, err := (&rdkafka.Offsets{Admin: s.admin}).ListPartitions(ctx, topicNames(topics))
 	missing := len(topics) - len(slices.CompactFunc(there, func(a, b rdkafka.PartitionOffsets) bool { return a.Topic == b.Topic }))
 	if err != nil || missing < 2 || !s.cfg.Topics.Create { // checkTopic has reported the error
 		return nil

@@ -217,7 +217,7 @@ func TestCheck_RejectsTopicWithTombstonesAndDelayedRedelivery(t *testing.T) {
 }
 
 func TestCheck_ReportsRefusedConnectionQuickly(t *testing.T) {
-	for name, brokers := range map[string][]string{"nobody listens": {devtest.Address(t), devtest.Address(t)}, "no such host": {"kafka.invalid:9092"}} {
+	for name, brokers := range map[string][]string{"nobody listens": {devtest.FreeAddress(t), devtest.FreeAddress(t)}, "no such host": {"kafka.invalid:9092"}} {
 		t.Run(name, func(t *testing.T) {
 			// A machine that stalls makes one check slow. A check that waits for an answer does so
 			// every time.
@@ -261,7 +261,7 @@ func TestCheck_DoesNotCreateMissingTopic(t *testing.T) {
 }
 
 func TestCheck_ReportsUnreachableKafkaOnce(t *testing.T) {
-	cfg := kafka.Config{Brokers: []string{silent(t), devtest.Address(t)}} // the first may only be slow
+	cfg := kafka.Config{Brokers: []string{silent(t), devtest.FreeAddress(t)}} // the first may only be slow
 	started := time.Now()
 	findings := kafka.Check(t.Context(), cfg, []kafka.Topic{{Name: "a"}, {Name: "b"}})
 	if len(findings) != 1 || findings[0].ID != "K01" || findings[0].Severity != kafkasync.SeverityError ||

@@ -68,7 +68,7 @@ func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkaf
 	}
 	defer rdkafka.CloseWithTimeout(admin.Close)
 	brokers := rdkafka.Offsets{Admin: admin, KeepLeaderless: true}
-	partitions, err := brokers.Partitions(ctx, topics)
+	partitions, err := brokers.ListPartitions(ctx, topics)
 	if err != nil || brokers.FetchStartAndEnd(ctx, partitions) != nil {
 		return nil
 	}
@@ -87,7 +87,7 @@ func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafk
 	if len(partitions) == 0 {
 		return nil
 	}
-	properties := rdkafka.Defaults("kafkasync")
+	properties := rdkafka.DefaultProperties("kafkasync")
 	maps.Copy(properties, cfg.Properties)
 	maps.Copy(properties, map[string]string{
 		"bootstrap.servers": cfg.brokers(), "group.id": "kafkasync", // it joins no group
@@ -122,7 +122,7 @@ func pipelinesOfLastRecords(ctx context.Context, cfg Config, partitions []rdkafk
 				}
 			}
 			left -= int64(records.Len())
-			if _, reached := records.End(); reached {
+			if _, reached := records.PartitionEndOffset(); reached {
 				break
 			}
 			if records.Len() == 0 {

@@ -110,7 +110,7 @@ func (c Config) brokers() string { return strings.Join(c.Brokers, ",") }
 
 // kafkaCLICommand returns the start of a command line for one of Kafka's tools.
 func (c Config) kafkaCLICommand(tool string) string {
-	return rdkafka.ToolCommand(tool, c.Brokers, c.Properties)
+	return rdkafka.CLICommandPrefix(tool, c.Brokers, c.Properties)
 }
 
 // grantACLCommand returns the command that grants ACLs to kafkasync's principal.
@@ -125,7 +125,7 @@ func (c Config) replicationFactor() int { return cmp.Or(c.Topics.Replication, De
 // producerProperties returns librdkafka's properties for a sink with at most inFlight bytes in
 // flight.
 func (c Config) producerProperties(inFlight int64) map[string]string {
-	m := rdkafka.Defaults("kafkasync")
+	m := rdkafka.DefaultProperties("kafkasync")
 	// Without linger.ms, a batch's first records would go out in small requests, and a broker's
 	// load grows with the request count. Publish flushes after its last record, so no record waits
 	// the full time.

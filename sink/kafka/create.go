@@ -26,10 +26,10 @@ const (
 	timestampType  = "message.timestamp.type"
 )
 
-// defaultSettings returns the settings for a new topic that the config file does not override.
+// defaultTopicSettings returns the settings for a new topic that the config file does not override.
 // Records get broker timestamps, so that the delayer needs only one clock, and are retained for
 // longer than the longest delay regardless of size.
-func (c Config) defaultSettings() map[string]string {
+func (c Config) defaultTopicSettings() map[string]string {
 	defaults := map[string]string{timestampType: "LogAppendTime"}
 	// A compacted topic holds the rows themselves, so a default retention would expire rows.
 	if c.Topics.Delay > 0 && !strings.Contains(c.Topics.Config[cleanupPolicy], "compact") {
@@ -67,7 +67,7 @@ func topicSettingsToOmitPerRetry() [][]string {
 func (s *Sink) createMissingTopic(ctx context.Context, name string) error {
 	var refused error
 	for _, names := range topicSettingsToOmitPerRetry() {
-		given, left := s.cfg.defaultSettings(), make(map[string]string)
+		given, left := s.cfg.defaultTopicSettings(), make(map[string]string)
 		for _, setting := range names {
 			if value, ok := given[setting]; ok {
 				left[setting] = value
@@ -123,7 +123,7 @@ func (s *Sink) createTopicCommand(name string) string {
 	if r := s.cfg.replicationFactor(); r > 0 {
 		fmt.Fprintf(&b, " --replication-factor %d", r)
 	}
-	for _, setting := range formatSettings(s.topicSpec(name, s.cfg.defaultSettings()).Config) {
+	for _, setting := range formatSettings(s.topicSpec(name, s.cfg.defaultTopicSettings()).Config) {
 		b.WriteString(" --config " + setting)
 	}
 	return b.String()

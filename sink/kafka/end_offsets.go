@@ -39,7 +39,7 @@ func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, e
 	// old ID with the new offsets, and the next call detects the new ID. The reverse order would
 	// pair the new ID with the old offsets, and delayed redelivery would skip the new topic's first
 	// records.
-	partitions, err := brokers.Partitions(ctx, names)
+	partitions, err := brokers.ListPartitions(ctx, names)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (s *Sink) fetchEndOffsets(ctx context.Context, name string) (id string, end
 		return nil
 	})
 	if err != nil {
-		return "", nil, s.topicFault(name, err)
+		return "", nil, s.explainTopicError(name, err)
 	}
 	for p := range ends {
 		ends[p] = max(0, ends[p])

@@ -20,14 +20,14 @@ func (s *Sink) explainKafkaError(err error, msgs []kafkasync.Message) error {
 		return s.deliveryFault(refused, msgs)
 	}
 	if e, ok := errors.AsType[ck.Error](err); ok && e.IsFatal() {
-		return s.fatalFault(err)
+		return s.fatalProducerFault(err)
 	}
 	return err
 }
 
-// fatalFault describes a fatal error of the idempotent producer. Unless an ACL is missing, the
-// remedy is a new producer that resends from the checkpoint.
-func (s *Sink) fatalFault(err error) error {
+// fatalProducerFault describes a fatal error of the idempotent producer. Unless an ACL is missing,
+// the remedy is a new producer that resends from the checkpoint.
+func (s *Sink) fatalProducerFault(err error) error {
 	if cause := s.producer.FatalError(); cause != nil {
 		err = cause // a record's error only says that a fatal error occurred
 	}
@@ -46,12 +46,12 @@ func (s *Sink) produceFault(err error, m *kafkasync.Message) error {
 	case rdkafka.IsCode(err, ck.ErrMsgSizeTooLarge, ck.ErrQueueFull):
 		return s.tooLargeFault(err, m)
 	case rdkafka.IsCode(err, ck.ErrFatal):
-		return s.fatalFault(err)
+		return s.fatalProducerFault(err)
 	case isUnknownTopic(err):
 		return s.topicDeletedFault(m.Topic, err)
 	default:
 		// librdkafka caches a broker's error about the topic and returns it at once.
-		return s.topicFault(m.Topic, err)
+		return s.explainTopicError(m.Topic, err)
 	}
 }
 
@@ -62,7 +62,7 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	case rdkafka.IsCode(err, ck.ErrMsgSizeTooLarge, ck.ErrRecordListTooLarge):
 		return s.tooLargeFault(err, largestMessage(msgs, refused.topic))
 	case rdkafka.IsCode(err, ck.ErrFatal):
-		return s.fatalFault(err)
+		return s.fatalProducerFault(err)
 	case isUnknownTopic(err), rdkafka.IsCode(err, ck.ErrUnknownTopicID):
 		return s.topicDeletedFault(refused.topic, err)
 	case rdkafka.IsCode(err, ck.ErrOffsetOutOfRange):
@@ -88,7 +88,7 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 				"the timestamps: " + s.alterTopicCommand(refused.topic, timestampType+"=LogAppendTime"),
 		}
 	default:
-		return s.topicFault(refused.topic, err)
+		return s.explainTopicError(refused.topic, err)
 	}
 }
 
@@ -163,9 +163,9 @@ func (s *Sink) missingTopicFault(name string, err error) error {
 	}
 }
 
-// topicFault turns a Kafka error about a topic into a Fault. For an unknown error code it only adds
-// the topic's name.
-func (s *Sink) topicFault(name string, err error) error {
+// explainTopicError turns a Kafka error about a topic into a Fault. For an unknown error code it
+// only adds the topic's name.
+func (s *Sink) explainTopicError(name string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	var known *kafkasync.Fault
 	var e ck.Error

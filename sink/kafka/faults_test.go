@@ -81,7 +81,7 @@ func next(t *testing.T, from <-chan error, what string) error {
 }
 
 func TestPublish_WaitsAndNotifiesWhileUnreachable(t *testing.T) {
-	address := devtest.Address(t)
+	address := devtest.FreeAddress(t)
 	cfg := kafka.Config{
 		Brokers:    []string{address},
 		Properties: map[string]string{"reconnect.backoff.max.ms": "500"},

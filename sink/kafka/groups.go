@@ -64,7 +64,7 @@ func (g *Groups) open() error {
 	if g.groups != nil {
 		return nil
 	}
-	properties := rdkafka.Defaults("kafkasync")
+	properties := rdkafka.DefaultProperties("kafkasync")
 	maps.Copy(properties, g.cfg.Properties)
 	properties["bootstrap.servers"], properties["group.id"] = g.cfg.brokers(), "kafkasync"
 	groups, err := rdkafka.NewGroupAdmin(properties, g.cfg.Token)
@@ -176,7 +176,7 @@ func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing,
 	}
 	slices.Sort(names)
 	offsets := &rdkafka.Offsets{Admin: g.admin, KeepLeaderless: true}
-	partitions, err := offsets.Partitions(ctx, slices.Compact(names))
+	partitions, err := offsets.ListPartitions(ctx, slices.Compact(names))
 	if err != nil || len(partitions) == 0 {
 		return nil, err
 	}

@@ -21,7 +21,7 @@ func msk(t *testing.T, lifetime time.Duration, region string) (*devaws.Account, 
 	account := devaws.NewAccount(t, lifetime)
 	account.Setenv(t)
 	cluster, cfg := fake(t, kfake.SeedTopics(1, "products"))
-	devaws.RequireTokens(cluster, account.VerifyKafkaToken)
+	devaws.RequireOAuthBearerTokens(cluster, account.VerifyKafkaToken)
 	cfg.Properties = map[string]string{"security.protocol": "SASL_PLAINTEXT"}
 	if err := cfg.UseIAM(region, awsiam.New(region).KafkaToken); err != nil {
 		t.Fatal(err)
@@ -43,9 +43,9 @@ func TestIAM_SinkKeepsPublishingAfterCredentialsRotate(t *testing.T) {
 		}
 	}
 	use()
-	first := account.KeysUsed()
+	first := account.CountAccessKeysUsed()
 	<-time.After(lifetime)
-	for until := time.Now().Add(time.Minute); account.KeysUsed() == first; use() {
+	for until := time.Now().Add(time.Minute); account.CountAccessKeysUsed() == first; use() {
 		if time.Now().After(until) {
 			t.Fatalf("no client has logged in with new credentials; refused: %v", account.SignatureErrors())
 		}
@@ -64,7 +64,7 @@ func TestIAM_FailureIsExplained(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			account, cfg := msk(t, time.Hour, c.region)
-			account.SetDown(c.down)
+			account.SetCredentialsEndpointDown(c.down)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			notified, returned := publishing(t, ctx, cfg, "products")
@@ -77,7 +77,7 @@ func TestIAM_FailureIsExplained(t *testing.T) {
 					t.Fatalf("got %v, want %q", reason, c.want)
 				}
 			}
-			if account.SetDown(false); !c.down {
+			if account.SetCredentialsEndpointDown(false); !c.down {
 				cancel()
 			}
 			if err := next(t, returned, "Publish"); c.down && err != nil {

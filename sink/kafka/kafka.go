@@ -135,8 +135,8 @@ func (s *Sink) Close() error {
 	return nil
 }
 
-// stall is the state that checkStall uses to detect that acknowledgements have stopped. Publish's
-// goroutine owns it.
+// stall is the state that checkForStalledAcks uses to detect that acknowledgements have stopped.
+// Publish's goroutine owns it.
 type stall struct {
 	acked    int64     // window.acked when it last changed
 	since    time.Time // when that change was seen

@@ -135,7 +135,7 @@ func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) e
 			if err != nil {
 				return err
 			}
-			count, err := p.Partitions(handle, metadataTry)
+			count, err := p.FetchPartitionCount(handle, metadataTry)
 			if err != nil {
 				return err
 			}

@@ -60,8 +60,8 @@ func (e *deliveryError) Unwrap() error { return e.err }
 
 const (
 	// cacheTag is the log facility for metadata that librdkafka cannot use yet, such as that of
-	// leaderless partitions. It logs several lines a second then, and checkStall already reports
-	// leaderless partitions.
+	// leaderless partitions. It logs several lines a second then, and checkForStalledAcks already
+	// reports leaderless partitions.
 	cacheTag = "METADATAUPDATE"
 	// pidTag is the log facility for acquiring the idempotent producer's ID.
 	pidTag = "GETPID"
@@ -83,7 +83,7 @@ func (j *logForwarder) add(line ck.LogEvent) {
 	const message = "librdkafka"
 	args := []any{"tag", line.Tag, "text", line.Message}
 	switch {
-	case line.Tag == cacheTag, line.Tag == pidTag && j.inStartupGrace(line.Timestamp):
+	case line.Tag == cacheTag, line.Tag == pidTag && j.inProducerIDGracePeriod(line.Timestamp):
 		j.log.Debug(message, args...)
 	case line.Level <= 4: // syslog's warning, error, ...
 		j.log.Warn(message, args...)
@@ -94,13 +94,13 @@ func (j *logForwarder) add(line ck.LogEvent) {
 	}
 }
 
-// inStartupGrace reports whether a librdkafka warning about acquiring the idempotent producer's ID
-// is recent enough in a series to be harmless. Even a healthy start logs such warnings: librdkafka
-// requests the ID over a bootstrap connection, drops that connection once it knows the broker by
-// ID, and warns "Broker handle destroyed without termination: retrying". If the broker has just
-// started too, it warns "Coordinator load in progress". It retries twice a second, so a real
-// problem keeps producing warnings for longer than pidGrace.
-func (j *logForwarder) inStartupGrace(at time.Time) bool {
+// inProducerIDGracePeriod reports whether a librdkafka warning about acquiring the idempotent
+// producer's ID is recent enough in a series to be harmless. Even a healthy start logs such
+// warnings: librdkafka requests the ID over a bootstrap connection, drops that connection once it
+// knows the broker by ID, and warns "Broker handle destroyed without termination: retrying". If the
+// broker has just started too, it warns "Coordinator load in progress". It retries twice a second,
+// so a real problem keeps producing warnings for longer than pidGrace.
+func (j *logForwarder) inProducerIDGracePeriod(at time.Time) bool {
 	if at.Sub(j.pidLatest) > pidGrace {
 		j.pidFirst = at
 	}

@@ -139,7 +139,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		}
 		if errors.Is(err, rdkafka.ErrAlone) {
 			if held == 0 { // nothing is in flight that the record could wait for
-				b.producer.NoteAllReportsPolled()
+				b.producer.NoteNoRecordsInFlight()
 			}
 			if err := s.awaitInFlightBelow(ctx, max(0, held-1)); err != nil {
 				return err
@@ -158,15 +158,15 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 	return nil
 }
 
-// awaitInFlightBelow returns once at most low bytes are in flight, or on a failure. It flushes the
+// awaitInFlightBelow returns once at most maxBytes are in flight, or on a failure. It flushes the
 // records that librdkafka holds back for linger.ms, because no more records follow until it has
 // returned.
-func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
+func (s *Sink) awaitInFlightBelow(ctx context.Context, maxBytes int64) error {
 	w := s.window
 	for {
 		// Read the in-flight bytes before checking for a failure: the acknowledgement that frees
 		// them may also have revealed a truncated Kafka log, which is a failure.
-		free := w.held.Load() <= low
+		free := w.held.Load() <= maxBytes
 		if err := w.failure(); err != nil {
 			return err
 		}
@@ -187,16 +187,16 @@ func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
 			case <-ctx.Done():
 			}
 		}
-		if err := s.checkStall(time.Now()); err != nil {
+		if err := s.checkForStalledAcks(time.Now()); err != nil {
 			return err
 		}
 	}
 }
 
-// checkStall calls Notify with the reason if Kafka has acknowledged nothing for stallAfter. It
-// returns an error instead if the client's certificate or key files have changed, because a new
-// client may succeed.
-func (s *Sink) checkStall(now time.Time) error {
+// checkForStalledAcks calls Notify with the reason if Kafka has acknowledged nothing for
+// stallAfter. It returns an error instead if the client's certificate or key files have changed,
+// because a new client may succeed.
+func (s *Sink) checkForStalledAcks(now time.Time) error {
 	if acked := s.window.acked.Load(); acked != s.stall.acked {
 		s.stall.acked, s.stall.since = acked, now
 		s.notifyIfAcksResumed()

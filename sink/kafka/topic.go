@@ -77,12 +77,12 @@ func (s *Sink) ensureTopic(ctx context.Context, name string) (*rdkafka.Topic, er
 		err = s.retry(ctx, func(ctx context.Context) error { return s.createMissingTopic(ctx, name) })
 	}
 	if err != nil {
-		return nil, s.topicFault(name, err)
+		return nil, s.explainTopicError(name, err)
 	}
 	// Create the handle only now, or librdkafka would request metadata for a missing topic.
 	topic, err := s.producer.Topic(name)
 	if err != nil {
-		return nil, s.topicFault(name, err)
+		return nil, s.explainTopicError(name, err)
 	}
 	_, err = s.awaitPartitionCount(ctx, topic)
 	return topic, err
@@ -122,7 +122,7 @@ func (s *Sink) awaitPartitionCount(ctx context.Context, topic *rdkafka.Topic) (i
 	var count int32
 	started := time.Now()
 	err := s.retry(ctx, func(context.Context) error {
-		found, err := s.producer.Partitions(topic, metadataTry)
+		found, err := s.producer.FetchPartitionCount(topic, metadataTry)
 		switch {
 		case isUnknownTopic(err) && time.Since(started) < propagationTime:
 			return transientError{err} // a new topic takes time to reach every broker
@@ -135,7 +135,7 @@ func (s *Sink) awaitPartitionCount(ctx context.Context, topic *rdkafka.Topic) (i
 		return nil
 	})
 	if err != nil {
-		return 0, s.topicFault(topic.Name(), err)
+		return 0, s.explainTopicError(topic.Name(), err)
 	}
 	return count, nil
 }
@@ -172,7 +172,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 		if s.window.getLastError() == nil {
 			s.window.setLastError(err)
 		}
-		if err := s.checkStall(time.Now()); err != nil {
+		if err := s.checkForStalledAcks(time.Now()); err != nil {
 			return err
 		}
 		s.probeCredentials(ctx)

@@ -99,7 +99,7 @@ func (s *MemorySink) EnsureTopicsExist(ctx context.Context, topics []string) err
 
 // ensureTopic creates a topic if necessary, and returns its end offsets.
 func (s *MemorySink) ensureTopic(topic string) []int64 {
-	_, ends := s.store.topicIDAndEnds(topic)
+	_, ends := s.store.topicIDAndEndOffsets(topic)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.seen[topic] == nil {
@@ -122,7 +122,7 @@ func (s *MemorySink) trackEndOffsets(msgs []kafkasync.Message) (checkTruncation 
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for topic, first := range before {
-			_, ends := s.store.topicIDAndEnds(topic)
+			_, ends := s.store.topicIDAndEndOffsets(topic)
 			for p, seen := range s.seen[topic] {
 				switch {
 				case ends[p] == first[p] || seen < 0:
@@ -162,7 +162,7 @@ func (s *MemorySink) AckedEndOffsets() (topics []sink.Topic) {
 func (s *MemorySink) FetchTopics(ctx context.Context, names []string) (topics []sink.Topic, err error) {
 	for _, name := range names {
 		if s.store.topicExists(name) {
-			id, ends := s.store.topicIDAndEnds(name)
+			id, ends := s.store.topicIDAndEndOffsets(name)
 			topics = append(topics, sink.Topic{Name: name, ID: id, Ends: ends})
 		}
 	}

@@ -131,8 +131,8 @@ func (m *Memory) append(msg *kafkasync.Message, partition int32) {
 	m.records = append(m.records, r)
 }
 
-// topicIDAndEnds returns a topic's ID and end offsets, creating the topic if necessary.
-func (m *Memory) topicIDAndEnds(topic string) (id string, ends []int64) {
+// topicIDAndEndOffsets returns a topic's ID and end offsets, creating the topic if necessary.
+func (m *Memory) topicIDAndEndOffsets(topic string) (id string, ends []int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.created == nil {
@@ -186,7 +186,7 @@ func (s *MemorySink) PrepareTopicForRedelivery(ctx context.Context, topic string
 	if err := s.checkUsable(ctx); err != nil {
 		return kafkasync.Pair{}, err
 	}
-	id, ends := s.store.topicIDAndEnds(topic)
+	id, ends := s.store.topicIDAndEndOffsets(topic)
 	return kafkasync.Pair{Topic: topic, Delay: delay, ID: id, Ends: ends}, nil
 }
 

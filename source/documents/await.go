@@ -51,7 +51,7 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 		if err != nil {
 			return err
 		}
-		if !answer.Running && l.areLostInFailover(answer.Lacked, began) {
+		if !answer.Running && l.shouldGiveUpOnCommits(answer.Lacked, began) {
 			return nil
 		}
 		if !wait.For(ctx, pause) {
@@ -60,10 +60,10 @@ func (l *Loader[C]) AwaitVisible(ctx context.Context, commits []source.Commit) e
 	}
 }
 
-// areLostInFailover reports whether AwaitVisible should give up on the commits that the server does
-// not know, because a failover has lost them. It gives up lostAfter after began, the start of the
-// AwaitVisible call, or at once if all the commits predate an earlier call that gave up.
-func (l *Loader[C]) areLostInFailover(missing []source.Commit, began time.Time) bool {
+// shouldGiveUpOnCommits reports whether AwaitVisible should give up on the commits that the server
+// does not know, because a failover has lost them. It gives up lostAfter after began, the start of
+// the AwaitVisible call, or at once if all the commits predate an earlier call that gave up.
+func (l *Loader[C]) shouldGiveUpOnCommits(missing []source.Commit, began time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !slices.ContainsFunc(missing, func(c source.Commit) bool { return !c.At.Before(l.lostBefore) }) {

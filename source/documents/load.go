@@ -38,9 +38,9 @@ type Statement interface {
 	// table.
 	MainTableFilter() MainTableFilter
 	// Run runs the query for the given keys. For each result row, it calls found with the index of
-	// the key that has exactly the same text as the row's key (see SameText). If the statement
-	// fails in a way that a single row may have caused and that leaves the connection usable, the
-	// error is a RowError.
+	// the key that has exactly the same text as the row's key (see ValuesHaveSameText). If the
+	// statement fails in a way that a single row may have caused and that leaves the connection
+	// usable, the error is a RowError.
 	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
 }
 
@@ -71,9 +71,11 @@ func (e *RowError) Error() string {
 // Unwrap returns the cause.
 func (e *RowError) Unwrap() error { return e.Err }
 
-// SameText reports whether a row's value has exactly the same text as a key's value. The database's
-// own comparison is not enough, because it may return bob for the key Bob.
-func SameText(a, b source.Value) bool { return a.Kind != source.Null && bytes.Equal(a.Bytes, b.Bytes) }
+// ValuesHaveSameText reports whether a row's value has exactly the same text as a key's value. The
+// database's own comparison is not enough, because it may return bob for the key Bob.
+func ValuesHaveSameText(a, b source.Value) bool {
+	return a.Kind != source.Null && bytes.Equal(a.Bytes, b.Bytes)
+}
 
 var errMultipleRows = errors.New("the query returns several rows for this key: " +
 	"combine the rows of a one-to-many join with an aggregate, such as json_agg or JSON_ARRAYAGG")
@@ -196,7 +198,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 // range, down to a single key.
 func (l *load[C]) loadKeysBisectingOnError(ctx context.Context, start, end int) error {
 	var failed *RowError
-	err := l.withConnPrioritizedBySize(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
+	err := l.withConnSmallQueriesFirst(ctx, end-start, func(ctx context.Context, k *pooledConn[C]) error {
 		err := l.runStatement(ctx, k, start, end)
 		if !errors.As(err, &failed) {
 			return err
@@ -251,7 +253,7 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 		keys, indexes = append(keys, key), append(indexes, i)
 	}
 	if sql := statement.MainTableFilter().KeysSQL; sql != "" && len(keys) > 0 {
-		if keys, indexes, err = k.keepKeysWithRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes); err != nil {
+		if keys, indexes, err = k.dropKeysWithoutRow(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes); err != nil {
 			return err
 		}
 	}
@@ -269,11 +271,11 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 	})
 }
 
-// keepKeysWithRow removes the keys for which q returns no row. keyIndexes runs parallel to keys,
+// dropKeysWithoutRow removes the keys for which q returns no row. keyIndexes runs parallel to keys,
 // and is filtered in the same way. This check and the query for the documents need not see the same
 // snapshot: a row that is inserted or deleted in between causes a change message, which loads its
 // document again.
-func (k *pooledConn[C]) keepKeysWithRow(ctx context.Context, q source.Query, keys []Key, keyIndexes []int) ([]Key, []int, error) {
+func (k *pooledConn[C]) dropKeysWithoutRow(ctx context.Context, q source.Query, keys []Key, keyIndexes []int) ([]Key, []int, error) {
 	statement, err := k.cachedStatement(ctx, q)
 	if err != nil {
 		return nil, nil, err

@@ -118,9 +118,9 @@ var (
 	errServerChanged = errors.New("the pipeline has switched to a different database server")
 )
 
-// withConnPrioritizedBySize is like withPooledConn, for a statement with the given number of keys.
+// withConnSmallQueriesFirst is like withPooledConn, for a statement with the given number of keys.
 // Large statements first queue among themselves, so a small one gets the next free connection.
-func (l *Loader[C]) withConnPrioritizedBySize(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
+func (l *Loader[C]) withConnSmallQueriesFirst(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
 	if keyCount > maxSmallKeys {
 		select {
 		case l.bulkSlots <- struct{}{}:

@@ -69,8 +69,8 @@ func (r *Replica[C]) labelAsReplicaError(err error) error {
 // implements source.Replicated.
 type replicated[C Conn] struct{ *documents[C] }
 
-// OnReplica implements source.Replicated.
-func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
+// ReaderOnReplica implements source.Replicated.
+func (d replicated[C]) ReaderOnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
 	var mark source.Position
 	err := d.WithConn(ctx, func(ctx context.Context, primary C) (err error) {
 		mark, err = d.db.Replica.Mark(primary, ctx)
@@ -79,7 +79,7 @@ func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (so
 	if err != nil {
 		return nil, fmt.Errorf("reading the primary's position for read_url: %w", err)
 	}
-	admit := func(ctx context.Context, replica C) error { return d.awaitReplayed(ctx, replica, mark) }
+	admit := func(ctx context.Context, replica C) error { return d.awaitReplicaCaughtUp(ctx, replica, mark) }
 	limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the replica has not responded within %s", timeout))
 	defer cancel()
 	var refusal error // reported instead of the timeout, because it is more specific
@@ -110,12 +110,12 @@ func isReplicaBehindOrDiverged(err error) bool {
 	return errors.Is(err, errBehind) || errors.Is(err, errDiverged)
 }
 
-// awaitReplayed returns nil once a replica's position lies between mark, an earlier position of the
-// primary, and the primary's current position. A replica can also be ahead for a moment, because
-// MySQL sends a transaction before it commits.
-func (l *Loader[C]) awaitReplayed(ctx context.Context, replica C, mark source.Position) error {
+// awaitReplicaCaughtUp returns nil once a replica's position lies between primaryPosition, an
+// earlier position of the primary, and the primary's current position. A replica can also be ahead
+// for a moment, because MySQL sends a transaction before it commits.
+func (l *Loader[C]) awaitReplicaCaughtUp(ctx context.Context, replica C, primaryPosition source.Position) error {
 	for pause, began := 10*minPollInterval, time.Now(); ; pause = min(2*pause, maxPollInterval) {
-		at, reached, err := l.db.Replica.Replayed(replica, ctx, mark)
+		at, reached, err := l.db.Replica.Replayed(replica, ctx, primaryPosition)
 		if err != nil {
 			return err
 		}
@@ -143,10 +143,10 @@ func (l *Loader[C]) awaitReplayed(ctx context.Context, replica C, mark source.Po
 	}
 }
 
-// withReplicaCheck wraps do so that it first checks that the connection's read replica has caught
-// up. The check precedes every statement: a new connection may reach another replica, and a
+// withReplicaCaughtUpCheck wraps do so that it first checks that the connection's read replica has
+// caught up. The check precedes every statement: a new connection may reach another replica, and a
 // promotion keeps connections open.
-func (d *documents[C]) withReplicaCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
+func (d *documents[C]) withReplicaCaughtUpCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
 	if d.admit == nil {
 		return do
 	}
@@ -160,11 +160,11 @@ func (d *documents[C]) withReplicaCheck(do func(context.Context, *pooledConn[C])
 
 // withPooledConn is like Loader.withPooledConn, but first checks that a read replica has caught up.
 func (d *documents[C]) withPooledConn(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
-	return d.Loader.withPooledConn(ctx, d.withReplicaCheck(do))
+	return d.Loader.withPooledConn(ctx, d.withReplicaCaughtUpCheck(do))
 }
 
-// withConnPrioritizedBySize is like Loader.withConnPrioritizedBySize, but first checks that a read
+// withConnSmallQueriesFirst is like Loader.withConnSmallQueriesFirst, but first checks that a read
 // replica has caught up.
-func (d *documents[C]) withConnPrioritizedBySize(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
-	return d.Loader.withConnPrioritizedBySize(ctx, keyCount, d.withReplicaCheck(do))
+func (d *documents[C]) withConnSmallQueriesFirst(ctx context.Context, keyCount int, do func(context.Context, *pooledConn[C]) error) error {
+	return d.Loader.withConnSmallQueriesFirst(ctx, keyCount, d.withReplicaCaughtUpCheck(do))
 }

@@ -100,7 +100,7 @@ func (db database) pauseReplay(t *testing.T) {
 
 func onReplica(t *testing.T, d source.Replicated) source.Documents {
 	t.Helper()
-	replica, err := d.OnReplica(t.Context(), time.Minute)
+	replica, err := d.ReaderOnReplica(t.Context(), time.Minute)
 	must(t, err)
 	return replica
 }
@@ -119,7 +119,7 @@ func wantScanRefused(t *testing.T, d source.Documents, why string) {
 func wantReplicaUnusable(t *testing.T, d source.Replicated, why string) {
 	t.Helper()
 	devtest.Until(t, time.Minute, "a response of the replica", func() bool {
-		_, err := d.OnReplica(t.Context(), 1500*time.Millisecond)
+		_, err := d.ReaderOnReplica(t.Context(), 1500*time.Millisecond)
 		if err != nil && strings.Contains(err.Error(), "has not responded") {
 			return false
 		}
@@ -187,7 +187,7 @@ func TestOnReplica_DoesNotWaitForUnflushedWAL(t *testing.T) {
 	for id := range 3 { // the background writer flushes the WAL every 15 seconds
 		_, err = open.Exec(t.Context(), fmt.Sprintf("BEGIN; INSERT INTO t VALUES (%d, 'uncommitted')", id+2))
 		must(t, err)
-		_, err = d.OnReplica(t.Context(), 10*time.Second)
+		_, err = d.ReaderOnReplica(t.Context(), 10*time.Second)
 		must(t, err)
 	}
 }

@@ -33,8 +33,8 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 	t.Helper()
 	ctx, p := t.Context(), replicaPair{database: database{kind: kind, name: "shop"}}
 	if kind == pg {
-		devtest.InstallComponents(t, devstack.PostgresComponent(devtest.Version()))
-		s, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: devtest.Version(), Settings: map[string]string{"fsync": "off"}})
+		devtest.InstallComponents(t, devstack.PostgresComponent(devtest.DefaultPostgresVersion()))
+		s, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: devtest.DefaultPostgresVersion(), Settings: map[string]string{"fsync": "off"}})
 		must(t, err)
 		t.Cleanup(func() { _ = s.Close() })
 		must(t, s.CreateDatabase(ctx, p.name))

@@ -10,12 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// InvalidQueryFault returns the Fault for an invalid query. at is the offset of the error in q.SQL,
-// or negative if unknown.
-func InvalidQueryFault(q source.Query, at int, err error) error {
+// InvalidQueryFault returns the Fault for an invalid query. errOffset is the offset of the error in
+// q.SQL, or negative if unknown.
+func InvalidQueryFault(q source.Query, errOffset int, err error) error {
 	queryErr := &source.QueryError{Err: err}
-	if at >= 0 && q.SQL != "" {
-		before := q.SQL[:min(at, len(q.SQL))]
+	if errOffset >= 0 && q.SQL != "" {
+		before := q.SQL[:min(errOffset, len(q.SQL))]
 		queryErr.Line = strings.Count(before, "\n") + 1
 		queryErr.Column = utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:]) + 1
 	}

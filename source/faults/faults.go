@@ -76,17 +76,17 @@ func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, er
 	return fault
 }
 
-// WaitFault returns a Fault of class Wait: the pipeline retries until the cause is removed.
-func WaitFault(what, fix string) *kafkasync.Fault {
+// NewWaitClassFault returns a Fault of class Wait: the pipeline retries until the cause is removed.
+func NewWaitClassFault(what, fix string) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
 
 // DatabaseKindChangedFault returns the Fault for a pipeline whose stored position is from a
 // different kind of database than the configured source.
-func DatabaseKindChangedFault(now, position string) *kafkasync.Fault {
+func DatabaseKindChangedFault(configuredKind, position string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the source is now %s, but the stored position is from a different kind of database: %s",
-			now, position),
+			configuredKind, position),
 		Fix: "correct the source in the config file; or, if this server replaces the previous one, run: " + NewSlot,
 	}
 }

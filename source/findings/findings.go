@@ -72,9 +72,9 @@ func (l *List) HasProblem(ids ...string) bool {
 }
 
 // ReportFailure reports err as the result of check id. A plain error means that the check could not
-// be made. A Fault is a reason why the pipeline would not start; command fills in the placeholders
-// in its suggested remedy.
-func (l *List) ReportFailure(id string, err error, command func(fix string) string) {
+// be made. A Fault is a reason why the pipeline would not start; fillPlaceholders fills in the
+// placeholders in its suggested remedy.
+func (l *List) ReportFailure(id string, err error, fillPlaceholders func(fix string) string) {
 	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
 	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		what, why = fault.What, cmp.Or(fault.Risk, "the pipeline does not start until this is fixed")
@@ -82,7 +82,7 @@ func (l *List) ReportFailure(id string, err error, command func(fix string) stri
 			why = fault.Err.Error()
 		}
 		if fault.Fix != "" {
-			fix = faults.Fix{Text: command(fault.Fix), SQL: command(fault.SQL)}
+			fix = faults.Fix{Text: fillPlaceholders(fault.Fix), SQL: fillPlaceholders(fault.SQL)}
 		}
 	}
 	l.report(id, kafkasync.SeverityError, why, fix, what)

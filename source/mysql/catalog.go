@@ -148,17 +148,17 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 	hidden := slices.Contains(info.PrimaryKey, -1)
 	if hidden || len(key) == 0 {
 		info.PrimaryKey = nil
-		if info.Partial = c.requireColumns(ctx, schema, table); info.Partial == nil && hidden {
+		if info.Partial = c.requireTableLevelPrivilege(ctx, schema, table); info.Partial == nil && hidden {
 			return nil, fmt.Errorf("%s: the primary key names columns that the table does not have: %s", operation, strings.Join(key, ", "))
 		}
 	}
 	return info, nil
 }
 
-// requireColumns returns a fault if the user has only column-level privileges on a table, in which
-// case the catalog hides the other columns. The server denies SHOW CREATE TABLE to exactly these
-// users.
-func (c *session) requireColumns(ctx context.Context, schema, table string) error {
+// requireTableLevelPrivilege returns a fault if the user has only column-level privileges on a
+// table, in which case the catalog hides the other columns. The server denies SHOW CREATE TABLE to
+// exactly these users.
+func (c *session) requireTableLevelPrivilege(ctx context.Context, schema, table string) error {
 	if _, err := execSQL(ctx, c.conn, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); isDenied(err) {
 		return hiddenColumnsFault(schema, table, c.server.user)
 	}
@@ -221,7 +221,7 @@ func (l binlogServer) probeTablesForRows(ctx context.Context, tables []string, l
 // whyMayChangeOtherTables returns why a change to an uncaptured table may also change a captured
 // table, or "" if it cannot. If the statement used temporary tables, a table that does not exist is
 // assumed to be temporary.
-func (q *catalogClient) whyMayChangeOtherTables(ctx context.Context, table string, temporary bool) (why string, err error) {
+func (q *catalogClient) whyMayChangeOtherTables(ctx context.Context, table string, usesTempTables bool) (why string, err error) {
 	schema, name := source.SplitName(table)
 	if schema == "mysql" { // tables of this schema cannot have triggers
 		return "", nil
@@ -243,7 +243,7 @@ func (q *catalogClient) whyMayChangeOtherTables(ctx context.Context, table strin
 		return "", err
 	}
 	switch {
-	case len(rows) == 0 && temporary:
+	case len(rows) == 0 && usesTempTables:
 		return "", nil
 	case len(rows) == 0:
 		return "user " + q.server.user + " cannot access " + table, nil

@@ -98,7 +98,7 @@ func (c *checker) run(ctx context.Context) {
 		c.reportFailure("T01", err)
 		return
 	}
-	c.checkRules()
+	c.checkTableRules()
 	c.checkTables()
 	c.checkRowImages()
 	c.checkCascades()

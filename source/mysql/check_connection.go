@@ -12,7 +12,7 @@ import (
 // connect checks each server in the URL, and keeps the connection to the one that a pipeline would
 // read. It returns false if there is none.
 func (c *checker) connect(ctx context.Context) bool {
-	hosts, followed := c.source.address.hosts, c.resumableHost(ctx)
+	hosts, followed := c.source.address.hosts, c.findHostToResumeFrom(ctx)
 	for _, host := range hosts {
 		conn, server := c.connectAndCheckServer(ctx, host)
 		switch {
@@ -46,9 +46,9 @@ func (c *checker) connect(ctx context.Context) bool {
 	return true
 }
 
-// resumableHost returns the host that can resume from a running node's checkpoint, or "" if that is
-// unknown. The first writable server may be an old primary that has come back.
-func (c *checker) resumableHost(ctx context.Context) string {
+// findHostToResumeFrom returns the host that can resume from a running node's checkpoint, or "" if
+// that is unknown. The first writable server may be an old primary that has come back.
+func (c *checker) findHostToResumeFrom(ctx context.Context) string {
 	if len(c.source.address.hosts) == 1 || c.opts.Checkpoint == nil {
 		return ""
 	}
@@ -60,7 +60,7 @@ func (c *checker) resumableHost(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
-	server, err := c.source.connectForPosition(ctx, at)
+	server, err := c.source.connectToServerWithPosition(ctx, at)
 	if err != nil {
 		c.resumeErr = err // reported by checkCheckpoint
 		return ""

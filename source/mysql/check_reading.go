@@ -208,16 +208,16 @@ func (c *checker) checkBackfillAccess(ctx context.Context) {
 			c.reportFailure("M34", err)
 		}
 		if err == nil {
-			c.checkRelatedRowWhereClauses(ctx, r, t)
+			c.checkFanOutWhereClauses(ctx, r, t)
 		}
 	}
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
-// checkRelatedRowWhereClauses checks the WHERE conditions that select which rows of t are
+// checkFanOutWhereClauses checks the WHERE conditions that select which rows of t are
 // republished when a related row changes (the touches setting). The server must accept them, and
 // the user must be able to read the tables of their subqueries.
-func (c *checker) checkRelatedRowWhereClauses(ctx context.Context, r *reader, t *checkedTable) {
+func (c *checker) checkFanOutWhereClauses(ctx context.Context, r *reader, t *checkedTable) {
 	rules, ok := c.sel.(interface{ FanOutWhereClauses(table string) []string })
 	if !ok {
 		return

@@ -22,14 +22,14 @@ func (c *checker) checkReplica(ctx context.Context) {
 	switch {
 	case isDenied(err):
 		c.Hintf("M11", "if the server is a replica that does not log replicated changes, those changes are not published",
-			"GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
+			"GRANT "+c.replicaStatusPrivilege()+" ON *.* TO "+c.server.user+";",
 			"the user lacks the privilege to check whether the server is a replica")
 	case err != nil:
 		c.reportFailure("M11", err)
 	case !replica:
 		c.Okf("M11", "the server is not a replica")
 	}
-	if name := c.server.logReplicaUpdatesNameIfOff(); name != "" && len(c.source.address.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
+	if name := c.server.disabledReplicaLoggingVariable(); name != "" && len(c.source.address.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
 			c.server.setAndRestartAdvice(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
@@ -51,13 +51,13 @@ func showReplicaStatements(mariaDB bool, f serverFacts) (status, readers string)
 	}
 }
 
-func (c *checker) replicaPrivilege() string {
+func (c *checker) replicaStatusPrivilege() string {
 	return c.pickMySQLOrMariaDB("REPLICATION CLIENT", "REPLICA MONITOR")
 }
 
-// logReplicaUpdatesNameIfOff returns the name of the variable that keeps replicated changes out of
-// the binlog, or "" if the server logs them.
-func (f serverFacts) logReplicaUpdatesNameIfOff() string {
+// disabledReplicaLoggingVariable returns the name of the variable that keeps replicated changes out
+// of the binlog, or "" if the server logs them.
+func (f serverFacts) disabledReplicaLoggingVariable() string {
 	if name, _ := f.firstExistingVariable("log_replica_updates", "log_slave_updates"); !f.isEnabled(name) {
 		return name
 	}
@@ -67,7 +67,7 @@ func (f serverFacts) logReplicaUpdatesNameIfOff() string {
 // checkReplicaSettings checks how a replica, or a standby in the URL, logs and commits replicated
 // changes.
 func (c *checker) checkReplicaSettings(f serverFacts) {
-	if name := f.logReplicaUpdatesNameIfOff(); name != "" {
+	if name := f.disabledReplicaLoggingVariable(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
 			c.withPipelineName(f.setAndRestartAdvice(name+"=ON")+", or read from the primary"+thenBackfill),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)

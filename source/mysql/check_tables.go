@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// checkRules matches the rules against the tables that are visible to the user.
-func (c *checker) checkRules() {
+// checkTableRules matches the rules against the tables that are visible to the user.
+func (c *checker) checkTableRules() {
 	var all, left []string
 	for i := range c.tables {
 		if t := &c.tables[i]; t.isBaseTable() {
@@ -112,7 +112,7 @@ func (c *checker) checkColumns(t *checkedTable) {
 	}
 	for _, name := range c.sel.Key(t.fullName(), t.primary) {
 		if column := t.column(name); column != nil {
-			c.checkKey(t, column)
+			c.checkKeyColumn(t, column)
 		}
 	}
 }
@@ -189,9 +189,9 @@ func stripCompressedComment(columnType string) string {
 	return strings.TrimSpace(before) + after
 }
 
-// checkKey checks that a key column is NOT NULL, and that values that are equal in the database
-// produce equal message keys.
-func (c *checker) checkKey(t *checkedTable, column *checkedColumn) {
+// checkKeyColumn checks that a key column is NOT NULL, and that values that are equal in the
+// database produce equal message keys.
+func (c *checker) checkKeyColumn(t *checkedTable, column *checkedColumn) {
 	if column.null {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
 			t.quotedName(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.fullName())

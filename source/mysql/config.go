@@ -255,9 +255,9 @@ func parseTLSSettings(settings map[string]string) (s tlsSettings, err error) {
 	return s, nil
 }
 
-// reloadingTLS returns TLS settings that start as initial and are reloaded from the files named in
-// the URL, because certificates are renewed while the process runs.
-func reloadingTLS(initial tlsSettings, cfg Config, log *slog.Logger) *renewed.FileCache[tlsSettings] {
+// newReloadingTLSSettings returns TLS settings that start as initial and are reloaded from the
+// files named in the URL, because certificates are renewed while the process runs.
+func newReloadingTLSSettings(initial tlsSettings, cfg Config, log *slog.Logger) *renewed.FileCache[tlsSettings] {
 	read := func() (tlsSettings, error) {
 		to, err := parseURL(cfg.URL)
 		if err != nil {

@@ -114,14 +114,14 @@ func (c *capturedTableTracker) isStoredAsCaptured(table string) bool {
 	return ok && !isDropped(known)
 }
 
-func isDropped(known source.Coverage) bool {
-	_, dropped := known.DroppedAt()
+func isDropped(capturedTable source.Coverage) bool {
+	_, dropped := capturedTable.DroppedAt()
 	return dropped
 }
 
-// existsButIsNotStoredYet reports whether a table exists on the server, but is not in the stored
+// isTableWaitingToBeStored reports whether a table exists on the server, but is not in the stored
 // list of captured tables yet.
-func (c *capturedTableTracker) existsButIsNotStoredYet(table string) bool {
+func (c *capturedTableTracker) isTableWaitingToBeStored(table string) bool {
 	_, ok := c.notStoredYet[table]
 	return ok
 }
@@ -143,11 +143,11 @@ func (c *capturedTableTracker) saveTablesAndMissedChanges(ctx context.Context, c
 func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, table string, at position) error {
 	known, _ := c.storedEntryForTable(table)
 	switch {
-	case c.existsButIsNotStoredYet(table):
+	case c.isTableWaitingToBeStored(table):
 		c.notStoredYet[table] = true
 		return nil
 	case c.isStoredAsCaptured(table):
-		return c.resumeTable(ctx, table, at)
+		return c.resumePublishingTable(ctx, table, at)
 	case isDropped(known) && isReplayingBinlogBefore(known.Until, at):
 		return nil
 	}
@@ -159,18 +159,18 @@ func (c *capturedTableTracker) startOrResumeCapturingTable(ctx context.Context, 
 // is that the database user cannot see the table.
 func (c *capturedTableTracker) captureTableSeenInBinlog(ctx context.Context, table string) error {
 	cause := causeUnseen
-	if c.existsButIsNotStoredYet(table) {
+	if c.isTableWaitingToBeStored(table) {
 		delete(c.notStoredYet, table)
 		cause = causeLate
 	}
 	return c.storeTablesAsCaptured(ctx, []string{table}, nil, c.from, cause)
 }
 
-// onPositionReached is called with the end of the last complete transaction. It does nothing until
-// the stream reaches c.target, where the binlog ended when the server's tables were listed. It then
-// resumes the skipped tables that have become publishable, and stores as captured the listed tables
-// whose CREATE TABLE the stream has not read.
-func (c *capturedTableTracker) onPositionReached(ctx context.Context, at position) error {
+// syncTablesOnceCaughtUp is called with the end of the last complete transaction. It does nothing
+// until the stream reaches c.target, where the binlog ended when the server's tables were listed.
+// It then resumes the skipped tables that have become publishable, and stores as captured the
+// listed tables whose CREATE TABLE the stream has not read.
+func (c *capturedTableTracker) syncTablesOnceCaughtUp(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readTo().hasReached(c.target) {
 		return nil
 	}
@@ -209,7 +209,7 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 	}
 	changed := false
 	for _, table := range l.tables {
-		if c.isStoredAsCaptured(table) || c.existsButIsNotStoredYet(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
+		if c.isStoredAsCaptured(table) || c.isTableWaitingToBeStored(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
 			continue
 		}
 		c.notStoredYet[table], changed = false, true
@@ -218,7 +218,7 @@ func (c *capturedTableTracker) captureNewlyVisibleTables(ctx context.Context, l 
 		return nil
 	}
 	c.target, c.caughtUp = l.end, false
-	return c.onPositionReached(ctx, at)
+	return c.syncTablesOnceCaughtUp(ctx, at)
 }
 
 // storeNewTablesAsCaptured stores tables that were never published as captured, and records their
@@ -272,8 +272,9 @@ func (c *capturedTableTracker) requestBackfillForNewPrimaryKey(ctx context.Conte
 	return nil
 }
 
-// gapsForTables returns a gap (a record of missed changes) for each table that is not dropped.
-func gapsForTables(tables []source.Coverage, at source.Position, cause string) []source.Gap {
+// missedChangesForTables returns a gap (a record of missed changes) for each table that is not
+// dropped.
+func missedChangesForTables(tables []source.Coverage, at source.Position, cause string) []source.Gap {
 	gaps := make([]source.Gap, 0, len(tables))
 	for _, known := range tables {
 		if !isDropped(known) {

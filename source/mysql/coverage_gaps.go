@@ -29,7 +29,7 @@ func (c *capturedTableTracker) queueGap(ctx context.Context, at position, cause 
 }
 
 func (c *capturedTableTracker) logGap(ctx context.Context, g source.Gap) {
-	if c.warned.recordIfNotRecent(g.Table + " " + g.Cause) {
+	if c.warned.allowOncePerHour(g.Table + " " + g.Cause) {
 		c.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
 	}
 }
@@ -37,9 +37,9 @@ func (c *capturedTableTracker) logGap(ctx context.Context, g source.Gap) {
 // warnings maps each logged warning to the time when it was logged.
 type warnings map[string]time.Time
 
-// recordIfNotRecent limits each warning to one per hour. It reports whether the caller should log
+// allowOncePerHour limits each warning to one per hour. It reports whether the caller should log
 // the warning now, and in that case records the time.
-func (w warnings) recordIfNotRecent(text string) bool {
+func (w warnings) allowOncePerHour(text string) bool {
 	if last, ok := w[text]; ok && time.Since(last) < time.Hour {
 		return false
 	}
@@ -62,11 +62,11 @@ func (c *capturedTableTracker) flushDeadline() time.Time {
 // storeQueuedMissedChanges writes the queued records of missed changes to Raft, at most once per
 // gapFlushInterval unless the stream has ended. It also stores their tables as captured if they are
 // new. It reports whether the queue is now empty. Only then may the checkpoint advance.
-func (c *capturedTableTracker) storeQueuedMissedChanges(ctx context.Context, ended bool) (bool, error) {
+func (c *capturedTableTracker) storeQueuedMissedChanges(ctx context.Context, streamEnded bool) (bool, error) {
 	if len(c.pendingGaps) == 0 {
 		return true, nil
 	}
-	if !ended && time.Now().Before(c.flushDeadline()) {
+	if !streamEnded && time.Now().Before(c.flushDeadline()) {
 		return false, nil
 	}
 	covered := c.memory.CapturedTables()

@@ -47,8 +47,8 @@ type skippedTables struct {
 	why map[string]*kafkasync.Fault
 }
 
-// record stores why a table is omitted, and reports whether the reason is new.
-func (o *skippedTables) record(table string, why error) bool {
+// setReason stores why a table is omitted, and reports whether the reason is new.
+func (o *skippedTables) setReason(table string, why error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.why == nil {
@@ -62,7 +62,7 @@ func (o *skippedTables) record(table string, why error) bool {
 
 // setReasonAndLogIfNew records why a table is omitted, and logs the reason if it is new.
 func (o *skippedTables) setReasonAndLogIfNew(ctx context.Context, log *slog.Logger, table string, why error) {
-	if o.record(table, why) {
+	if o.setReason(table, why) {
 		log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
 	}
 }
@@ -112,7 +112,7 @@ func (c *capturedTableTracker) syncWithConfigRules(ctx context.Context, at posit
 	if err := c.reserveTopicsForAllTables(ctx, at); err != nil {
 		return err
 	}
-	return c.onPositionReached(ctx, at)
+	return c.syncTablesOnceCaughtUp(ctx, at)
 }
 
 // willSkipTable reports whether a table is skipped as unpublishable, or will be because another
@@ -125,7 +125,7 @@ func (c *capturedTableTracker) willSkipTable(table string) bool {
 }
 
 // stopPublishingTable stops publishing a table at a position, so that it does not block the other
-// tables. Its changes are missed until resumeTable, which records them as a gap.
+// tables. Its changes are missed until resumePublishingTable, which records them as a gap.
 func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table string, at position, why error) error {
 	c.omitted.setReasonAndLogIfNew(ctx, c.log, table, why)
 	if !c.isStoredAsCaptured(table) {
@@ -142,9 +142,9 @@ func (c *capturedTableTracker) stopPublishingTable(ctx context.Context, table st
 	return c.saveTablesAndMissedChanges(ctx, covered, nil)
 }
 
-// resumeTable resumes publishing a table that was skipped as unpublishable, and records the changes
-// missed in between as a gap.
-func (c *capturedTableTracker) resumeTable(ctx context.Context, table string, at position) error {
+// resumePublishingTable resumes publishing a table that was skipped as unpublishable, and records
+// the changes missed in between as a gap.
+func (c *capturedTableTracker) resumePublishingTable(ctx context.Context, table string, at position) error {
 	if !c.isTableSkipped(table) {
 		return nil
 	}
@@ -194,7 +194,7 @@ func (c *capturedTableTracker) resumeNowPublishableTables(ctx context.Context, a
 		case err != nil:
 			return err
 		default:
-			if err := c.resumeTable(ctx, known.Table, at); err != nil {
+			if err := c.resumePublishingTable(ctx, known.Table, at); err != nil {
 				return err
 			}
 		}
@@ -242,7 +242,7 @@ func (c *capturedTableTracker) stopCapturingUnconfiguredTables(ctx context.Conte
 				What: "the table no longer matches any rule in the config file",
 				Fix:  "restore the table's rule; or, if you removed the rule on purpose, run kafkasync table forget",
 			}
-			if c.omitted.record(known.Table, why) {
+			if c.omitted.setReason(known.Table, why) {
 				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}
 			if known.Until == "" {

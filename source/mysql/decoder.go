@@ -56,7 +56,7 @@ func (dec *decoder) processEvent(ctx context.Context, b *source.Batch, e *events
 	if err := dec.dispatchEvent(ctx, b, e); err != nil {
 		return err
 	}
-	if dec.trackOffset(e); dec.advanced {
+	if dec.advanceFileOffset(e); dec.advanced {
 		dec.advanced, dec.ended.file, dec.ended.offset = false, dec.file, dec.offset
 	}
 	return nil
@@ -146,9 +146,9 @@ func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 	return dec.endTransaction(e)
 }
 
-// trackOffset updates the file offset. MariaDB 11.4 and later set the offset of only some events,
-// so the sizes of the others are added up.
-func (dec *decoder) trackOffset(e *events.Event) {
+// advanceFileOffset updates the file offset. MariaDB 11.4 and later set the offset of only some
+// events, so the sizes of the others are added up.
+func (dec *decoder) advanceFileOffset(e *events.Event) {
 	switch {
 	case e.Header.EventType == replication.ROTATE_EVENT || e.IsArtificial() && e.Header.EventType != replication.HEARTBEAT_EVENT:
 	case e.Header.LogPos == 0 && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
@@ -314,7 +314,7 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 // addChange copies a row into the batch. The after image of an update may contain only the changed
 // columns; the others are taken from the before image.
 func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []source.Value) error {
-	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.positionText(), Concealed: d.layout.LastUpdateHasHiddenChange()}
+	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.positionText(), Concealed: d.layout.DecodedValuesHideChange()}
 	switch {
 	case old == nil:
 		c.Op = kafkasync.Created

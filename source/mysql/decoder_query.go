@@ -156,7 +156,7 @@ func (dec *decoder) applyDDL(ctx context.Context, b *source.Batch, s ddl.Stateme
 	// Ask the catalog whether skipped tables have become publishable only once the stream has
 	// caught up. Before that, the catalog may describe a later version of a table, so a table is
 	// resumed only when the binlog delivers publishable rows of it.
-	if err := dec.trackTableNames(ctx, s); err != nil || !dec.coverage.caughtUp {
+	if err := dec.trackCreateRenameOrDrop(ctx, s); err != nil || !dec.coverage.caughtUp {
 		return err
 	}
 	return dec.coverage.resumeNowPublishableTables(ctx, dec.at, changed)
@@ -219,7 +219,7 @@ func (dec *decoder) requestBackfillIfKeyChanged(ctx context.Context, table strin
 	if formerKey == nil {
 		return nil
 	}
-	if changed, err := dec.tables.newPrimaryKeyAltersMessageIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
+	if changed, err := dec.tables.didPrimaryKeyChangeMessageIDs(ctx, table, formerKey, reusedNames); err != nil || !changed {
 		return err
 	}
 	return dec.coverage.requestBackfillForNewPrimaryKey(ctx, table, dec.at)
@@ -241,9 +241,9 @@ func (dec *decoder) stopPublishingTable(ctx context.Context, table string, why e
 	return dec.coverage.stopPublishingTable(ctx, table, dec.at, why)
 }
 
-// trackTableNames updates the stored list of captured tables after a statement has created, renamed
-// or dropped tables.
-func (dec *decoder) trackTableNames(ctx context.Context, s ddl.Statement) error {
+// trackCreateRenameOrDrop updates the stored list of captured tables after a statement has created,
+// renamed or dropped tables.
+func (dec *decoder) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement) error {
 	tables, old := dec.lowercaseAllIfServerDoes(s.Tables), dec.lowercaseAllIfServerDoes(s.Old)
 	gone := removedTables{tables: dec.lowercaseAllIfServerDoes(s.Dropped), schema: dec.lowercaseIfServerDoes(s.Schema)}
 	for i, table := range old {
@@ -298,7 +298,7 @@ func isOnlineSchemaChangeCopyOf(name, table string) bool {
 // name of a captured table. If the captured table is empty now, publishing a truncate is correct
 // either way. Otherwise the table needs a backfill.
 func (dec *decoder) handleTruncateOfPossibleTempTable(ctx context.Context, b *source.Batch, table string) error {
-	if !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.existsButIsNotStoredYet(table) {
+	if !dec.coverage.isStoredAsCaptured(table) && !dec.coverage.isTableWaitingToBeStored(table) {
 		return nil
 	}
 	empty, err := dec.coverage.catalog.findEmptyTables(ctx, []string{table})

@@ -77,7 +77,7 @@ func (dec *decoder) beginMySQLTransaction(e *events.Event) error {
 	}
 	if e.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
 		if dec.at.kind == kindMySQL {
-			fault, _ := binlogFault("anonymous transaction")
+			fault, _ := faultForBinlogReadError("anonymous transaction")
 			return fault
 		}
 		return nil
@@ -149,7 +149,7 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 			return err
 		}
 		dec.tx.payload = true
-		dec.trackOffset(e) // the inner events end where e ends
+		dec.advanceFileOffset(e) // the inner events end where e ends
 	}
 	for {
 		inner, err := dec.payload.Peek()
@@ -157,7 +157,7 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 			return err
 		}
 		if inner == nil {
-			dec.freePayload()
+			dec.freeCompressedTransaction()
 			if dec.tx.open {
 				return errors.New("decoding the binlog: a compressed transaction has no commit event")
 			}
@@ -170,8 +170,8 @@ func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Bat
 	}
 }
 
-// freePayload frees the compressed transaction that is being read, if there is one.
-func (dec *decoder) freePayload() {
+// freeCompressedTransaction frees the compressed transaction that is being read, if there is one.
+func (dec *decoder) freeCompressedTransaction() {
 	if dec.payload == nil {
 		return
 	}
@@ -221,7 +221,7 @@ func (dec *decoder) advancePosition(e *events.Event) error {
 		}
 		dec.at.maria.Add(dec.tx.maria)
 	case kindFile:
-		dec.trackOffset(e)
+		dec.advanceFileOffset(e)
 		if dec.wrapped || dec.offset > 1<<32-1 { // there is no position until the next file
 			dec.tx = transaction{}
 			dec.tables.forgetTableIDsOfStatement()

@@ -23,7 +23,7 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 }
 
 func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: s.watchCommits, Explain: s.withPipelineName, Selector: s.selector, Replica: s.readReplicaCallbacks()}, checkpoint)
+	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: s.newCommitVisibilityCheck, Explain: s.withPipelineName, Selector: s.selector, Replica: s.readReplicaCallbacks()}, checkpoint)
 }
 
 // connectForDocuments connects to the first server of the URL that accepts writes and has all
@@ -55,7 +55,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		return err
 	}
 	if !belongs {
-		return faults.WaitFault(fmt.Sprintf("the server at %s lacks transactions that were published, "+
+		return faults.NewWaitClassFault(fmt.Sprintf("the server at %s lacks transactions that were published, "+
 			"so it is not the server whose binlog is being read", c.session.server.host),
 			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.source.cfg.Flavour))
 	}
@@ -64,7 +64,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
 	}
-	for _, setting := range append(c.source.sessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlModeSetting()+", "+own) {
+	for _, setting := range append(c.source.sessionSettingsForSelects(), "SESSION "+groupConcatSetting+", "+sqlModeAssignmentSQL()+", "+own) {
 		if _, err := execSQL(ctx, c.session.conn, "preparing to load documents", "SET "+setting); err != nil {
 			return err
 		}
@@ -115,9 +115,9 @@ type commitWatch struct {
 	end    *transactionEnd
 }
 
-// watchCommits implements documents.Database.Watch. It returns a check of whether other sessions
-// can see the commits.
-func (s *Source) watchCommits(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
+// newCommitVisibilityCheck implements documents.Database.Watch. It returns a check of whether other
+// sessions can see the commits.
+func (s *Source) newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
 	w := &commitWatch{}
 	for i, c := range commits {
 		if c.Pos != "" && (i == 0 || c.Pos != commits[i-1].Pos) {

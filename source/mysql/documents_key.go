@@ -112,7 +112,7 @@ type keyIndex struct {
 	buffer []byte
 }
 
-func indexKeys(keys []documents.Key) *keyIndex {
+func newKeyIndex(keys []documents.Key) *keyIndex {
 	x := &keyIndex{last: make(map[string]int, len(keys)), before: make([]int, len(keys))}
 	ends := make([]int, len(keys))
 	for n, key := range keys {

@@ -33,7 +33,7 @@ func (s *Source) readReplicaCallbacks() *documents.Replica[*documentConn] {
 			}
 			return replica.connectForDocuments(ctx, "")
 		},
-		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).replicaPosition, Contains: (*documentConn).containsPosition,
+		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).replicaPosition, Contains: (*documentConn).binlogContainsPosition,
 		DivergedFix: "point read_url at a replica of the primary that has no errant transactions (GTIDs that the primary lacks)",
 	}
 }
@@ -42,7 +42,7 @@ func (s *Source) readReplicaCallbacks() *documents.Replica[*documentConn] {
 // queried. It implements documents.Replica.Mark.
 func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
 	if !c.session.server.gtid {
-		return "", faults.WaitFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
+		return "", faults.NewWaitClassFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
 	}
 	at, err := c.session.currentPosition(ctx, c.source.mariaDB())
 	return at.encode(), err
@@ -72,9 +72,9 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 	return own.encode(), own.hasReached(at), classifyError(err, "parsing "+variable)
 }
 
-// containsPosition reports whether the primary's binlog contains a replica's position. It
+// binlogContainsPosition reports whether the primary's binlog contains a replica's position. It
 // implements documents.Replica.Contains.
-func (c *documentConn) containsPosition(ctx context.Context, replayed source.Position) (bool, error) {
+func (c *documentConn) binlogContainsPosition(ctx context.Context, replayed source.Position) (bool, error) {
 	at, err := parsePosition(replayed)
 	if err != nil {
 		return false, err

@@ -22,7 +22,7 @@ import (
 // prepareInSchema prepares a statement in the schema of the table.
 func (s *documentStatement) prepareInSchema(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
 	conn := s.c.session.conn
-	err = s.c.session.withContext(ctx, func() error {
+	err = s.c.session.runOrCloseOnCancel(ctx, func() error {
 		if err := conn.UseDB(s.schema); err != nil { // no round trip if the schema is unchanged
 			return err
 		}
@@ -65,9 +65,9 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	if err != nil {
 		return s.classifyRunError(err)
 	}
-	asked := indexKeys(keys)
+	asked := newKeyIndex(keys)
 	var unusable error
-	err = s.c.session.withContext(ctx, func() error {
+	err = s.c.session.runOrCloseOnCancel(ctx, func() error {
 		err := s.execute(stmt, func(row []source.Value) {
 			if unusable == nil {
 				unusable = s.emitRowIfKeyRequested(row, asked, found)

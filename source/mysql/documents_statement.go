@@ -183,7 +183,7 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 			return "", &documents.RowError{Err: err}
 		}
 	}
-	return s.wrapQuery(string(list), "q."+quoteName(s.key[0])+" IN ("+string(list)+")"), nil
+	return s.filteredQuerySQL(string(list), "q."+quoteName(s.key[0])+" IN ("+string(list)+")"), nil
 }
 
 // sqlForCompositeKeys is sqlForKeys for composite keys. The condition compares individual columns,
@@ -211,10 +211,11 @@ func (s *documentStatement) sqlForCompositeKeys(keys []documents.Key, single boo
 		}
 		list = append(list, ')')
 	}
-	return s.wrapQuery(string(list), string(where)), nil
+	return s.filteredQuerySQL(string(list), string(where)), nil
 }
 
-// wrapQuery substitutes list for the query's id placeholders, and filters the result by where.
-func (s *documentStatement) wrapQuery(list, where string) string {
-	return "SELECT * FROM (" + s.text.SubstituteIDs(list) + ") q WHERE " + where
+// filteredQuerySQL substitutes idList for the query's id placeholders, and filters the result by
+// where.
+func (s *documentStatement) filteredQuerySQL(idList, where string) string {
+	return "SELECT * FROM (" + s.text.SubstituteIDs(idList) + ") q WHERE " + where
 }

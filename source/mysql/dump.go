@@ -52,7 +52,7 @@ func (s *Source) startDump(ctx context.Context, from server, at position) (*dump
 	}
 	if err != nil {
 		d.binlogConn.close()
-		return nil, s.dumpFault(d, from, err)
+		return nil, s.classifyBinlogDumpError(d, from, err)
 	}
 	go d.run()
 	return d, nil
@@ -189,8 +189,8 @@ func (d *dump) close() {
 	d.queue.Free()
 }
 
-// dumpFault returns the error for a dump that could not be started or has ended.
-func (s *Source) dumpFault(d *dump, from server, err error) error {
+// classifyBinlogDumpError returns the error for a dump that could not be started or has ended.
+func (s *Source) classifyBinlogDumpError(d *dump, from server, err error) error {
 	if silence := d.binlogConn.timeoutFault(); silence != nil {
 		return silence
 	}
@@ -202,7 +202,7 @@ func (s *Source) dumpFault(d *dump, from server, err error) error {
 	}
 	err = classifyError(err, "reading the binlog of "+from.host)
 	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
-		if _, lost := binlogFault(serverErr.Message); lost {
+		if _, lost := faultForBinlogReadError(serverErr.Message); lost {
 			return source.WrapAsLostLog(err)
 		}
 	}

@@ -74,22 +74,22 @@ func faultAndCauseOf(err error) (*kafkasync.Fault, error) {
 func serverErrorFault(serverErr *mysql.MyError) *kafkasync.Fault {
 	switch serverErr.Code {
 	case mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG:
-		fault, _ := binlogFault(serverErr.Message)
+		fault, _ := faultForBinlogReadError(serverErr.Message)
 		return fault
 	case mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR:
-		return faults.WaitFault("the user lacks a privilege", faults.Check)
+		return faults.NewWaitClassFault("the user lacks a privilege", faults.Check)
 	case mysql.ER_MUST_CHANGE_PASSWORD, erPasswordExpired:
 		// MariaDB accepts the connection, but rejects its statements.
-		return faults.WaitFault("the user's password has expired",
+		return faults.NewWaitClassFault("the user's password has expired",
 			"ALTER USER ... IDENTIFIED BY '...' PASSWORD EXPIRE NEVER; -- if the password changes, update it in the config file and restart the node")
 	case mysql.ER_NO_BINARY_LOGGING:
-		return faults.WaitFault("the server writes no binary log", fixNoBinlog)
+		return faults.NewWaitClassFault("the server writes no binary log", fixNoBinlog)
 	case mysql.ER_SERVER_SHUTDOWN:
 		return &kafkasync.Fault{What: "the server is shutting down"}
 	case mysql.ER_QUERY_INTERRUPTED, erConnectionKilled:
 		return &kafkasync.Fault{What: "an administrator, or another reader with the pipeline's server_id, has killed the connection"}
 	case mysql.ER_CON_COUNT_ERROR, mysql.ER_TOO_MANY_USER_CONNECTIONS:
-		return faults.WaitFault("the server has reached its connection limit", "close unused connections, or raise max_connections")
+		return faults.NewWaitClassFault("the server has reached its connection limit", "close unused connections, or raise max_connections")
 	}
 	return nil
 }
@@ -97,10 +97,10 @@ func serverErrorFault(serverErr *mysql.MyError) *kafkasync.Fault {
 // erConnectionKilled is a MariaDB error code for which the library has no constant.
 const erConnectionKilled = 1927
 
-// binlogFault returns the fault for error 1236, and whether binlog that is still needed was lost.
-// MySQL and MariaDB use this code for every failure to send the binlog, so only the message
-// identifies the cause. The message is never localized.
-func binlogFault(text string) (fault *kafkasync.Fault, lost bool) {
+// faultForBinlogReadError returns the fault for error 1236, and whether binlog that is still needed
+// was lost. MySQL and MariaDB use this code for every failure to send the binlog, so only the
+// message identifies the cause. The message is never localized.
+func faultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
 	}
@@ -118,12 +118,12 @@ func binlogFault(text string) (fault *kafkasync.Fault, lost bool) {
 		fault.SQL = fixGTIDs
 		return fault, false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
-		return faults.WaitFault("another binlog reader uses the pipeline's server_id",
+		return faults.NewWaitClassFault("another binlog reader uses the pipeline's server_id",
 			"if a kafkasync node was just replaced, no action is needed; otherwise set server_id to a number that no server or other binlog reader uses"), false
 	case has("Binary log is not open"):
-		return faults.WaitFault("the server writes no binary log", fixNoBinlog), false
+		return faults.NewWaitClassFault("the server writes no binary log", fixNoBinlog), false
 	case has("max_allowed_packet"):
-		return faults.WaitFault("a binlog event is larger than the server's max_allowed_packet", setVariableAdvice("max_allowed_packet = 1073741824")), false
+		return faults.NewWaitClassFault("a binlog event is larger than the server's max_allowed_packet", setVariableAdvice("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
 		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixNewSlot), true
 	}
@@ -153,9 +153,9 @@ func lostTransactionsFault(missing error) *kafkasync.Fault {
 	}
 }
 
-// otherServerFault returns the fault for a server whose binlog is not a continuation of the one
+// serverMismatchFault returns the fault for a server whose binlog is not a continuation of the one
 // that was read.
-func otherServerFault(host, why string) *kafkasync.Fault {
+func serverMismatchFault(host, why string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
 		Risk: "changes may be missed, because the last checkpoint is not a position in this server's binlog",
@@ -177,7 +177,7 @@ func (s *Source) connectFault(err error, host string) error {
 
 func (s *Source) authFault(err error) *kafkasync.Fault {
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
-		return faults.WaitFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.switchAuthPluginAdvice())
+		return faults.NewWaitClassFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.switchAuthPluginAdvice())
 	}
 	var serverErr *mysql.MyError
 	if !errors.As(err, &serverErr) {
@@ -186,23 +186,23 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 	switch serverErr.Code {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
 		if s.address.iam != nil {
-			return faults.WaitFault("the server rejects the IAM token of user "+s.address.user,
+			return faults.NewWaitClassFault("the server rejects the IAM token of user "+s.address.user,
 				"ALTER USER "+quoteSQL(s.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
-		return faults.WaitFault(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
+		return faults.NewWaitClassFault(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; "+
 				"if the user does not exist, create it as described in docs/mysql.md", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
-		return faults.WaitFault(fmt.Sprintf("the account of user %s is locked", s.address.user),
+		return faults.NewWaitClassFault(fmt.Sprintf("the account of user %s is locked", s.address.user),
 			"ALTER USER "+quoteSQL(s.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
-		return faults.WaitFault("the server has no user account that is allowed to connect from this host",
+		return faults.NewWaitClassFault("the server has no user account that is allowed to connect from this host",
 			"CREATE USER '"+s.address.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
-		return faults.WaitFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
+		return faults.NewWaitClassFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
 	case erSecureTransportRequired:
-		return faults.WaitFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, s.cfg.Flavour))
+		return faults.NewWaitClassFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, s.cfg.Flavour))
 	}
 	return nil
 }
@@ -241,19 +241,19 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 	url := fmt.Sprintf("source.%s.url", s.cfg.Flavour)
 	switch {
 	case errors.As(err, &host):
-		return faults.WaitFault("the server's certificate is not valid for the host "+host.Host,
+		return faults.NewWaitClassFault("the server's certificate is not valid for the host "+host.Host,
 			"use a name from the certificate as the host in "+url+", or give the server a certificate for this host; or set tls=verify-ca, which does not check the name")
 	case errors.As(err, &unknown):
-		return faults.WaitFault("the server's certificate is not signed by a trusted CA",
+		return faults.NewWaitClassFault("the server's certificate is not signed by a trusted CA",
 			"set ssl-ca in "+url+" to the certificate file of the CA that signed the server's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.WaitFault("the server's certificate has expired, or is not valid yet", "renew the certificate on the server, or correct the clock of this machine")
+		return faults.NewWaitClassFault("the server's certificate has expired, or is not valid yet", "renew the certificate on the server, or correct the clock of this machine")
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.WaitFault("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
+		return faults.NewWaitClassFault("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &network) && network.Op == "remote error":
-		return faults.WaitFault("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
+		return faults.NewWaitClassFault("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
 	case isTLSUnsupported(err):
-		return faults.WaitFault("the server does not accept TLS",
+		return faults.NewWaitClassFault("the server does not accept TLS",
 			"give the server a certificate (ssl_cert, ssl_key); or, on a trusted network, set tls=disabled in "+url)
 	}
 	return nil

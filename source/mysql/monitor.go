@@ -83,14 +83,14 @@ func (m *monitor) setStreamPosition(file string, at uint64, pos position) {
 }
 
 // inferStreamOffset estimates the stream's file and offset for measuring lag, when MariaDB stores
-// its binlog in InnoDB and events carry no offsets. last is the current end of the binlog. If the
-// stream has read all GTIDs up to that end, the end becomes the stream's offset. Otherwise the
-// previous estimate stays, and everything written after it counts as unread.
-func (m *monitor) inferStreamOffset(last transactionEnd) {
+// its binlog in InnoDB and events carry no offsets. If the stream has read all GTIDs up to
+// endOfBinlog, that end becomes the stream's offset. Otherwise the previous estimate stays, and
+// everything written after it counts as unread.
+func (m *monitor) inferStreamOffset(endOfBinlog transactionEnd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.read.Reached(last.at.maria) {
-		m.file, m.at = last.file, last.offset
+	if m.read.Reached(endOfBinlog.at.maria) {
+		m.file, m.at = endOfBinlog.file, endOfBinlog.offset
 	}
 }
 
@@ -279,7 +279,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			m.log.WarnContext(ctx, "the tables of the database cannot be listed; retrying", "err", err)
 			lastWarning = err.Error()
 		}
-		rest = min(max(listInterval, listings.Pause(time.Since(began))), maxListInterval)
+		rest = min(max(listInterval, listings.PauseAfterRun(time.Since(began))), maxListInterval)
 	}
 }
 

@@ -80,7 +80,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, errors.New("mysql source: a selector and a logger must be set")
 	}
 	return &Source{
-		cfg: cfg, address: to, tls: reloadingTLS(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warnings{}, originalNames: map[string]string{},
+		cfg: cfg, address: to, tls: newReloadingTLSSettings(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warnings{}, originalNames: map[string]string{},
 		writeTimeout: netWriteTimeout, catchUp: catchUpTimer{limit: catchUpTimeout}, tempDir: o.TempDir, skips: o.Skips, selector: o.Selector, log: o.Logger,
 	}, nil
 }

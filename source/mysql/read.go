@@ -26,7 +26,7 @@ type reader struct {
 	plans     map[string]*readPlan
 	packet    packetBuffer
 	buffer    rows.Buffer
-	local     bool          // the session is not in UTC; see configureSession
+	local     bool          // the session is not in UTC; see setSchemaAndTimeZone
 	utcOffset time.Duration // the session's offset from UTC
 }
 
@@ -110,7 +110,7 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 // values, for a message about an empty table.
 func (r *reader) BuildRowWithZeroKey(ctx context.Context, table string, b *source.Batch) error {
 	return r.runWithTableReadPlan(ctx, table, b, func(p *readPlan) error {
-		if err := r.bindResultColumns(ctx, p); err != nil {
+		if err := r.initRowDecoder(ctx, p); err != nil {
 			return err
 		}
 		row, err := p.result.SampleRow(&r.buffer)
@@ -122,9 +122,9 @@ func (r *reader) BuildRowWithZeroKey(ctx context.Context, table string, b *sourc
 	})
 }
 
-// bindResultColumns sets up the decoder for a table's rows (p.result). It learns the column types
+// initRowDecoder sets up the decoder for a table's rows (p.result). It learns the column types
 // by preparing the SELECT, and reads no rows.
-func (r *reader) bindResultColumns(ctx context.Context, p *readPlan) error {
+func (r *reader) initRowDecoder(ctx context.Context, p *readPlan) error {
 	stmt, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.list, ", "), 0, ""))
 	if err != nil {
 		return err
@@ -168,13 +168,13 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 	if !ddl.HasNoStrayCloseParen(page.Where) {
 		return progress, invalidConditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
 	}
-	if err := r.configureSession(ctx, p, page); err != nil {
-		return progress, r.pageError(ctx, p, page, err)
+	if err := r.setSchemaAndTimeZone(ctx, p, page); err != nil {
+		return progress, r.classifyPageReadError(ctx, p, page, err)
 	}
 	if page.After != "" && p.result == nil {
 		// Another reader produced the cursor. Quoting the key requires the result's column types.
-		if err := r.bindResultColumns(ctx, p); err != nil {
-			return progress, r.pageError(ctx, p, page, err)
+		if err := r.initRowDecoder(ctx, p); err != nil {
+			return progress, r.classifyPageReadError(ctx, p, page, err)
 		}
 	}
 	after, err := p.afterCursorSQL(page.After, r.utcOffset)
@@ -189,7 +189,7 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 			after = "(" + after + ") AND "
 		}
 		if err = r.fetchRows(ctx, p, p.pageSQLFrom(p.filtered, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
-			return progress, r.pageError(ctx, p, page, err)
+			return progress, r.classifyPageReadError(ctx, p, page, err)
 		}
 		if progress.Read > 0 {
 			progress.Last, err = p.encodeCursor(&r.buffer)
@@ -201,7 +201,7 @@ func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 		list += ", (" + page.Where + "\n) IS TRUE"
 	}
 	if err = r.fetchRows(ctx, p, p.pageSQL("SELECT "+list, page.Limit, after), b, &progress); err != nil {
-		return progress, r.pageError(ctx, p, page, err)
+		return progress, r.classifyPageReadError(ctx, p, page, err)
 	}
 	if progress.Read > 0 {
 		progress.Last, err = p.encodeCursor(&r.buffer)
@@ -246,9 +246,9 @@ func hasErrorCode(err error, codes ...uint16) bool {
 	return errors.As(err, &serverErr) && slices.Contains(codes, serverErr.Code)
 }
 
-// pageError returns the error for a page that could not be read. It blames page.Where if the table
-// can be read without that condition.
-func (r *reader) pageError(ctx context.Context, p *readPlan, page source.Page, err error) error {
+// classifyPageReadError returns the error for a page that could not be read. It blames page.Where
+// if the table can be read without that condition.
+func (r *reader) classifyPageReadError(ctx context.Context, p *readPlan, page source.Page, err error) error {
 	var serverErr *mysql.MyError
 	if !errors.As(err, &serverErr) {
 		return fmt.Errorf("reading rows of %s: %w", page.Table, err)
@@ -303,7 +303,7 @@ func noUsableIndexFault(table, name string, columns, key []string) error {
 			"otherwise %s, which rewrites the table",
 			name, strings.Join(quoteNames(key), ", "), numbers)
 	}
-	return faults.WaitFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
+	return faults.NewWaitClassFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
 		"columns (prefix indexes do not count)", table), fix)
 }
 

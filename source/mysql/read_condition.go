@@ -15,12 +15,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// configureSession makes a page's condition mean the same as in the mysql client: subqueries
+// setSchemaAndTimeZone makes a page's condition mean the same as in the mysql client: subqueries
 // resolve tables in the same database, and times in an operator's condition are in the server's
 // time zone.
-func (r *reader) configureSession(ctx context.Context, p *readPlan, page source.Page) error {
+func (r *reader) setSchemaAndTimeZone(ctx context.Context, p *readPlan, page source.Page) error {
 	if schema, _ := source.SplitName(page.Table); page.Where != "" && r.session.conn.GetDB() != schema {
-		if err := r.session.withContext(ctx, func() error { return r.session.conn.UseDB(schema) }); err != nil {
+		if err := r.session.runOrCloseOnCancel(ctx, func() error { return r.session.conn.UseDB(schema) }); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ func (r *reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (whe
 	err = r.runWithTableReadPlan(ctx, table, b, func(p *readPlan) error {
 		// Switch the session to UTC. The returned condition may contain TIMESTAMP literals, and the
 		// backfill evaluates it in UTC later.
-		if err := r.configureSession(ctx, p, source.Page{}); err != nil {
+		if err := r.setSchemaAndTimeZone(ctx, p, source.Page{}); err != nil {
 			return err
 		}
 		backwards := slices.Clone(p.order)

@@ -52,7 +52,7 @@ func TestReader_BackfillProducesSameMessagesAsBinlog(t *testing.T) {
 		rules := []route.Rule{{Match: db.name + ".v", Payload: payload}, {Match: db.name + ".*"}}
 		s, changes := db.published(t, rules)
 		db.run(t, session+strings.Join(inserts, "; ")+"; INSERT INTO done VALUES (1)")
-		routetest.AssertLogAndTableAgree(t, s, rules, changes(db.name+".done"))
+		routetest.AssertBackfillMatchesStream(t, s, rules, changes(db.name+".done"))
 	})
 }
 

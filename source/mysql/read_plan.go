@@ -76,7 +76,7 @@ func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 	// then key its messages by another unique index, while the binlog stream uses the real primary
 	// key. So check the user's privileges.
 	if _, substitute := facts.keyColumns(); err != nil || substitute && r.source.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
-		err = cmp.Or(r.session.requireColumns(ctx, facts.schema, facts.name), err)
+		err = cmp.Or(r.session.requireTableLevelPrivilege(ctx, facts.schema, facts.name), err)
 	}
 	if err != nil {
 		return nil, err
@@ -315,8 +315,8 @@ func (r *packetBuffer) readPacket(conn *client.Conn) error {
 	return nil
 }
 
-// withContext runs do, and closes the connection if ctx is canceled first. See execSQL.
-func (c *session) withContext(ctx context.Context, do func() error) error {
+// runOrCloseOnCancel runs do, and closes the connection if ctx is canceled first. See execSQL.
+func (c *session) runOrCloseOnCancel(ctx context.Context, do func() error) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.conn.Conn.Conn.Close() })
 	err := do()
 	if !stop() {
@@ -328,7 +328,7 @@ func (c *session) withContext(ctx context.Context, do func() error) error {
 // prepare prepares a statement. Only the results of prepared statements come in the binary
 // protocol, which encodes numbers as the binlog does.
 func (c *session) prepare(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
-	err = c.withContext(ctx, func() error {
+	err = c.runOrCloseOnCancel(ctx, func() error {
 		stmt, err = c.conn.Prepare(sql)
 		return err
 	})
@@ -339,7 +339,7 @@ func (c *session) prepare(ctx context.Context, sql string) (stmt *client.Stmt, e
 // header byte, valid only during the call. The library's own method would decode values differently
 // from the binlog.
 func (c *session) executePrepared(ctx context.Context, stmt *client.Stmt, packet *packetBuffer, each func(row []byte) error) error {
-	return c.withContext(ctx, func() error {
+	return c.runOrCloseOnCancel(ctx, func() error {
 		const header = 4
 		command := append(make([]byte, header, 16), mysql.COM_STMT_EXECUTE)
 		command = binary.LittleEndian.AppendUint32(command, stmt.ID)

@@ -37,7 +37,7 @@ func (s *Source) ValidateSeek(ctx context.Context, from, to source.Position) (sk
 }
 
 func (s *Source) validateSeek(ctx context.Context, at position) error {
-	c, err := s.connectForPosition(ctx, at)
+	c, err := s.connectToServerWithPosition(ctx, at)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (s *Source) verifyBinlogReadableFrom(ctx context.Context, c *session, at po
 	for {
 		_, more, err := d.queue.Pop()
 		if err != nil {
-			return s.dumpFault(d, c.server, err)
+			return s.classifyBinlogDumpError(d, c.server, err)
 		}
 		if more {
 			continue
@@ -112,7 +112,7 @@ func (s *Source) CheckLogRetained(ctx context.Context, from source.Position, sin
 			return kept, s.withPipelineName(err)
 		}
 	}
-	c, err := s.connectForPosition(ctx, at)
+	c, err := s.connectToServerWithPosition(ctx, at)
 	if err := s.catchUp.makeRetryableWhileCatchingUp(err); err != nil {
 		return kept, s.withPipelineName(err)
 	}

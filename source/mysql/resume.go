@@ -30,7 +30,7 @@ func (s *Source) verifyResume(ctx context.Context, c *session, at position) erro
 		}
 		return verifyResumeMySQL(ctx, c, at)
 	case at.kind == kindFile && !s.mariaDB():
-		return s.verifyResumeFile(ctx, c, at.file)
+		return s.verifyResumeAtFilePosition(ctx, c, at.file)
 	}
 	return faults.DatabaseKindChangedFault(s.cfg.Flavour, string(at.encode()))
 }
@@ -56,7 +56,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 		// it will reuse; or its binlog was reset.
 		return newBinlogLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
 	case !at.Overlaps(executed):
-		return otherServerFault(c.server.host, "the server has none of the transactions that the pipeline has read")
+		return serverMismatchFault(c.server.host, "the server has none of the transactions that the pipeline has read")
 	default:
 		from.set = at.Minus(lacks)
 		return &behindError{lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.server.host, uint64(lacks.Count()), from}
@@ -65,7 +65,7 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	if gone.Empty() {
 		return nil
 	}
-	if never, err := c.wereReplicatedWithoutLogging(ctx, from, gone); err != nil || never {
+	if never, err := c.werePurgedGTIDsNeverLogged(ctx, from, gone); err != nil || never {
 		return err
 	}
 	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
@@ -99,7 +99,7 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	case foreign && len(lacks) == at.DomainCount():
 		// The server has none of the position's GTIDs, so it is probably unrelated. It may also be
 		// a replica that has not yet applied its new primary's first transaction.
-		fault = otherServerFault(c.server.host,
+		fault = serverMismatchFault(c.server.host,
 			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
 	}
 	if missing == 0 {
@@ -163,13 +163,13 @@ func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	// server has applied transactions that are still needed and are not in its binlog.
 	unlogged := rows[0][2] == "0"
 	return slices.DeleteFunc(history.GTIDsNeverInBinlog(at), func(id gtid.MariaID) bool {
-		return (unlogged || !history.HasDomain(id.Domain)) && replicated.EndsWith(id)
+		return (unlogged || !history.HasDomain(id.Domain)) && replicated.IsNewestInDomain(id)
 	}), history, replicated, nil
 }
 
-func (s *Source) verifyResumeFile(ctx context.Context, c *session, at filePosition) error {
+func (s *Source) verifyResumeAtFilePosition(ctx context.Context, c *session, at filePosition) error {
 	if at.server != c.server.uuid {
-		return otherServerFault(c.server.host,
+		return serverMismatchFault(c.server.host,
 			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.server.uuid, at.server))
 	}
 	files, err := c.binlogFiles(ctx)
@@ -185,9 +185,9 @@ func (s *Source) verifyResumeFile(ctx context.Context, c *session, at filePositi
 	return source.WrapAsLostLog(binlogPurgedFault(errors.New("missing file: " + at.file)))
 }
 
-// originatedAnyTransactionIn reports whether a position contains transactions that originated on
-// this server. File positions are checked by verifyResumeFile instead.
-func (c *session) originatedAnyTransactionIn(ctx context.Context, at position) (bool, error) {
+// hasOwnGTIDsInPosition reports whether a position contains transactions that originated on
+// this server. File positions are checked by verifyResumeAtFilePosition instead.
+func (c *session) hasOwnGTIDsInPosition(ctx context.Context, at position) (bool, error) {
 	if at.kind != kindMariaDB {
 		return at.set.HasTransactionFrom(c.server.uuid), nil
 	}

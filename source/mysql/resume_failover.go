@@ -12,10 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// connectForPosition connects to the server whose binlog can be read from a position. That is
-// usually the first writable server. But an old primary that comes back is writable too, unless its
-// option file sets read_only, and it lacks the transactions read since the failover.
-func (s *Source) connectForPosition(ctx context.Context, at position) (*session, error) {
+// connectToServerWithPosition connects to the server whose binlog can be read from a position. That
+// is usually the first writable server. But an old primary that comes back is writable too, unless
+// its option file sets read_only, and it lacks the transactions read since the failover.
+func (s *Source) connectToServerWithPosition(ctx context.Context, at position) (*session, error) {
 	c, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ func (s *Source) skipLostTransactions(ctx context.Context, err error, at positio
 	if !s.skips || !errors.As(err, &behind) || kafkasync.ClassOf(err) != kafkasync.Stop || behind.rest.kind == "" {
 		return nil, at, err
 	}
-	c, connectErr := s.connectForPosition(ctx, behind.rest)
+	c, connectErr := s.connectToServerWithPosition(ctx, behind.rest)
 	if connectErr != nil {
 		return nil, at, connectErr
 	}

@@ -82,7 +82,7 @@ func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory 
 	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.CapturedTables(), since) {
 		return nil
 	}
-	if own, err := c.originatedAnyTransactionIn(ctx, at); err != nil || !own {
+	if own, err := c.hasOwnGTIDsInPosition(ctx, at); err != nil || !own {
 		return err
 	}
 	files, err := c.binlogFiles(ctx)
@@ -96,13 +96,13 @@ func (s *Source) detectBinlogTruncation(ctx context.Context, c *session, memory 
 	for i := range covered {
 		covered[i].Since = at.encode()
 	}
-	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
+	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, covered, missedChangesForTables(covered, at.encode(), causeLost))
 }
 
 // recordMissedChanges records a gap (missed changes) for some tables, without needing an open
 // stream.
 func (s *Source) recordMissedChanges(ctx context.Context, memory source.Memory, tables []source.Coverage, at source.Position, cause string) error {
-	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), gapsForTables(tables, at, cause))
+	return (&capturedTableTracker{memory: memory, log: s.log, warned: s.warned}).saveTablesAndLogGaps(ctx, memory.CapturedTables(), missedChangesForTables(tables, at, cause))
 }
 
 // RecoverFromLogLoss implements source.Repairable. Nothing has to be prepared: reading resumes at
@@ -123,7 +123,7 @@ func (s *Source) recoverFromLogLoss(ctx context.Context, earlier source.Position
 		return "", err
 	}
 	if err := s.verifyBinlogReadableFrom(ctx, c, end); source.IsLostLog(err) {
-		return "", faults.WaitFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
+		return "", faults.NewWaitClassFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err
 	}

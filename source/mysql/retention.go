@@ -44,7 +44,7 @@ func (c *checker) checkRetention(f serverFacts) {
 	more := f.setVariablesAdvice("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
 	early := f.oldestBinlogAge > 0 && f.oldestBinlogAge < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
-	case f.purgesImmediately():
+	case f.purgesBinlogImmediately():
 		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.displayName())
 	case kept > 0 && kept < minRetention:
 		c.Errorf("M13", why, fix, "%s keeps its binlog for only %s", f.displayName(), kept)
@@ -130,7 +130,7 @@ func (f serverFacts) binlogRetention() (time.Duration, error) {
 		const saved = 5 * time.Minute // how often RDS backs up the binlog
 		hours, err := strconv.Atoi(cmp.Or(f.rds.hours, "0"))
 		return max(saved, time.Duration(hours)*time.Hour), err
-	case f.purgesImmediately():
+	case f.purgesBinlogImmediately():
 		return time.Second, nil
 	case f.variableIs("binlog_expire_logs_auto_purge", "OFF"):
 		return 0, nil
@@ -152,9 +152,9 @@ func (f serverFacts) binlogRetention() (time.Duration, error) {
 	return 0, nil
 }
 
-// purgesImmediately reports whether a binlog file is purged as soon as no connection reads it.
-// Azure does so if the retention is 0; elsewhere, 0 means forever.
-func (f serverFacts) purgesImmediately() bool {
+// purgesBinlogImmediately reports whether a binlog file is purged as soon as no connection reads
+// it. Azure does so if the retention is 0; elsewhere, 0 means forever.
+func (f serverFacts) purgesBinlogImmediately() bool {
 	return f.detectProvider() == azure && f.variableIs("binlog_expire_logs_seconds", "0")
 }
 
@@ -250,7 +250,7 @@ func (s *Source) fileCreatedAt(ctx context.Context, from server, file string) (t
 		e, ok, err := d.queue.Pop()
 		switch {
 		case err != nil:
-			return time.Time{}, s.dumpFault(d, from, err)
+			return time.Time{}, s.classifyBinlogDumpError(d, from, err)
 		case ok && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
 			return eventTime(&e), nil
 		case ok:

@@ -88,17 +88,17 @@ func (s *semiSync) setWaitsForReplica(replica bool) {
 	}
 }
 
-// setCommittedAndReportWait records how far the server has committed. If a checkpoint is being held
+// updateCommittedPosition records how far the server has committed. If a checkpoint is being held
 // back for transactions that are still not committed, it returns for how long. Otherwise it returns
 // 0.
-func (s *semiSync) setCommittedAndReportWait(done committedPosition) (waited time.Duration) {
+func (s *semiSync) updateCommittedPosition(committed committedPosition) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.done = done
+	s.done = committed
 	switch {
 	case s.next == nil:
 		return 0
-	case done.includes(s.next):
+	case committed.includes(s.next):
 		signalNonBlocking(s.released)
 		return 0
 	}
@@ -115,7 +115,7 @@ func (m *monitor) refreshLastCommittedPosition(ctx context.Context, c *session) 
 		return err
 	}
 	const long = time.Minute
-	waited := m.semiSync.setCommittedAndReportWait(done)
+	waited := m.semiSync.updateCommittedPosition(done)
 	if waited >= long && m.uncommitted < long {
 		m.log.WarnContext(ctx, "the pipeline's binlog position cannot advance until a replica acknowledges the pending transactions, "+
 			"or rpl_semi_sync_source_timeout expires", "since", waited.Round(time.Second))

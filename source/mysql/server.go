@@ -242,9 +242,9 @@ func (c *session) isRunningMariaDBReplica(ctx context.Context) (bool, error) {
 
 // statusShowsReplication reports whether a MariaDB status variable shows that the server applies
 // changes from other servers: a running replica thread, or a Galera cluster size above 1.
-func statusShowsReplication(counter, value string) bool {
+func statusShowsReplication(variable, value string) bool {
 	n, err := strconv.Atoi(value)
-	return err == nil && (n > 1 || n == 1 && counter == "Slaves_running")
+	return err == nil && (n > 1 || n == 1 && variable == "Slaves_running")
 }
 
 // binlogReceivesNoChanges reports whether the binlog can receive no changes: the server is
@@ -277,12 +277,12 @@ func (s *Source) warnIfReplicatedChangesNotLogged(ctx context.Context, host stri
 	}
 }
 
-// wereReplicatedWithoutLogging reports whether transactions in MySQL's gtid_purged were never
+// werePurgedGTIDsNeverLogged reports whether transactions in MySQL's gtid_purged were never
 // written to the binlog, as opposed to deleted from it. That is so if they were replicated from
 // another server, and this server does not log replicated changes. The conclusion holds only if the
 // position was read from this same server. On any other server, they may be the next transactions
 // to read.
-func (c *session) wereReplicatedWithoutLogging(ctx context.Context, at position, purged gtid.Set) (bool, error) {
+func (c *session) werePurgedGTIDsNeverLogged(ctx context.Context, at position, purged gtid.Set) (bool, error) {
 	if at.readOn != c.server.uuid || purged.HasTransactionFrom(c.server.uuid) {
 		return false, nil
 	}

@@ -123,12 +123,12 @@ func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNewPosition); ok {
 		b.Pos = e.at.encode()
 		s.saveBinlogFileAndOffset(e)
-		return s.decoder.coverage.onPositionReached(ctx, e.at)
+		return s.decoder.coverage.syncTablesOnceCaughtUp(ctx, e.at)
 	}
 	if !s.decoder.tx.open {
 		// The checkpoint has not moved, for example because of prepared XA or unacknowledged
 		// transactions. The capturedTableTracker must still learn how far the stream has read.
-		if err := s.decoder.coverage.onPositionReached(ctx, s.decoder.at); err != nil {
+		if err := s.decoder.coverage.syncTablesOnceCaughtUp(ctx, s.decoder.at); err != nil {
 			return err
 		}
 	}
@@ -228,7 +228,7 @@ func (s *stream) classifyDumpEnd(err error) error {
 	if !errors.As(err, &end) || errors.Is(err, events.ErrClosed) {
 		return err
 	}
-	return s.source.dumpFault(s.dump, s.server, end.err)
+	return s.source.classifyBinlogDumpError(s.dump, s.server, end.err)
 }
 
 // Behind implements source.LagReporter. It returns the lag in bytes of binlog, and when the stream
@@ -255,7 +255,7 @@ func (s *stream) Close() error {
 			s.waiting.Free()
 			s.waiting = nil
 		}
-		s.decoder.freePayload()
+		s.decoder.freeCompressedTransaction()
 	})
 	return nil
 }

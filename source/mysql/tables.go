@@ -178,7 +178,7 @@ func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tab
 	}
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.newUniqueIndexAltersMessageIDs(ctx, name, former.PrimaryKey); err != nil {
+		if rekeyed, err = t.didUniqueIndexChangeMessageIDs(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}

@@ -20,11 +20,11 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// newPrimaryKeyAltersMessageIDs reports whether a change of the primary key has changed which
+// didPrimaryKeyChangeMessageIDs reports whether a change of the primary key has changed which
 // columns a table's messages contain. It records the new key for the next comparison. reusedNames
 // lists the column names that now refer to a different column, and so count as changed even if
 // formerKey has them too. If the table is missing from the catalog, the result is true.
-func (t *tableCache) newPrimaryKeyAltersMessageIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
+func (t *tableCache) didPrimaryKeyChangeMessageIDs(ctx context.Context, name string, formerKey, reusedNames []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil {
@@ -33,11 +33,11 @@ func (t *tableCache) newPrimaryKeyAltersMessageIDs(ctx context.Context, name str
 	return t.messageIDColumnsChanged(info, name, formerKey, reusedNames), nil
 }
 
-// newUniqueIndexAltersMessageIDs is called if the binlog shows new key columns for a table,
+// didUniqueIndexChangeMessageIDs is called if the binlog shows new key columns for a table,
 // although no statement has replaced its primary key. It reports whether the ids in the table's
 // messages have changed. That is possible only if a unique index serves as the key. With a real
 // primary key, a column was only renamed.
-func (t *tableCache) newUniqueIndexAltersMessageIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
+func (t *tableCache) didUniqueIndexChangeMessageIDs(ctx context.Context, name string, formerKey []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil || !info.Substitute {

@@ -78,7 +78,7 @@ func (c *traceCatalog) explainDocumentQuery(ctx context.Context, s *documentStat
 		if err != nil {
 			return nil, err
 		}
-		plan, err := c.explainAccesses(ctx, sql)
+		plan, err := c.explainTableAccesses(ctx, sql)
 		if errors.Is(err, source.ErrLookupFailed) {
 			// Return the plans so far. EXPLAIN fails if the user may not see a view, or if the
 			// query fails for the sample keys.
@@ -93,18 +93,18 @@ func (c *traceCatalog) explainDocumentQuery(ctx context.Context, s *documentStat
 
 // Explain implements trace.Catalog.
 func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
-	return c.explainAccesses(ctx, lookupSQL(trace.Page{Lookup: l}))
+	return c.explainTableAccesses(ctx, affectedDocumentKeysSQL(trace.Page{Lookup: l}))
 }
 
-// explainAccesses returns the steps of a plan, which name their tables only by alias.
-func (c *traceCatalog) explainAccesses(ctx context.Context, sql string) ([]trace.Access, error) {
+// explainTableAccesses returns the steps of a plan, which name their tables only by alias.
+func (c *traceCatalog) explainTableAccesses(ctx context.Context, sql string) ([]trace.Access, error) {
 	explain := "EXPLAIN FORMAT=TRADITIONAL "
 	if c.mariaDB {
 		explain = "EXPLAIN "
 	}
 	result, err := execSQL(ctx, c.session.conn, tracing, explain+sql)
 	if err != nil {
-		return nil, classifyLookupError(err)
+		return nil, classifyAffectedDocsQueryError(err)
 	}
 	plan := make([]trace.Access, result.RowNumber())
 	for i := range plan {
@@ -178,10 +178,10 @@ func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 	return text
 }
 
-// lookupSQL returns the statement for one page of a lookup, the query that finds the keys of the
-// documents affected by changed rows. The statement selects each key's cursor and columns. The
-// cursor is a hash, because the server sorts long values by a prefix only.
-func lookupSQL(page trace.Page) string {
+// affectedDocumentKeysSQL returns the statement for one page of a lookup, the query that finds the
+// keys of the documents affected by changed rows. The statement selects each key's cursor and
+// columns. The cursor is a hash, because the server sorts long values by a prefix only.
+func affectedDocumentKeysSQL(page trace.Page) string {
 	var columns, values, parts []string
 	for i, passed := range page.Lookup.Types {
 		name := "c" + strconv.Itoa(i+1)
@@ -208,9 +208,9 @@ func lookupSQL(page trace.Page) string {
 func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
 	s := &documentStatement{c: c}
 	s.schema, _ = source.SplitName(page.Table)
-	stmt, err := s.prepareInSchema(ctx, lookupSQL(page))
+	stmt, err := s.prepareInSchema(ctx, affectedDocumentKeysSQL(page))
 	if err == nil {
-		err = c.session.withContext(ctx, func() error {
+		err = c.session.runOrCloseOnCancel(ctx, func() error {
 			defer stmt.Close() //nolint:errcheck // it has no answer; the next use notices a broken connection
 			s.columns = make([]mysql.Field, len(stmt.RawColumnFields))
 			for i, raw := range stmt.RawColumnFields {
@@ -228,15 +228,15 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 			})
 		})
 	}
-	if err = classifyLookupError(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
+	if err = classifyAffectedDocsQueryError(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
 		err = classifyError(err, "looking up documents of "+page.Table)
 	}
 	return keys, last, err
 }
 
-// classifyLookupError returns a *trace.LookupError if the statement caused err, rather than the
-// connection, a lock or the server's state.
-func classifyLookupError(err error) error {
+// classifyAffectedDocsQueryError returns a *trace.LookupError if the statement caused err, rather
+// than the connection, a lock or the server's state.
+func classifyAffectedDocsQueryError(err error) error {
 	var serverErr *mysql.MyError
 	if slow := hasErrorCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
 		return &trace.LookupError{Slow: slow, Err: serverMessage{serverErr}}

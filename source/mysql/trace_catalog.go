@@ -106,7 +106,7 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 	}
 	rows, err = c.session.queryStrings(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
 	// The server may refuse SHOW CREATE VIEW, for example because of a missing privilege.
-	refused := errors.Is(classifyLookupError(err), source.ErrLookupFailed)
+	refused := errors.Is(classifyAffectedDocsQueryError(err), source.ErrLookupFailed)
 	if err != nil && !refused {
 		return err
 	}

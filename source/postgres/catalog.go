@@ -90,9 +90,9 @@ func (h *relation) replicaIdentityIndex() *index {
 	return nil
 }
 
-// storageRelations returns the relations that hold the rows of the table. It leaves out foreign
+// leafPartitionsOrSelf returns the relations that hold the rows of the table. It leaves out foreign
 // tables, whose changes are not in this server's WAL.
-func (t *table) storageRelations() []relation {
+func (t *table) leafPartitionsOrSelf() []relation {
 	if t.Kind != 'p' {
 		return []relation{t.relation}
 	}
@@ -104,7 +104,7 @@ func (t *table) storageRelations() []relation {
 func (t *table) identityColumns() []string {
 	var columns []string
 	for _, c := range t.Columns {
-		if !slices.ContainsFunc(t.storageRelations(), func(h relation) bool { return !h.inReplicaIdentity(c.Name) }) {
+		if !slices.ContainsFunc(t.leafPartitionsOrSelf(), func(h relation) bool { return !h.inReplicaIdentity(c.Name) }) {
 			columns = append(columns, c.Name)
 		}
 	}
@@ -127,7 +127,7 @@ func (t *table) hasUsableReplicaIdentity() bool { return t.relationWithBadIdenti
 // relationWithBadIdentity returns the table or its first partition whose replica identity would
 // make UPDATE and DELETE fail once it is published, or nil.
 func (t *table) relationWithBadIdentity() *relation {
-	for _, h := range t.storageRelations() {
+	for _, h := range t.leafPartitionsOrSelf() {
 		if h.replicaIdentityProblem() != "" {
 			return &h
 		}
@@ -138,7 +138,7 @@ func (t *table) relationWithBadIdentity() *relation {
 // isUnlogged reports whether the table or one of its partitions is unlogged. The server refuses the
 // whole CREATE PUBLICATION if it names an unlogged table.
 func (t *table) isUnlogged() bool {
-	return slices.ContainsFunc(t.storageRelations(), func(h relation) bool { return h.Persistence == 'u' })
+	return slices.ContainsFunc(t.leafPartitionsOrSelf(), func(h relation) bool { return h.Persistence == 'u' })
 }
 
 // replicaIdentityProblem returns why the application's UPDATE and DELETE would fail once the table
@@ -301,14 +301,14 @@ func queryTablesOrPartitions(ctx context.Context, conn *pgx.Conn, sql string, ar
 		if err == nil {
 			h.Name = source.FullName(h.Schema, h.Rel)
 			h.Kind, h.Persistence, h.Identity = kind[0], persistence[0], identity[0]
-			h.Unsent, h.UnsentIfFull = generatedKind(generated[0]), listed || generated[1] != ""
+			h.Unsent, h.UnsentIfFull = parseAttgenerated(generated[0]), listed || generated[1] != ""
 		}
 		return h, err
 	})
 }
 
-// generatedKind converts attgenerated to a byte, which is 0 for an ordinary column.
-func generatedKind(generated string) byte {
+// parseAttgenerated converts attgenerated to a byte, which is 0 for an ordinary column.
+func parseAttgenerated(generated string) byte {
 	if generated == "" {
 		return 0
 	}
@@ -339,7 +339,7 @@ func loadColumnDefinitions(ctx context.Context, conn *pgx.Conn, tables []table, 
 	var generated string
 	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated}
 	_, err = pgx.ForEachRow(rows, into, func() error {
-		a.Generated = generatedKind(generated)
+		a.Generated = parseAttgenerated(generated)
 		t := &tables[indexByOID[oid]]
 		t.Columns = append(t.Columns, a)
 		return nil

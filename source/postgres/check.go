@@ -73,7 +73,7 @@ func (c *checker) run(ctx context.Context) {
 		return
 	}
 	defer closeConn(ctx, conn)
-	if !c.loadServerState(ctx, conn) || !c.checkReplication(ctx) {
+	if !c.loadServerState(ctx, conn) || !c.checkReplicationConnection(ctx) {
 		return
 	}
 	c.checkSettings()
@@ -116,7 +116,7 @@ func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 		c.reportFailure("P07", err)
 		return false
 	}
-	c.pub.acceptPublishedGeneratedKeys(c.tables) // before they are copied
+	c.pub.markGeneratedKeysIfPublished(c.tables) // before they are copied
 	for _, t := range c.tables {
 		if c.sel.Captures(t.Name) {
 			c.captured = append(c.captured, t)
@@ -146,9 +146,9 @@ func (c *checker) reportFailure(id string, err error) {
 	})
 }
 
-// reportFault reports f, a Fault that would make the pipeline wait or stop, and returns whether f
-// is non-nil.
-func (c *checker) reportFault(id string, f *kafkasync.Fault) bool {
+// reportFaultIfAny reports f, a Fault that would make the pipeline wait or stop, and returns
+// whether f is non-nil.
+func (c *checker) reportFaultIfAny(id string, f *kafkasync.Fault) bool {
 	if f != nil {
 		c.reportFailure(id, f)
 	}

@@ -34,18 +34,18 @@ func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	case f != nil:
 		c.Warnf("P32", findings.BackfillImpossible, f.Fix, "%s", f.What)
 	default:
-		c.checkRoleCanQueryParentRows(ctx, found)
+		c.checkFanOutQueryPrivileges(ctx, found)
 	}
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkRoleCanQueryParentRows checks that the role may run each touches[].where condition of the
+// checkFanOutQueryPrivileges checks that the role may run each touches[].where condition of the
 // config file. Such a condition selects the parent rows that a change republishes, and may read
 // other tables in a subquery.
 //
 // Each condition is run with LIMIT 0, and with NULL in place of the changed row's values. That NULL
 // can cause errors of its own, so only privilege errors are reported.
-func (c *checker) checkRoleCanQueryParentRows(ctx context.Context, found []table) {
+func (c *checker) checkFanOutQueryPrivileges(ctx context.Context, found []table) {
 	rules, ok := c.sel.(interface{ FanOutWhereClauses(table string) []string })
 	if !ok {
 		return

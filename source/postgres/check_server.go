@@ -74,7 +74,7 @@ func (s *serverFacts) requireVersion() *kafkasync.Fault {
 	if s.Version >= 140000 && strings.HasPrefix(s.VersionText, "PostgreSQL") {
 		return nil
 	}
-	return faults.WaitFault("the server is "+s.VersionText+", but kafkasync requires Postgres 14 or later",
+	return faults.NewWaitClassFault("the server is "+s.VersionText+", but kafkasync requires Postgres 14 or later",
 		"upgrade the server to Postgres 14 or later")
 }
 
@@ -92,10 +92,10 @@ func (s *serverFacts) requireLogicalWAL() *kafkasync.Fault {
 func (s *serverFacts) requireFreeSlotAndSender(slot *slotState) *kafkasync.Fault {
 	switch {
 	case slot == nil && s.Slots >= s.MaxSlots:
-		return faults.WaitFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
+		return faults.NewWaitClassFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
 			s.adviseSettingChange(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
 	case s.Senders >= s.MaxSenders:
-		return faults.WaitFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
+		return faults.NewWaitClassFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
 			s.adviseSettingChange(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
 	}
 	return nil
@@ -105,7 +105,7 @@ func rejectStandby(recovery bool) *kafkasync.Fault {
 	if !recovery {
 		return nil
 	}
-	return faults.WaitFault("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
+	return faults.NewWaitClassFault("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
 }
 
 const (
@@ -119,7 +119,7 @@ const (
 // can run.
 func (c *checker) checkIsSupportedPrimary() bool {
 	s := c.server
-	if c.reportFault("P01", s.requireVersion()) {
+	if c.reportFaultIfAny("P01", s.requireVersion()) {
 		return false
 	}
 	if hasConcurrentDDLDecodingBug(s.Version) {
@@ -128,7 +128,7 @@ func (c *checker) checkIsSupportedPrimary() bool {
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
-	if c.reportFault("P06", rejectStandby(s.Recovery)) {
+	if c.reportFaultIfAny("P06", rejectStandby(s.Recovery)) {
 		return false
 	}
 	if s.ReadOnly {
@@ -146,7 +146,7 @@ func (c *checker) checkIsSupportedPrimary() bool {
 
 func (c *checker) checkSettings() {
 	s := c.server
-	c.reportFault("P02", s.requireLogicalWAL())
+	c.reportFaultIfAny("P02", s.requireLogicalWAL())
 	c.Okf("P02", "wal_level is logical")
 	if s.Encoding == "SQL_ASCII" {
 		c.Warnf("P28", "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
@@ -160,7 +160,7 @@ func (c *checker) checkSettings() {
 // wal_sender_timeout.
 func (c *checker) checkReplicationLimits() {
 	s := c.server
-	c.reportFault("P03", s.requireFreeSlotAndSender(c.slot))
+	c.reportFaultIfAny("P03", s.requireFreeSlotAndSender(c.slot))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
 		c.Warnf("P24", "the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
@@ -217,10 +217,10 @@ func (c *checker) reportConnectError(err error) {
 	c.reportFailure("P04", err)
 }
 
-// checkReplication opens a replication connection, as the pipeline does, and returns false if it
-// finds a pooler. Reading the role's attributes is not enough: pg_hba.conf or a managed service may
-// still reject the connection.
-func (c *checker) checkReplication(ctx context.Context) bool {
+// checkReplicationConnection opens a replication connection, as the pipeline does, and returns
+// false if it finds a pooler. Reading the role's attributes is not enough: pg_hba.conf or a managed
+// service may still reject the connection.
+func (c *checker) checkReplicationConnection(ctx context.Context) bool {
 	conn, err := c.source.connectReplication(ctx, new(messageReader), c.source.application)
 	if err == nil {
 		defer closeConn(ctx, conn)

@@ -22,13 +22,13 @@ const applicationPrefix = "kafkasync"
 func (c *checker) checkSlot() {
 	s := c.slot
 	switch {
-	case c.reportFault("P15", c.slotConflict):
+	case c.reportFaultIfAny("P15", c.slotConflict):
 		return
 	case s == nil:
 		c.Okf("P15", "slot %s will be created", c.source.cfg.Slot)
 		return
 	}
-	c.reportFault("P15", s.rejectTwoPhase())
+	c.reportFaultIfAny("P15", s.rejectTwoPhase())
 	c.Okf("P15", "slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
 	if err := s.requireValid(); err != nil {
 		c.reportFailure("P16", err)
@@ -44,7 +44,7 @@ func (c *checker) checkSlot() {
 		// terminates when it next starts.
 		c.Okf("P17", "slot %s is read by %s", s.Name, s.Application)
 	default:
-		c.reportFault("P17", s.slotInUseFault(""))
+		c.reportFaultIfAny("P17", s.slotInUseFault(""))
 	}
 }
 

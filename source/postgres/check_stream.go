@@ -180,7 +180,7 @@ func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content
 		case *pgproto3.ErrorResponse:
 			err = pgconn.ErrorResponseToPgError(m)
 		case *pgproto3.NoticeResponse:
-			err = skippedChangesError(m)
+			err = errorIfServerSkippedChanges(m)
 		}
 	}
 	return classifyError(err, doing)

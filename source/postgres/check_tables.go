@@ -29,7 +29,7 @@ func (c *checker) checkTableRules(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	for _, u := range unmatched {
-		c.reportFault(u.id, u.fault)
+		c.reportFaultIfAny(u.id, u.fault)
 	}
 	if len(c.captured) > 0 {
 		c.Okf("T01", "%s captured", human.PluralizeWithoutCommas(len(c.captured), "table"))
@@ -51,19 +51,19 @@ func (c *checker) checkTables() {
 	for i := range c.captured {
 		t := &c.captured[i]
 		for _, found := range append(c.source.tableProblems(p, t), c.source.findPublicationFilterProblems(p, t)...) {
-			c.reportFault(found.id, c.withImpactOfTableProblem(t, found.fault))
+			c.reportFaultIfAny(found.id, c.withImpactOfTableProblem(t, found.fault))
 		}
 		c.checkForeignPartitions(t)
 		c.checkKeyNotNull(t)
-		c.checkWALHasOldParentKeys(t)
+		c.checkFanOutColumnsHaveOldValues(t)
 		c.checkIgnoredColumnsHaveOldValues(t)
 		c.checkWatchedColumnsHaveOldValues(t)
-		c.hintAtPartitionKeys(t)
+		c.checkPartitionedTableHasKey(t)
 	}
 	for i := range c.tables {
 		// The publication may contain tables that no table rule captures.
 		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
-			c.reportFault("P11", c.withImpactOfTableProblem(t, c.source.publicationBreaksDMLFault(c.pub, t)))
+			c.reportFaultIfAny("P11", c.withImpactOfTableProblem(t, c.source.publicationBreaksDMLFault(c.pub, t)))
 		}
 	}
 	c.hintAtPostgres18Upgrade()
@@ -109,7 +109,7 @@ func (c *checker) hintAtPostgres18Upgrade() {
 	for i := range c.tables {
 		t := &c.tables[i]
 		generated := slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated != 0 })
-		whole := slices.ContainsFunc(t.storageRelations(), func(h relation) bool { return h.Identity == 'f' })
+		whole := slices.ContainsFunc(t.leafPartitionsOrSelf(), func(h relation) bool { return h.Identity == 'f' })
 		if generated && whole && (c.sel.Captures(t.Name) || c.isInPublication(t)) {
 			names = append(names, t.Name)
 		}
@@ -144,14 +144,14 @@ func attributeNames(columns []attribute) []string {
 	return slicesx.Map(columns, func(a attribute) string { return a.Name })
 }
 
-// checkWALHasOldParentKeys checks that the WAL contains the old values of the columns that the
-// touches setting (fan-out) uses to find the related rows to republish.
-func (c *checker) checkWALHasOldParentKeys(t *table) {
+// checkFanOutColumnsHaveOldValues checks that the WAL contains the old values of the columns that
+// the touches setting (fan-out) uses to find the related rows to republish.
+func (c *checker) checkFanOutColumnsHaveOldValues(t *table) {
 	columns := source.ColumnsReferencingParents(c.sel, t.Name)
 	if len(columns) > 0 {
 		c.Okf("P34", "the replica identities include the columns that the touches settings require")
 	}
-	for _, h := range t.storageRelations() {
+	for _, h := range t.leafPartitionsOrSelf() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.inReplicaIdentity)
 		if len(missing) > 0 && h.replicaIdentityProblem() == "" {
 			c.ErrorWithSQLFixf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
@@ -170,7 +170,7 @@ func (c *checker) checkIgnoredColumnsHaveOldValues(t *table) {
 		return
 	}
 	c.Okf("P35", "the WAL contains the old row values that the table rules' ignore lists require")
-	for _, h := range t.storageRelations() {
+	for _, h := range t.leafPartitionsOrSelf() {
 		if h.Identity != 'f' {
 			c.WarnWithSQLFixf("P35", "the rule's ignore list has no effect: "+
 				"updates that change only these columns are still published", h.adviseLoggingFullOldRows("ignore"),
@@ -187,7 +187,7 @@ func (c *checker) checkWatchedColumnsHaveOldValues(t *table) {
 		return
 	}
 	c.Okf("P35", "the WAL contains the old row values that the changed settings under touches require")
-	for _, h := range t.storageRelations() {
+	for _, h := range t.leafPartitionsOrSelf() {
 		if h.Identity != 'f' {
 			c.WarnWithSQLFixf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
 				h.adviseLoggingFullOldRows("changed"),
@@ -196,10 +196,10 @@ func (c *checker) checkWatchedColumnsHaveOldValues(t *table) {
 	}
 }
 
-// hintAtPartitionKeys gives a hint for a partitioned table without a primary key, because each new
-// partition then needs its own. Postgres before 14.6 also requires a replica identity on the parent
-// if a statement matches no partition.
-func (c *checker) hintAtPartitionKeys(t *table) {
+// checkPartitionedTableHasKey gives a hint for a partitioned table without a primary key, because
+// each new partition then needs its own. Postgres before 14.6 also requires a replica identity on
+// the parent if a statement matches no partition.
+func (c *checker) checkPartitionedTableHasKey(t *table) {
 	if t.Kind == 'p' && t.replicaIdentityProblem() != "" && c.server.Version < 140006 {
 		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
 			"of affecting zero rows",
@@ -243,7 +243,7 @@ func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) 
 	}
 	for i := range c.captured {
 		t := &c.captured[i]
-		filled, err := c.nonEmptyChild(ctx, conn, t, children[t.OID])
+		filled, err := c.findChildHoldingRowsOfParent(ctx, conn, t, children[t.OID])
 		if err != nil {
 			c.reportFailure("P14", err)
 			return
@@ -256,9 +256,9 @@ func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) 
 	}
 }
 
-// nonEmptyChild returns the name of the newest child of t that has rows. It returns "" if there is
-// none, if t itself has rows, or if a rule captures any child.
-func (c *checker) nonEmptyChild(ctx context.Context, conn *pgx.Conn, t *table, children []childTable) (string, error) {
+// findChildHoldingRowsOfParent returns the name of the newest child of t that has rows. It returns
+// "" if there is none, if t itself has rows, or if a rule captures any child.
+func (c *checker) findChildHoldingRowsOfParent(ctx context.Context, conn *pgx.Conn, t *table, children []childTable) (string, error) {
 	for _, h := range children {
 		if c.sel.Captures(source.FullName(h.Schema, h.Rel)) {
 			return "", nil
@@ -294,18 +294,18 @@ func (c *checker) checkPublication() {
 	case p == nil && len(publishable) == 0:
 		return // reported by checkTableRules and checkTables
 	case p == nil:
-		c.reportFault("P07", c.source.requireCreatePrivilege(c.server.Creates, publishable))
+		c.reportFaultIfAny("P07", c.source.requireCreatePrivilege(c.server.Creates, publishable))
 		c.Okf("P07", "publication %s will be created", name)
 		return
 	}
 	missing := slices.DeleteFunc(publishable, func(t table) bool { return p.includesTable(&t) })
 	if len(missing) == 0 {
 		c.Okf("P08", "publication %s includes the captured tables", name)
-	} else if !c.reportFault("P08", p.requireCanAddTables(missing)) {
+	} else if !c.reportFaultIfAny("P08", p.requireCanAddTables(missing)) {
 		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(tableNames(missing)))
 	}
 	for _, found := range p.problems() {
-		c.reportFault(found.id, found.fault)
+		c.reportFaultIfAny(found.id, found.fault)
 	}
 	c.Okf("P07", "publication %s includes all operations", name)
 	c.Okf("P09", "the publication does not filter out any required columns or rows")

@@ -105,7 +105,7 @@ func TestCheck_WarnsOfPartitionedTableWithoutPrimaryKeyOnOldPostgres14(t *testin
 		{140006, table{relation: relation{Kind: 'p', Identity: 'd'}}, false},
 	} {
 		check := checker{server: serverFacts{Version: c.version}}
-		check.hintAtPartitionKeys(&c.table)
+		check.checkPartitionedTableHasKey(&c.table)
 		if got := check.HasProblem("P11"); got != c.warned {
 			t.Errorf("%d, %+v: got a warning %t, want %t", c.version, c.table, got, c.warned)
 		}

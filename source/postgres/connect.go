@@ -48,7 +48,7 @@ func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, withCertificateReloadError(classifyError(err, "connecting to the database"), reloadErr)
 	}
-	if err := reapplyParameters(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
+	if err := reapplyStartupParamsIfProxied(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
 		closeConn(ctx, c)
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*
 	if err != nil {
 		return nil, classifyError(err, doing)
 	}
-	if err := reapplyParameters(ctx, c, conn.RuntimeParams); err != nil {
+	if err := reapplyStartupParamsIfProxied(ctx, c, conn.RuntimeParams); err != nil {
 		closeConn(ctx, c)
 		return nil, err
 	}
@@ -193,9 +193,9 @@ func withSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateCon
 	}
 }
 
-// fixedParameters returns the connection parameters that the URL cannot override. The text decoders
-// rely on the output format that they set.
-func fixedParameters(application string) map[string]string {
+// enforcedConnParameters returns the connection parameters that the URL cannot override. The text
+// decoders rely on the output format that they set.
+func enforcedConnParameters(application string) map[string]string {
 	return map[string]string{
 		"application_name":                    application,
 		"client_encoding":                     "UTF8",
@@ -233,16 +233,16 @@ func removeIgnorableLibpqOptions(conn *pgx.ConnConfig) {
 	}
 }
 
-// parameterFault returns the Fault for a URL parameter that the server rejects, or nil for any
-// other error. It matches only the parameter's name, because the message may be translated.
-func parameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
+// rejectedURLParameterFault returns the Fault for a URL parameter that the server rejects, or nil
+// for any other error. It matches only the parameter's name, because the message may be translated.
+func rejectedURLParameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	switch pg.Code {
 	// Unknown parameter, invalid value, cannot be changed, missing privilege.
 	case "42704", "22023", "55P02", "42501":
 	default:
 		return nil
 	}
-	ours := fixedParameters("")
+	ours := enforcedConnParameters("")
 	words := strings.FieldsFunc(pg.Message, func(r rune) bool {
 		return r != '_' && r != '.' && r != '-' && !unicode.IsLetter(r) && !unicode.IsDigit(r)
 	})

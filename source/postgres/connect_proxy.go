@@ -45,8 +45,9 @@ func backendPID(conn *pgconn.PgConn) uint32 {
 // isProxied reports whether a proxy, rather than the backend, handled the connection startup.
 func isProxied(conn *pgconn.PgConn) bool { return backendPID(conn) != conn.PID() }
 
-// reapplyParameters sets the startup parameters in the session if a proxy may have dropped them.
-func reapplyParameters(ctx context.Context, conn *pgconn.PgConn, parameters map[string]string) error {
+// reapplyStartupParamsIfProxied sets the startup parameters in the session if a proxy may have
+// dropped them.
+func reapplyStartupParamsIfProxied(ctx context.Context, conn *pgconn.PgConn, parameters map[string]string) error {
 	if !isProxied(conn) {
 		return nil
 	}

@@ -112,9 +112,9 @@ func tryEach(t *testing.T, fixtures map[string]*checkFixture, cases []connectCas
 // client certificate, and scram_cdc with a password.
 func tlsServer(t *testing.T) (*devstack.Postgres, map[string]*checkFixture) {
 	t.Helper()
-	devtest.InstallComponents(t, devstack.PostgresComponent(devtest.Version()))
+	devtest.InstallComponents(t, devstack.PostgresComponent(devtest.DefaultPostgresVersion()))
 	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
-		Version:  devtest.Version(),
+		Version:  devtest.DefaultPostgresVersion(),
 		Settings: map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off"},
 		TLS:      []string{"localhost"},
 		HBA: []string{

@@ -151,7 +151,7 @@ func (ct *captureTracker) publishTables(ctx context.Context, conn *pgx.Conn, inv
 		e := inv.byName(t.Name)
 		return e == nil || !e.Published || ct.uncapturable[t.Name]
 	})
-	return published, ct.source.requireUnfiltered(inv.publication, published)
+	return published, ct.source.requireNoPublicationFilters(inv.publication, published)
 }
 
 // noPublishableTablesError returns the error for a pipeline that cannot publish any table.
@@ -243,7 +243,7 @@ func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn
 	var after []source.Coverage
 	var errs []error
 	for _, c := range before {
-		c, stays, err := ct.applyCatalogToCapturedTable(ctx, c, inv, incomplete == nil)
+		c, stays, err := ct.updateCapturedTableFromCatalog(ctx, c, inv, incomplete == nil)
 		if err != nil {
 			errs = append(errs, err)
 		}
@@ -269,10 +269,10 @@ func (ct *captureTracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn
 	return incomplete
 }
 
-// applyCatalogToCapturedTable updates c, one entry of the list of captured tables, if the catalog
-// shows that the table was dropped, renamed or not published without interruption. It reports
-// whether to keep the entry.
-func (ct *captureTracker) applyCatalogToCapturedTable(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
+// updateCapturedTableFromCatalog updates c, one entry of the list of captured tables, if the
+// catalog shows that the table was dropped, renamed or not published without interruption. It
+// reports whether to keep the entry.
+func (ct *captureTracker) updateCapturedTableFromCatalog(ctx context.Context, c source.Coverage, inv *tableInventory, publishesAllOps bool) (_ source.Coverage, keep bool, _ error) {
 	membership, _ := decodeCapturedTableID(c.ID)
 	e := inv.findIfStillInPublication(membership)
 	if e == nil || c.Until != "" {

@@ -166,8 +166,8 @@ func (inv *tableInventory) byName(name string) *inventoryEntry {
 
 func (inv *tableInventory) hasTable(name string) bool { return inv.byName(name) != nil }
 
-func (inv *tableInventory) lookupEntry(at map[string]int, key string) *inventoryEntry {
-	i, ok := at[key]
+func (inv *tableInventory) lookupEntry(indexByKey map[string]int, key string) *inventoryEntry {
+	i, ok := indexByKey[key]
 	if !ok {
 		return nil
 	}

@@ -55,7 +55,7 @@ type primaryKeyHistory struct {
 	attnums map[uint32]string // keyColumns.Numbers by table
 }
 
-func (o *primaryKeyHistory) setNewest(table uint32, key []string) {
+func (o *primaryKeyHistory) setNewest(tableOID uint32, key []string) {
 	if len(key) == 0 {
 		return
 	}
@@ -65,8 +65,8 @@ func (o *primaryKeyHistory) setNewest(table uint32, key []string) {
 		o.byTable = map[uint32][][]string{}
 	}
 	const maxOrders = 8
-	others := slices.DeleteFunc(o.byTable[table], func(other []string) bool { return sameSet(other, key) })
-	o.byTable[table] = append(others[max(0, len(others)-maxOrders+1):], key)
+	others := slices.DeleteFunc(o.byTable[tableOID], func(other []string) bool { return sameSet(other, key) })
+	o.byTable[tableOID] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
 // addIfUnknown adds a primary key to a table's history, unless the history already has a key with
@@ -135,7 +135,7 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 			return err
 		}
 		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.keyChangeAltersMessages(t, old) {
-			if gaps, err = ct.appendMissedChangesUnlessEmpty(ctx, conn, gaps, *c, causeMoved); err != nil {
+			if gaps, err = ct.appendMissedChangesIfTableHasRows(ctx, conn, gaps, *c, causeMoved); err != nil {
 				return err
 			}
 		}
@@ -149,10 +149,10 @@ func (ct *captureTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, 
 	return nil
 }
 
-// appendMissedChangesUnlessEmpty records in gaps that a captured table must be resent, because DDL
-// has changed its rows or their keys without writing row changes to the WAL. An empty table need
-// not be resent: any rows that it once had were deleted, and the WAL does report that.
-func (ct *captureTracker) appendMissedChangesUnlessEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+// appendMissedChangesIfTableHasRows records in gaps that a captured table must be resent, because
+// DDL has changed its rows or their keys without writing row changes to the WAL. An empty table
+// need not be resent: any rows that it once had were deleted, and the WAL does report that.
+func (ct *captureTracker) appendMissedChangesIfTableHasRows(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its capture is interrupted, so it is resent anyway when capture resumes
 	}
@@ -238,18 +238,18 @@ func (o *primaryKeyHistory) forgetKeyColumnNumbers() {
 	o.attnums = nil
 }
 
-// keyChangeAltersMessages reports whether the change of the primary key from old changes the
+// keyChangeAltersMessages reports whether the change of the primary key from oldKey changes the
 // columns in the table's messages, or their values.
-func (s *Source) keyChangeAltersMessages(t *table, old []string) bool {
+func (s *Source) keyChangeAltersMessages(t *table, oldKey []string) bool {
 	columns, now := attributeNames(t.Columns), t.primaryKey()
 	is, err := s.selector.WantedColumns(t.Name, columns, now)
 	if err != nil {
 		return false // nothing of the table is published
 	}
-	if sameSet(old, now) { // another column has taken the name
+	if sameSet(oldKey, now) { // another column has taken the name
 		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
 	}
-	was, err := s.selector.WantedColumns(t.Name, slices.Concat(columns, old), old)
+	was, err := s.selector.WantedColumns(t.Name, slices.Concat(columns, oldKey), oldKey)
 	return err == nil && !sameSet(was, is)
 }
 

@@ -299,7 +299,7 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 		if err != nil {
 			return classifyError(err, "looking for truncated partitions")
 		}
-		if err := ct.recordRewriteGaps(ctx, conn, found, truncated); err != nil {
+		if err := ct.recordChangesMissedByRewrites(ctx, conn, found, truncated); err != nil {
 			return err
 		}
 	}
@@ -309,14 +309,14 @@ func (ct *captureTracker) detectTableRewrites(ctx context.Context, conn *pgx.Con
 	return nil
 }
 
-func (ct *captureTracker) recordRewriteGaps(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
+func (ct *captureTracker) recordChangesMissedByRewrites(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
 	covered := ct.memory.CapturedTables()
 	var gaps []source.Gap
 	for _, c := range covered {
 		var err error
 		switch table := parseOIDFromCapturedTableID(c.ID); {
 		case rewritten[table]:
-			gaps, err = ct.appendMissedChangesUnlessEmpty(ctx, conn, gaps, c, causeRewritten)
+			gaps, err = ct.appendMissedChangesIfTableHasRows(ctx, conn, gaps, c, causeRewritten)
 		case truncated[table] && c.Until == "":
 			// Record the missed changes even if the table is now empty, because consumers still
 			// hold its rows.

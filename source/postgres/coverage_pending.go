@@ -40,7 +40,7 @@ func (ct *captureTracker) startCapturingNewTables(ctx context.Context, conn *pgx
 	}
 	// Allocate a transaction ID only now that the catalog shows the tables in the publication.
 	// Every transaction that wrote to them before they were added then has a lower ID.
-	oldest, own, err := ct.oldestXIDAndNewXIDIfTableAdded(ctx, conn, pending)
+	oldest, own, err := ct.queryOldestAndBarrierXIDs(ctx, conn, pending)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (ct *captureTracker) invalidateWalsenderCache(ctx context.Context, conn *pg
 			}
 			continue
 		}
-		err := execPublicationDDL(ctx, conn, readdTableSQL(ct.source.cfg.Publication, quoteTable(e.Name)))
+		err := execPublicationDDL(ctx, conn, dropAndAddToPublicationSQL(ct.source.cfg.Publication, quoteTable(e.Name)))
 		switch {
 		case hasSQLState(err, "42501"), hasSQLState(err, "55000"), hasSQLState(err, "42704"):
 			// Our role is not allowed to alter the publication, or the publication does not list
@@ -196,9 +196,9 @@ func hasWalsenderCacheBug(version int) bool {
 	return false
 }
 
-// publicationEntryIDsOfCaptured returns the IDs of the captured tables' entries in the publication.
+// capturedTableMembershipIDs returns the IDs of the captured tables' entries in the publication.
 // It omits tables whose capture is interrupted.
-func publicationEntryIDsOfCaptured(covered []source.Coverage) map[string]bool {
+func capturedTableMembershipIDs(covered []source.Coverage) map[string]bool {
 	list := make(map[string]bool, len(covered))
 	for _, c := range covered {
 		if c.Until == "" {
@@ -212,7 +212,7 @@ func publicationEntryIDsOfCaptured(covered []source.Coverage) map[string]bool {
 // tablesAwaitingCapture returns the tables that are in the Postgres publication and can be
 // captured, but are not yet in the pipeline's list of captured tables.
 func (ct *captureTracker) tablesAwaitingCapture(covered []source.Coverage) []inventoryEntry {
-	known := publicationEntryIDsOfCaptured(covered)
+	known := capturedTableMembershipIDs(covered)
 	var pending []inventoryEntry
 	for _, e := range ct.last.entries {
 		if e.Published && !known[e.Membership] && !ct.uncapturable[e.Name] && ct.source.selector.Captures(e.Name) {
@@ -276,10 +276,10 @@ func (ct *captureTracker) addToCapturedTableList(ctx context.Context, covered []
 	return nil
 }
 
-// oldestXIDAndNewXIDIfTableAdded returns the ID of the oldest open transaction. If a table has just
+// queryOldestAndBarrierXIDs returns the ID of the oldest open transaction. If a table has just
 // appeared in the publication, it also allocates a new ID: capture of that table must wait for all
 // transactions with a lower one. Otherwise newXID is 0.
-func (ct *captureTracker) oldestXIDAndNewXIDIfTableAdded(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
+func (ct *captureTracker) queryOldestAndBarrierXIDs(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, newXID int64, err error) {
 	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.awaitingCapture[e.Membership] == nil }) {
 		return readOldestXIDAndAllocateNew(ctx, conn)
 	}

@@ -115,7 +115,7 @@ func newCommitVisibilityCheck(commits []source.Commit) documents.VisibilityCheck
 			return documents.Visibility{}, classifyError(err, doing)
 		}
 		p, err := parseTxSnapshot(row[0], row[1], row[2])
-		return p.visibility(commits), classifyError(err, doing)
+		return p.visibilityOfCommits(commits), classifyError(err, doing)
 	}
 }
 
@@ -138,7 +138,7 @@ func parseTxSnapshot(snapshot, next, end string) (p txSnapshot, err error) {
 	return p, err
 }
 
-func (p txSnapshot) visibility(commits []source.Commit) (a documents.Visibility) {
+func (p txSnapshot) visibilityOfCommits(commits []source.Commit) (a documents.Visibility) {
 	for i, c := range commits {
 		if c.Xid == 0 || i > 0 && c.Xid == commits[i-1].Xid {
 			continue

@@ -27,7 +27,7 @@ func (s *Source) newReadReplicaCallbacks() *documents.Replica[*documentConn] {
 			reader, err := s.openDocumentReader(ctx, conn.Copy())
 			return &documentConn{pageReader: reader}, err
 		},
-		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).hasReplayedUpTo, Contains: (*documentConn).containsPosition,
+		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).hasReplayedUpTo, Contains: (*documentConn).walContainsPosition,
 		DivergedFix: "point read_url at the same database on a physical standby of the primary; after a failover, " +
 			"wait for the standby's next restartpoint, or grant pg_read_all_stats to the role",
 	}
@@ -94,9 +94,9 @@ func (c *documentConn) hasReplayedUpTo(ctx context.Context, target source.Positi
 	return at.position(), at.includes(wanted), err
 }
 
-// containsPosition implements documents.Replica.Contains. It reports whether this server's WAL
+// walContainsPosition implements documents.Replica.Contains. It reports whether this server's WAL
 // includes the position that a replica has replayed.
-func (c *documentConn) containsPosition(ctx context.Context, replayed source.Position) (bool, error) {
+func (c *documentConn) walContainsPosition(ctx context.Context, replayed source.Position) (bool, error) {
 	at, err := parsePosition(replayed)
 	if err != nil {
 		return false, err

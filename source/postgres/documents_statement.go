@@ -273,7 +273,7 @@ func (s *documentStatement) emitRowIfKeyMatches(row [][]byte, keys []documents.K
 		}
 		if i >= len(s.key) {
 			s.fields[i-len(s.key)].Value = value
-		} else if !documents.SameText(value, keys[n-1][i]) {
+		} else if !documents.ValuesHaveSameText(value, keys[n-1][i]) {
 			return nil
 		}
 	}

@@ -93,7 +93,7 @@ func TestTxSnapshot_HandlesIDWraparound(t *testing.T) {
 		{Xid: math.MaxUint32, Pos: "0/60000"}: "lacked",
 	} {
 		got := "visible"
-		if a := p.visibility([]source.Commit{c}); a.Running {
+		if a := p.visibilityOfCommits([]source.Commit{c}); a.Running {
 			got = "running"
 		} else if len(a.Lacked) > 0 {
 			got = "lacked"

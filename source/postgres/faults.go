@@ -19,7 +19,8 @@ const (
 	fixNewSlot          = faults.NewSlot
 	fixAdoptSlot        = "kafkasync recover " + pipelinePlaceholder + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
 		"the affected tables are then resent, unless backfills are disabled"
-	// fixSkipTransaction is the advice to skip a single transaction; see stream.unsendableTxFault.
+	// fixSkipTransaction is the advice to skip a single transaction; see
+	// stream.faultIfServerCannotSendTx.
 	fixSkipTransaction = "kafkasync recover " + pipelinePlaceholder + " --skip-to %s --accept-gap # skips this one transaction; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
@@ -110,7 +111,7 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	}
 	switch pg.Code {
 	case "55000":
-		return faultForSQLState55000(pg)
+		return notInPrerequisiteStateFault(pg)
 	case "53200":
 		if isLockTableFull(pg) {
 			// Retry, because locks may be released in a moment.
@@ -148,14 +149,14 @@ func lostWALFault(err error) *kafkasync.Fault {
 		}
 		return lost(what)
 	case "42704":
-		if matchesError(pg, "publication", "get_publication_oid") {
+		if matchesMessageOrRoutine(pg, "publication", "get_publication_oid") {
 			return walOlderThanPublicationFault()
 		}
-		if matchesError(pg, "slot", "ReplicationSlotAcquire") {
+		if matchesMessageOrRoutine(pg, "slot", "ReplicationSlotAcquire") {
 			return lost("the replication slot does not exist")
 		}
 	case "58P01":
-		if matchesError(pg, "WAL segment", "WalSndSegmentOpen") {
+		if matchesMessageOrRoutine(pg, "WAL segment", "WalSndSegmentOpen") {
 			return lost("the server has removed WAL that the replication slot still needs")
 		}
 	}
@@ -169,9 +170,9 @@ func isLockTableFull(pg *pgconn.PgError) bool {
 	return pg.Code == "53200" && strings.Contains(pg.Hint, "max_locks_per_transaction")
 }
 
-// matchesError reports whether the error's message contains words, or the error was raised in the
-// given C function. Messages may be translated, but function names are not.
-func matchesError(pg *pgconn.PgError, words, function string) bool {
+// matchesMessageOrRoutine reports whether the error's message contains words, or the error was
+// raised in the given C function. Messages may be translated, but function names are not.
+func matchesMessageOrRoutine(pg *pgconn.PgError, words, function string) bool {
 	return pg.Routine == function || strings.Contains(pg.Message, words)
 }
 
@@ -249,11 +250,11 @@ func faultForSQLState(code string) kafkasync.Fault {
 	return kafkasync.Fault{}
 }
 
-// faultForSQLState55000 distinguishes the causes of SQLSTATE 55000 (object not in prerequisite
-// state) by words of the message. The server may send the message in another language, so the
-// function looks for setting names and protocol terms, which stay the same. For an unknown cause,
-// the pipeline waits (class Wait).
-func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
+// notInPrerequisiteStateFault distinguishes the causes of SQLSTATE 55000 (object not in
+// prerequisite state) by words of the message. The server may send the message in another language,
+// so the function looks for setting names and protocol terms, which stay the same. For an unknown
+// cause, the pipeline waits (class Wait).
+func notInPrerequisiteStateFault(pg *pgconn.PgError) *kafkasync.Fault {
 	text := pg.Message + " " + pg.Detail
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
@@ -281,6 +282,6 @@ func walOlderThanPublicationFault() *kafkasync.Fault {
 
 // missingPublicationError returns the error for a slot whose publication does not exist.
 func missingPublicationError(name string) error {
-	return source.WrapAsLostLog(stopFault("changes made after the publication was dropped are not published", fixNewSlot,
+	return source.WrapAsLostLog(newStopClassFault("changes made after the publication was dropped are not published", fixNewSlot,
 		"the publication %s no longer exists", name))
 }

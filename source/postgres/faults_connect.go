@@ -43,7 +43,7 @@ func urlFault(err error) *kafkasync.Fault {
 // unknown. The Fault names the role and the database.
 func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	role := pgx.Identifier{cfg.User}.Sanitize()
-	if fault := cmp.Or(parameterFault(pg, cfg), iamFault(pg, cfg)); fault != nil {
+	if fault := cmp.Or(rejectedURLParameterFault(pg, cfg), iamFault(pg, cfg)); fault != nil {
 		return fault
 	}
 	switch pg.Code {
@@ -51,20 +51,20 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		if strings.Contains(pg.Message, "startup parameter") {
 			// Postgres itself accepts all startup parameters that we send, so a pooler rejected
 			// one.
-			return faults.WaitFault("the URL points to a connection pooler, not to Postgres itself", fixPooler)
+			return faults.NewWaitClassFault("the URL points to a connection pooler, not to Postgres itself", fixPooler)
 		}
 	case "28P01":
 		fix := "set source.postgres.password to the role's password and restart kafkasync, or ALTER ROLE " + role + " PASSWORD '...';"
 		if cfg.Password == "" {
-			return faults.WaitFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
+			return faults.NewWaitClassFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
 		}
 		// The server does not tell the client whether the password is wrong or expired.
-		return faults.WaitFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
+		return faults.NewWaitClassFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
 			fix+" -- if it has expired: "+noPasswordExpirySQL(cfg.User))
 	case "28000":
 		return authorizationFault(pg, cfg)
 	case "3D000":
-		return faults.WaitFault(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database name in source.postgres.url")
+		return faults.NewWaitClassFault(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database name in source.postgres.url")
 	case "42501":
 		if strings.Contains(pg.Detail, "CONNECT") {
 			return faults.SQLFix(fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role), "").
@@ -213,14 +213,16 @@ func distinctConnectErrorTexts(attempts []error) []string {
 		if !slices.Contains(texts, text) {
 			texts = append(texts, text)
 		}
-		plain[attemptAddress(text)] = plain[attemptAddress(text)] || !strings.Contains(text, refusedTLS)
+		plain[addressInConnectError(text)] = plain[addressInConnectError(text)] || !strings.Contains(text, refusedTLS)
 	}
-	return slices.DeleteFunc(texts, func(text string) bool { return strings.Contains(text, refusedTLS) && plain[attemptAddress(text)] })
+	return slices.DeleteFunc(texts, func(text string) bool {
+		return strings.Contains(text, refusedTLS) && plain[addressInConnectError(text)]
+	})
 }
 
-// attemptAddress returns the address that prefixes pgx's error for a connection attempt.
-func attemptAddress(attempt string) string {
-	address, _, _ := strings.Cut(attempt, ": ")
+// addressInConnectError returns the address that prefixes pgx's error for a connection attempt.
+func addressInConnectError(errorText string) string {
+	address, _, _ := strings.Cut(errorText, ": ")
 	return address
 }
 
@@ -236,24 +238,24 @@ func tlsFault(err error) *kafkasync.Fault {
 	)
 	switch {
 	case errors.As(err, &host):
-		return faults.WaitFault(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",
+		return faults.NewWaitClassFault(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",
 			host.Host, certificateHostNames(host.Certificate)),
 			"use a name from the certificate as the host in source.postgres.url, or give the server a certificate for this host; "+
 				"or set sslmode=verify-ca, which skips the host name check")
 	case errors.As(err, &unknown):
-		return faults.WaitFault("the server's certificate is not signed by a trusted CA",
+		return faults.NewWaitClassFault("the server's certificate is not signed by a trusted CA",
 			"set sslrootcert in source.postgres.url to the certificate file of the CA that signed the server's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.WaitFault("the server's certificate has expired, or is not valid yet",
+		return faults.NewWaitClassFault("the server's certificate has expired, or is not valid yet",
 			"renew the server's certificate (ssl_cert_file) and run SELECT pg_reload_conf(); or correct the clock of this machine")
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.WaitFault("the server rejects the client certificate of kafkasync",
+		return faults.NewWaitClassFault("the server rejects the client certificate of kafkasync",
 			"set sslcert and sslkey in source.postgres.url to a certificate that is signed by a CA in the server's ssl_ca_file and has not expired")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &header), network != nil && network.Op == "remote error":
-		return faults.WaitFault("the TLS handshake with the server failed",
+		return faults.NewWaitClassFault("the TLS handshake with the server failed",
 			"correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the server's certificate")
 	case strings.Contains(err.Error(), "channel binding required"): // pgx has no type for it
-		return faults.WaitFault("the URL requires channel binding, but the server did not use it",
+		return faults.NewWaitClassFault("the URL requires channel binding, but the server did not use it",
 			"set sslmode=verify-full and store the role's password as scram-sha-256; or remove channel_binding=require from source.postgres.url")
 	}
 	return nil

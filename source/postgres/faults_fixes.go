@@ -127,11 +127,11 @@ func addPrimaryKeyFix(t *table, all []string) string {
 // removePublicationFiltersSQL returns the statements that re-add a table to the publication without
 // a row filter or column list.
 func removePublicationFiltersSQL(publication string, t *table) string {
-	return "BEGIN; " + readdTableSQL(publication, t.quotedName()) + " COMMIT;"
+	return "BEGIN; " + dropAndAddToPublicationSQL(publication, t.quotedName()) + " COMMIT;"
 }
 
-// readdTableSQL returns the statements that remove a table from the publication and add it again.
-// Run them in one transaction.
-func readdTableSQL(publication, quoted string) string {
-	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s;", quoteName(publication), withOnlyKeyword(quoted))
+// dropAndAddToPublicationSQL returns the statements that remove a table from the publication and
+// add it again. Run them in one transaction.
+func dropAndAddToPublicationSQL(publication, quotedTable string) string {
+	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s;", quoteName(publication), withOnlyKeyword(quotedTable))
 }

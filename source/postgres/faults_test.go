@@ -120,7 +120,7 @@ func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.
 		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
 	} {
 		s := &stream{serverVersion: test.version}
-		err := s.unsendableTxFault(classifyError(&test.err, "reading the WAL"))
+		err := s.faultIfServerCannotSendTx(classifyError(&test.err, "reading the WAL"))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class != test.class || !strings.Contains(fault.What, test.what) || !strings.Contains(fault.Fix, test.fix) {
 			t.Errorf("%d, %v: got %v, want %v, %q and %q", test.version, &test.err, err, test.class, test.what, test.fix)
@@ -130,10 +130,10 @@ func TestRowThatServerCannotSend_ErrorSuggestsSkippingItsTransaction(t *testing.
 
 func TestSkippedChangesError_RecognizesTranslatedWarning(t *testing.T) {
 	skipped := pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "Laden der Publikation »p« übersprungen", Routine: "LoadPublications"} //nolint:misspell // German
-	if err := skippedChangesError(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := errorIfServerSkippedChanges(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := skippedChangesError(&pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "etwas anderes"}); err != nil {
+	if err := errorIfServerSkippedChanges(&pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "etwas anderes"}); err != nil {
 		t.Errorf("another warning: got %v, want nil", err)
 	}
 }

@@ -52,7 +52,7 @@ func (s *Source) prepareFirstStart(ctx context.Context, memory source.Memory) (s
 		}
 		return "", s.slotNotCreatedByUsFault(slot)
 	}
-	found, err := s.initialTables(ctx, conn, memory.CapturedTables())
+	found, err := s.tablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
 	if err != nil {
 		return "", err
 	}
@@ -179,13 +179,14 @@ func (s *Source) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// initialTables returns the configured tables that can be published at the first start. A table
-// that cannot be published yet is reported when the stream opens, and is added later.
+// tablesToPublishAtFirstStart returns the configured tables that can be published at the first
+// start. A table that cannot be published yet is reported when the stream opens, and is added
+// later.
 //
 // The function fails if no table can be published. It also fails if the config file names a table
 // that does not exist, which is usually a typo. That check is skipped if the pipeline has captured
 // tables before, because the table may have been dropped since.
-func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
+func (s *Source) tablesToPublishAtFirstStart(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
 	all, err := listTables(ctx, conn, func(string) bool { return true })
 	if err != nil {
 		return nil, err
@@ -208,7 +209,7 @@ func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []so
 	if err != nil {
 		return nil, err
 	}
-	p.acceptPublishedGeneratedKeys(found)
+	p.markGeneratedKeysIfPublished(found)
 	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
 	uncoverable := s.uncapturableTables(p, namesOfTablesOwningTopics(covered, exists), found)
 	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
@@ -221,7 +222,7 @@ func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []so
 }
 
 func (s *Source) noMatchingTablesFault() error {
-	return faults.WaitFault(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
+	return faults.NewWaitClassFault(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
 		"correct pipelines[].tables[].match, or create the table")
 }
 
@@ -242,14 +243,14 @@ func (s *Source) findMissingConfiguredTables(ctx context.Context, conn *pgx.Conn
 		case err != nil:
 			return nil, err
 		case partition >= 0:
-			found = append(found, problem{"T01", faults.WaitFault(fmt.Sprintf("%s is a partition of %s, "+
+			found = append(found, problem{"T01", faults.NewWaitClassFault(fmt.Sprintf("%s is a partition of %s, "+
 				"but a rule must match the parent table", name, names[partition]),
 				"change the rule to match: "+names[partition])})
 		case kind != "":
-			found = append(found, problem{"P14", faults.WaitFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
+			found = append(found, problem{"P14", faults.NewWaitClassFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
 				"capture the underlying tables instead, or remove the rule from the config file")})
 		default:
-			found = append(found, problem{"T01", faults.WaitFault(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
+			found = append(found, problem{"T01", faults.NewWaitClassFault(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
 				findings.MissingTableAdvice(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
 		}
 	}

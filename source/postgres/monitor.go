@@ -113,7 +113,7 @@ func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) e
 			}
 			// The slower the catalog is to read, the longer the pause before the next poll. Time
 			// spent waiting for a lock to change the publication does not lengthen the pause.
-			refreshAt = time.Now().Add(max(refreshEvery, refreshes.Pause(m.tracker.refreshTook)))
+			refreshAt = time.Now().Add(max(refreshEvery, refreshes.PauseAfterRun(m.tracker.refreshTook)))
 		}
 		if time.Since(slotCheckedAt) >= slotEvery {
 			if err := m.slot.check(ctx, conn); err != nil {

@@ -46,7 +46,7 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Memory)
 		return nil, err
 	}
 	defer closeConn(ctx, conn)
-	slot, err := s.findUsableSlot(ctx, conn, at, lastSlotName(memory))
+	slot, err := s.findUsableSlot(ctx, conn, at, storedSlotName(memory))
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 		return nil, err
 	}
 	s.storePublishedTableNames(published)
-	binary, err := s.canUseBinary(ctx, conn, published)
+	binary, err := s.canStreamInBinaryFormat(ctx, conn, published)
 	if err != nil {
 		return nil, err
 	}

@@ -22,8 +22,8 @@ import (
 // type without a binary decoder when the WAL was written, the run ends and sets textOnly, and later
 // runs use text.
 
-// canUseBinary reports whether these tables can be streamed in binary format.
-func (s *Source) canUseBinary(ctx context.Context, conn *pgx.Conn, published []table) (bool, error) {
+// canStreamInBinaryFormat reports whether these tables can be streamed in binary format.
+func (s *Source) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, published []table) (bool, error) {
 	if s.textOnly.Load() {
 		return false, nil
 	}
@@ -194,10 +194,10 @@ func (s *stream) retryWithoutStreaming(err error) error {
 	}
 }
 
-// unsendableTxFault converts an error about a transaction that the server can never send to a
-// Fault. Its fix is to resume just after the start of the commit record, from where the server
+// faultIfServerCannotSendTx converts an error about a transaction that the server can never send to
+// a Fault. Its fix is to resume just after the start of the commit record, from where the server
 // skips this transaction and sends all that commit later. Other errors are returned unchanged.
-func (s *stream) unsendableTxFault(err error) error {
+func (s *stream) faultIfServerCannotSendTx(err error) error {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || whyServerCannotSendRow(pg) == "" {
 		return err

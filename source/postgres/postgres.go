@@ -151,7 +151,7 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
 	splitTimeoutAmongHosts(conn, connectTimeout)
 	removeIgnorableLibpqOptions(conn)
-	maps.Copy(conn.RuntimeParams, fixedParameters(application))
+	maps.Copy(conn.RuntimeParams, enforcedConnParameters(application))
 	// Poolers in transaction mode cannot keep prepared statements.
 	conn.DefaultQueryExecMode = pgx.QueryExecModeExec
 	return conn, nil
@@ -173,7 +173,7 @@ func (s *Source) replicationConfig(w *messageReader, application string) *pgconn
 func setReplicationParams(conn *pgconn.Config) {
 	conn.RuntimeParams["replication"] = "database"
 	// On Postgres 18 and later, skipped changes are reported only by a warning (see
-	// skippedChangesError).
+	// errorIfServerSkippedChanges).
 	conn.RuntimeParams["client_min_messages"] = "warning"
 	// The host name may resolve to a different server than for the previous connection, and a
 	// standby would look like a primary that was restored to an earlier point.

@@ -196,7 +196,7 @@ func tablesNotOwned(all []table) []table {
 
 // addMissingTables adds the tables that the publication does not have yet.
 func (s *Source) addMissingTables(ctx context.Context, conn *pgx.Conn, p *publication, found []table) error {
-	if err := errors.Join(p.requireAllOperations(), s.requireUnfiltered(p, found)); err != nil {
+	if err := errors.Join(p.requireAllOperations(), s.requireNoPublicationFilters(p, found)); err != nil {
 		return err
 	}
 	missing := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return p.includesTable(&t) })

@@ -57,7 +57,7 @@ func (s *Source) splitPublishable(p *publication, found []table) (fit []table, w
 		t := &found[i]
 		err := s.requirePublishable(p, t)
 		if err == nil {
-			err = s.requireUnfiltered(p, found[i:i+1])
+			err = s.requireNoPublicationFilters(p, found[i:i+1])
 		}
 		if err != nil {
 			why[t.Name] = err
@@ -89,8 +89,8 @@ func (s *Source) requirePublishable(p *publication, t *table) error {
 	return nil
 }
 
-// requireUnfiltered rejects a publication that hides rows or columns of the tables.
-func (s *Source) requireUnfiltered(p *publication, found []table) error {
+// requireNoPublicationFilters rejects a publication that hides rows or columns of the tables.
+func (s *Source) requireNoPublicationFilters(p *publication, found []table) error {
 	var errs []error
 	for i := range found {
 		for _, hidden := range s.findPublicationFilterProblems(p, &found[i]) {
@@ -111,7 +111,7 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 		found = append(found, problem{id, fix.ToRetryableFault(what + ": " + why)})
 	}
 	keyFix := adviseMissingPrimaryKey(s.selector, t)
-	heaps := t.storageRelations()
+	heaps := t.leafPartitionsOrSelf()
 	for i := range heaps {
 		h := &heaps[i]
 		if h.Persistence == 'u' {
@@ -127,7 +127,7 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 	primary := t.primaryKey()
 	wanted, err := s.selector.WantedColumns(t.Name, attributeNames(t.Columns), primary)
 	if err != nil {
-		return append(found, problem{"T03", ruleMismatchFault(t, err, keyFix)})
+		return append(found, problem{"T03", invalidTableRuleFault(t, err, keyFix)})
 	}
 	identifying := pgoutput.ColumnsNeededFromOldRow(s.selector.Key(t.Name, primary), primary, wanted)
 	for i := range heaps {
@@ -147,11 +147,11 @@ func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 	return found
 }
 
-// ruleMismatchFault returns the Fault for a table whose rule in the config file does not fit it,
-// for example because the rule names a missing column. keyFix, if not "", is the statement that
+// invalidTableRuleFault returns the Fault for a table whose rule in the config file does not fit
+// it, for example because the rule names a missing column. keyFix, if not "", is the statement that
 // adds a missing primary key, and replaces any other suggested remedy.
-func ruleMismatchFault(t *table, err error, keyFix string) *kafkasync.Fault {
-	fault := faults.WaitFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
+func invalidTableRuleFault(t *table, err error, keyFix string) *kafkasync.Fault {
+	fault := faults.NewWaitClassFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		fault.What, fault.Fix = known.What, cmp.Or(known.Fix, fault.Fix)
 	}
@@ -223,19 +223,19 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 	return hidden
 }
 
-// acceptPublishedGeneratedKeys clears the Unsent flag of each table and partition if the
+// markGeneratedKeysIfPublished clears the Unsent flag of each table and partition if the
 // publication does send the generated columns of its replica identity. p may be nil.
-func (p *publication) acceptPublishedGeneratedKeys(found []table) {
+func (p *publication) markGeneratedKeysIfPublished(found []table) {
 	for i := range found {
 		t := &found[i]
-		p.acceptGeneratedKeyIfPublished(t.OID, &t.relation)
+		p.markGeneratedKeyIfPublished(t.OID, &t.relation)
 		for j := range t.Leaves {
-			p.acceptGeneratedKeyIfPublished(t.OID, &t.Leaves[j])
+			p.markGeneratedKeyIfPublished(t.OID, &t.Leaves[j])
 		}
 	}
 }
 
-func (p *publication) acceptGeneratedKeyIfPublished(rootTableOID uint32, h *relation) {
+func (p *publication) markGeneratedKeyIfPublished(rootTableOID uint32, h *relation) {
 	if p == nil {
 		return
 	}
@@ -275,7 +275,7 @@ func (ct *captureTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv
 	}
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
-		p.acceptPublishedGeneratedKeys(all)
+		p.markGeneratedKeysIfPublished(all)
 		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
 			if err := ct.unpublishTablesWithFailingDML(ctx, conn, inv, failing); err != nil {
 				return nil, err
@@ -369,7 +369,7 @@ func (s *Source) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Con
 	// Leave it to the operator if the table is not listed by name, if our role may not alter the
 	// publication, or if another role owns the publication and we do not capture the table. In the
 	// last case, the table may be there for another subscriber.
-	if !p.includesTableOnlyByName(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
+	if !p.canRemoveTableIndividually(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
 		return s.publicationBreaksDMLFault(p, t)
 	}
 	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
@@ -380,15 +380,15 @@ func (s *Source) unpublishTableWithFailingDML(ctx context.Context, conn *pgx.Con
 func (s *Source) publicationBreaksDMLFault(p *publication, t *table) *kafkasync.Fault {
 	h := t.relationWithBadIdentity()
 	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
-	if !p.includesTableOnlyByName(t) {
+	if !p.canRemoveTableIndividually(t) {
 		fix = h.adviseReplicaIdentityRepair(p)
 	}
 	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
 		h.Name, p.Name, h.replicaIdentityProblem()))
 }
 
-// includesTableOnlyByName reports whether a table is in the publication by name and not through its
-// schema, so that it can be removed.
-func (p *publication) includesTableOnlyByName(t *table) bool {
+// canRemoveTableIndividually reports whether a table is in the publication by name and not through
+// its schema, so that it can be removed.
+func (p *publication) canRemoveTableIndividually(t *table) bool {
 	return p.member(t.OID) != nil && !slices.Contains(p.Schemas, t.Schema)
 }

@@ -29,7 +29,7 @@ func (t *table) paginationColumns(key []string) []string {
 // therefore include the Kafka message key, so that the skipped row has the same key as the sent
 // one.
 func (t *table) sharedPartitionIndex(key []string) []string {
-	heaps := t.storageRelations()
+	heaps := t.leafPartitionsOrSelf()
 	if len(heaps) == 0 {
 		return key
 	}
@@ -57,7 +57,7 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	what := fmt.Sprintf("the rows of %s cannot be read page by page: the table's key (%s) "+
 		"must be NOT NULL and have a unique index", t.Name, strings.Join(key, ", "))
 	if len(key) == 0 {
-		return faults.WaitFault(what, "add a primary key")
+		return faults.NewWaitClassFault(what, "add a primary key")
 	}
 	var fixes []string
 	for i := range t.Columns {
@@ -71,7 +71,7 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	}
 	// Index each partition separately: Postgres rejects a unique index on the parent unless it
 	// includes the partition key.
-	unindexed := slices.DeleteFunc(t.storageRelations(), func(h relation) bool {
+	unindexed := slices.DeleteFunc(t.leafPartitionsOrSelf(), func(h relation) bool {
 		return slices.ContainsFunc(h.Indexes, func(x index) bool { return (x.Usable || x.Deferrable) && sameSet(x.Columns, key) })
 	})
 	for _, h := range unindexed[:min(len(unindexed), maxTablesInFix)] {
@@ -81,7 +81,7 @@ func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	if t.Kind == 'p' && len(unindexed) > 0 {
 		fix += " -- each partition needs this index, including partitions created later"
 	}
-	return faults.WaitFault(what, fix)
+	return faults.NewWaitClassFault(what, fix)
 }
 
 // enforceNotNullSQL returns the statement that enforces NOT NULL on the column.

@@ -147,7 +147,7 @@ func (q *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Pa
 	}
 	object := deniedObject.FindStringSubmatch(refused.Message)
 	switch {
-	case matchesError(refused, "row-level security", "check_enable_rls"):
+	case matchesMessageOrRoutine(refused, "row-level security", "check_enable_rls"):
 		fault.Fix = fmt.Sprintf(fixBypass, quoteName(role))
 	case object == nil:
 	case object[1] == "schema":

@@ -157,14 +157,14 @@ func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if binary, err := s.canUseBinary(t.Context(), r.conn, found); err != nil || !binary {
+			if binary, err := s.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || !binary {
 				t.Fatalf("got binary %v, %v, want true: the table of now can be read so", binary, err)
 			}
 			got, err := r.follow(t, s, true, 2)
 			if !errors.Is(err, pgoutput.ErrNoBinary) || kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), `column "v" of public.t`) {
 				t.Fatalf("got %d changes and %v, want an error that names the column", len(got), err)
 			}
-			if binary, err := s.canUseBinary(t.Context(), r.conn, found); err != nil || binary {
+			if binary, err := s.canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || binary {
 				t.Errorf("got binary %v, %v, want text from now on", binary, err)
 			}
 			if got, err = r.follow(t, s, false, 2); err != nil || string(got[1].New[1].Bytes) != c.value {
@@ -204,7 +204,7 @@ func TestBinaryFormat_ChoiceIgnoresTypesOfUnselectedColumns(t *testing.T) {
 		covered []table
 		want    bool
 	}{{nil, true}, {found[:1], true}, {found[:2], true}, {found, false}} {
-		if got, err := s.canUseBinary(t.Context(), conn, c.covered); err != nil || got != c.want {
+		if got, err := s.canStreamInBinaryFormat(t.Context(), conn, c.covered); err != nil || got != c.want {
 			t.Errorf("%v: got %v, %v, want %v", tableNames(c.covered), got, err, c.want)
 		}
 	}

@@ -35,10 +35,10 @@ type server struct{ *devstack.Postgres }
 // ownServer starts a server. hba are the first lines of its pg_hba.conf.
 func ownServer(t *testing.T, settings map[string]string, hba ...string) server {
 	t.Helper()
-	devtest.InstallComponents(t, devstack.PostgresComponent(devtest.Version()))
+	devtest.InstallComponents(t, devstack.PostgresComponent(devtest.DefaultPostgresVersion()))
 	all := map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off"}
 	maps.Copy(all, settings)
-	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: devtest.Version(), Settings: all, HBA: hba})
+	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: devtest.DefaultPostgresVersion(), Settings: all, HBA: hba})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -150,7 +150,7 @@ func (s *Source) requireUsableSlot(slot *slotState) error {
 func (s *slotState) requireValid() error {
 	if why := s.lostReason(); why != "" {
 		return &source.LostError{
-			Err:      stopFault(riskSlotGone, fixNewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
+			Err:      newStopClassFault(riskSlotGone, fixNewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
 			Overflow: s.WALStatus == "lost" && !s.Conflicting,
 		}
 	}
@@ -209,9 +209,9 @@ func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPos
 	return &source.LostError{Err: fault, Overflow: s.atRisk.Load()}
 }
 
-// lastSlotName returns the name of the slot that the pipeline last read, or "" if unknown. The name
-// is stored in Register.SourceSpecificState, where earlier releases stored a position.
-func lastSlotName(memory source.Register) string {
+// storedSlotName returns the name of the slot that the pipeline last read, or "" if unknown. The
+// name is stored in Register.SourceSpecificState, where earlier releases stored a position.
+func storedSlotName(memory source.Register) string {
 	if noted := string(memory.SourceSpecificState()); !strings.Contains(noted, ":") {
 		return noted
 	}

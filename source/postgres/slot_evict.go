@@ -68,8 +68,8 @@ func isEarlierRunOfPipeline(reader, ours string) bool {
 	return len(ours) == maxApplication && strings.HasPrefix(base, ourBase)
 }
 
-// describeReader describes the process that reads the slot.
-func (s *slotState) describeReader() string {
+// describeActiveWalsender describes the process that reads the slot.
+func (s *slotState) describeActiveWalsender() string {
 	name := cmp.Or(s.Application, "application name not visible to kafkasync")
 	if s.Address != "" {
 		name += ", from " + s.Address
@@ -93,10 +93,10 @@ func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *
 		return slot.slotInUseFault(memory.ClusterID())
 	}
 	if slot.ConfirmedFlush > at.lsn {
-		return stopFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
+		return newStopClassFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
 			"the replication slot %s is being read by %s, which is ahead of this pipeline: "+
 				"the reader is another kafkasync instance that runs with a copy of this instance's data_dir",
-			slot.Name, slot.describeReader())
+			slot.Name, slot.describeActiveWalsender())
 	}
 	if err := memory.VerifyLease(ctx); err != nil {
 		return fmt.Errorf("verifying that this node is still the leader, before terminating an old reader of slot %s: %w", slot.Name, err)
@@ -135,18 +135,18 @@ func (s *Source) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *s
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Err: oneLineError{err},
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s is not allowed to terminate",
-				slot.Name, slot.describeReader(), s.conn.User),
+				slot.Name, slot.describeActiveWalsender(), s.conn.User),
 			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, as a superuser, end the process now: SELECT pg_terminate_backend(%d); or wait: "+
 				"the server releases the slot within wal_sender_timeout",
 				quoteName(s.conn.User), slot.ActivePID),
 		}
 	case err != nil:
-		return classifyError(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.describeReader(), slot.Name))
+		return classifyError(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.describeActiveWalsender(), slot.Name))
 	case !gone:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, "+
-				"which was signalled to terminate but has not exited yet", slot.Name, slot.describeReader()),
+				"which was signalled to terminate but has not exited yet", slot.Name, slot.describeActiveWalsender()),
 			Fix: "no action is needed: the walsender process exits when it finishes decoding",
 		}
 	}
@@ -157,7 +157,7 @@ func (s *Source) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *s
 // cluster ID, or "" if it does not matter.
 func (s *slotState) slotInUseFault(cluster string) *kafkasync.Fault {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.describeReader()),
+		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.describeActiveWalsender()),
 		Risk: "changes that the other reader consumes are not sent to kafkasync",
 		Fix: fmt.Sprintf("SELECT pg_terminate_backend(%d); -- first stop that program, or it will reconnect; two programs cannot share a slot",
 			s.ActivePID),

@@ -314,11 +314,11 @@ func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, 
 			s.source.textOnly.Store(true)
 			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}
 		}
-		return s.retryWithoutStreaming(s.unsendableTxFault(err))
+		return s.retryWithoutStreaming(s.faultIfServerCannotSendTx(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
 		return &kafkasync.Fault{What: "the server has ended the replication stream"}
 	case 'N':
-		return s.retryWithoutStreaming(noticeError(body))
+		return s.retryWithoutStreaming(checkNoticeForSkippedChanges(body))
 	case 'S': // ParameterStatus
 		return nil
 	}

@@ -39,7 +39,7 @@ func TestStreaming_InProgressTransactionYieldsSameChangesAsAfterCommit(t *testin
 		// all allows schema changes in savepoints that are rolled back. The server cannot always
 		// stream these.
 		all bool
-	}{{devtest.Version(), streamEarly, true}, {newest, streamAtOnce, false}} {
+	}{{devtest.DefaultPostgresVersion(), streamEarly, true}, {newest, streamAtOnce, false}} {
 		version, setting := c.version, c.setting
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
 			db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, version)), workSchema()...)

@@ -107,7 +107,7 @@ func (c *traceCatalog) analyzeQueryDependencies(ctx context.Context, s *document
 func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
 	// Plan the query with empty arrays in place of the changed rows' values. The subquery keeps the
 	// planner from seeing that they are empty and optimizing the table accesses away.
-	plan, err := c.explainTableAccesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
+	plan, err := c.explainTableAccesses(ctx, affectedDocumentKeysSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
 	return plan, classifyAffectedDocsQueryError(err)
 }
 
@@ -213,12 +213,12 @@ func (s *Source) NewAffectedDocumentFinder(checkpoint func() source.Position) so
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
-// lookupSQL returns the statement that finds one page of the keys of the documents that changed
-// rows affect. Each result row holds the whole key as one text, by which pages are ordered,
-// followed by the key columns. The page starts after the key in the SQL expression after. The
-// changed rows are passed as one text[] per column, of at most count elements. The callback array
-// returns the SQL for each of these arrays.
-func lookupSQL(l *source.Lookup, array func(input int) string, count int, after string) string {
+// affectedDocumentKeysSQL returns the statement that finds one page of the keys of the documents
+// that changed rows affect. Each result row holds the whole key as one text, by which pages are
+// ordered, followed by the key columns. The page starts after the key in the SQL expression after.
+// The changed rows are passed as one text[] per column, of at most count elements. The callback
+// array returns the SQL for each of these arrays.
+func affectedDocumentKeysSQL(l *source.Lookup, array func(input int) string, count int, after string) string {
 	var arrays, names, typed []string
 	for i, typeName := range l.Types {
 		name := "c" + strconv.Itoa(i+1)
@@ -241,7 +241,7 @@ func (c *documentConn) FindAffectedDocumentKeys(ctx context.Context, page trace.
 		params = append(params, encodeNullableTextArray(page.Rows, i))
 	}
 	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
-	sql := lookupSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
+	sql := affectedDocumentKeysSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
 	result := c.conn.PgConn().ExecParams(ctx, sql, params, nil, nil, nil).Read()
 	if result.Err != nil {
 		if err = classifyAffectedDocsQueryError(result.Err); !errors.Is(err, source.ErrLookupFailed) {

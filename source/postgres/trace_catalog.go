@@ -110,7 +110,7 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 	case slices.ContainsFunc(t.Leaves, func(h relation) bool { return h.Kind == 'f' }):
 		r.Unlogged = "a table with a foreign partition"
 	}
-	partial := slices.DeleteFunc(t.storageRelations(), func(h relation) bool { return h.Identity == 'f' })
+	partial := slices.DeleteFunc(t.leafPartitionsOrSelf(), func(h relation) bool { return h.Identity == 'f' })
 	r.Identity, r.WholeRow = t.identityColumns(), len(partial) == 0
 	// Do not advise REPLICA IDENTITY FULL if a publication may omit some of the table's columns.
 	// Postgres would then reject the application's UPDATE and DELETE.

@@ -70,7 +70,7 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 	allText := slices.Clone(fromText)
 	fromText = slices.DeleteFunc(fromText, func(c source.Change) bool { return !binary.Captures(c.Table.Name) })
 	identical(t, fromText, fromBinary)
-	routetest.AssertLogAndTableAgree(t, r.source(t, text), rules, allText)
+	routetest.AssertBackfillMatchesStream(t, r.source(t, text), rules, allText)
 
 	for i, k := range all {
 		name := fmt.Sprintf("public.v%d", i)
@@ -79,7 +79,7 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := r.source(t, one).canUseBinary(t.Context(), r.conn, found); err != nil || got != k.binary {
+		if got, err := r.source(t, one).canStreamInBinaryFormat(t.Context(), r.conn, found); err != nil || got != k.binary {
 			t.Errorf("%s: got binary %v, %v, want %v", k.name, got, err, k.binary)
 		}
 	}

@@ -24,7 +24,7 @@ func TestSource_ConformanceOnNewestPostgres(t *testing.T) {
 // Postgres 17 and earlier return an error if the publication did not exist when a change was
 // written. Later versions skip the change with a warning.
 func TestStream_StopsAtChangeOlderThanPublication(t *testing.T) {
-	for _, version := range []string{devtest.Version(), newest} {
+	for _, version := range []string{devtest.DefaultPostgresVersion(), newest} {
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
 			db := connectTo(t, devtest.DatabaseOn(t, devtest.SharedPostgresOfVersion(t, version)), "CREATE TABLE t (id int PRIMARY KEY)")
 			// The warning must arrive even if client_min_messages is set for the database.

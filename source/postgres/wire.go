@@ -135,20 +135,20 @@ func (w *messageReader) fillBuffer() error {
 	return err
 }
 
-// noticeError decodes a notice of the server, and returns an error if it means that changes were
-// skipped.
-func noticeError(body []byte) error {
+// checkNoticeForSkippedChanges decodes a notice of the server, and returns an error if it means
+// that changes were skipped.
+func checkNoticeForSkippedChanges(body []byte) error {
 	var m pgproto3.NoticeResponse
 	if err := m.Decode(body); err != nil {
 		return fmt.Errorf("reading a notice from the server: %w", err)
 	}
-	return skippedChangesError(&m)
+	return errorIfServerSkippedChanges(&m)
 }
 
-// skippedChangesError returns an error for the warning that the server skipped changes, or nil for
-// any other notice. The server skips changes that were written while the publication did not exist.
-// Postgres 18 and later report that with a warning instead of an error.
-func skippedChangesError(m *pgproto3.NoticeResponse) error {
+// errorIfServerSkippedChanges returns an error for the warning that the server skipped changes, or
+// nil for any other notice. The server skips changes that were written while the publication did
+// not exist. Postgres 18 and later report that with a warning instead of an error.
+func errorIfServerSkippedChanges(m *pgproto3.NoticeResponse) error {
 	if m.Routine != "LoadPublications" && !strings.Contains(m.Message, "skipped loading publication") {
 		// This is some other notice. The routine's name is compared too, because the message may be
 		// in another language.

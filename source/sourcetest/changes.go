@@ -95,7 +95,7 @@ func testTruncateIsDelivered(t *testing.T, h Harness) {
 
 // A change has the columns that the table had when the row was written, even if it is read after a
 // schema change.
-func testChangeHasColumnsAsWritten(t *testing.T, h Harness) {
+func testChangeKeepsSchemaOfWriteTime(t *testing.T, h Harness) {
 	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: ItemRow(1, "narrow")}},

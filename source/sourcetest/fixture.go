@@ -32,19 +32,19 @@ func newFixture(t *testing.T, h Harness) fixture {
 	return w
 }
 
-func (w *fixture) prepareFirstStart(t *testing.T, memory *FakeState) source.Position {
+func (w *fixture) prepareFirstStart(t *testing.T, state *FakeState) source.Position {
 	t.Helper()
-	w.memory = memory
+	w.memory = state
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	head, err := w.db.Source(t).PrepareFirstStart(ctx, memory)
+	head, err := w.db.Source(t).PrepareFirstStart(ctx, state)
 	if err != nil {
 		t.Fatalf("Head: %v", err)
 	}
 	if head == "" {
 		t.Fatal("Head: got no position")
 	}
-	if !memory.WasServerSetupEverStarted() {
+	if !state.WasServerSetupEverStarted() {
 		t.Fatal("Head: the server was prepared under an intent that nobody had declared")
 	}
 	return head

@@ -138,7 +138,7 @@ func (m *Memory) Disconnect() {
 func (m *Memory) EndPosition() source.Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return memoryPosition(len(m.log))
+	return formatMemoryPosition(len(m.log))
 }
 
 // ConfirmedPosition returns the last confirmed position; "" before the first PrepareFirstStart.
@@ -148,7 +148,7 @@ func (m *Memory) ConfirmedPosition() source.Position {
 	if !m.slotExists {
 		return ""
 	}
-	return memoryPosition(m.confirmed)
+	return formatMemoryPosition(m.confirmed)
 }
 
 // CountChangesBefore returns the number of changes before p.
@@ -205,7 +205,7 @@ func (m *Memory) ensureSlot() source.Position {
 	if !m.slotExists {
 		m.slotExists, m.confirmed = true, len(m.log)
 	}
-	return memoryPosition(m.confirmed)
+	return formatMemoryPosition(m.confirmed)
 }
 
 // Open implements source.Source.
@@ -254,7 +254,7 @@ func (m *Memory) wakeStreams() {
 	m.moved = make(chan struct{})
 }
 
-func memoryPosition(number int) source.Position {
+func formatMemoryPosition(number int) source.Position {
 	return source.Position("memory:" + strconv.Itoa(number))
 }
 

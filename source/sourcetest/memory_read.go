@@ -34,7 +34,7 @@ func (r memoryReader) Next(_ context.Context, page source.Page, b *source.Batch)
 		if key > page.After && progress.Read < page.Limit {
 			row := rows[key]
 			row.op, row.old = kafkasync.Refreshed, nil
-			b.Changes = append(b.Changes, row.asTableScanResult(b))
+			b.Changes = append(b.Changes, row.toBackfillRow(b))
 			progress.Read, progress.Last = progress.Read+1, key
 		}
 	}
@@ -47,13 +47,13 @@ func (r memoryReader) BuildRowWithZeroKey(_ context.Context, table string, b *so
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
 	row := change{table: r.m.tables[name], op: kafkasync.Refreshed, key: make([]int64, len(keyColumnsOf(name)))}
-	b.Changes = append(b.Changes, row.asTableScanResult(b))
+	b.Changes = append(b.Changes, row.toBackfillRow(b))
 	return nil
 }
 
-// asTableScanResult converts a change to a row as a table scan returns it: stamped with the current
+// toBackfillRow converts a change to a row as a table scan returns it: stamped with the current
 // time, and without a log position.
-func (c *change) asTableScanResult(b *source.Batch) source.Change {
+func (c *change) toBackfillRow(b *source.Batch) source.Change {
 	row := c.toSourceChange(b, &transaction{committed: time.Now()}, 0)
 	row.Place = ""
 	return row

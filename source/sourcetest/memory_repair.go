@@ -49,5 +49,5 @@ func (m *Memory) RecoverFromLogLoss(context.Context, source.Position, source.Pos
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.slotExists, m.confirmed = true, len(m.log)
-	return memoryPosition(m.confirmed), nil
+	return formatMemoryPosition(m.confirmed), nil
 }

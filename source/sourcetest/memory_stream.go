@@ -57,7 +57,7 @@ func (s *memoryStream) fillBatch(b *source.Batch) (<-chan struct{}, error) {
 			break
 		}
 		s.done, s.row = s.done+1, 0
-		b.Pos = memoryPosition(s.done)
+		b.Pos = formatMemoryPosition(s.done)
 	}
 	for _, t := range s.m.log[s.done:] {
 		b.Behind += int64(len(t.rows))

@@ -53,7 +53,7 @@ func Run(t *testing.T, h Harness) {
 		{"RolledBackDoesNotArrive", testRollbackIsNotDelivered},
 		{"KeyChangeHasTheOldKey", testKeyChangeHasOldKey},
 		{"TruncateArrives", testTruncateIsDelivered},
-		{"AddedColumnArrives", testChangeHasColumnsAsWritten},
+		{"AddedColumnArrives", testChangeKeepsSchemaOfWriteTime},
 		{"LargeTransactionComesInBoundedBatches", testLargeTransaction},
 		{"BatchIsResetAndReusable", testNextClearsReusedBatch},
 		{"ReopeningReplaysExactlyWhatFollowed", testReopenAtEveryPosition},

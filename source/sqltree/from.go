@@ -54,7 +54,7 @@ func (p *parser) parseFromList(tokens []Token) (list []*From) {
 
 func (p *parser) parseJoins() *From {
 	left := p.parseTableFactor()
-	for n := 0; p.beginsJoin(0) && n < maxJoins; n++ {
+	for n := 0; p.joinBeginsAt(0) && n < maxJoins; n++ {
 		j := &Join{Left: left, Natural: p.accept("natural")}
 		j.Kind = map[string]JoinKind{"left": Left, "right": Right, "full": Full}[p.peek(0).Word]
 		for p.peek(0).Is("left", "right", "full", "outer", "inner", "cross") {
@@ -70,7 +70,7 @@ func (p *parser) parseJoins() *From {
 		case p.accept("using"):
 			j.Using = p.parseColumnList()
 		case j.Kind == Inner || j.Natural:
-		case p.beginsJoin(0):
+		case p.joinBeginsAt(0):
 			p.fail(errors.New("unsupported nested join without parentheses"))
 		default:
 			p.failUnsupported()
@@ -80,9 +80,9 @@ func (p *parser) parseJoins() *From {
 	return left
 }
 
-// beginsJoin reports whether a join begins at token n, as opposed to a call of the function LEFT or
-// RIGHT.
-func (p *parser) beginsJoin(n int) bool {
+// joinBeginsAt reports whether a join begins at token n, as opposed to a call of the function LEFT
+// or RIGHT.
+func (p *parser) joinBeginsAt(n int) bool {
 	t := p.peek(n)
 	return t.Is("join", "natural") || p.MySQL && t.Is("straight_join") ||
 		(t.Is("left", "right", "inner", "cross") || !p.MySQL && t.Is("full")) && p.peek(n+1).Is("join", "outer")
@@ -91,7 +91,7 @@ func (p *parser) beginsJoin(n int) bool {
 // parseOnCondition consumes the tokens after ON.
 func (p *parser) parseOnCondition() []Token {
 	n := 0
-	for n < len(p.rest) && !p.beginsJoin(n) && !p.rest[n].Is("on", "using") {
+	for n < len(p.rest) && !p.joinBeginsAt(n) && !p.rest[n].Is("on", "using") {
 		n++
 	}
 	tokens := p.rest[:n]
@@ -132,7 +132,7 @@ func (p *parser) parseTableFactor() *From {
 
 func (p *parser) parseAlias(f *From) {
 	t := p.peek(0)
-	if !p.accept("as") && (len(t.Path) != 1 || p.beginsJoin(0) || t.Is("on", "using", "tablesample", "for") ||
+	if !p.accept("as") && (len(t.Path) != 1 || p.joinBeginsAt(0) || t.Is("on", "using", "tablesample", "for") ||
 		p.MySQL && t.Is("use", "force", "ignore", "partition")) {
 		return
 	}

@@ -262,7 +262,7 @@ func (p *parser) parseSelect() *Select {
 // takeClauseTokens consumes the tokens up to the keyword of the next clause.
 func (p *parser) takeClauseTokens() []Token {
 	n := 0
-	for n < len(p.rest) && !p.beginsClause(n) {
+	for n < len(p.rest) && !p.clauseBeginsAt(n) {
 		n++
 	}
 	tokens := p.rest[:n]
@@ -270,7 +270,7 @@ func (p *parser) takeClauseTokens() []Token {
 	return tokens
 }
 
-func (p *parser) beginsClause(n int) bool {
+func (p *parser) clauseBeginsAt(n int) bool {
 	if n > 0 && p.rest[n-1].Is("as", ".") {
 		return false
 	}

@@ -64,13 +64,13 @@ type lexer struct {
 // Lex splits SQL into tokens, and drops the comments.
 func Lex(text string, syntax Syntax) ([]Token, error) {
 	l := &lexer{Syntax: syntax, text: text}
-	top, err := l.lexGroup("", 0)
+	top, err := l.lexUntilClosingBracket("", 0)
 	return top.Inner, err
 }
 
-// lexGroup reads tokens up to the closing parenthesis or bracket, or to the end of the text if
-// closing is "".
-func (l *lexer) lexGroup(closing string, depth int) (Token, error) {
+// lexUntilClosingBracket reads tokens up to the closing parenthesis or bracket, or to the end of
+// the text if closing is "".
+func (l *lexer) lexUntilClosingBracket(closing string, depth int) (Token, error) {
 	g := Token{Kind: Group}
 	if depth > maxDepth {
 		return g, errors.New("parentheses are nested too deeply")
@@ -96,7 +96,7 @@ func (l *lexer) lexGroup(closing string, depth int) (Token, error) {
 			err = fmt.Errorf("unexpected %s", t.Text)
 		case t.Is("(", "["):
 			open := t.Text
-			t, err = l.lexGroup(map[string]string{"(": ")", "[": "]"}[open], depth+1)
+			t, err = l.lexUntilClosingBracket(map[string]string{"(": ")", "[": "]"}[open], depth+1)
 			t.Text = open
 		}
 		if err != nil {

@@ -90,7 +90,7 @@ func (a *analysis) missingIndexes(it *fromItem, conditions []expr, resolve func(
 // for which isEarlier returns true.
 func equalityColumns(it *fromItem, conditions []expr, resolve func(expr) (columnRef, bool), isEarlier func(*fromItem) bool) (constantColumns, joinColumns []string) {
 	for _, term := range conditions {
-		term.forEqualitySides(func(side, other expr) {
+		term.forEachSideOfEquality(func(side, other expr) {
 			r, _ := resolve(side)
 			if r.item != it || other.referencesItem(it) {
 				return
@@ -147,18 +147,18 @@ func (a *analysis) createIndexSQL(r *Relation, columns string) string {
 	return "CREATE INDEX CONCURRENTLY ON " + r.SQL + " " + columns + ";"
 }
 
-// warnIfKeyFilterDropsNeededRows returns a warning for each /*ids*/ filter that changes the query's
+// warnIfIDsFilterChangesResult returns a warning for each /*ids*/ filter that changes the query's
 // result. Such a filter, `x IN (42 /*ids*/)`, restricts a table to the keys of the documents being
 // loaded. It is wrong if a document also depends on rows with other values of x, as when it
 // contains a rank among all rows.
-func (a *analysis) warnIfKeyFilterDropsNeededRows() (warnings []source.Advice) {
+func (a *analysis) warnIfIDsFilterChangesResult() (warnings []source.Advice) {
 	for _, holder := range a.items {
 		if holder.query == nil || holder.inCopy {
 			continue
 		}
 		for _, b := range holder.query.blocks() {
 			for _, restricted := range b.ids {
-				if it := a.tableLosingRowsToKeyFilter(restricted.splitRowConstructor()); it != nil {
+				if it := a.tableWithUnsafeIDsFilter(restricted.splitRowConstructor()); it != nil {
 					warning := source.Advice{
 						Kind: source.AdviceIDs, Fix: "remove the condition that contains /*ids*/ from the query",
 						What: "the /*ids*/ filter on " + it.alias + " can change the query's result: a document also depends on rows of " +
@@ -174,17 +174,17 @@ func (a *analysis) warnIfKeyFilterDropsNeededRows() (warnings []source.Advice) {
 	return warnings
 }
 
-// tableLosingRowsToKeyFilter takes the columns on the left of `IN (42 /*ids*/)`. The filter is safe
+// tableWithUnsafeIDsFilter takes the columns on the left of `IN (42 /*ids*/)`. The filter is safe
 // if a row affects only the document whose key is in these columns, and the result is then nil.
 // Otherwise the result is the table of the columns.
-func (a *analysis) tableLosingRowsToKeyFilter(columns []expr) *fromItem {
+func (a *analysis) tableWithUnsafeIDsFilter(columns []expr) *fromItem {
 	for i, e := range columns {
 		r, ok := e.asColumnRef()
 		if !ok || r.item.relation == nil || len(columns) != len(a.keys) {
 			continue
 		}
 		key, _ := a.keys[i].asColumnRef()
-		paths := findJoinPathsToKey(r.item, a.key, func(expr, int) bool { return true })
+		paths := findJoinPathsToDocumentKey(r.item, a.key, func(expr, int) bool { return true })
 		if paths == nil || slices.ContainsFunc(paths, func(p *joinPath) bool { return !slices.Contains(p.columnsEqualTo(key), r) }) {
 			return r.item
 		}

@@ -50,7 +50,7 @@ func (b *binder) markUnsupported(err error) {
 
 func (b *binder) failed() bool { return b.unknown != nil || b.err != nil }
 
-func (b *binder) newItem(alias string) *fromItem {
+func (b *binder) newFromItem(alias string) *fromItem {
 	if len(b.items) >= maxItems {
 		b.markUnsupported(fmt.Errorf("the query has more than %d tables and subqueries", maxItems))
 	}
@@ -106,7 +106,7 @@ func (b *binder) resolveNamesInQuery(q *query, s *scope, parsed *sqltree.Query) 
 		}
 		order = append(order, e)
 	}
-	q.tail = slices.Concat(buildClauseUnlessEmpty("order by", order...), b.bindExpr(s, parsed.Limit))
+	q.tail = slices.Concat(buildOptionalClause("order by", order...), b.bindExpr(s, parsed.Limit))
 }
 
 func scopeWithCTEs(s *scope, parsed *sqltree.Query) *scope {
@@ -123,7 +123,7 @@ func scopeWithCTEs(s *scope, parsed *sqltree.Query) *scope {
 	return s
 }
 
-func buildClauseUnlessEmpty(word string, list ...expr) expr {
+func buildOptionalClause(word string, list ...expr) expr {
 	if e := joinExprs(list, ","); len(e) > 0 {
 		return append(expr{keywordNode(word)}, e...)
 	}
@@ -183,7 +183,7 @@ func (b *binder) aliasEqualsColumnName(output sqltree.Output) bool {
 func (b *binder) resolveAndSplitCondition(blk *selectBlock, s *scope, tokens []sqltree.Token) []expr {
 	return slices.DeleteFunc(b.bindExpr(s, tokens).splitConjuncts(), func(term expr) bool {
 		n := len(term)
-		marked := n > 2 && term[n-1].IDs && term[n-2].Is("in") && term[:n-2].isComparisonOperand() && !term.hasSubquery()
+		marked := n > 2 && term[n-1].IDs && term[n-2].Is("in") && term[:n-2].bindsTighterThanComparison() && !term.hasSubquery()
 		if marked {
 			blk.ids = append(blk.ids, term[:n-2])
 		}
@@ -298,11 +298,11 @@ func (b *blockBinder) bindClauses(parsed *sqltree.Query) {
 	groupBy, groups := b.bindExprList(sel.GroupBy, b.scope.fields)
 	orderBy, _ := b.bindExprList(parsed.OrderBy, nil)
 	windows := b.bindExpr(b.scope, sel.Windows)
-	blk.tail = buildClauseUnlessEmpty("group by", groupBy...)
+	blk.tail = buildOptionalClause("group by", groupBy...)
 	if sel.WithRollup {
 		blk.tail = append(blk.tail, keywordNode("with rollup"))
 	}
-	blk.tail = slices.Concat(blk.tail, buildClauseUnlessEmpty("having", b.bindExpr(b.scope, sel.Having)), buildClauseUnlessEmpty("window", windows), buildClauseUnlessEmpty("order by", orderBy...),
+	blk.tail = slices.Concat(blk.tail, buildOptionalClause("having", b.bindExpr(b.scope, sel.Having)), buildOptionalClause("window", windows), buildOptionalClause("order by", orderBy...),
 		markSpaceBeforeFirstToken(b.bindExpr(b.scope.parent, parsed.Limit)))
 	computed := slices.Concat(joinExprs(blk.outputs, ","), blk.head, blk.tail)
 	blk.rollup = sel.WithRollup || slices.ContainsFunc(groupBy, isGroupingSet)

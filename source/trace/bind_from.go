@@ -27,7 +27,7 @@ func (b *binder) bindFrom(blk *selectBlock, outer *scope, earlier namespace, f *
 	if b.MySQL && len(f.Table) == 1 && strings.EqualFold(f.Table[0], "dual") {
 		return namespace{}
 	}
-	it := b.newItem(f.Alias)
+	it := b.newFromItem(f.Alias)
 	blk.items = append(blk.items, it)
 	table := tableName{item: it}
 	switch {
@@ -137,10 +137,10 @@ func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *
 	blk.ids = slices.Concat(blk.ids, lefts.ids, rights.ids)
 	lefts.ids, rights.ids = nil, nil
 	if j.Kind == sqltree.Right || j.Kind == sqltree.Full {
-		lefts, left = b.nullableJoinSideAsOneFromItem(lefts, left)
+		lefts, left = b.collapseNullableSideOfJoin(lefts, left)
 	}
 	if j.Kind == sqltree.Left || j.Kind == sqltree.Full {
-		rights, right = b.nullableJoinSideAsOneFromItem(rights, right)
+		rights, right = b.collapseNullableSideOfJoin(rights, right)
 	}
 	all, on := b.bindUsing(j, left, right)
 	on = append(on, b.resolveAndSplitCondition(blk, outer.withNamespace(all), j.On)...)
@@ -160,8 +160,8 @@ func (b *binder) bindJoin(blk *selectBlock, outer *scope, earlier namespace, j *
 	return all
 }
 
-// nullableJoinSideAsOneFromItem turns the nullable side of an outer join into a single FROM item.
-func (b *binder) nullableJoinSideAsOneFromItem(side *selectBlock, n namespace) (*selectBlock, namespace) {
+// collapseNullableSideOfJoin turns the nullable side of an outer join into a single FROM item.
+func (b *binder) collapseNullableSideOfJoin(side *selectBlock, n namespace) (*selectBlock, namespace) {
 	if len(side.items) != 1 || len(side.where) > 0 {
 		side, n = b.wrapInDerivedTable(side, n)
 	}
@@ -171,7 +171,7 @@ func (b *binder) nullableJoinSideAsOneFromItem(side *selectBlock, n namespace) (
 
 // wrapInDerivedTable returns a block whose only item is a derived table with all columns of a join.
 func (b *binder) wrapInDerivedTable(inner *selectBlock, n namespace) (*selectBlock, namespace) {
-	it := b.newItem("")
+	it := b.newFromItem("")
 	it.query = &query{block: inner}
 	expose := func(fields []field) []field {
 		fields = slices.Clone(fields)

@@ -12,12 +12,12 @@ import (
 func (b *binder) setFunctionFlagsFromCatalog(n *node) {
 	f := b.describeFunction(&n.Token)
 	n.aggregate, n.expands = n.aggregate || f.Aggregate, f.SetReturning
-	n.opaque = b.checkVolatileCall(&n.Token) || n.opaque
+	n.opaque = b.markQueryIfCallIsVolatile(&n.Token) || n.opaque
 }
 
-// checkVolatileCall reports whether a function or an operator can return different results for the
-// same arguments. If so, it marks the query as volatile.
-func (b *binder) checkVolatileCall(name *sqltree.Token) bool {
+// markQueryIfCallIsVolatile reports whether a function or an operator can return different results
+// for the same arguments. If so, it marks the query as volatile.
+func (b *binder) markQueryIfCallIsVolatile(name *sqltree.Token) bool {
 	f := b.describeFunction(name)
 	if !f.Volatile {
 		return false
@@ -29,13 +29,13 @@ func (b *binder) checkVolatileCall(name *sqltree.Token) bool {
 	if len(f.Bodies) > 0 {
 		what += ", which may read a table or the current time"
 	}
-	b.noteVolatile("the query calls " + what)
+	b.markQueryVolatile("the query calls " + what)
 	return true
 }
 
-// isOverloadable reports whether a token is an operator or a cast for which a user can define a
-// function.
-func (b *binder) isOverloadable(t *sqltree.Token) bool {
+// isOverloadableOperator reports whether a token is an operator or a cast for which a user can
+// define a function.
+func (b *binder) isOverloadableOperator(t *sqltree.Token) bool {
 	return !b.MySQL && t.Kind == sqltree.Operator && !t.Is(",", ".", ":", ";", ":=")
 }
 
@@ -64,16 +64,16 @@ func (b *binder) describeFunction(name *sqltree.Token) Function {
 	for _, body := range f.Bodies {
 		b.definitions = append(b.definitions, body)
 		tokens, err := sqltree.Lex(body, b.Syntax)
-		f.Volatile = err != nil || b.isImpureBody(tokens, &sqltree.Token{}) || f.Volatile
+		f.Volatile = err != nil || b.isImpureFunctionBody(tokens, &sqltree.Token{}) || f.Volatile
 	}
 	b.functions[name.Text] = f
 	return f
 }
 
-// isImpureBody reports whether a function body may read anything but its arguments. It does not
-// stop at the first such read, because the source of every called function goes into the hash that
-// detects changes to the query's definition.
-func (b *binder) isImpureBody(tokens []sqltree.Token, called *sqltree.Token) bool {
+// isImpureFunctionBody reports whether a function body may read anything but its arguments. It does
+// not stop at the first such read, because the source of every called function goes into the hash
+// that detects changes to the query's definition.
+func (b *binder) isImpureFunctionBody(tokens []sqltree.Token, called *sqltree.Token) bool {
 	found := false
 	for i := range tokens {
 		t, before, after := &tokens[i], tokenAt(tokens, i-1), tokenAt(tokens, i+1)
@@ -84,23 +84,23 @@ func (b *binder) isImpureBody(tokens []sqltree.Token, called *sqltree.Token) boo
 			found = true
 		case t.IsParenGroup() && before.Is("operator") && !b.MySQL:
 			found = b.describeFunction(qualifiedOperator(t)).Volatile || found
-		case t.Kind == sqltree.Name && after.IsParenGroup(), b.isOverloadable(t),
+		case t.Kind == sqltree.Name && after.IsParenGroup(), b.isOverloadableOperator(t),
 			t.Kind == sqltree.Name && !b.MySQL && (len(t.Path) > 1 || before.Is(".")):
 			// On Postgres, p.f may call f(p).
 			found = b.describeFunction(t).Volatile || found
 		default:
-			found = b.isImpureBody(t.Inner, before) || found
+			found = b.isImpureFunctionBody(t.Inner, before) || found
 		}
 	}
 	return found
 }
 
-// checkVolatileToken reports whether a token's value can change without a change to a table. If so,
-// it marks the query as volatile.
-func (b *binder) checkVolatileToken(t, after *sqltree.Token) bool {
+// markQueryIfTokenIsVolatile reports whether a token's value can change without a change to a
+// table. If so, it marks the query as volatile.
+func (b *binder) markQueryIfTokenIsVolatile(t, after *sqltree.Token) bool {
 	what := b.describeIfNondeterministic(t, after)
 	if what != "" {
-		b.noteVolatile("the query uses " + what)
+		b.markQueryVolatile("the query uses " + what)
 	}
 	return what != ""
 }
@@ -136,7 +136,7 @@ func isRelativeTime(literal string) bool {
 	return slices.Contains([]string{"now", "today", "tomorrow", "yesterday"}, strings.Trim(strings.ToLower(literal), "' 0123456789:"))
 }
 
-func (b *binder) noteVolatile(reason string) {
+func (b *binder) markQueryVolatile(reason string) {
 	if !slices.Contains(b.volatile, reason) {
 		b.volatile = append(b.volatile, reason)
 	}

@@ -195,7 +195,7 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 	for i := range tokens {
 		t, before, after := &tokens[i], tokenAt(tokens, i-1), tokenAt(tokens, i+1)
 		n := node{Token: *t}
-		n.opaque, n.aggregate = b.checkVolatileToken(t, after), t.Is("over") && i > 0
+		n.opaque, n.aggregate = b.markQueryIfTokenIsVolatile(t, after), t.Is("over") && i > 0
 		switch {
 		case t.Is("select", "table") && !before.Is("as", "."):
 			b.markUnsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
@@ -204,22 +204,22 @@ func (b *binder) resolveNamesInTokens(s *scope, tokens []sqltree.Token, enclosin
 		case t.IsParenGroup() && sqltree.IsQuery(t.Inner):
 			n.sub = b.bindSubquery(s, t.Inner, before.Is("exists"))
 		case t.Kind == sqltree.Group && before.Is("operator"):
-			n.inner, n.opaque = unresolvedExpr(t.Inner), b.checkVolatileCall(qualifiedOperator(t))
+			n.inner, n.opaque = unresolvedExpr(t.Inner), b.markQueryIfCallIsVolatile(qualifiedOperator(t))
 		case t.Kind == sqltree.Group:
 			n.inner = b.resolveNamesInTokens(s, t.Inner, before)
-			n.opaque = t.IDs || before.Is("isnull") && n.inner.isColumnWhereZeroDateCountsAsNull()
+			n.opaque = t.IDs || before.Is("isnull") && n.inner.isMySQLZeroDateAsNullColumn()
 		case t.Kind == sqltree.Operator:
 			n = b.bindOperator(n)
 		case t.Kind != sqltree.Name:
 		case after.IsParenGroup():
 			b.setFunctionFlagsFromCatalog(&n)
 		case before.Is(".") && !b.MySQL: // (p).f is a field, or a call of f(p)
-			n.opaque = !b.tableHasColumn(s, tokenAt(tokens, i-2), t) && b.checkVolatileCall(t)
+			n.opaque = !b.tableHasColumn(s, tokenAt(tokens, i-2), t) && b.markQueryIfCallIsVolatile(t)
 		case t.Is("null") && before.Is("is", "<=>") && i > 1:
-			n.opaque = e[i-2 : i-1].isColumnWhereZeroDateCountsAsNull()
+			n.opaque = e[i-2 : i-1].isMySQLZeroDateAsNullColumn()
 		default:
 			keyword := before.Is("::", "as", "collate", "over", "using", ".", "@") || after.Is("=>") || after.Kind == sqltree.String && !b.MySQL ||
-				i == 0 && enclosingCall != nil && enclosingCall.Is("extract", "timestampdiff", "timestampadd") || endsOperand(e)
+				i == 0 && enclosingCall != nil && enclosingCall.Is("extract", "timestampdiff", "timestampadd") || endsWithCompleteOperand(e)
 			n = b.resolveName(s, n, keyword, before)
 		}
 		e = append(e, n)
@@ -240,10 +240,10 @@ func (b *binder) tableHasColumn(s *scope, row, name *sqltree.Token) bool {
 	return table != nil && b.findField(table.fields, name.Path[0]) != nil
 }
 
-// isColumnWhereZeroDateCountsAsNull reports whether MySQL's IS NULL may be true for the date
+// isMySQLZeroDateAsNullColumn reports whether MySQL's IS NULL may be true for the date
 // 0000-00-00 in an expression. The result depends on the column's constraint and on the clause, so
 // such an IS NULL must not be copied into generated SQL.
-func (e expr) isColumnWhereZeroDateCountsAsNull() bool {
+func (e expr) isMySQLZeroDateAsNullColumn() bool {
 	c := e.columnInfo()
 	return c != nil && c.ZeroIsNull
 }
@@ -262,9 +262,9 @@ func unresolvedExpr(tokens []sqltree.Token) (e expr) {
 	return e
 }
 
-// endsOperand reports whether e ends with a complete operand, so that the next word must be a
-// keyword and cannot be a column.
-func endsOperand(e expr) bool {
+// endsWithCompleteOperand reports whether e ends with a complete operand, so that the next word
+// must be a keyword and cannot be a column.
+func endsWithCompleteOperand(e expr) bool {
 	if len(e) == 0 {
 		return false
 	}
@@ -323,7 +323,7 @@ func (b *binder) bindOperator(n node) node {
 	case b.MySQL && n.Is("."):
 		// The lexer joins the parts of a name only if no white space surrounds the dot.
 		b.markUnsupported(errors.New("unsupported white space beside the dot of a qualified name"))
-	case b.isOverloadable(&n.Token):
+	case b.isOverloadableOperator(&n.Token):
 		b.setFunctionFlagsFromCatalog(&n)
 	}
 	return n
@@ -336,7 +336,7 @@ func (b *binder) bindSubquery(s *scope, tokens []sqltree.Token, exists bool) *fr
 		b.markUnsupported(err)
 		parsed = &sqltree.Query{Select: &sqltree.Select{}}
 	}
-	it := b.newItem("")
+	it := b.newFromItem("")
 	if it.query = b.bindQuery(s, parsed); !exists {
 		it.query.markAllOutputsRead()
 	}

@@ -232,9 +232,9 @@ func (e expr) splitConjuncts() (all []expr) {
 	return []expr{e}
 }
 
-// isComparisonOperand reports whether an expression has only operators that bind more tightly than
-// a comparison.
-func (e expr) isComparisonOperand() bool {
+// bindsTighterThanComparison reports whether an expression has only operators that bind more
+// tightly than a comparison.
+func (e expr) bindsTighterThanComparison() bool {
 	for i := range e {
 		switch n := &e[i]; {
 		case n.Is("=", "<", ">", "<=", ">=", "<>", "!=", "<=>", ":=", "!", ",", "and", "or", "not", "is", "in", "xor", "like", "between", "all",
@@ -255,22 +255,22 @@ func (e expr) isComparisonOperand() bool {
 // side is NULL.
 func (e expr) asEquality() (left, right expr, ok bool) {
 	sides := e.stripParens().split("=")
-	if len(sides) != 2 || !sides[0].isComparisonOperand() || !sides[1].isComparisonOperand() {
+	if len(sides) != 2 || !sides[0].bindsTighterThanComparison() || !sides[1].bindsTighterThanComparison() {
 		return nil, nil, false
 	}
 	return sides[0], sides[1], true
 }
 
-// forEqualitySides calls do with the sides of an equality, in both orders.
-func (e expr) forEqualitySides(do func(side, other expr)) {
+// forEachSideOfEquality calls do with the sides of an equality, in both orders.
+func (e expr) forEachSideOfEquality(do func(side, other expr)) {
 	if left, right, ok := e.asEquality(); ok {
 		do(left, right)
 		do(right, left)
 	}
 }
 
-// argumentOfSQLAny returns the argument of ANY (...).
-func (e expr) argumentOfSQLAny() (*node, bool) {
+// asAnyOperatorArgument returns the argument of ANY (...).
+func (e expr) asAnyOperatorArgument() (*node, bool) {
 	if len(e) == 2 && e[0].Is("any", "some") {
 		return &e[1], true
 	}
@@ -294,7 +294,7 @@ func (e expr) leftOperandOfIn(subqueryAt int) (left expr, isWholeExpr bool) {
 	for from > 0 && !e[from-1].Is(",", "and", "or", "not", "when", "then", "else") {
 		from--
 	}
-	if left = e[from:end]; !left.isComparisonOperand() || !left.canInlineIntoOuterQuery() || len(left.splitRowConstructor()) != len(e[subqueryAt].sub.query.names) {
+	if left = e[from:end]; !left.bindsTighterThanComparison() || !left.canInlineIntoOuterQuery() || len(left.splitRowConstructor()) != len(e[subqueryAt].sub.query.names) {
 		return nil, false
 	}
 	return left, !negated && from == 0 && subqueryAt == len(e)-1
@@ -313,9 +313,9 @@ func (e expr) asSemiJoin() (sub *fromItem, equals []expr) {
 			return e[last].sub, left.splitRowConstructor()
 		}
 	}
-	e.forEqualitySides(func(side, other expr) {
+	e.forEachSideOfEquality(func(side, other expr) {
 		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.canInlineIntoOuterQuery() && len(side[0].sub.query.names) == len(other.splitRowConstructor()) {
-			if _, quantified := other.argumentOfSQLAny(); !quantified {
+			if _, quantified := other.asAnyOperatorArgument(); !quantified {
 				sub, equals = side[0].sub, other.splitRowConstructor()
 			}
 		}

@@ -32,9 +32,9 @@ func (a *analysis) generatedColumnExpr(it *fromItem, column int) expr {
 	return a.resolveNamesInTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
 
-// baseColumnsInChangeLog returns the columns in the WAL or binlog that determine a column's value:
-// the column itself, or the inputs of its generation expression.
-func (a *analysis) baseColumnsInChangeLog(it *fromItem, column int) []int {
+// loggedColumnsDetermining returns the columns in the WAL or binlog that determine a column's
+// value: the column itself, or the inputs of its generation expression.
+func (a *analysis) loggedColumnsDetermining(it *fromItem, column int) []int {
 	e := a.generatedColumnExpr(it, column)
 	if e == nil {
 		return []int{column}
@@ -53,7 +53,7 @@ func (a *analysis) columnsRead(it *fromItem) source.Reads {
 	}
 	var names []string
 	for _, read := range slices.Collect(maps.Keys(it.reads)) {
-		for _, column := range a.baseColumnsInChangeLog(it, read) {
+		for _, column := range a.loggedColumnsDetermining(it, read) {
 			names = append(names, it.relation.Columns[column].Name)
 		}
 	}
@@ -70,10 +70,10 @@ func unionColumnsRead(a, b source.Reads) source.Reads {
 // findJoinsToDocumentKey returns the joins that lead from a table's changed rows to the document
 // key. They use only those columns of the changed rows for which canUseColumn returns true.
 func (a *analysis) findJoinsToDocumentKey(it *fromItem, canUseColumn func(name string) bool) []*joinPath {
-	return findJoinPathsToKey(it, a.key, func(term expr, column int) bool {
+	return findJoinPathsToDocumentKey(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
 		return columns[column].Type != "" && !a.generatedColumnExpr(it, column).isUnsafeInGeneratedSQL() && (!columns[column].Enum || comparesText(term)) &&
-			!slices.ContainsFunc(a.baseColumnsInChangeLog(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
+			!slices.ContainsFunc(a.loggedColumnsDetermining(it, column), func(i int) bool { return columns[i].Type == "" || !canUseColumn(columns[i].Name) })
 	})
 }
 
@@ -220,7 +220,7 @@ func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
 	class, family := []columnRef{start}, start.columnInfo().Family
 	for i := 0; i < len(class); i++ {
 		for _, term := range p.where {
-			term.forEqualitySides(func(side, other expr) {
+			term.forEachSideOfEquality(func(side, other expr) {
 				r, _ := p.resolveColumn(side)
 				if next, ok := p.resolveColumn(other); ok && r == class[i] && !slices.Contains(class, next) {
 					if c := next.columnInfo(); c != nil && c.Family == family {
@@ -233,12 +233,12 @@ func (p *joinPath) columnsEqualTo(start columnRef) []columnRef {
 	return class
 }
 
-// affectsOnlyOwnDocument reports whether each row that a FROM item reads affects only the document
-// that has the row's own key.
-func (a *analysis) affectsOnlyOwnDocument(it *fromItem, table *Relation) bool {
+// rowAffectsOnlyItsOwnDocument reports whether each row that a FROM item reads affects only the
+// document that has the row's own key.
+func (a *analysis) rowAffectsOnlyItsOwnDocument(it *fromItem, table *Relation) bool {
 	if table.Name != a.key.relation.Name || it.walk != nil {
 		return false
 	}
-	paths := findJoinPathsToKey(it, a.key, func(expr, int) bool { return true })
+	paths := findJoinPathsToDocumentKey(it, a.key, func(expr, int) bool { return true })
 	return paths != nil && a.columnsEqualToDocumentKey(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
 }

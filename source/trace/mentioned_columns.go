@@ -19,10 +19,10 @@ func identifiersIn(tokens []sqltree.Token) (names []string) {
 // mistake. It also records the generated columns that use the current time.
 func (a *analysis) recordColumnsNamedInQuery() {
 	for _, it := range a.tableReferences() {
-		a.checkVolatileGeneratedColumns(it)
+		a.markQueryIfColumnsAreVolatile(it)
 		for _, table := range it.tables() {
 			d := a.getOrCreateDependency(table.Name)
-			for _, c := range a.columnsAndTheirBaseColumns(table, a.mentioned) {
+			for _, c := range a.columnsWithGenerationInputs(table, a.mentioned) {
 				if c.Generated == "" { // otherwise only the column's inputs are logged
 					d.Mentioned = append(d.Mentioned, c.Name)
 				}
@@ -32,19 +32,19 @@ func (a *analysis) recordColumnsNamedInQuery() {
 	}
 }
 
-// checkVolatileGeneratedColumns marks the query as volatile if it reads a generated column that
+// markQueryIfColumnsAreVolatile marks the query as volatile if it reads a generated column that
 // uses the current time. MariaDB allows that in a virtual column, which it computes at each read.
-func (a *analysis) checkVolatileGeneratedColumns(it *fromItem) {
+func (a *analysis) markQueryIfColumnsAreVolatile(it *fromItem) {
 	var read []string
 	for i := range it.relation.Columns {
 		if it.reads[i] || it.readsAll {
 			read = append(read, it.relation.Columns[i].Name)
 		}
 	}
-	for _, c := range a.columnsAndTheirBaseColumns(it.relation, read) {
+	for _, c := range a.columnsWithGenerationInputs(it.relation, read) {
 		tokens, _ := sqltree.Lex(c.Computed, a.Syntax) // on an error, use the tokens before it
 		if what := a.firstVolatileToken(tokens); what != "" {
-			a.noteVolatile("the query reads the generated column " + c.Name + " of " + it.relation.Name +
+			a.markQueryVolatile("the query reads the generated column " + c.Name + " of " + it.relation.Name +
 				", which uses " + what)
 		}
 	}
@@ -62,9 +62,9 @@ func (a *analysis) firstVolatileToken(tokens []sqltree.Token) string {
 	return ""
 }
 
-// columnsAndTheirBaseColumns returns the columns of a table that have one of the names, and the
+// columnsWithGenerationInputs returns the columns of a table that have one of the names, and the
 // columns whose names occur in their generation expressions, at any depth.
-func (a *analysis) columnsAndTheirBaseColumns(table *Relation, names []string) (found []*Column) {
+func (a *analysis) columnsWithGenerationInputs(table *Relation, names []string) (found []*Column) {
 	add := func(is func(name string) bool) {
 		for i := range table.Columns {
 			if c := &table.Columns[i]; is(c.Name) && !slices.Contains(found, c) {

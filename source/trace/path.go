@@ -48,10 +48,10 @@ type pathFinder struct {
 	verbatim map[*fromItem]bool // must not be inlined
 }
 
-// findJoinPathsToKey returns the joins that lead from a table's changed rows to the keys of the
-// affected documents. There can be several, because each branch of a UNION needs its own join. If
-// any of them does not reach the document key, documents could be missed, and the result is nil.
-func findJoinPathsToKey(changed, key *fromItem, available func(expr, int) bool) []*joinPath {
+// findJoinPathsToDocumentKey returns the joins that lead from a table's changed rows to the keys of
+// the affected documents. There can be several, because each branch of a UNION needs its own join.
+// If any of them does not reach the document key, documents could be missed, and the result is nil.
+func findJoinPathsToDocumentKey(changed, key *fromItem, available func(expr, int) bool) []*joinPath {
 	f := &pathFinder{changed: changed, available: available, banned: map[*fromItem]bool{}, verbatim: map[*fromItem]bool{}}
 	for _, it := range changed.visibility.hidden {
 		f.banned[it] = true
@@ -173,7 +173,7 @@ func (p *joinPath) joinItem(it *fromItem) {
 		outer, conditions = it.outer, it.on
 	}
 	for _, term := range p.where {
-		term.forEqualitySides(func(side, _ expr) {
+		term.forEachSideOfEquality(func(side, _ expr) {
 			r, _ := p.resolveColumn(side)
 			outer = outer && r.item != it
 		})
@@ -242,7 +242,9 @@ func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRej
 	blocks := q.blocks()
 	if q.recursion != nil || len(blocks) > maxInlined ||
 		len(blocks) > 1 && slices.ContainsFunc(usedColumns, func(i int) bool { return q.outputColumnInfo(i) == nil }) ||
-		slices.ContainsFunc(blocks, func(b *selectBlock) bool { return b.selectListWithoutAggregates(usedColumns, outerRejectsNull) == nil }) {
+		slices.ContainsFunc(blocks, func(b *selectBlock) bool {
+			return b.selectListWithMinMaxUnwrapped(usedColumns, outerRejectsNull) == nil
+		}) {
 		return nil
 	}
 	if len(p.choices) == len(p.options) {
@@ -254,14 +256,14 @@ func (p *joinPath) flattenSubqueryIntoJoin(q *query, usedColumns []int, outerRej
 		p.borrowed[it] = true
 	}
 	p.optional = append(p.optional, b.where...)
-	return b.selectListWithoutAggregates(usedColumns, outerRejectsNull)
+	return b.selectListWithMinMaxUnwrapped(usedColumns, outerRejectsNull)
 }
 
-// selectListWithoutAggregates rewrites the given columns of a SELECT list so that they no longer
+// selectListWithMinMaxUnwrapped rewrites the given columns of a SELECT list so that they no longer
 // need grouping. Every result row must still be produced by some single input row. For example,
 // min(y) becomes y, because some input row holds the minimum. It returns nil if there is no such
 // rewrite, as for sum(y).
-func (b *selectBlock) selectListWithoutAggregates(usedColumns []int, outerRejectsNull bool) []expr {
+func (b *selectBlock) selectListWithMinMaxUnwrapped(usedColumns []int, outerRejectsNull bool) []expr {
 	if b.full || b.rollup {
 		return nil
 	}

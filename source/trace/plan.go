@@ -62,9 +62,9 @@ func (p *planner) appendToJoinOrder(it *fromItem, conditions []expr, v condition
 	it.linked = it.linked || it.subqueryOrFunctionExpr().referencesAny(isJoinedToDocumentKey) || slices.ContainsFunc(conditions, func(g expr) bool { return g.referencesAny(isJoinedToDocumentKey) })
 }
 
-// appendSubqueriesThenItem appends to the join order first the tables in a FROM item's subqueries,
-// and then the item itself.
-func (p *planner) appendSubqueriesThenItem(it *fromItem, conditions []expr, v conditionScope) {
+// planItemAfterItsSubqueries appends to the join order first the tables in a FROM item's
+// subqueries, and then the item itself.
+func (p *planner) planItemAfterItsSubqueries(it *fromItem, conditions []expr, v conditionScope) {
 	p.addSubqueriesToJoinOrder(it.call, false, v)
 	if it.query != nil {
 		p.addQueryToJoinOrder(it.query, it, conditions, v)
@@ -101,7 +101,7 @@ func (p *planner) planFromClause(b *selectBlock, pushed []expr, v conditionScope
 		for _, it := range b.items {
 			// Mark each side as an inner join: a subquery in ON sees its real rows, never NULLs.
 			it.reduced = true
-			p.appendSubqueriesThenItem(it, nil, v)
+			p.planItemAfterItsSubqueries(it, nil, v)
 		}
 		p.addSubqueriesToJoinOrder(joinExprs(b.items[1].on, "and"), false, v)
 		return
@@ -135,7 +135,7 @@ func newConjuncts(exprs []expr, subqueriesPlanned bool) (terms []*term) {
 // rejectsNull reports whether a term cannot be true when an outer join fills an item's columns with
 // NULLs. It recognizes only an equality on one of these columns.
 func (e expr) rejectsNull(it *fromItem) (rejects bool) {
-	e.forEqualitySides(func(side, _ expr) {
+	e.forEachSideOfEquality(func(side, _ expr) {
 		r, ok := side.asColumnRef()
 		rejects = rejects || ok && r.item == it
 	})
@@ -283,7 +283,7 @@ func (p *selectPlanner) planNextFromItem() {
 		}
 	}
 	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *fromItem) bool { return other == it })
-	p.appendSubqueriesThenItem(it, guards, p.visibility)
+	p.planItemAfterItsSubqueries(it, guards, p.visibility)
 	p.planConditionSubqueries(p.on[it], conditionScope{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
 	if !it.linked && it.relation != nil && !it.staysOuterJoined() {
 		p.joinViaUnnestOrJSONTable(it)
@@ -315,7 +315,7 @@ func (p *selectPlanner) joinViaUnnestOrJSONTable(table *fromItem) {
 		}
 		if joinExprs(guards, "and").referencesAny(isJoinedToDocumentKey) {
 			p.unplaced = slices.Delete(p.unplaced, i, i+1)
-			p.appendSubqueriesThenItem(f, guards, p.visibility)
+			p.planItemAfterItsSubqueries(f, guards, p.visibility)
 			table.guards, table.linked = slices.Concat(table.guards, guards), true
 			return
 		}
@@ -354,10 +354,10 @@ func (p *planner) addSubqueriesToJoinOrder(e expr, isConjunct bool, v conditionS
 // condition is `a.y = r.x OR a.y IS NULL OR r.x IS NULL`:
 //
 //	SELECT r.id FROM r WHERE r.x NOT IN (SELECT y FROM a WHERE a.x = r.y)
-func conditionForInSubquery(output, value expr, onlyTrue bool) expr {
+func conditionForInSubquery(output, value expr, nullCountsAsFalse bool) expr {
 	cases := []expr{equalsExpr(output, value)}
 	for _, side := range []expr{output, value} {
-		if !onlyTrue && !side.isNonNullableColumn() {
+		if !nullCountsAsFalse && !side.isNonNullableColumn() {
 			cases = append(cases, buildIsNullCondition(side))
 		}
 	}

@@ -29,7 +29,7 @@ func (p *planner) addQueryToJoinOrder(q *query, subquery *fromItem, outerConditi
 		// equal values, such as 1 and 1.0, it may keep either one. Do not push down a condition
 		// that could have a different result before and after such a change.
 		outerConditions = slices.DeleteFunc(slices.Clone(outerConditions), func(g expr) bool {
-			return !g.comparesColumnLikeGroupBy(subquery) && g.referencesColumn(subquery, func(output int) bool {
+			return !g.usesSameEqualityAsGroupBy(subquery) && g.referencesColumn(subquery, func(output int) bool {
 				c := q.outputColumnInfo(output)
 				return c == nil || q.removesDuplicates() && !c.Exact
 			})
@@ -51,7 +51,7 @@ func (e expr) referencesColumn(it *fromItem, matches func(column int) bool) bool
 	return slices.ContainsFunc(e.columnRefs(), func(r columnRef) bool { return r.item == it && matches(r.column) })
 }
 
-// comparesColumnLikeGroupBy reports whether a condition is `subquery.column = other column`, and
+// usesSameEqualityAsGroupBy reports whether a condition is `subquery.column = other column`, and
 // compares values in the same way as a GROUP BY on the subquery's column. Such a condition has the
 // same result for all rows of a group. A cast, or a text column with another collation, could tell
 // these rows apart. Below, v is a numeric. The values 1 and 1.0 are in one group but differ as
@@ -59,8 +59,8 @@ func (e expr) referencesColumn(it *fromItem, matches func(column int) bool) bool
 //
 //	SELECT r.id, g.n FROM r
 //	JOIN (SELECT v, count(*) AS n FROM a GROUP BY v) g ON g.v::text = r.v::text
-func (e expr) comparesColumnLikeGroupBy(subquery *fromItem) (alike bool) {
-	e.forEqualitySides(func(side, other expr) {
+func (e expr) usesSameEqualityAsGroupBy(subquery *fromItem) (alike bool) {
+	e.forEachSideOfEquality(func(side, other expr) {
 		if r, ok := side.asColumnRef(); ok && r.item == subquery && !other.referencesItem(subquery) {
 			own, theirs := r.columnInfo(), other.columnInfo()
 			alike = theirs != nil && (!theirs.Textual || own != nil && own.Family == theirs.Family)
@@ -78,7 +78,7 @@ func (e expr) comparesColumnLikeGroupBy(subquery *fromItem) (alike bool) {
 func (p *planner) addSelectToJoinOrder(b *selectBlock, subquery *fromItem, outerConditions []expr, v conditionScope) {
 	var passed []expr
 	for _, g := range outerConditions {
-		if inner, ok := g.inlineDerivedTableColumns(subquery, b.outputs); ok && b.canPushDown(g, subquery) {
+		if inner, ok := g.inlineDerivedTableColumns(subquery, b.outputs); ok && b.canPushDownCondition(g, subquery) {
 			passed = append(passed, inner.splitConjuncts()...)
 		}
 	}
@@ -92,9 +92,9 @@ func (p *planner) addSelectToJoinOrder(b *selectBlock, subquery *fromItem, outer
 	}
 }
 
-// canPushDown reports whether a condition on the result of a SELECT can be applied to its input
-// rows instead. It can if it has the same value for all input rows that affect each other, such as
-// the rows of one group.
+// canPushDownCondition reports whether a condition on the result of a SELECT can be applied to its
+// input rows instead. It can if it has the same value for all input rows that affect each other,
+// such as the rows of one group.
 //
 // Under LIMIT, all rows affect each other. Below, `l.y = r.id` is not pushed down, because a row
 // with any other y can become the first row, and so displace the one that matched:
@@ -107,8 +107,8 @@ func (p *planner) addSelectToJoinOrder(b *selectBlock, subquery *fromItem, outer
 //
 //	SELECT r.id, g.n FROM r JOIN (SELECT x, count(*) AS n FROM a GROUP BY ROLLUP (x)) g
 //	  ON g.x IS NOT DISTINCT FROM r.x
-func (b *selectBlock) canPushDown(g expr, subquery *fromItem) bool {
-	alike := g.comparesColumnLikeGroupBy(subquery)
+func (b *selectBlock) canPushDownCondition(g expr, subquery *fromItem) bool {
+	alike := g.usesSameEqualityAsGroupBy(subquery)
 	return !g.referencesColumn(subquery, func(at int) bool {
 		output := b.outputs[at]
 		c := output.columnInfo()
@@ -175,7 +175,7 @@ func (p *planner) joinOnGroupingColumns(b *selectBlock, subquery *fromItem, oute
 	first.partitions = nil
 	var pushed []expr
 	for _, g := range outerConditions {
-		if inner, ok := g.inlineDerivedTableColumns(subquery, first.outputs); ok && first.canPushDown(g, subquery) {
+		if inner, ok := g.inlineDerivedTableColumns(subquery, first.outputs); ok && first.canPushDownCondition(g, subquery) {
 			inner.markColumnsRead()
 			pushed = append(pushed, inner.splitConjuncts()...)
 		}

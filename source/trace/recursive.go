@@ -58,7 +58,7 @@ func (p *planner) planRecursiveCTE(q *query, subquery *fromItem, outerConditions
 	// the document to a row that the recursion reaches. A changed row affects every row that is
 	// reached through it, so run the recursion forward from the changed row.
 	r, bare := start.asColumnRef()
-	if !bare || !onlyJoinsAndFilters(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
+	if !bare || !isPlainInnerJoinSelect(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
 		return
 	}
 	p.addSelectToJoinOrder(anchor, subquery, outerConditions, v)
@@ -74,9 +74,9 @@ func sameTable(a, b *fromItem) bool {
 	return a.relation != nil && a.relation.SQL == b.relation.SQL && a.only == b.only
 }
 
-// onlyJoinsAndFilters reports whether a SELECT has the given number of FROM items, and only joins
-// and filters them.
-func onlyJoinsAndFilters(b *selectBlock, fromItemCount int) bool {
+// isPlainInnerJoinSelect reports whether a SELECT has the given number of FROM items, and only
+// joins and filters them.
+func isPlainInnerJoinSelect(b *selectBlock, fromItemCount int) bool {
 	return len(b.items) == fromItemCount && len(b.partitions) == 0 && !b.tail.hasSubquery() &&
 		!slices.ContainsFunc(b.items, func(it *fromItem) bool { return it.outer }) &&
 		!slices.ContainsFunc(slices.Concat(b.where, b.outputs), expr.hasSubquery)
@@ -88,12 +88,12 @@ func findRecursiveStep(q *query) (s recursiveStep, found bool) {
 	}
 	b := q.operands[1].block
 	at := slices.Index(b.items, q.recursion)
-	if at < 0 || !onlyJoinsAndFilters(b, 2) || b.items[1-at].relation == nil {
+	if at < 0 || !isPlainInnerJoinSelect(b, 2) || b.items[1-at].relation == nil {
 		return s, false
 	}
 	table := b.items[1-at]
 	for _, t := range b.where {
-		t.forEqualitySides(func(side, other expr) {
+		t.forEachSideOfEquality(func(side, other expr) {
 			joined, _ := side.asColumnRef()
 			previous, _ := other.asColumnRef()
 			if found || joined.item != table || previous.item != q.recursion {

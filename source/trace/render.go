@@ -130,12 +130,12 @@ func (p *sqlPrinter) printQuery(q *query) string {
 			b.WriteString("(" + p.printQuery(operand) + ")")
 		}
 	}
-	return b.String() + p.printPrefixAndExprUnlessEmpty(" ", q.tail)
+	return b.String() + p.printOptionalClause(" ", q.tail)
 }
 
-// printPrefixAndExprUnlessEmpty prints a prefix and an expression, or nothing if the expression is
+// printOptionalClause prints a prefix and an expression, or nothing if the expression is
 // empty.
-func (p *sqlPrinter) printPrefixAndExprUnlessEmpty(prefix string, e expr) string {
+func (p *sqlPrinter) printOptionalClause(prefix string, e expr) string {
 	if len(e) == 0 {
 		return ""
 	}
@@ -151,14 +151,14 @@ func (p *sqlPrinter) printSelect(b *selectBlock) string {
 	for i, it := range b.items {
 		switch {
 		case i == 0:
-			from[i] = " FROM " + p.printItem(it)
+			from[i] = " FROM " + p.printFromItem(it)
 		case b.full:
-			from[i] = " FULL JOIN " + p.printItem(it) + " ON " + p.printConjunction(it.on)
+			from[i] = " FULL JOIN " + p.printFromItem(it) + " ON " + p.printConjunction(it.on)
 		default:
 			from[i] = p.printJoin(it, it.outer)
 		}
 	}
-	return "SELECT" + p.printPrefixAndExprUnlessEmpty(" ", b.head) + " " + strings.Join(outputs, ", ") + strings.Join(from, "") + p.printWhere(b.where) + p.printPrefixAndExprUnlessEmpty(" ", b.tail)
+	return "SELECT" + p.printOptionalClause(" ", b.head) + " " + strings.Join(outputs, ", ") + strings.Join(from, "") + p.printWhere(b.where) + p.printOptionalClause(" ", b.tail)
 }
 
 func (p *sqlPrinter) printWhere(terms []expr) string {
@@ -170,9 +170,9 @@ func (p *sqlPrinter) printWhere(terms []expr) string {
 
 func (p *sqlPrinter) printJoin(it *fromItem, outer bool) string {
 	if outer {
-		return " LEFT JOIN " + p.printItem(it) + " ON " + p.printConjunction(it.on)
+		return " LEFT JOIN " + p.printFromItem(it) + " ON " + p.printConjunction(it.on)
 	}
-	return " CROSS JOIN " + p.printItem(it)
+	return " CROSS JOIN " + p.printFromItem(it)
 }
 
 func (p *sqlPrinter) printConjunction(terms []expr) string {
@@ -193,7 +193,7 @@ func tableReferenceSQL(it *fromItem) string {
 	return it.relation.SQL
 }
 
-func (p *sqlPrinter) printItem(it *fromItem) string {
+func (p *sqlPrinter) printFromItem(it *fromItem) string {
 	switch {
 	case it.relation != nil:
 		return tableReferenceSQL(it) + " " + itemAlias(it)
@@ -260,7 +260,7 @@ func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects in
 		var next [][]expr
 		for _, variant := range variants {
 			for _, alternative := range alternatives {
-				next = append(next, slices.Concat(variant, []expr{alternative}, p.arrayContainsFormForGINIndex(alternative)))
+				next = append(next, slices.Concat(variant, []expr{alternative}, p.impliedGINIndexConditions(alternative)))
 			}
 		}
 		variants = next
@@ -272,9 +272,9 @@ func (p *sqlPrinter) printOneSelectPerOrBranch(documentKey []expr, maxSelects in
 	return all
 }
 
-// arrayContainsFormForGINIndex returns `array @> ARRAY[element]` for a term that implies it. Only
+// impliedGINIndexConditions returns `array @> ARRAY[element]` for a term that implies it. Only
 // that form can use a GIN index.
-func (p *sqlPrinter) arrayContainsFormForGINIndex(term expr) (implied []expr) {
+func (p *sqlPrinter) impliedGINIndexConditions(term expr) (implied []expr) {
 	if array, element, ok := p.path.asArrayMembership(term); ok {
 		list := node{Token: sqltree.Token{Kind: sqltree.Group, Text: "["}, inner: element}
 		implied = append(implied, expr{parenthesizeUnlessColumn(columnExpr(array)), keywordNode("@>"), keywordNode("ARRAY"), list})
@@ -285,8 +285,8 @@ func (p *sqlPrinter) arrayContainsFormForGINIndex(term expr) (implied []expr) {
 // asArrayMembership recognizes `element = ANY (array)` and `element = unnest(array)` for two
 // columns of matching types.
 func (p *joinPath) asArrayMembership(term expr) (array columnRef, element expr, ok bool) {
-	term.forEqualitySides(func(side, other expr) {
-		list, quantified := side.argumentOfSQLAny()
+	term.forEachSideOfEquality(func(side, other expr) {
+		list, quantified := side.asAnyOperatorArgument()
 		if r, _ := p.resolveColumn(side); r.item != nil && len(r.item.call) > 1 && r.item.call[0].Is("unnest") && !p.outer[r.item] {
 			first := len(r.item.columns) == 0 && r.name != "ordinality" || len(r.item.columns) > 0 && r.item.columns[0].inner[0].Path[0] == r.name
 			list, quantified = &r.item.call[1], first

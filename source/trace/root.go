@@ -6,20 +6,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// readsChildTable reports whether a FROM item reads a table that inherits from the store's main
-// table (Postgres table inheritance).
-func (a *analysis) readsChildTable(it *fromItem) bool {
+// readsTableInheritingFromMain reports whether a FROM item reads a table that inherits from the
+// store's main table (Postgres table inheritance).
+func (a *analysis) readsTableInheritingFromMain(it *fromItem) bool {
 	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), func(table *Relation) bool {
 		return slices.ContainsFunc(a.key.relation.Children, func(child *Relation) bool { return child.Name == table.Name })
 	})
 }
 
-// mapInheritingTablesToDocuments handles the tables that inherit from the store's main table. A row
+// addLookupsForInheritingTables handles the tables that inherit from the store's main table. A row
 // of such a child table has its own document, but its changes are not published on the main table's
 // topic. So each child table that the query reads gets a source.Lookup that takes the document key
 // from the changed row itself, which also works for a deleted row. The result is whether the query
 // reads any child table.
-func (a *analysis) mapInheritingTablesToDocuments(key []string) bool {
+func (a *analysis) addLookupsForInheritingTables(key []string) bool {
 	root := a.key.relation
 	if root == nil || !slices.ContainsFunc(root.Children, func(child *Relation) bool { return a.tables[child.Name] != nil }) {
 		return false
@@ -96,7 +96,7 @@ func (a *analysis) sourceTablesOfExpr(b *selectBlock, e expr, key string) docume
 			return documentKeySource{merged: o.merged}
 		}
 		for _, term := range b.where {
-			term.forEqualitySides(func(side, other expr) {
+			term.forEachSideOfEquality(func(side, other expr) {
 				r, _ := side.asColumnRef()
 				if next, ok := other.asColumnRef(); ok && r == class[i] && !slices.Contains(class, next) {
 					class = append(class, next)
@@ -110,7 +110,7 @@ func (a *analysis) sourceTablesOfExpr(b *selectBlock, e expr, key string) docume
 func (a *analysis) sourceTablesOfColumn(r columnRef, key string) documentKeySource {
 	switch it := r.item; {
 	case it.relation != nil:
-		own := it.relation.Name == a.key.relation.Name || a.readsChildTable(it)
+		own := it.relation.Name == a.key.relation.Name || a.readsTableInheritingFromMain(it)
 		return documentKeySource{foreign: !own || !a.sameColumn(it.relation.Columns[r.column].Name, key)}
 	case it.query != nil:
 		return a.sourceTablesOfResultColumn(it.query, r.column, key)

@@ -85,11 +85,11 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 				return nil, err
 			}
 		}
-		t.Warnings = append(a.warnIfKeyFilterDropsNeededRows(), a.warnIfKeysMayNotBeInMainTable(in.Key)...)
+		t.Warnings = append(a.warnIfIDsFilterChangesResult(), a.warnIfKeysMayNotBeInMainTable(in.Key)...)
 		a.recordColumnsNamedInQuery()
 	}
 	a.recordFullScansFromExplain(in.Plan)
-	t.Children = a.mapInheritingTablesToDocuments(in.Key)
+	t.Children = a.addLookupsForInheritingTables(in.Key)
 	a.checkCascadesMissingFromBinlog(in.Key)
 	for _, name := range slices.Sorted(maps.Keys(a.tables)) {
 		t.Tables = append(t.Tables, *a.tables[name])
@@ -112,16 +112,16 @@ func TableIsViewError(view *Relation) error {
 // `main_table JOIN (query) q ON q.key = main_table.key`.
 func (a *analysis) bindAndPlan(in Input) {
 	schema, name := source.SplitName(in.Table)
-	a.key = a.newItem("")
+	a.key = a.newFromItem("")
 	keyFields, _ := a.bindTableName(a.key, nil, []string{schema, name})
-	top := a.newItem("")
+	top := a.newFromItem("")
 	top.query = a.bindSQL(in.SQL)
 	if a.failed() || a.key.relation == nil {
 		a.markUnsupported(fmt.Errorf("%s is not a table", in.Table))
 		return
 	}
 	a.top, a.key.linked = top.query, true
-	a.key.only = len(a.key.relation.Children) > 0 && !slices.ContainsFunc(a.items, a.readsChildTable)
+	a.key.only = len(a.key.relation.Children) > 0 && !slices.ContainsFunc(a.items, a.readsTableInheritingFromMain)
 	top.query.markAllOutputsRead()
 	var guards []expr
 	for _, name := range in.Key {
@@ -133,7 +133,7 @@ func (a *analysis) bindAndPlan(in Input) {
 		a.keys, guards = append(a.keys, own), append(guards, equalsExpr(output, own))
 	}
 	a.appendToJoinOrder(a.key, nil, conditionScope{})
-	a.appendSubqueriesThenItem(top, guards, conditionScope{})
+	a.planItemAfterItsSubqueries(top, guards, conditionScope{})
 }
 
 // tableReferences returns the FROM items that are tables, including those that the planner could
@@ -155,7 +155,7 @@ func (a *analysis) getOrCreateDependency(table string) *source.Dependency {
 // because the SQL that was not understood may read other tables or call any function.
 func (a *analysis) markQueryUnanalyzable() {
 	reason := "kafkasync cannot analyze the query's SQL (" + a.unknown.Error() + ")"
-	a.noteVolatile(reason)
+	a.markQueryVolatile(reason)
 	for _, it := range a.items {
 		if it.relation != nil {
 			a.getOrCreateDependency(it.relation.Name).Unlogged = it.relation.Unlogged != ""
@@ -172,10 +172,10 @@ func (a *analysis) addTableDependencies(ctx context.Context, catalog Catalog, it
 		d.Reads = unionColumnsRead(d.Reads, a.columnsRead(it))
 		if table.Unlogged != "" {
 			d.Unlogged, d.Untraced = true, "the table is "+table.Unlogged
-			a.noteVolatile("the query reads " + table.Name + ", " + table.Unlogged)
+			a.markQueryVolatile("the query reads " + table.Name + ", " + table.Unlogged)
 			continue
 		}
-		if a.affectsOnlyOwnDocument(it, table) {
+		if a.rowAffectsOnlyItsOwnDocument(it, table) {
 			continue
 		}
 		l := a.buildLookupForTable(it, table)
@@ -268,7 +268,7 @@ func (a *analysis) addTableSeenOnlyInExplain(table string) {
 		a.err = err
 	} else if r != nil && r.Unlogged != "" {
 		d.Unlogged = true
-		a.noteVolatile("the query reads " + table + ", " + r.Unlogged)
+		a.markQueryVolatile("the query reads " + table + ", " + r.Unlogged)
 	}
 }
 
@@ -284,7 +284,7 @@ func (a *analysis) checkCascadesMissingFromBinlog(key []string) {
 			follows := a.unknown == nil && c.Parent == a.key.relation.Name && d.Table != c.Parent && slices.Equal(c.ParentColumns, key) &&
 				d.Untraced == "" && !slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return !l.Direct || !slices.Equal(l.Inputs, c.Columns) })
 			if (c.Deletes || read) && !follows {
-				a.noteVolatile("the query reads " + d.Table + ", whose foreign key to " + c.Parent + " makes cascading changes that the binlog omits")
+				a.markQueryVolatile("the query reads " + d.Table + ", whose foreign key to " + c.Parent + " makes cascading changes that the binlog omits")
 			}
 		}
 	}

@@ -15,7 +15,7 @@ import (
 func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
 	lost := op.Delays.AcknowledgeLostMessages()
 	var unreachable []string
-	for id, r := range cluster.Poll[uint64](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskAcknowledge, nil) {
+	for id, r := range cluster.PollNodes[uint64](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskAcknowledge, nil) {
 		if lost += r.Answer; r.Err != nil {
 			unreachable = append(unreachable, id)
 		}

@@ -28,7 +28,7 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	if err := m.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return api.Result{}, err
 	}
-	cmd.Table = requoteTableName(cmd.Table)
+	cmd.Table = restoreShellStrippedQuotes(cmd.Table)
 	view := m.Backfills.View()
 	var names []string
 	for _, c := range view.Covered {
@@ -47,7 +47,7 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	if err != nil {
 		return api.Result{}, err
 	}
-	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows the progress.", cluster.TableList(names))
+	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows the progress.", cluster.FormatTableNames(names))
 	if maxRate := m.Backfills.Rate; maxRate > 0 && cmd.Rate > maxRate {
 		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", maxRate)
 	}
@@ -134,7 +134,7 @@ func (op *Operator) deleteMissedChangeRecords(ctx context.Context, cmd api.Close
 	if err != nil {
 		return api.Result{}, err
 	}
-	cmd.Table = requoteTableName(cmd.Table)
+	cmd.Table = restoreShellStrippedQuotes(cmd.Table)
 	var closed []source.Gap
 	var shown []api.Gap
 	for _, g := range m.Backfills.View().Gaps {

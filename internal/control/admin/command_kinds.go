@@ -36,7 +36,7 @@ func commandKinds() []commandKind {
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
 		newCommandKind("store/steer", (*Operator).executeStoreCommand, nil),
 		newCommandKind("store/wait", (*Operator).awaitStoreCaughtUp, nil),
-		newCommandKind("store/report", (*Operator).handleStoreReport, nil),
+		newCommandKind("store/report", (*Operator).handleStoreHeartbeat, nil),
 		newCommandKind("store/listen", (*Operator).longPollForStoreUpdate, nil),
 		newCommandKind("stores/listen", (*Operator).longPollForAnyStoreUpdate, nil),
 		newCommandKind("", (*Operator).reload, nil),
@@ -104,8 +104,8 @@ func (op *Operator) executeStoreCommand(ctx context.Context, cmd api.ManageStore
 	return op.Stores.ExecuteStoreCommand(ctx, cmd)
 }
 
-func (op *Operator) handleStoreReport(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error) {
-	return op.Stores.Report(ctx, cmd)
+func (op *Operator) handleStoreHeartbeat(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error) {
+	return op.Stores.HandleHeartbeat(ctx, cmd)
 }
 
 func (op *Operator) longPollForStoreUpdate(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error) {
@@ -113,7 +113,7 @@ func (op *Operator) longPollForStoreUpdate(ctx context.Context, cmd api.StoreLon
 }
 
 func (op *Operator) longPollForAnyStoreUpdate(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error) {
-	return op.Stores.ListenAll(ctx, cmd)
+	return op.Stores.LongPollAllStores(ctx, cmd)
 }
 
 func (op *Operator) awaitStoreCaughtUp(ctx context.Context, cmd api.WaitForStore) (api.Result, error) {

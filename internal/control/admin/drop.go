@@ -85,12 +85,12 @@ func (op *Operator) dropSlotAndPublication(ctx context.Context, name string, l *
 		}
 		errs = append(errs, err) // the slot may be on the server that failed
 	}
-	return false, database.CleanupSQL(name, l.Position()), errors.Join(errs...)
+	return false, database.DropSlotAndPublicationSQL(name, l.Position()), errors.Join(errs...)
 }
 
-// MarkDropped records that a pipeline is being dropped, and reports whether it is in this node's
-// config file.
-func (op *Operator) MarkDropped(pipeline string) bool {
+// MarkPipelineDropped records that a pipeline is being dropped, and reports whether it is in this
+// node's config file.
+func (op *Operator) MarkPipelineDropped(pipeline string) bool {
 	m := op.Pipelines.Find(pipeline)
 	if m != nil {
 		m.Supervisor.MarkPipelineDropped()
@@ -102,9 +102,9 @@ func (op *Operator) MarkDropped(pipeline string) bool {
 // that none restarts the pipeline from scratch even if this node crashes in between. Nodes that
 // could not be notified are listed in the result.
 func (op *Operator) deletePipelineFromRaft(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
-	op.MarkDropped(pipeline)
+	op.MarkPipelineDropped(pipeline)
 	var unreachable []string
-	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskDropped, pipeline) {
+	for id, r := range cluster.PollNodes[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskDropped, pipeline) {
 		if r.Err != nil {
 			unreachable = append(unreachable, id)
 		}
@@ -152,7 +152,7 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 			if err != nil {
 				return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", m.Name, err)
 			}
-			behind, err := leftoverCleanupSQL(ctx, m, l.Position())
+			behind, err := dropOldPostgresObjectsSQL(ctx, m, l.Position())
 			if err != nil {
 				return err
 			}
@@ -166,12 +166,12 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 	return result, err
 }
 
-// leftoverCleanupSQL returns the SQL statements that drop what the pipeline may have created under
-// an earlier configuration: a previous slot, or all its Postgres objects if it now reads another
-// kind of database. at is the pipeline's position.
-func leftoverCleanupSQL(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
+// dropOldPostgresObjectsSQL returns the SQL statements that drop what the pipeline may have created
+// under an earlier configuration: a previous slot, or all its Postgres objects if it now reads
+// another kind of database. at is the pipeline's position.
+func dropOldPostgresObjectsSQL(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
 	if m.Slotless {
-		return database.CleanupSQL(m.Name, at), nil
+		return database.DropSlotAndPublicationSQL(m.Name, at), nil
 	}
 	statements, err := m.Source.DropOldSlotsSQL(ctx)
 	if err != nil {

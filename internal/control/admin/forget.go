@@ -21,7 +21,7 @@ func (op *Operator) removeFromCapturedTables(ctx context.Context, cmd api.Forget
 	if err != nil {
 		return api.Result{}, err
 	}
-	cmd.Table = requoteTableName(cmd.Table)
+	cmd.Table = restoreShellStrippedQuotes(cmd.Table)
 	if err := op.checkCapturedTableRemovable(m, cmd.Table); err != nil {
 		return api.Result{}, err
 	}
@@ -53,7 +53,7 @@ func (op *Operator) checkCapturedTableRemovable(m *supervisor.Pipeline, table st
 	if !slices.Contains(names, table) {
 		fix := "the pipeline captures no tables"
 		if len(names) > 0 {
-			fix = typo.Suggest(table, names, "the pipeline captures: "+strings.Join(names, ", "))
+			fix = typo.DidYouMean(table, names, "the pipeline captures: "+strings.Join(names, ", "))
 		}
 		return api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not capture %s", m.Name, table), "", fix)
 	}
@@ -68,7 +68,7 @@ func (op *Operator) checkCapturedTableRemovable(m *supervisor.Pipeline, table st
 // requireNoPeerCapturesTable rejects a table that another node's rules capture, because that node
 // would capture the table again on becoming the leader.
 func (op *Operator) requireNoPeerCapturesTable(ctx context.Context, cmd api.ForgetTable) error {
-	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskForget, cmd) {
+	for id, r := range cluster.PollNodes[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskForget, cmd) {
 		if r.Err == nil && r.Answer {
 			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+
 				"a table rule of pipeline %s still captures %s", id, cmd.Pipeline, cmd.Table), "",
@@ -78,8 +78,8 @@ func (op *Operator) requireNoPeerCapturesTable(ctx context.Context, cmd api.Forg
 	return nil
 }
 
-// requoteTableName restores the quotes that a shell has stripped from a table name.
-func requoteTableName(table string) string {
+// restoreShellStrippedQuotes restores the quotes that a shell has stripped from a table name.
+func restoreShellStrippedQuotes(table string) string {
 	if strings.Count(table, ".") > 1 {
 		return source.FullName(source.SplitName(table))
 	}

@@ -63,7 +63,7 @@ func (op *Operator) addMember(ctx context.Context, cmd api.ChangeMembers) (api.R
 
 func (op *Operator) removeMember(ctx context.Context, cmd api.ChangeMembers) (api.Result, error) {
 	state := op.Peers.Status()
-	if err := op.checkRemovable(ctx, state, cmd.Remove); err != nil {
+	if err := op.checkRemovalKeepsQuorum(ctx, state, cmd.Remove); err != nil {
 		return api.Result{}, err
 	}
 	before := ""
@@ -81,9 +81,9 @@ func (op *Operator) removeMember(ctx context.Context, cmd api.ChangeMembers) (ap
 	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was removed from the cluster, and exits if it is running. %s", cmd.Remove, after)}, nil
 }
 
-// checkRemovable refuses to remove a voter unless a majority of the remaining voters is reachable.
-// Otherwise the cluster could commit neither the removal nor anything after it.
-func (op *Operator) checkRemovable(ctx context.Context, state raftstate.Status, id string) error {
+// checkRemovalKeepsQuorum refuses to remove a voter unless a majority of the remaining voters is
+// reachable. Otherwise the cluster could commit neither the removal nor anything after it.
+func (op *Operator) checkRemovalKeepsQuorum(ctx context.Context, state raftstate.Status, id string) error {
 	m, err := findMember(state, id)
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (op *Operator) checkRemovable(ctx context.Context, state raftstate.Status, 
 	if m.Role != "leader" && m.Role != "follower" {
 		return nil // not a voter
 	}
-	replies := cluster.Poll[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
 	voters, reachable := 0, 0
 	for _, m := range state.Nodes {
 		if m.ID == id || m.Role != "leader" && m.Role != "follower" {
@@ -120,7 +120,7 @@ func findMember(state raftstate.Status, id string) (raftstate.Member, error) {
 		}
 		ids = append(ids, m.ID)
 	}
-	fix := typo.Suggest(id, ids, "the members are: "+strings.Join(ids, ", "))
+	fix := typo.DidYouMean(id, ids, "the members are: "+strings.Join(ids, ", "))
 	return raftstate.Member{}, api.Refuse(api.NotFound, fmt.Sprintf("node %s is not a member of the cluster", id), "", fix)
 }
 

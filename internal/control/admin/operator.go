@@ -35,10 +35,10 @@ type Operator struct {
 type Stores interface {
 	ExecuteStoreCommand(ctx context.Context, cmd api.ManageStore) (api.Result, error)
 	Wait(ctx context.Context, cmd api.WaitForStore) (api.Result, error)
-	Report(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error)
+	HandleHeartbeat(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error)
 	Listen(ctx context.Context, cmd api.StoreLongPoll) (api.Result, error)
-	ListenAll(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error)
-	AdoptTargets(ctx context.Context, pipeline string) error
+	LongPollAllStores(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error)
+	AllowTargetTakeover(ctx context.Context, pipeline string) error
 }
 
 // Delays gives access to this node's delayers, which re-send messages after a delay.
@@ -52,7 +52,7 @@ type Delays interface {
 // nothing was changed.
 func (op *Operator) ExecuteCommand(ctx context.Context, cmd api.Command) (api.Result, error) {
 	if request, ok := cmd.(api.WaitForStore); ok {
-		cmd = op.awaitLeaderAndReduceTimeout(ctx, request)
+		cmd = op.awaitLeaderAndDeductWaitTime(ctx, request)
 	}
 	switch cmd.(type) {
 	case api.ChangeMembers, api.Transfer: // raftstate forwards these to the leader
@@ -151,18 +151,18 @@ func positionText(p source.Position) string {
 	return string(p)
 }
 
-// afterPositionClause returns the " after P and" in a sentence such as "Changes after P and before
-// that position are skipped". It returns "" for an empty position.
-func afterPositionClause(p source.Position) string {
+// formatAfterPositionPhrase returns the " after P and" in a sentence such as "Changes after P and
+// before that position are skipped". It returns "" for an empty position.
+func formatAfterPositionPhrase(p source.Position) string {
 	if p == "" {
 		return ""
 	}
 	return " after " + string(p) + " and"
 }
 
-// awaitLeaderAndReduceTimeout waits for a leader to be elected, so that "store wait" does not fail
+// awaitLeaderAndDeductWaitTime waits for a leader to be elected, so that "store wait" does not fail
 // on a node that has just started. It returns the request with its remaining timeout.
-func (op *Operator) awaitLeaderAndReduceTimeout(ctx context.Context, request api.WaitForStore) api.WaitForStore {
+func (op *Operator) awaitLeaderAndDeductWaitTime(ctx context.Context, request api.WaitForStore) api.WaitForStore {
 	timeout, err := request.Timeout()
 	if err != nil || op.Peers.Status().Leader != "" {
 		return request

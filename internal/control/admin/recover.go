@@ -51,8 +51,8 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 			// The stores take ownership of their targets (such as indexes) before the pipeline
 			// takes over the existing slot. If the stores fail, the operator can repeat the
 			// command; once the pipeline has resumed on the slot, a repeat would be refused.
-			if err = op.Stores.AdoptTargets(ctx, m.Name); err == nil {
-				result.Text, err = adoptSlot(ctx, m, l, cause)
+			if err = op.Stores.AllowTargetTakeover(ctx, m.Name); err == nil {
+				result.Text, err = resumeFromExistingSlot(ctx, m, l, cause)
 			}
 		default:
 			result.Text, err = skipToPosition(ctx, m, l, source.Position(cmd.SkipTo), cause)
@@ -109,7 +109,7 @@ func stopReasonIfRecoveryAllowed(s pipeline.Snapshot, acceptDataLoss bool) (caus
 			"recovering now would skip all changes since the pipeline's position",
 			"fix the cause; or, if that is impossible, skip the changes by adding --accept-gap")
 	}
-	return supervisor.TruncateCause(cause), nil
+	return supervisor.ShortenDataLossReason(cause), nil
 }
 
 // restartWithNewSlot makes the next run start from scratch at the database's current position. The
@@ -135,7 +135,7 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if err := m.Source.DropSlot(ctx); err != nil {
 		return "", nil, fmt.Errorf("dropping the old replication slot: %w", err)
 	}
-	if cleanupSQL, err = leftoverCleanupSQL(ctx, m, from); err != nil {
+	if cleanupSQL, err = dropOldPostgresObjectsSQL(ctx, m, from); err != nil {
 		return "", nil, err
 	}
 	if err := l.SkipChangesUpTo(ctx, "", cause); err != nil {
@@ -144,22 +144,22 @@ func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstat
 	if m.Slotless {
 		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
 			"Unpublished changes%s before that position are skipped. %s",
-			m.Name, afterPositionClause(from), refreshLater), cleanupSQL, nil
+			m.Name, formatAfterPositionPhrase(from), refreshLater), cleanupSQL, nil
 	}
 	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
-		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, afterPositionClause(from), refreshLater), cleanupSQL, nil
+		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, formatAfterPositionPhrase(from), refreshLater), cleanupSQL, nil
 }
 
-// adoptSlot makes the next run resume at the position of the existing slot. It is a single Raft
-// command, and therefore atomic.
-func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (string, error) {
+// resumeFromExistingSlot makes the next run resume at the position of the existing slot. It is a
+// single Raft command, and therefore atomic.
+func resumeFromExistingSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (string, error) {
 	from := l.Position()
 	if err := l.SkipChangesUpTo(ctx, "", cause); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
 		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
-		m.Name, afterPositionClause(from), refreshLater), nil
+		m.Name, formatAfterPositionPhrase(from), refreshLater), nil
 }
 
 func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
@@ -176,7 +176,7 @@ func skipToPosition(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Le
 	if err := l.SkipChangesUpTo(ctx, to, cause); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterPositionClause(from)), nil
+	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatAfterPositionPhrase(from)), nil
 }
 
 // setPosition moves a pipeline backward or forward in the WAL or binlog.
@@ -209,7 +209,7 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.", m.Name, to, positionText(from))
 			return l.Commit(ctx, to)
 		}
-		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterPositionClause(from))
+		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, formatAfterPositionPhrase(from))
 		if err := l.SkipChangesUpTo(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
 			return err
 		}

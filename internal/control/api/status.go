@@ -166,10 +166,13 @@ type Gap struct {
 // but are not displayed as missed changes.
 func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.Existing }
 
-// IsProblem reports whether these missed changes belong in the status's list of problems, because
-// nothing will resend them automatically. Two cases are excluded: the initial snapshot, which has
-// missed no changes, and a backfill with an error, which is listed as a problem of its own.
-func (g *Gap) IsProblem() bool { return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil }
+// ShouldListAsProblem reports whether these missed changes belong in the status's list of problems,
+// because nothing will resend them automatically. Two cases are excluded: the initial snapshot,
+// which has missed no changes, and a backfill with an error, which is listed as a problem of its
+// own.
+func (g *Gap) ShouldListAsProblem() bool {
+	return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil
+}
 
 // NeedsManualBackfill reports whether an operator should now run the command in Fix to resend the
 // missed changes. That is the case if the range has an end position, no backfill will resend it
@@ -197,9 +200,9 @@ type Consumer struct {
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`
 }
 
-// WorstConsumers returns the consumers to display, and the number omitted. If there are too many,
-// it picks those with the largest lag.
-func (s *Status) WorstConsumers() (worst []Consumer, more int) {
+// MostLaggingConsumers returns the consumers to display, and the number omitted. If there are too
+// many, it picks those with the largest lag.
+func (s *Status) MostLaggingConsumers() (worst []Consumer, more int) {
 	const maxListed = 30
 	if len(s.Consumers) <= maxListed {
 		return s.Consumers, 0

@@ -121,13 +121,13 @@ type Reply[T any] struct {
 	Err    error
 }
 
-// Poll sends a request to the given nodes concurrently, and waits at most PollTimeout.
-func Poll[T any](ctx context.Context, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
-	return PollWithTimeout[T](ctx, PollTimeout, p, nodes, kind, body)
+// PollNodes sends a request to the given nodes concurrently, and waits at most PollTimeout.
+func PollNodes[T any](ctx context.Context, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
+	return PollNodesWithTimeout[T](ctx, PollTimeout, p, nodes, kind, body)
 }
 
-// PollWithTimeout is like Poll, with a custom timeout.
-func PollWithTimeout[T any](ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
+// PollNodesWithTimeout is like Poll, with a custom timeout.
+func PollNodesWithTimeout[T any](ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -146,8 +146,8 @@ func PollWithTimeout[T any](ctx context.Context, timeout time.Duration, p Peers,
 }
 
 // OutdatedNodesFault returns a Fault that names the responding nodes below the given feature level,
-// or nil if there are none. what describes the feature that they lack.
-func OutdatedNodesFault(level int, what string, replies map[string]Reply[SelfReport]) *kafkasync.Fault {
+// or nil if there are none. feature describes what they lack.
+func OutdatedNodesFault(level int, feature string, replies map[string]Reply[SelfReport]) *kafkasync.Fault {
 	var older []string
 	for _, id := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[id]; r.Err == nil && r.Answer.Level < level {
@@ -162,7 +162,7 @@ func OutdatedNodesFault(level int, what string, replies map[string]Reply[SelfRep
 		who = "nodes " + human.List(older) + " run"
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: who + " a release that does not support " + what,
+		Class: kafkasync.Wait, What: who + " a release that does not support " + feature,
 		Fix: "upgrade the older nodes, so that all nodes run the same release",
 	}
 }

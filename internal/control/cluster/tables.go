@@ -75,12 +75,12 @@ func UnknownTableAdvice(table string, covered []source.Coverage) string {
 	if len(names) == 0 {
 		return "wait until the pipeline has started: 'kafkasync status' shows its tables"
 	}
-	return typo.Suggest(table, names, "the pipeline's tables are "+TableList(names))
+	return typo.DidYouMean(table, names, "the pipeline's tables are "+FormatTableNames(names))
 }
 
-// TableList joins table names for use in a sentence. It names the first maxListedTables and
+// FormatTableNames joins table names for use in a sentence. It names the first maxListedTables and
 // summarizes the rest, as in "and 3 more tables".
-func TableList(names []string) string {
+func FormatTableNames(names []string) string {
 	if more := len(names) - maxListedTables; more > 0 {
 		names = append(slices.Clone(names[:maxListedTables]), fmt.Sprintf("%d more tables", more))
 	}

@@ -34,7 +34,7 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	}
 	o.backfill = backfill.AutoStartMode(p.Backfill.Mode) != backfill.Off
 	kind := engineOf(cfg, p)
-	return slices.Concat(kind.check(ctx, sel, o), checkParentRowRepublishRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
+	return slices.Concat(kind.check(ctx, sel, o), checkFanOutRules(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
 }
 
 // touchSelector is a table selector whose rules may have a touches setting, which republishes
@@ -46,9 +46,9 @@ type touchSelector interface {
 	CheckFanOutRules(described map[string]source.Description) []kafkasync.Finding
 }
 
-// checkParentRowRepublishRules checks the rules' touches settings (which republish related rows)
+// checkFanOutRules checks the rules' touches settings (which republish related rows)
 // against the table definitions.
-func checkParentRowRepublishRules(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
+func checkFanOutRules(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	rules, ok := sel.(touchSelector)
 	if !ok || !rules.HasFanOutRules() {
 		return nil

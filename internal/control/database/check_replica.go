@@ -43,7 +43,7 @@ func probeReadReplica(ctx context.Context, cfg *config.Config, p config.Pipeline
 	}
 	defer loader.Close(ctx)
 	onReplica := func(q source.Query) (source.Documents, error) {
-		return loader.NewDocumentReader(q).(source.Replicated).OnReplica(ctx, replicaTimeout)
+		return loader.NewDocumentReader(q).(source.Replicated).ReaderOnReplica(ctx, replicaTimeout)
 	}
 	if _, err := onReplica(source.Query{}); err != nil {
 		return err

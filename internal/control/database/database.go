@@ -118,9 +118,9 @@ func (e postgresEngine) check(ctx context.Context, sel source.Selector, o CheckO
 
 func (postgresEngine) hasSlots() bool { return true }
 
-// CleanupSQL returns the statements that drop the slot and the publication of a pipeline
-// whose last position was at. It returns none unless that is a Postgres position.
-func CleanupSQL(pipeline string, at source.Position) []string {
+// DropSlotAndPublicationSQL returns the statements that drop the slot and the publication of a
+// pipeline whose last position was at. It returns none unless that is a Postgres position.
+func DropSlotAndPublicationSQL(pipeline string, at source.Position) []string {
 	return postgres.CleanupStatements(pipeline, at)
 }
 

@@ -66,10 +66,10 @@ type runningDelayer struct {
 // runDelayers starts and ends delayers as the delayed topics change, until ctx ends. It returns
 // when all delayers have ended.
 func (d *Runner) runDelayers(ctx context.Context) {
-	defer d.syncDelayers(ctx, nil)
+	defer d.startAndStopDelayers(ctx, nil)
 	for ctx.Err() == nil {
 		pairs, changed := d.registry.TopicsWithRedelivery()
-		d.syncDelayers(ctx, pairs)
+		d.startAndStopDelayers(ctx, pairs)
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -77,9 +77,9 @@ func (d *Runner) runDelayers(ctx context.Context) {
 	}
 }
 
-// syncDelayers starts the missing delayers for the delayed topics, and stops those that no topic
-// needs.
-func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
+// startAndStopDelayers starts the missing delayers for the delayed topics, and stops those that no
+// topic needs.
+func (d *Runner) startAndStopDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	wanted := map[time.Duration]bool{}
 	for _, p := range pairs {
 		wanted[p.Delay] = true
@@ -95,7 +95,7 @@ func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	}
 	for delay := range wanted {
 		if d.running[delay] == nil {
-			d.startRedeliveryWorker(ctx, delay)
+			d.startDelayer(ctx, delay)
 		}
 	}
 	d.mu.Unlock()
@@ -104,9 +104,9 @@ func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	}
 }
 
-// startRedeliveryWorker starts the goroutine that sends messages a second time after the given
+// startDelayer starts the goroutine that sends messages a second time after the given
 // delay. The caller holds d.mu.
-func (d *Runner) startRedeliveryWorker(ctx context.Context, delay time.Duration) {
+func (d *Runner) startDelayer(ctx context.Context, delay time.Duration) {
 	instance, err := d.open(delay)
 	if err != nil {
 		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) "+

@@ -99,7 +99,7 @@ func newRunnerFixture(t *testing.T) *runnerFixture {
 	w.cfg = kafka.Config{Brokers: []string{strings.Join(cluster.ListenAddrs(), ",")}, Topics: kafka.Topics{Create: true, Partitions: 2}}
 	log, clock := slog.New(slog.DiscardHandler), delayer.NewClock(time.Now)
 	open := func(ctx context.Context) (sink.Sink, error) {
-		return kafka.Open(ctx, w.cfg, kafka.Options{Appended: clock.Appended})
+		return kafka.Open(ctx, w.cfg, kafka.Options{Appended: clock.ObserveBrokerTime})
 	}
 	if w.out, err = open(t.Context()); err != nil {
 		t.Fatal(err)

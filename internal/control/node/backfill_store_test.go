@@ -15,15 +15,15 @@ func TestBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	store := f.nodes["a"].pipelines[0].Backfills
 	f.older["c"] = true
-	if err := store.Ready(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node c runs a release that does not support backfills") {
+	if err := store.CheckNodesSupportBackfills(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node c runs a release that does not support backfills") {
 		t.Errorf("got %v, want the older node", err)
 	}
 	f.older["c"], f.gone["b"] = false, true
-	if err := store.Ready(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node b does not respond") {
+	if err := store.CheckNodesSupportBackfills(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node b does not respond") {
 		t.Errorf("got %v, want the node that does not answer: it may be an older one", err)
 	}
 	f.backfilled = true
-	if err := store.Ready(t.Context(), false); err != nil {
+	if err := store.CheckNodesSupportBackfills(t.Context(), false); err != nil {
 		t.Errorf("got %v, want later ones not to wait for a node that is away", err)
 	}
 	f.backfilled, f.gone["b"], f.older["a"] = false, false, true
@@ -31,7 +31,7 @@ func TestBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
 	f.older["a"] = false
-	if err := store.Ready(t.Context(), false); err != nil {
+	if err := store.CheckNodesSupportBackfills(t.Context(), false); err != nil {
 		t.Errorf("got %v, want nothing in the way", err)
 	}
 }
@@ -42,21 +42,21 @@ func TestBackfill_OfParentRowsWaitsUntilAllReachableNodesAreUpgraded(t *testing.
 		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		store := f.nodes["a"].pipelines[0].Backfills
 		f.backfilled, f.older["c"] = true, true
-		if err := store.Ready(t.Context(), true); err == nil || !strings.Contains(err.Error(), "node c runs a release that does not support touches") {
+		if err := store.CheckNodesSupportBackfills(t.Context(), true); err == nil || !strings.Contains(err.Error(), "node c runs a release that does not support touches") {
 			t.Errorf("got %v, want the older node", err)
 		}
 		f.older["c"], f.gone["b"] = false, true
-		if err := store.Ready(t.Context(), true); err != nil {
+		if err := store.CheckNodesSupportBackfills(t.Context(), true); err != nil {
 			t.Errorf("got %v, want the rows not to wait for a node that is away", err)
 		}
 		store = f.nodes["c"].pipelines[0].Backfills
 		f.gone["b"] = false
-		if err := store.Ready(t.Context(), true); err != nil {
+		if err := store.CheckNodesSupportBackfills(t.Context(), true); err != nil {
 			t.Errorf("got %v, want that all nodes know touches", err)
 		}
 		time.Sleep(time.Hour) //nolint:forbidigo // the bubble's time
 		f.older["a"] = true
-		if err := store.Ready(t.Context(), true); err != nil {
+		if err := store.CheckNodesSupportBackfills(t.Context(), true); err != nil {
 			t.Errorf("got %v, want that all nodes know touches, and are not asked again", err)
 		}
 	})

@@ -30,7 +30,7 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 		Pairs: n.topicsToRedeliver, Clock: n.clock, Logger: n.log,
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return kafka.Open(ctx, settings, kafka.Options{
-				Logger: log, Notify: made.Status().Stalled, Appended: n.clock.Appended, InFlight: kafka.DefaultInFlight / 2,
+				Logger: log, Notify: made.Status().SetStallError, Appended: n.clock.ObserveBrokerTime, InFlight: kafka.DefaultInFlight / 2,
 			})
 		},
 	})

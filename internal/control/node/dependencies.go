@@ -32,9 +32,9 @@ func (r storeStateOfPipeline) Generations() []dependency.Generation {
 	return r.node.stores.IndexesOfPipeline(r.pipeline)
 }
 
-// groupIndexesInheritingTables reports whether a consumer group feeds a store's index whose query
+// consumerQueryReadsChildTables reports whether a consumer group feeds a store's index whose query
 // also returns the rows of child tables (Postgres table inheritance).
-func (r storeStateOfPipeline) groupIndexesInheritingTables(consumerGroup string) bool {
+func (r storeStateOfPipeline) consumerQueryReadsChildTables(consumerGroup string) bool {
 	return slices.ContainsFunc(r.Generations(), func(gen dependency.Generation) bool {
 		return gen.Group == consumerGroup && gen.Trace != nil && gen.Trace.Children
 	})

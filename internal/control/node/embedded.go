@@ -66,7 +66,7 @@ type stoppedBroker struct {
 func (b stoppedBroker) HasPendingDelays(topic string) bool {
 	pairs, _ := b.node.raft.TopicsWithRedelivery()
 	return slices.ContainsFunc(pairs, func(p kafkasync.Pair) bool {
-		return p.Topic == topic && b.HasUnreadMessages(delayer.GroupOf(b.node.cfg.Name, p.Delay), topic)
+		return p.Topic == topic && b.HasUnreadMessages(delayer.ConsumerGroupName(b.node.cfg.Name, p.Delay), topic)
 	})
 }
 
@@ -91,7 +91,7 @@ func withOldBrokerOffsetsClearedOnce(run func(context.Context, pipeline.Lease) e
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !forgotten && len(lease.Topics()) > 0 {
-			if err := lease.SaveTopicOffsets(ctx, pipeline.FilterByCapturedTablePrefix(lease.Topics())); err != nil {
+			if err := lease.SaveTopicOffsets(ctx, pipeline.KeepQueryOnlyTableEntries(lease.Topics())); err != nil {
 				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
 			}
 		}

@@ -100,7 +100,7 @@ func (h *leadershipHandover) stepDownIfOwnConfigLacksTables(ctx context.Context,
 	}
 	h.nextConfigPoll = time.Now().Add(handoverRetryAfter)
 	voters := followerIDs(state)
-	replies := cluster.Poll[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskLacks, covered)
+	replies := cluster.PollNodes[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskLacks, covered)
 	return h.transferToFirstEligible(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
 		theirs := replies[id].Answer
 		if len(theirs.Without(lacks)) == 0 && len(lacks.Without(theirs)) > 0 {
@@ -189,9 +189,9 @@ func (h *leadershipHandover) awaitStepDown(ctx context.Context) bool {
 	return wait.Poll(ctx, cluster.LeaderPollInterval, func() bool { return !cluster.IsLeader(h.report.Peers.Status()) })
 }
 
-// recordIncomingTransfer records that the leader is about to transfer leadership to this node, and
+// noteUpcomingLeadership records that the leader is about to transfer leadership to this node, and
 // why.
-func (h *leadershipHandover) recordIncomingTransfer(ctx context.Context, why handoverReason) {
+func (h *leadershipHandover) noteUpcomingLeadership(ctx context.Context, why handoverReason) {
 	if now := time.Now(); why.Unreached != "" {
 		h.probes.chosen.Store(&now)
 		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach the database or Kafka",

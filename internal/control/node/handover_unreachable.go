@@ -60,7 +60,7 @@ func (h *leadershipHandover) stepDownIfKafkaOrDBUnreachable(ctx context.Context,
 		return true
 	}
 	voters := followerIDs(state)
-	replies := cluster.PollWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
+	replies := cluster.PollNodesWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
 	if len(h.stalledPipelines()) == 0 { // the pipelines may have recovered during the poll
 		return true
 	}

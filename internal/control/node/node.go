@@ -201,7 +201,7 @@ func (n *Node) warnOfRemovedPipelines(ctx context.Context) {
 		for _, p := range n.pipelines.RemovedFromConfig(state.Pipelines) {
 			if !warned[p.Name] {
 				warned[p.Name] = true
-				n.log.WarnContext(ctx, "the cluster state has a pipeline that is not in the config file", "pipeline", p.Name, "err", supervisor.RemovedFault(p.Name))
+				n.log.WarnContext(ctx, "the cluster state has a pipeline that is not in the config file", "pipeline", p.Name, "err", supervisor.PipelineNotInConfigFault(p.Name))
 			}
 		}
 	}

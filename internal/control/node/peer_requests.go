@@ -42,15 +42,15 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 		return cluster.HandleRequest(q, func(c cluster.Tables) (status.Reachability, error) { return n.report.ProbeServers(ctx, c), nil })
 	case cluster.AskLead:
 		return cluster.HandleRequest(q, func(s handoverReason) (bool, error) {
-			n.handover.recordIncomingTransfer(ctx, s)
+			n.handover.noteUpcomingLeadership(ctx, s)
 			return true, nil
 		})
 	case cluster.AskDropped:
 		return cluster.HandleRequest(q, func(pipeline string) (bool, error) {
-			has := n.operator.MarkDropped(pipeline)
+			has := n.operator.MarkPipelineDropped(pipeline)
 			if has {
 				n.log.WarnContext(ctx, "an operator is dropping a pipeline that is in this node's config file; the pipeline will not run on this node",
-					"err", supervisor.DroppedFault(pipeline))
+					"err", supervisor.PipelineDroppedFault(pipeline))
 			}
 			return has, nil
 		})

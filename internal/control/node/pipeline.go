@@ -20,9 +20,9 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withPublisherExposedWhileRunning wraps runBackfills, which runs alongside the stream. While it
+// withCurrentPublisherTracking wraps runBackfills, which runs alongside the stream. While it
 // runs, current points to the publisher that it was given.
-func withPublisherExposedWhileRunning(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
+func withCurrentPublisherTracking(current *atomic.Pointer[pipeline.BackfillPublisher], runBackfills func(context.Context, *pipeline.BackfillPublisher) error) func(context.Context, *pipeline.BackfillPublisher) error {
 	return func(ctx context.Context, out *pipeline.BackfillPublisher) error {
 		current.Store(out)
 		defer current.Store(nil)
@@ -56,10 +56,10 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		n.delayRules = append(n.delayRules, raftstate.RedeliveryRule(one))
 	}
 	pipe, err = pipeline.New(pipeline.Config{
-		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withPublisherExposedWhileRunning(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
-		QueueTouchQuery: newParentRowBackfillEnqueuer(stored, router, wake), Dependents: tracker,
+		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withCurrentPublisherTracking(outlet, withPeriodicTableSchemaReload(beside, router, source, log)),
+		QueueTouchQuery: newFanOutBackfillEnqueuer(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
-			if err := loadSchemasForParentRepublish(ctx, router, source); err != nil {
+			if err := loadTableSchemasForFanOut(ctx, router, source); err != nil {
 				return nil, err
 			}
 			writers.warnOnceIfOthersWriteTopics(ctx, router, source.Tables())
@@ -67,7 +67,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		},
 		Carried: func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
-			return n.deps.OpenSink(ctx, kafka.Options{Logger: log, Appended: n.clock.Appended}, pipe.Status())
+			return n.deps.OpenSink(ctx, kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime}, pipe.Status())
 		},
 		CheckTopicsEvery: n.deps.Timing.CheckTopicsEvery,
 	})
@@ -78,7 +78,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withFreshTableToTopicMapping(router, writers.withNewPipelineDetection(pipe.Run)))
 	run = n.withStaleOffsetsAndSlotRemoved(run, p, source, log)
 	supervised := supervisor.Config{
-		Name: p.Name, Raft: n.raft, Run: n.withRedeliveryRegisteredInRaft(run), Source: source, Status: pipe.Status(), Logger: n.log,
+		Name: p.Name, Raft: n.raft, Run: n.withDelayRulesSavedToRaft(run), Source: source, Status: pipe.Status(), Logger: n.log,
 		Siblings: func() supervisor.Pipelines { return n.pipelines },
 	}
 	if heals {
@@ -106,11 +106,11 @@ func (n *Node) withStaleOffsetsAndSlotRemoved(
 	return run
 }
 
-// withRedeliveryRegisteredInRaft wraps run, which runs a pipeline, so that it first stores in Raft
+// withDelayRulesSavedToRaft wraps run, which runs a pipeline, so that it first stores in Raft
 // which topics this node's rules redeliver after which delays. The cluster stops only those
 // redeliveries that no node has registered, so none of them is stopped while the pipeline is
 // publishing.
-func (n *Node) withRedeliveryRegisteredInRaft(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+func (n *Node) withDelayRulesSavedToRaft(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.RegisterRedeliveryRules(ctx, n.delayRules); err != nil {
 			return fmt.Errorf("registering the topics that use delay messages: %w", err)

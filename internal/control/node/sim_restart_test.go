@@ -210,7 +210,7 @@ func TestRestart_ReconcilesStoreIfEmbeddedBrokerFailedOrMessagesExpired(t *testi
 			s.startNode(s)
 			sleep(time.Minute)
 			for _, p := range s.kafka.lag("", "items") {
-				s.kafka.topics.Purge(p.Topic, p.Partition, p.End)
+				s.kafka.topics.DeleteRecordsBefore(p.Topic, p.Partition, p.End)
 			}
 			s.startProcess(allItems)
 		},

@@ -171,7 +171,7 @@ func (c *targetClient) Write(ctx context.Context, generation string, docs []stor
 	})
 }
 
-func (c *targetClient) DeleteOlder(_ context.Context, generation string, version int64) error {
+func (c *targetClient) DeleteBelowVersion(_ context.Context, generation string, version int64) error {
 	return c.in(generation, func(p *simIndex) {
 		maps.DeleteFunc(p.docs, func(_ string, d store.Document) bool { return d.Version < version })
 	})
@@ -188,7 +188,7 @@ func (c *targetClient) Create(_ context.Context, generation string, _ store.Owne
 	})
 }
 
-func (c *targetClient) CheckAndRaiseMark(_ context.Context, generation string, least, next int64) error {
+func (c *targetClient) CheckAndRaiseDataLossCounter(_ context.Context, generation string, least, next int64) error {
 	return c.request(func() error {
 		if mark, exists := c.marks[generation]; !exists || mark < least {
 			return store.ErrLost
@@ -198,7 +198,7 @@ func (c *targetClient) CheckAndRaiseMark(_ context.Context, generation string, l
 	})
 }
 
-func (c *targetClient) Hashes(_ context.Context, generation string, ids []string) (map[string]uint64, error) {
+func (c *targetClient) DocumentHashes(_ context.Context, generation string, ids []string) (map[string]uint64, error) {
 	hashes := map[string]uint64{}
 	return hashes, c.in(generation, func(p *simIndex) {
 		for _, id := range ids {
@@ -226,14 +226,14 @@ func (c *targetClient) Count(_ context.Context, generation string) (n int64, err
 	return n, err
 }
 
-func (c *targetClient) FetchCommittedOffsets(ctx context.Context, generation string) error {
+func (c *targetClient) Refresh(ctx context.Context, generation string) error {
 	if latency := time.Duration(c.refreshLatency.Load()); latency > 0 && !wait.For(ctx, latency) {
 		return context.Cause(ctx)
 	}
 	return c.in(generation, func(p *simIndex) { p.refreshed = maps.Clone(p.docs) })
 }
 
-func (c *targetClient) Serve(_ context.Context, generation string, _ bool) error {
+func (c *targetClient) MakeLive(_ context.Context, generation string, _ bool) error {
 	return c.in(generation, func(p *simIndex) { c.served, p.refreshed = generation, maps.Clone(p.docs) })
 }
 

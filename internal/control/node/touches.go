@@ -21,9 +21,9 @@ import (
 // related rows) was altered.
 const describeEvery = 10 * time.Second
 
-// newParentRowBackfillEnqueuer returns the function that stores a backfill of the rows related to a
+// newFanOutBackfillEnqueuer returns the function that stores a backfill of the rows related to a
 // changed row (see the touches setting), and wakes the backfill runner.
-func newParentRowBackfillEnqueuer(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.FanOutQuery) error {
+func newFanOutBackfillEnqueuer(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.FanOutQuery) error {
 	return func(ctx context.Context, l route.FanOutQuery) error {
 		if err := backfill.QueueFanOutBackfill(ctx, store, router, l); err != nil {
 			return err
@@ -36,10 +36,10 @@ func newParentRowBackfillEnqueuer(store backfill.Repository, router *route.Route
 	}
 }
 
-// loadSchemasForParentRepublish gives the router the table definitions that it needs to republish a
+// loadTableSchemasForFanOut gives the router the table definitions that it needs to republish a
 // parent row when a child row changes (the touches setting). With these definitions, the router can
 // build most parent messages without querying the database.
-func loadSchemasForParentRepublish(ctx context.Context, router *route.Router, db database.Source) error {
+func loadTableSchemasForFanOut(ctx context.Context, router *route.Router, db database.Source) error {
 	if !router.HasFanOutRules() {
 		return nil
 	}
@@ -69,7 +69,7 @@ func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.
 				if outdated = router.ReadAndClearSchemaChanged() || outdated; !outdated {
 					continue
 				}
-				err := loadSchemasForParentRepublish(ctx, router, db)
+				err := loadTableSchemasForFanOut(ctx, router, db)
 				outdated = err != nil
 				if outdated && ctx.Err() == nil {
 					log.WarnContext(ctx, "the table definitions for the touches setting could not be reloaded; "+
@@ -87,7 +87,7 @@ func withPeriodicTableSchemaReload(runBackfills func(context.Context, *pipeline.
 func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.BackfillPublisher) error, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
-		Refresh: router.PeriodicBackfillInterval, Timing: n.deps.Timing.Backfill, Children: storeStateOfPipeline{n, p.Name}.groupIndexesInheritingTables,
+		Refresh: router.PeriodicBackfillInterval, Timing: n.deps.Timing.Backfill, Children: storeStateOfPipeline{n, p.Name}.consumerQueryReadsChildTables,
 		Again: func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
 	})
 	if err != nil {

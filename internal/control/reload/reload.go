@@ -57,8 +57,8 @@ func New(loaded config.Config, cfg Config) *Watcher {
 	return w
 }
 
-// PendingChanges returns the changes that wait for a reload or a restart.
-func (w *Watcher) PendingChanges() []kafkasync.Fault { return slices.Clone(*w.pending.Load()) }
+// UnappliedConfigWarnings returns the changes that wait for a reload or a restart.
+func (w *Watcher) UnappliedConfigWarnings() []kafkasync.Fault { return slices.Clone(*w.pending.Load()) }
 
 // Run reloads at each signal and each call of Reload, until ctx ends.
 func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {

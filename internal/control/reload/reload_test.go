@@ -74,7 +74,7 @@ func TestWatcher_DetectsAndAppliesEdits(t *testing.T) {
 				pending := func(when, want string) {
 					<-time.After(3 * time.Second)
 					synctest.Wait()
-					if got := w.PendingChanges(); (len(got) == 0) != (want == "") || want != "" && !strings.Contains(got[0].What, want) {
+					if got := w.UnappliedConfigWarnings(); (len(got) == 0) != (want == "") || want != "" && !strings.Contains(got[0].What, want) {
 						t.Errorf("%s: got %s, want %q", when, fmt.Sprint(got), want)
 					}
 				}

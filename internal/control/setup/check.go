@@ -29,7 +29,7 @@ type Finding struct {
 // Check checks this machine and every server in the config.
 func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	var findings []Finding
-	machine, answers := checkMachine(ctx, cfg)
+	machine, answers := checkDataDirAndAddresses(ctx, cfg)
 	for _, f := range machine {
 		findings = append(findings, Finding{Finding: f})
 	}
@@ -52,7 +52,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		if answers {
 			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name)
 		}
-		for _, f := range checkSlotOwner(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
+		for _, f := range reviseSlotFindingFromDataDir(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
 			findings = append(findings, Finding{f, p.Name})
 		}
 		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {

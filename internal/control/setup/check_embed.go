@@ -37,7 +37,7 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 	keys, next, err := one.Documents.Keys(ctx, "", sampleRows)
 	var loads [3][][]byte // see checkSampleDocumentsAreStable
 	for i := 0; i < len(loads) && err == nil; i++ {
-		loads[i], err = loadSample(ctx, one, keys)
+		loads[i], err = loadSampleDocuments(ctx, one, keys)
 	}
 	if err != nil {
 		return append(found, kafkasync.FindingOf("S31", err))
@@ -47,7 +47,7 @@ func checkEmbeddings(ctx context.Context, cfg *config.Config, one *worker.Store,
 		rows = estimateRows(ctx, cfg, one)
 	}
 	for _, e := range one.Embed {
-		found = append(append(found, checkEmbeddedTextIsStable(e, keys, loads)...), estimateTokens(e, loads[0], rows))
+		found = append(append(found, checkEmbeddedTextIsStable(e, keys, loads)...), estimateEmbeddingTokens(e, loads[0], rows))
 	}
 	return found
 }
@@ -71,8 +71,9 @@ func checkEmbeddedTextIsStable(e embedding.Config, keys []string, loads [3][][]b
 	return nil
 }
 
-// estimateTokens extrapolates from sample documents to a table. rows is 0 if it is not known.
-func estimateTokens(e embedding.Config, sample [][]byte, rows int64) kafkasync.Finding {
+// estimateEmbeddingTokens extrapolates from sample documents to a table. rows is 0 if it is not
+// known.
+func estimateEmbeddingTokens(e embedding.Config, sample [][]byte, rows int64) kafkasync.Finding {
 	var tokens int64
 	cut := 0
 	for _, body := range sample {

@@ -56,10 +56,11 @@ func checkDataDir(dir string) kafkasync.Finding {
 // stateFile is the file that a node locks in its directory. It exists from the node's first start.
 const stateFile = "raft.db"
 
-// checkMachine checks that data_dir is writable and that the configured addresses are free. It is
-// fine if they are in use by the node that this config file describes, and answers then reports
-// true. That node is told from another one at the same address only by its lock under data_dir.
-func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, answers bool) {
+// checkDataDirAndAddresses checks that data_dir is writable and that the configured addresses are
+// free. It is fine if they are in use by the node that this config file describes, and answers then
+// reports true. That node is told from another one at the same address only by its lock under
+// data_dir.
+func checkDataDirAndAddresses(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, answers bool) {
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
 	used, _ := nodeDirs(cfg.DataDir) // checkDataDir reports the error
 	address, answers := checkHTTPListenAddress(ctx, cfg.HTTP, slices.ContainsFunc(used, isDirLocked))

@@ -11,15 +11,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
-// checkTargetOwner warns if a store's target, such as its index, belongs to another store or
-// kafkasync installation. It cannot compare installation ids, because this installation's id is in
-// the Raft state. So it detects a conflict in just two cases: this installation has never run but
-// the target has an owner, or a running node's status shows the store waiting for the target.
-func checkTargetOwner(ctx context.Context, cfg *config.Config, one *worker.Store, running *api.Status) []kafkasync.Finding {
+// warnIfTargetHasOtherOwner warns if a store's target, such as its index, belongs to another store
+// or kafkasync installation. It cannot compare installation ids, because this installation's id is
+// in the Raft state. So it detects a conflict in just two cases: this installation has never run
+// but the target has an owner, or a running node's status shows the store waiting for the target.
+func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *worker.Store, running *api.Status) []kafkasync.Finding {
 	if one.Target.Owners == nil {
 		return nil
 	}
-	claims, _ := one.Target.Owners.Claims(ctx) // S03 reports a target that fails
+	claims, _ := one.Target.Owners.ListIndexOwners(ctx) // S03 reports a target that fails
 	at := slices.IndexFunc(claims, func(c store.Claim) bool { return c.Served && !c.Owner.Ephemeral })
 	if at < 0 {
 		return nil

@@ -16,15 +16,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkSlotOwner corrects the finding about the replication slot by looking at data_dir, because
-// Postgres does not know who owns a slot. Two cases need a correction:
+// reviseSlotFindingFromDataDir corrects the finding about the replication slot by looking at
+// data_dir, because Postgres does not know who owns a slot. Two cases need a correction:
 //
 // The slot exists, but no node has ever used data_dir. The slot may belong to another client, so
 // the other nodes are asked: see unknownSlotFinding.
 //
 // The slot is missing, but data_dir has been used. If the pipeline has run before, its unread
 // changes were lost with the slot.
-func checkSlotOwner(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
+func reviseSlotFindingFromDataDir(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
 	if at < 0 {
 		return found
@@ -156,7 +156,7 @@ func (t *topics) sharedTopicWarnings() []kafkasync.Finding {
 			found = append(found, kafkasync.Finding{
 				ID: "K09", Severity: kafkasync.SeverityWarning,
 				What: fmt.Sprintf("pipelines %s and %s share %s, probably by accident: %s",
-					one.pipeline, other.pipeline, human.Pluralize(len(both), "topic"), shortList(both)),
+					one.pipeline, other.pipeline, human.Pluralize(len(both), "topic"), joinFirstFewNames(both)),
 				Why: "consumers cannot tell the two databases apart, so a TRUNCATE in one database could remove the rows of both; " +
 					"with tombstones, a delete also removes the other database's row with the same key from the topic",
 				Fix: `in one pipeline's table rules, set the topic to "{pipeline}.{table}", and switch that pipeline's consumers to the new topics; ` +
@@ -175,7 +175,7 @@ func (r pipelineTopics) describeTopicsSharedWith(other pipelineTopics) []string 
 		at, is := slices.BinarySearchFunc(other.topics, t.Name, func(o route.Topic, name string) int { return strings.Compare(o.Name, name) })
 		if is && (!t.Named || !other.topics[at].Named) {
 			both = append(both, fmt.Sprintf("%s (from %s in pipeline %s, and %s in pipeline %s)",
-				t.Name, shortList(t.Tables), r.pipeline, shortList(other.topics[at].Tables), other.pipeline))
+				t.Name, joinFirstFewNames(t.Tables), r.pipeline, joinFirstFewNames(other.topics[at].Tables), other.pipeline))
 		}
 	}
 	return both

@@ -50,9 +50,9 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 	return found
 }
 
-// checkMapping reports the fields of the served index whose type cannot hold the values of their
-// column.
-func checkMapping(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+// checkIndexMapping reports the fields of the served index whose type cannot hold the values of
+// their column.
+func checkIndexMapping(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	if one.Target.Mapper == nil {
 		return nil
 	}

@@ -20,7 +20,7 @@ import (
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *recordingRouter, opts database.CheckOptions) []kafkasync.Finding {
 	generations := analyzeStoreQueries(ctx, cfg, p)
 	needs := dependency.TablesNeededByStores(cfg.Name, seen.Router, generations)
-	needs.Targets = dependency.DestinationTablesNoStoreReads(seen.Router, cfg.TablesWrittenByStores(p.Name), generations)
+	needs.Targets = dependency.WriteOnlyDestinationTables(seen.Router, cfg.TablesWrittenByStores(p.Name), generations)
 	seen.SetTablesNeededByStores(needs)
 	found := database.Check(ctx, cfg, p, seen, opts)
 	failed := func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }

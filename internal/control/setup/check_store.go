@@ -36,7 +36,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 		})
 	}
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
-		found = append(found, kafkasync.FindingOf("S01", worker.ErrNoToken()))
+		found = append(found, kafkasync.FindingOf("S01", worker.MissingHTTPTokenFault()))
 	}
 	if many := api.StoreCountWarning(len(cfg.Stores)); many != nil {
 		found = append(found, kafkasync.Finding{ID: "S01", Severity: kafkasync.SeverityWarning, What: many.What, Why: many.Risk, Fix: many.Fix})
@@ -47,7 +47,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	}
 	defer opened.Close(ctx)
 	for i := range opened.All {
-		for _, f := range append(checkStore(ctx, cfg, &opened.All[i]), checkTargetOwner(ctx, cfg, &opened.All[i], running)...) {
+		for _, f := range append(checkStore(ctx, cfg, &opened.All[i]), warnIfTargetHasOtherOwner(ctx, cfg, &opened.All[i], running)...) {
 			f.What = "store " + opened.All[i].Name + ": " + f.What
 			found = append(found, f)
 		}
@@ -100,29 +100,29 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
 	if err := one.ValidateQuery(ctx); err != nil {
 		found = append(found, findingForQueryError(err, one.QueryAt))
-		found = append(found, deniedQueryWarnings(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
+		found = append(found, warningsForQueryLackingGrants(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
 	} else {
-		found = append(checkQueryChangeTracking(ctx, one), okFinding("S02", "the database accepts the query"))
+		found = append(checkQueryDependencies(ctx, one), okFinding("S02", "the database accepts the query"))
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
 		var f kafkasync.Finding
 		f, trial = checkSampleDocumentsAreStable(ctx, one)
 		if found = append(found, f); f.Severity != kafkasync.SeverityError {
-			found = slices.Concat(found, checkSessionSettings(ctx, one), checkMapping(ctx, one), checkValuesAreSearchable(ctx, one))
+			found = slices.Concat(found, checkSessionSettings(ctx, one), checkIndexMapping(ctx, one), checkValuesAreSearchable(ctx, one))
 		}
 	}
 	return found, trial
 }
 
-// deniedQueryWarnings returns the warnings about a query that the database user is not yet allowed
-// to run. The administrator can then run the SQL that the warnings suggest, such as CREATE INDEX,
-// together with the missing GRANTs.
-func deniedQueryWarnings(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
+// warningsForQueryLackingGrants returns the warnings about a query that the database user is not
+// yet allowed to run. The administrator can then run the SQL that the warnings suggest, such as
+// CREATE INDEX, together with the missing GRANTs.
+func warningsForQueryLackingGrants(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
 	denied, ok := errors.AsType[*source.DeniedError](err)
 	if !ok || denied.Trace == nil {
 		return nil
 	}
-	return slices.DeleteFunc(query.Diagnose(rules, q, denied.Trace), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
+	return slices.DeleteFunc(query.DiagnoseTableSyncModes(rules, q, denied.Trace), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
 }
 
 func okFinding(id, what string) kafkasync.Finding {
@@ -147,9 +147,9 @@ func findingForQueryError(err error, queryStart config.Place) kafkasync.Finding 
 	return f
 }
 
-// checkQueryChangeTracking returns the findings from analyzing a valid query. A failed analysis is
+// checkQueryDependencies returns the findings from analyzing a valid query. A failed analysis is
 // only a warning, because the store can run without one.
-func checkQueryChangeTracking(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+func checkQueryDependencies(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	found, err := one.DiagnoseTablesReadByQuery(ctx)
 	if err != nil {
 		f := kafkasync.FindingOf("S05", err)
@@ -166,7 +166,7 @@ func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafk
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	var loads [3][][]byte // three loads, because a concurrent update changes a document only once
 	for i := 0; i < len(loads) && err == nil; i++ {
-		loads[i], err = loadSample(ctx, one, keys)
+		loads[i], err = loadSampleDocuments(ctx, one, keys)
 	}
 	if err != nil {
 		return kafkasync.FindingOf("S04", err), store.Document{}
@@ -202,9 +202,9 @@ func checkSampleDocumentsAreStable(ctx context.Context, one *worker.Store) (kafk
 	return f, trial
 }
 
-// loadSample returns the document of each key; nil where the query returns none. It fails if a row
-// cannot be converted to a document.
-func loadSample(ctx context.Context, one *worker.Store, keys []string) ([][]byte, error) {
+// loadSampleDocuments returns the document of each key; nil where the query returns none. It fails
+// if a row cannot be converted to a document.
+func loadSampleDocuments(ctx context.Context, one *worker.Store, keys []string) ([][]byte, error) {
 	bodies, refused := make([][]byte, len(keys)), make([]error, len(keys))
 	err := one.Documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
 		if refused[i] = why; why == nil {

@@ -150,7 +150,7 @@ func TestFetchStatusFromPeers_SkipsOwnNode(t *testing.T) {
 	if got, err := setup.StatusOfOthers(t.Context(), cfg); err != nil || len(got.Pipelines) != 0 {
 		t.Errorf("a node alone: got %+v, %v, want an empty status", got, err)
 	}
-	cfg.Cluster.Nodes = []config.Node{{ID: "a", HTTP: own}, {ID: "b", HTTP: devtest.Address(t)}, {ID: "c", HTTP: node(t, statusHandler(t, api.Status{Cluster: api.Cluster{Leader: "c"}, Pipelines: make([]api.Pipeline, 3)}))}}
+	cfg.Cluster.Nodes = []config.Node{{ID: "a", HTTP: own}, {ID: "b", HTTP: devtest.FreeAddress(t)}, {ID: "c", HTTP: node(t, statusHandler(t, api.Status{Cluster: api.Cluster{Leader: "c"}, Pipelines: make([]api.Pipeline, 3)}))}}
 	if got, err := setup.StatusOfOthers(t.Context(), cfg); err != nil || len(got.Pipelines) != 3 {
 		t.Errorf("got %+v, %v, want the status of node c", got, err)
 	}
@@ -179,7 +179,7 @@ func TestCheckpointFetcher_ReturnsPositionOnlyIfClusterHasLeader(t *testing.T) {
 	if got, err := setup.CheckpointOf(config.HTTP{Listen: node(t, statusHandler(t, status))}, "shop")(t.Context()); err == nil || !strings.Contains(err.Error(), "has no leader") {
 		t.Errorf("got %q, %v, want nothing of a node that may not know the newest one", got, err)
 	}
-	if _, err := setup.CheckpointOf(config.HTTP{Listen: devtest.Address(t)}, "shop")(t.Context()); err == nil {
+	if _, err := setup.CheckpointOf(config.HTTP{Listen: devtest.FreeAddress(t)}, "shop")(t.Context()); err == nil {
 		t.Error("got no error although nobody answers")
 	}
 }

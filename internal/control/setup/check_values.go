@@ -46,7 +46,7 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 		found = append(found, findingForTextInBinaryColumns(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
 	}
 	if target, ok := one.Target.Mapper.(fractionChecker); ok {
-		documents, _ := loadSample(ctx, one, keys)
+		documents, _ := loadSampleDocuments(ctx, one, keys)
 		truncated, _ := target.CheckTruncatedDecimals(ctx, documents) // S03 reports a target that fails
 		found = append(found, truncated...)
 	}
@@ -57,7 +57,7 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 // For a search index it is a warning, because searches will miss the text. For other targets it is
 // merely a hint, because the application that reads the documents can decode the text.
 func findingForTextInBinaryColumns(fields []string, isSearchIndex bool) kafkasync.Finding {
-	f := okFinding("S20", "these fields come from binary columns, but contain text: "+shortList(fields))
+	f := okFinding("S20", "these fields come from binary columns, but contain text: "+joinFirstFewNames(fields))
 	f.Why = "documents hold binary values encoded, usually as hex digits, so a search for a word does not find the text"
 	f.Fix = "decode the columns in the store's query: CONVERT(column USING utf8mb4) on MySQL and MariaDB, " +
 		"convert_from(column, 'UTF8') on Postgres; for a key column, add the decoded text as another column"

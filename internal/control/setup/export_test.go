@@ -12,13 +12,13 @@ import (
 var (
 	CheckDataDir   = checkDataDir
 	CheckHTTP      = checkHTTPListenAddress
-	CheckSlotOwner = checkSlotOwner
+	CheckSlotOwner = reviseSlotFindingFromDataDir
 	StatusOfOthers = fetchStatusFromPeers
 	CheckpointOf   = checkpointFetcher
 	GapFindings    = missedChangesFindings
 	Scalar         = yamlScalar
 	PipelineName   = pipelineName
-	NextCommands   = checkAndRunCommandsText
+	NextCommands   = commandsToTypeAfterInit
 )
 
 // StateFile exists in every directory that a node has used.

@@ -65,7 +65,7 @@ func usageErrorf(format string, args ...any) error { return UsageError{fmt.Error
 func (i *Init) Run(ctx context.Context) (*Result, error) {
 	flags := *i
 	result, err := i.run(ctx)
-	return result, i.withRerunCommand(err, &flags)
+	return result, i.addRerunCommandToError(err, &flags)
 }
 
 func (i *Init) run(ctx context.Context) (*Result, error) {
@@ -80,7 +80,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	if _, err := os.Lstat(i.File); err == nil && store != nil {
-		return i.describeStoreAddition(ctx, store)
+		return i.instructionsForAddingStore(ctx, store)
 	}
 	if err := requireNewFile(i.File); err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftSto
 	if err != nil {
 		return err
 	}
-	d.createRules(found, patterns)
+	d.createTableRules(found, patterns)
 	if store == nil {
 		return nil
 	}
@@ -152,7 +152,7 @@ func (i *Init) chooseTablePatterns(ctx context.Context, d *configDraft, found ca
 	switch all := d.patternsForAllTables(found.tables); {
 	case len(patterns) > 0:
 	case len(found.tables) > 0 && i.Ask != nil:
-		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Pluralize(len(found.tables), "table"), shortList(found.tables))
+		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Pluralize(len(found.tables), "table"), joinFirstFewNames(found.tables))
 		answer, err := i.Ask.Text(ctx, question, strings.Join(all, ","))
 		if err != nil {
 			return nil, err
@@ -217,13 +217,13 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 	}
 	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
 	if d.store != nil {
-		fmt.Fprintf(&text, "the store %s will be updated whenever rows change in %s\n", d.store.Name, shortList(append([]string{d.store.Table}, d.dependencies...)))
+		fmt.Fprintf(&text, "the store %s will be updated whenever rows change in %s\n", d.store.Name, joinFirstFewNames(append([]string{d.store.Table}, d.dependencies...)))
 	}
 	if d.store != nil && d.store.Settings != "" {
 		fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)
 	}
 	if len(d.left) > 0 {
-		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", shortList(d.left))
+		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", joinFirstFewNames(d.left))
 	}
 	problems := errorsAndWarnings(findings)
 	result := &Result{Summary: text.String(), Heading: serverProblems, Problems: problems}
@@ -233,7 +233,7 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.variable)
 	}
 	if d.store == nil {
-		text.WriteString(checkAndRunCommandsText(file))
+		text.WriteString(commandsToTypeAfterInit(file))
 	} else {
 		result.Problems = replaceSQLWithSeeBelowNote(problems)
 		text.WriteString(d.store.nextSteps(file, problems, d.unmapped))
@@ -256,8 +256,8 @@ func errorsAndWarnings(findings []Finding) (problems []Finding) {
 	return problems
 }
 
-// checkAndRunCommandsText returns what to type once the file is written.
-func checkAndRunCommandsText(file string) string {
+// commandsToTypeAfterInit returns what to type once the file is written.
+func commandsToTypeAfterInit(file string) string {
 	switch file {
 	case LocalFile:
 		return "  kafkasync check\n  kafkasync run\n"
@@ -286,7 +286,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (*configDraft, e
 	if err := i.chooseDatabasePasswordSource(ctx, d); err != nil {
 		return nil, err
 	}
-	if err := i.chooseKafka(ctx, store, localKafka); err != nil {
+	if err := i.chooseKafkaBrokers(ctx, store, localKafka); err != nil {
 		return nil, err
 	}
 	if i.Brokers != embeddedKafka {
@@ -308,7 +308,7 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (*configDraft, e
 // chooseDatabasePasswordSource chooses the variable or file from which the config file will read
 // the password.
 func (i *Init) chooseDatabasePasswordSource(ctx context.Context, d *configDraft) error {
-	d.variable = i.passwordVariable(d)
+	d.variable = i.passwordEnvVarName(d)
 	_, set := os.LookupEnv(d.variable)
 	switch {
 	case i.PasswordFile != "":
@@ -334,6 +334,6 @@ func (i *Init) chooseDatabasePasswordSource(ctx context.Context, d *configDraft)
 	return nil
 }
 
-func (i *Init) passwordVariable(d *configDraft) string {
+func (i *Init) passwordEnvVarName(d *configDraft) string {
 	return cmp.Or(i.PasswordVariable, map[string]string{"postgres": "PGPASSWORD"}[d.Kind], "MYSQL_PASSWORD")
 }

@@ -281,5 +281,5 @@ func databaseOf(address string) string {
 	return name
 }
 
-// shortList joins the first few names, and counts the rest.
-func shortList(names []string) string { return human.AbridgedList(names, 8) }
+// joinFirstFewNames joins the first few names, and counts the rest.
+func joinFirstFewNames(names []string) string { return human.AbridgedList(names, 8) }

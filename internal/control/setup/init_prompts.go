@@ -75,15 +75,15 @@ func (i *Init) askForTarget(ctx context.Context) (string, error) {
 	}
 }
 
-// chooseKafka sets Brokers if no flag has. The default is the address local. If init is creating a
+// chooseKafkaBrokers sets Brokers if no flag has. The default is localBroker. If init is creating a
 // store and nothing listens at that address, the default is the embedded broker instead, unless the
 // store's target or --kafka-config needs a real Kafka.
-func (i *Init) chooseKafka(ctx context.Context, store *draftStore, local string) (err error) {
+func (i *Init) chooseKafkaBrokers(ctx context.Context, store *draftStore, localBroker string) (err error) {
 	if i.Brokers == "" {
-		defaultValue, question := local, "Kafka broker (HOST:PORT)"
+		defaultValue, question := localBroker, "Kafka broker (HOST:PORT)"
 		if kind, _ := targets.Find(cmp.Or(store, &draftStore{}).Target); store != nil && !kind.IDsOnly && len(i.Properties) == 0 {
 			question = "Kafka: a broker's HOST:PORT, or 'embedded' for the built-in broker (single node only)"
-			if !isListening(ctx, local) {
+			if !isListening(ctx, localBroker) {
 				defaultValue = embeddedKafka
 			}
 		}
@@ -102,9 +102,9 @@ func isListening(ctx context.Context, address string) bool {
 	return err == nil && conn.Close() == nil
 }
 
-// withRerunCommand adds to an error the command that repeats init with the answers so far. before
-// holds the flags without the answers.
-func (i *Init) withRerunCommand(err error, before *Init) error {
+// addRerunCommandToError adds to an error the command that repeats init with the answers so far.
+// before holds the flags without the answers.
+func (i *Init) addRerunCommandToError(err error, before *Init) error {
 	if err == nil || i.Ask == nil || errors.Is(err, context.Canceled) || i.commandLine() == before.commandLine() {
 		return err
 	}

@@ -32,7 +32,7 @@ func (s *scriptedAsker) Secret(ctx context.Context, question string) (string, er
 }
 
 func TestInit_PromptsForStoreFirstAndKeepsAnswers(t *testing.T) {
-	nobody, file := devtest.Address(t), filepath.Join(t.TempDir(), "my file.yaml")
+	nobody, file := devtest.FreeAddress(t), filepath.Join(t.TempDir(), "my file.yaml")
 	t.Setenv("MYSQL_PASSWORD", "hunter2")
 	ask := &scriptedAsker{answers: []string{"solr", "redis", "redis://" + nobody, "products", "", "mysql://cdc:hunter2@" + nobody + "/shop"}}
 	i := Init{File: file, Listen: DefaultListen, Brokers: embeddedKafka, Ask: ask}
@@ -53,7 +53,7 @@ func TestChooseKafka_DefaultsToEmbeddedUnlessKafkaListens(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer kafka.Close()
-	there, nobody, cache := kafka.Addr().String(), devtest.Address(t), &draftStore{Target: "redis"}
+	there, nobody, cache := kafka.Addr().String(), devtest.FreeAddress(t), &draftStore{Target: "redis"}
 	for name, tt := range map[string]struct {
 		flags       Init
 		store       *draftStore
@@ -66,7 +66,7 @@ func TestChooseKafka_DefaultsToEmbeddedUnlessKafkaListens(t *testing.T) {
 		"redstream":            {Init{}, &draftStore{Target: "redstream"}, nobody, nobody},
 		"with --kafka-config":  {Init{Properties: []string{"a=b"}}, cache, nobody, nobody},
 	} {
-		if err := tt.flags.chooseKafka(t.Context(), tt.store, tt.local); err != nil || tt.flags.Brokers != tt.want {
+		if err := tt.flags.chooseKafkaBrokers(t.Context(), tt.store, tt.local); err != nil || tt.flags.Brokers != tt.want {
 			t.Errorf("%s: got %q, %v, want %q", name, tt.flags.Brokers, err, tt.want)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// loadExisting loads the config file. As in the first run, the password may be in --database.
-func (i *Init) loadExisting() (*config.Config, error) {
+// loadExistingConfig loads the config file. As in the first run, the password may be in --database.
+func (i *Init) loadExistingConfig() (*config.Config, error) {
 	cfg, err := config.Load(i.File)
 	var d configDraft
 	if !errors.As(err, new(config.Problems)) || d.setDatabase(i.URL) != nil || d.typed == "" {
@@ -27,7 +27,7 @@ func (i *Init) loadExisting() (*config.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the config file: %w", err)
 	}
-	d.variable = i.passwordVariable(&d)
+	d.variable = i.passwordEnvVarName(&d)
 	return config.Parse(i.File, text, d.lookupEnv)
 }
 
@@ -43,7 +43,7 @@ func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 	if err != nil || !strings.Contains(string(text), commentedOutSettingsKey) {
 		return nil, nil //nolint:nilerr // requireNewFile reports that the file exists
 	}
-	cfg, err := i.loadExisting()
+	cfg, err := i.loadExistingConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 	problems := errorsAndWarnings(findings)
 	return &Result{
 		Summary: summary, Heading: serverProblems, Problems: replaceSQLWithSeeBelowNote(problems),
-		Next: "Next:\n" + collectSQLToRun(problems) + again + checkAndRunCommandsText(i.File),
+		Next: "Next:\n" + collectSQLToRun(problems) + again + commandsToTypeAfterInit(i.File),
 	}, nil
 }
 

@@ -163,7 +163,7 @@ func (d *configDraft) addStore(ctx context.Context, s *draftStore, file string, 
 
 // missingTableError returns the error for a root table that is not among the visible tables.
 func missingTableError(table string, tables []string, cause error) error {
-	fix := typo.Suggest(table, tables, "the tables are "+cmp.Or(shortList(tables), "all hidden, or the database is empty"))
+	fix := typo.DidYouMean(table, tables, "the tables are "+cmp.Or(joinFirstFewNames(tables), "all hidden, or the database is empty"))
 	if errors.As(cause, new(*source.DeniedError)) {
 		_, fault := kafkasync.FaultOf(cause)
 		fix += "\nif the table exists:\n" + fault.Fix
@@ -172,22 +172,22 @@ func missingTableError(table string, tables []string, cause error) error {
 }
 
 // nextSteps returns the steps that remain until the store has its documents.
-func (s *draftStore) nextSteps(file string, problems []Finding, unmapped bool) string {
+func (s *draftStore) nextSteps(file string, problems []Finding, lacksIndexMapping bool) string {
 	kind, _ := targets.Find(s.Target)
 	where, _ := renderTemplate(kind.Destination, s) // a test executes the templates of all targets
 	steps := collectSQLToRun(problems)
-	if unmapped {
+	if lacksIndexMapping {
 		steps += rerunInitCommand(file)
 	}
-	return steps + checkAndRunCommandsText(file) +
+	return steps + commandsToTypeAfterInit(file) +
 		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
 			"'kafkasync status' shows the progress.\n", where)
 }
 
-// describeStoreAddition returns the lines that the user must add to an existing config file for a
-// new store, and the SQL to run in the database.
-func (i *Init) describeStoreAddition(ctx context.Context, s *draftStore) (*Result, error) {
-	cfg, err := i.loadExisting()
+// instructionsForAddingStore returns the lines that the user must add to an existing config file
+// for a new store, and the SQL to run in the database.
+func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*Result, error) {
+	cfg, err := i.loadExistingConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func (i *Init) describeStoreAddition(ctx context.Context, s *draftStore) (*Resul
 	if cfg.HTTP.Token == "" {
 		fmt.Fprintf(&text, "\n# Add to the http section, and restart the nodes:\n  token: %s\n", rand.Text())
 	}
-	text.WriteString(publishTableAndDescribeEdit(&p, s.Table))
+	text.WriteString(includeTableAndDescribeRuleEdit(&p, s.Table))
 	problems, err := s.findProblems(ctx, *cfg, p)
 	if err != nil {
 		return nil, err
@@ -232,11 +232,11 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	trace, rules, err := s.traceDependencies(ctx, &cfg, p)
 	switch {
 	case errors.As(err, new(*source.DeniedError)):
-		found = append(deniedQueryWarnings(err, rules, q), kafkasync.FindingOf("S02", err))
+		found = append(warningsForQueryLackingGrants(err, rules, q), kafkasync.FindingOf("S02", err))
 	case err != nil:
 		return nil, err
 	default:
-		found = query.Diagnose(rules, q, trace)
+		found = query.DiagnoseTableSyncModes(rules, q, trace)
 	}
 	router, err := route.New(p.Name, p.Rules, p.Encoding)
 	if err != nil {
@@ -251,10 +251,11 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 	return errorsAndWarnings(all), nil
 }
 
-// publishTableAndDescribeEdit handles a rule that keeps a store's table from being published. It
-// changes the rules in memory, so that the following checks see the table as published. It returns
-// the instructions for making the same edit in the config file, or "" if there is no such rule.
-func publishTableAndDescribeEdit(p *config.Pipeline, table string) string {
+// includeTableAndDescribeRuleEdit handles a rule that keeps a store's table from being published.
+// It changes the rules in memory, so that the following checks see the table as published. It
+// returns the instructions for making the same edit in the config file, or "" if there is no such
+// rule.
+func includeTableAndDescribeRuleEdit(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
 	how := "add this as the first rule under tables:\n      - match: " + table
 	switch {

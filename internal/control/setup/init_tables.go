@@ -123,9 +123,9 @@ func (d *configDraft) patternsForAllTables(tables []string) []string {
 	return slices.Compact(patterns)
 }
 
-// createRules creates the rules for the tables that the patterns match. A table that cannot be
+// createTableRules creates the rules for the tables that the patterns match. A table that cannot be
 // published gets a skip rule with the reason, because check would otherwise reject the file.
-func (d *configDraft) createRules(c catalog, patterns []string) {
+func (d *configDraft) createTableRules(c catalog, patterns []string) {
 	matched := map[string][]string{}
 	names := map[string]bool{}
 	topic := "" // the default: the table's name
@@ -152,7 +152,7 @@ func (d *configDraft) createRules(c catalog, patterns []string) {
 	for _, p := range patterns {
 		comment := "matches no table yet"
 		if names := matched[p]; len(names) > 0 {
-			comment = human.Pluralize(len(names), "table") + ": " + oneLine(shortList(names))
+			comment = human.Pluralize(len(names), "table") + ": " + oneLine(joinFirstFewNames(names))
 		}
 		rules = append(rules, draftRule{Match: p, Topic: topic, Comments: []string{comment}})
 	}

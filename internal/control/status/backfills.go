@@ -23,16 +23,16 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 		// by table: the earliest start of the next backfill that closes gaps
 		notBefore := map[string]time.Time{}
 		for _, one := range r.backfillsOf(p) {
-			if one.IsSummaryOfCompleted() {
+			if one.IsCompletionSummary() {
 				if one.RepairsLostChanges() {
 					notBefore[one.Table] = one.EarliestNextAutoBackfill()
 				}
-				status.Repairs = append(status.Repairs, r.recentRepairsOf(p.Name, &one)...)
+				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, &one)...)
 				continue
 			}
 			status.Backfills = append(status.Backfills, BackfillOf(p.Name, &one))
 			if one.State == backfill.Done { // the same gap may have been recorded again
-				status.Repairs = append(status.Repairs, r.recentRepairsOf(p.Name, &one)...)
+				status.Repairs = append(status.Repairs, r.recentlyRepairedGaps(p.Name, &one)...)
 				continue
 			}
 			for _, g := range one.Gaps {
@@ -55,9 +55,9 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// recentRepairsOf returns the gaps (missed changes) that a backfill has repaired, if it ended
+// recentlyRepairedGaps returns the gaps (missed changes) that a backfill has repaired, if it ended
 // within the last day.
-func (r *Collector) recentRepairsOf(pipeline string, one *backfill.Backfill) (all []api.Repair) {
+func (r *Collector) recentlyRepairedGaps(pipeline string, one *backfill.Backfill) (all []api.Repair) {
 	const shownFor = 24 * time.Hour
 	if !one.RepairsLostChanges() || time.Since(one.Ended) > shownFor {
 		return nil

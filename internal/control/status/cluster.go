@@ -29,7 +29,7 @@ func (r *Collector) Status(ctx context.Context) api.Status {
 		if cluster.IsLeader(state) {
 			return r.ClusterStatus(ctx)
 		}
-		status, err := r.askLeader(asking, state.Leader)
+		status, err := r.fetchStatusFromLeader(asking, state.Leader)
 		switch {
 		case err == nil:
 			return status
@@ -54,12 +54,12 @@ func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
 // leaderlessStatus returns the status of the cluster when this node does not lead and no leader
 // answers. Such a node does not know whether the pipelines run, so it shows all of them as waiting
 // or starting.
-func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause error) api.Status {
+func (r *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, cause error) api.Status {
 	state := r.Peers.Status()
 	state.Leader = ""
 	status := r.localStatus(state)
 	r.addNodes(ctx, &status, state)
-	shows, fault := pipeline.Waiting, noLeaderFault(state.ID, asked, status.Cluster.Nodes, cause)
+	shows, fault := pipeline.Waiting, noLeaderFault(state.ID, askedLeaderID, status.Cluster.Nodes, cause)
 	switch err := r.CheckReady(); {
 	case errors.Is(err, raftstate.ErrHungUp) && errors.Is(err, raftstate.ErrNoLeader):
 		fault.Err = err
@@ -80,7 +80,7 @@ func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause er
 
 // noLeaderFault returns an error that says whether the nodes that answer can elect a leader, with a
 // fix.
-func noLeaderFault(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault {
+func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kafkasync.Fault {
 	var answer, silent []string
 	for _, n := range nodes {
 		switch {
@@ -102,8 +102,8 @@ func noLeaderFault(id, asked string, nodes []api.Node, cause error) *kafkasync.F
 		fault.What = fmt.Sprintf("no leader can be elected: an election needs %d of the %d voting nodes, but node %s reaches %s",
 			majority, voters, id, reached)
 		fault.Fix = "start or reconnect node " + strings.Join(silent, " or node ")
-	case asked != "":
-		fault.What, fault.Err = fmt.Sprintf("the last known leader, node %s, does not respond to node %s", asked, id), cause
+	case askedLeaderID != "":
+		fault.What, fault.Err = fmt.Sprintf("the last known leader, node %s, does not respond to node %s", askedLeaderID, id), cause
 		fault.Fix = "wait a few seconds: a majority is reachable, so another node should take over; if none does, check the node logs"
 	default:
 		fault.What = fmt.Sprintf("no leader has been elected yet, "+
@@ -116,7 +116,7 @@ func noLeaderFault(id, asked string, nodes []api.Node, cause error) *kafkasync.F
 // addNodes polls the nodes, and adds to the status each node's state and the merged reports on
 // delayed redeliveries.
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
-	replies := cluster.Poll[cluster.SelfReport](ctx, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
 	if cluster.IsLeader(state) && !state.Backfilled {
 		markAutoBackfillsBlocked(status.Gaps, raftstore.CheckBackfillSupport(replies))
 	}
@@ -161,7 +161,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		status.Cluster.Nodes = append(status.Cluster.Nodes, node)
 	}
 	status.Delays = mergeDelayReports(state.ID, delays)
-	r.flagTopicsWithoutTables(status.Delays, state)
+	r.markUnusedTopics(status.Delays, state)
 }
 
 // clusterCommitIndex returns the Raft index that a node must have applied to count as caught up. On

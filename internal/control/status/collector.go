@@ -261,7 +261,7 @@ func removedPipelineStatuses(removed []raftstate.Pipeline) (shown []api.Pipeline
 	for _, p := range removed {
 		shown = append(shown, api.Pipeline{
 			Name: p.Name, State: string(pipeline.Stopped), Holder: p.Holder, Epoch: p.Epoch, Position: string(p.Position),
-			LagBytes: -1, LagSeconds: -1, LastError: api.LastErrorOf(supervisor.RemovedFault(p.Name)), Tables: cluster.TableNames(p.Covered), Removed: true,
+			LagBytes: -1, LagSeconds: -1, LastError: api.LastErrorOf(supervisor.PipelineNotInConfigFault(p.Name)), Tables: cluster.TableNames(p.Covered), Removed: true,
 		})
 	}
 	return shown

@@ -119,7 +119,7 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 		}
 		state.behind = one.Behind
 		if known && one.Behind > 0 {
-			one.CatchUpSeconds = timeLeft(before.behind, one.Behind, now.Sub(before.at).Seconds())
+			one.CatchUpSeconds = secondsToClearBacklog(before.behind, one.Behind, now.Sub(before.at).Seconds())
 		}
 		all, seen[g.Name] = append(all, one), state
 	}

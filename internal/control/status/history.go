@@ -168,16 +168,16 @@ func (h *chartHistory) rateAndTimeLeft(name string) (rate, left *float64) {
 	took := last.at.Sub(first.at).Seconds()
 	rate = new(float64(last.Messages-first.Messages) / took)
 	if first.LagBytes >= 0 && last.LagBytes > 0 {
-		left = timeLeft(first.LagBytes, last.LagBytes, took)
+		left = secondsToClearBacklog(first.LagBytes, last.LagBytes, took)
 	}
 	return rate, left
 }
 
-// timeLeft extrapolates the seconds until a backlog is gone, given that it shrank from one size to
-// another in the given time. It returns nil if it did not shrink.
-func timeLeft(from, to int64, seconds float64) *float64 {
-	if to >= from || seconds <= 0 {
+// secondsToClearBacklog extrapolates the seconds until a backlog is gone, given that it shrank from
+// one size to another in the given time. It returns nil if it did not shrink.
+func secondsToClearBacklog(backlogBefore, backlogNow int64, seconds float64) *float64 {
+	if backlogNow >= backlogBefore || seconds <= 0 {
 		return nil
 	}
-	return new(float64(to) / (float64(from-to) / seconds))
+	return new(float64(backlogNow) / (float64(backlogBefore-backlogNow) / seconds))
 }

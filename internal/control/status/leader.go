@@ -12,9 +12,9 @@ import (
 // errDeposed means that the node which was asked does not lead any more.
 var errDeposed = errors.New("the node is no longer the leader")
 
-// askLeader asks the leader for the status of the cluster. It gives up with errDeposed once this
-// node knows that the leader has changed: a leader that is frozen would never answer.
-func (r *Collector) askLeader(ctx context.Context, leader string) (api.Status, error) {
+// fetchStatusFromLeader asks the leader for the status of the cluster. It gives up with errDeposed
+// once this node knows that the leader has changed: a leader that is frozen would never answer.
+func (r *Collector) fetchStatusFromLeader(ctx context.Context, leader string) (api.Status, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {

@@ -86,7 +86,7 @@ func (r *Reachability) ServersSuccessorCannotReach(successor *Reachability, stal
 	}
 	worse("Kafka", r.Kafka, successor.Kafka)
 	for p, mine := range r.Databases {
-		worse(databaseNameForMessage(p), mine, successor.databaseProbeResult(p))
+		worse(pipelineDatabaseLabel(p), mine, successor.databaseProbeResult(p))
 	}
 	if len(unreachable) > 0 {
 		return unreachable
@@ -107,13 +107,13 @@ func (r *Reachability) serversWhere(pipelines []string, matches func(ProbeResult
 	}
 	for _, p := range pipelines {
 		if matches(r.databaseProbeResult(p)) {
-			names = append(names, databaseNameForMessage(p))
+			names = append(names, pipelineDatabaseLabel(p))
 		}
 	}
 	return names
 }
 
-func databaseNameForMessage(pipeline string) string { return "the database of pipeline " + pipeline }
+func pipelineDatabaseLabel(pipeline string) string { return "the database of pipeline " + pipeline }
 
 // CouldBeBlockedOnKafkaOrDB reports whether a pipeline in this state may be blocked by an
 // unreachable server.

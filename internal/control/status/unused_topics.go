@@ -59,9 +59,9 @@ func (d *unusedTopicLogger) check(ctx context.Context) {
 	}
 }
 
-// flagTopicsWithoutTables sets Deserted on the entries for topics to which no table is published
+// markUnusedTopics sets Deserted on the entries for topics to which no table is published
 // any more.
-func (r *Collector) flagTopicsWithoutTables(all []api.Delay, state raftstate.Status) {
+func (r *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 	if len(all) == 0 {
 		return
 	}

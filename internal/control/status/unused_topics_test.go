@@ -29,7 +29,7 @@ func TestUnusedTopics_AreLoggedOnceAndFlaggedInStatus(t *testing.T) {
 		d.check(t.Context())
 		d.check(t.Context())
 		delays := []api.Delay{{Topic: "lines"}, {Topic: "products"}}
-		r.flagTopicsWithoutTables(delays, r.Peers.Status())
+		r.markUnusedTopics(delays, r.Peers.Status())
 		for _, one := range delays {
 			if one.Deserted {
 				shown += one.Topic

@@ -105,6 +105,6 @@ func (all Pipelines) FindOrNotFoundError(peers cluster.Peers, name string) (*Pip
 	for i := range all {
 		names[i] = all[i].Name
 	}
-	fix := typo.Suggest(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
+	fix := typo.DidYouMean(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
 	return nil, api.Refuse(api.NotFound, "there is no pipeline "+name, "", fix)
 }

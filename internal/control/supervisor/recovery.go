@@ -153,7 +153,7 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 	if intact := r.status.PublishedUntil(now); !intact.IsZero() {
 		began = intact.Format(time.DateTime)
 	}
-	cause := fmt.Sprintf("%s (changes from %s to %s)", TruncateCause(wait.StableErrorText(lost)), began, now.Format(time.DateTime+" MST"))
+	cause := fmt.Sprintf("%s (changes from %s to %s)", ShortenDataLossReason(wait.StableErrorText(lost)), began, now.Format(time.DateTime+" MST"))
 	if err := lease.SkipChangesUpTo(ctx, to, cause); err != nil {
 		return err
 	}
@@ -166,6 +166,6 @@ func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease
 // maxCause limits the characters of the error text that is stored with each gap (missed changes).
 const maxCause = 300
 
-// TruncateCause shortens the text that explains why changes were missed to maxCause characters,
-// because Raft stores a copy of it for every affected table.
-func TruncateCause(cause string) string { return human.Abbreviate(cause, maxCause) }
+// ShortenDataLossReason shortens the text that explains why changes were missed to maxCause
+// characters, because Raft stores a copy of it for every affected table.
+func ShortenDataLossReason(cause string) string { return human.Abbreviate(cause, maxCause) }

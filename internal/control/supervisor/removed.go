@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// RemovedFault is the error of a pipeline that was removed from the config file without being
-// dropped.
-func RemovedFault(name string) *kafkasync.Fault {
+// PipelineNotInConfigFault is the error of a pipeline that was removed from the config file without
+// being dropped.
+func PipelineNotInConfigFault(name string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s is no longer in the config file, so no node runs it", name),
 		Risk: "on Postgres, the pipeline's replication slot retains WAL, which can fill the database's disk",
@@ -23,11 +23,11 @@ func RemovedFault(name string) *kafkasync.Fault {
 	}
 }
 
-// withRenamedPipelineLossRecorded wraps run to record gaps if the pipeline replaces a removed one.
+// withDataLossCheckAfterRename wraps run to record gaps if the pipeline replaces a removed one.
 // Changes between the removed pipeline's last position and the new pipeline's first were published
 // by neither. The gap is stored before that first position is committed, so that a crash cannot
 // hide it.
-func withRenamedPipelineLossRecorded(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
+func withDataLossCheckAfterRename(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		state := status().Pipelines
@@ -102,11 +102,11 @@ func (d *dropMarker) requireNotDropped(pipeline string, r storedState) error {
 		d.marked.Store(false)
 		return nil
 	}
-	return DroppedFault(pipeline)
+	return PipelineDroppedFault(pipeline)
 }
 
-// DroppedFault is the error of a pipeline that was dropped and is still in the config file.
-func DroppedFault(pipeline string) *kafkasync.Fault {
+// PipelineDroppedFault is the error of a pipeline that was dropped and is still in the config file.
+func PipelineDroppedFault(pipeline string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s was dropped", pipeline),
 		Fix: "remove the pipeline from the config file of every node; or restart every node to start the pipeline from scratch at " +

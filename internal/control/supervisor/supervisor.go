@@ -55,7 +55,7 @@ type Config struct {
 // New returns the supervisor of a pipeline.
 func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
-	run := withRenamedPipelineLossRecorded(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
+	run := withDataLossCheckAfterRename(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
 	run = withIdlingWhilePaused(pausedPipeline{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
 	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.HoldLease, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
 	if cfg.Recovery != nil {
@@ -187,7 +187,7 @@ func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Dur
 	} else {
 		s.status.SetState(pipeline.Waiting, err)
 	}
-	s.status.CountRestart(restartCause(class, err))
+	s.status.CountRestart(restartCauseMetricLabel(class, err))
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	return s.commandQueue.next(ctx, timer.C)
@@ -202,7 +202,7 @@ func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	}
 	switch {
 	case err == nil && s.dropped.marked.Load(): // dropped by this command
-		s.status.SetState(pipeline.Stopped, DroppedFault(s.name))
+		s.status.SetState(pipeline.Stopped, PipelineDroppedFault(s.name))
 	// Clear the pipeline's last error. It may be obsolete, and the next command must not record it
 	// as the reason why changes were skipped.
 	case err == nil:
@@ -242,8 +242,8 @@ func (s *Supervisor) logRunError(ctx context.Context, err error) {
 	}
 }
 
-// restartCause returns the metric label for a restart.
-func restartCause(class kafkasync.Class, err error) string {
+// restartCauseMetricLabel returns the metric label for a restart.
+func restartCauseMetricLabel(class kafkasync.Class, err error) string {
 	if errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrFenced) {
 		return "lease"
 	}

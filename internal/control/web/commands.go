@@ -51,13 +51,14 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 	}
 }
 
-// addCommandRoute adds the route of a command. complete sets the fields that come from the path.
-func addCommandRoute[O api.Command](h *handlers, mux *http.ServeMux, path string, complete func(*O, *http.Request)) {
-	mux.HandleFunc("POST /api/"+path, func(w http.ResponseWriter, r *http.Request) { serveCommand(h, w, r, complete) })
+// addCommandRoute adds the route of a command. setPathFields sets the fields that come from the
+// path.
+func addCommandRoute[O api.Command](h *handlers, mux *http.ServeMux, path string, setPathFields func(*O, *http.Request)) {
+	mux.HandleFunc("POST /api/"+path, func(w http.ResponseWriter, r *http.Request) { serveCommand(h, w, r, setPathFields) })
 }
 
 // serveCommand decodes a command, executes it, and writes the response.
-func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Request, complete func(*O, *http.Request)) {
+func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Request, setPathFields func(*O, *http.Request)) {
 	var command O
 	if err := readCommand(w, r, &command); err != nil {
 		code := http.StatusBadRequest
@@ -67,7 +68,7 @@ func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Req
 		h.writeCommandResponse(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/http.md"})
 		return
 	}
-	complete(&command, r)
+	setPathFields(&command, r)
 	result, err := h.operator.ExecuteCommand(r.Context(), command)
 	if err != nil {
 		h.writeCommandResponse(w, httpStatusOf(err), errorResponseOf(err))

@@ -90,12 +90,12 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 // Collect sends the current value of every metric.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	m.raftCommit.Collect(ch)
-	sendMetric(ch, m.leader, prometheus.GaugeValue, oneIf(m.isLeader()))
+	sendMetric(ch, m.leader, prometheus.GaugeValue, boolToFloat(m.isLeader()))
 	figures := m.pipelineMetrics()
 	for _, p := range m.pipelines() {
 		m.collectPipeline(ch, &p)
 		f := figures[p.Name]
-		sendMetric(ch, m.paused, prometheus.GaugeValue, oneIf(f.Paused), p.Name)
+		sendMetric(ch, m.paused, prometheus.GaugeValue, boolToFloat(f.Paused), p.Name)
 		sendMetric(ch, m.gapsOpen, prometheus.GaugeValue, float64(f.GapsOpen), p.Name)
 		sendMetric(ch, m.retained, prometheus.GaugeValue, float64(f.RetainedBytes), p.Name)
 		sendMetric(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Running), p.Name, "running")
@@ -113,7 +113,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (m *Metrics) collectPipeline(ch chan<- prometheus.Metric, p *pipeline.Snapshot) {
-	sendMetric(ch, m.streaming, prometheus.GaugeValue, oneIf(p.State == pipeline.Streaming), p.Name)
+	sendMetric(ch, m.streaming, prometheus.GaugeValue, boolToFloat(p.State == pipeline.Streaming), p.Name)
 	if p.LagBytes >= 0 { // an unknown lag is left out, because 0 would mean that there is none
 		sendMetric(ch, m.lagBytes, prometheus.GaugeValue, float64(p.LagBytes), p.Name)
 	}
@@ -133,7 +133,7 @@ func (m *Metrics) collectPipeline(ch chan<- prometheus.Metric, p *pipeline.Snaps
 	sendHistogram(ch, m.commitToPublish, p.CommitToPublishSeconds, p.Name)
 }
 
-func oneIf(yes bool) float64 {
+func boolToFloat(yes bool) float64 {
 	if yes {
 		return 1
 	}

@@ -53,8 +53,8 @@ func cspHash(text string) string {
 	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 }
 
-// frame is the layout data that both pages share.
-type frame struct {
+// pageLayout is the layout data that both pages share.
+type pageLayout struct {
 	Title string
 	// reload periodically if scripts are disabled; off where that would discard search input
 	Live    bool
@@ -64,8 +64,8 @@ type frame struct {
 	JS      template.JS
 }
 
-func newPageLayout(s *api.Status, now time.Time) frame {
-	f := frame{Cluster: s.Cluster, Verdict: health.Evaluate(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
+func newPageLayout(s *api.Status, now time.Time) pageLayout {
+	f := pageLayout{Cluster: s.Cluster, Verdict: health.Evaluate(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
 	f.Title = f.Verdict.Text + " · kafkasync"
 	return f
 }

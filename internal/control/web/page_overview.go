@@ -15,7 +15,7 @@ const maxProblems = 10
 
 // overview is the data of the status page.
 type overview struct {
-	frame
+	pageLayout
 	Top       *health.Problem  // the most severe problem; nil if there is none
 	More      []health.Problem // the next ones
 	Hidden    int              // how many more there are
@@ -76,7 +76,7 @@ type gapView struct {
 }
 
 func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) *overview {
-	o := &overview{frame: newPageLayout(s, now), ConsumersKnown: s.ConsumersKnown}
+	o := &overview{pageLayout: newPageLayout(s, now), ConsumersKnown: s.ConsumersKnown}
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {
 		o.Top = &problems[0]
@@ -109,7 +109,7 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 		o.Delays = append(o.Delays, shown)
 	}
 	for _, n := range s.Cluster.Nodes {
-		o.Nodes = append(o.Nodes, nodeView{n, health.EntriesBehind(n, s.Cluster.Leader)})
+		o.Nodes = append(o.Nodes, nodeView{n, health.FormatRaftLag(n, s.Cluster.Leader)})
 	}
 	o.Gaps, o.Repairs = groupMissedChangesByCause(s.Gaps), health.SummarizeResentTablesByCause(s.Repairs)
 	return o
@@ -117,7 +117,7 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 
 func (o *overview) addConsumers(s *api.Status) {
 	var worst []api.Consumer
-	worst, o.Idle = s.WorstConsumers()
+	worst, o.Idle = s.MostLaggingConsumers()
 	for _, c := range worst {
 		shown := consumerView{Consumer: c, Note: health.ConsumerState(&c), Buttons: health.RebuildButtons(s, &c)}
 		if len(c.Topics) > 1 && c.Behind > 0 {
@@ -136,7 +136,7 @@ func groupMissedChangesByCause(all []api.Gap) (groups []gapView) {
 	tables := map[kind][]string{}
 	var kinds []kind
 	for _, g := range all {
-		if g.IsInitialSnapshot() || g.IsProblem() {
+		if g.IsInitialSnapshot() || g.ShouldListAsProblem() {
 			continue
 		}
 		k := kind{g.Pipeline, g.Cause, g.Closing}

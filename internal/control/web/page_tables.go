@@ -19,7 +19,7 @@ const tablesPerPage = 200
 
 // tablesPage is the data of the tables page.
 type tablesPage struct {
-	frame
+	pageLayout
 	Search    string
 	Pipeline  string   // the selected pipeline; "": all
 	Pipelines []string // the choices for Pipeline
@@ -42,7 +42,7 @@ type tableRow struct {
 
 // newTablesPage returns the tables that match the words of the search, those with a problem first.
 func newTablesPage(s *api.Status, query url.Values, now time.Time) *tablesPage {
-	t := &tablesPage{frame: newPageLayout(s, now), Search: strings.TrimSpace(query.Get("q")), Pipeline: query.Get("pipeline")}
+	t := &tablesPage{pageLayout: newPageLayout(s, now), Search: strings.TrimSpace(query.Get("q")), Pipeline: query.Get("pipeline")}
 	t.Title = "Tables · kafkasync"
 	for _, p := range s.Pipelines {
 		t.Pipelines = append(t.Pipelines, p.Name)

@@ -88,9 +88,9 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 			sendMetric(ch, m.pending, prometheus.GaugeValue, float64(e.Pending), s.Name)
 		}
 		for d, value := range map[*prometheus.Desc]float64{
-			m.waiting: oneIf(s.State == api.StoreWaiting), m.filling: oneIf(s.Filling != nil), m.processes: float64(s.Processes),
+			m.waiting: boolToFloat(s.State == api.StoreWaiting), m.filling: boolToFloat(s.Filling != nil), m.processes: float64(s.Processes),
 			m.documents: float64(s.Documents), m.behind: s.BehindSeconds, m.refused: float64(refused), m.differences: float64(differences),
-			m.drifting: oneIf(drift.Recent), m.passAge: passes.AgeSeconds,
+			m.drifting: boolToFloat(drift.Recent), m.passAge: passes.AgeSeconds,
 		} {
 			if value >= 0 {
 				sendMetric(ch, d, prometheus.GaugeValue, value, s.Name)

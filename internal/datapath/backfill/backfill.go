@@ -160,7 +160,7 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			continue
 		}
 		if !ready {
-			ready = r.awaitReady(ctx)
+			ready = r.awaitBackfillSupportOnAllNodes(ctx)
 			continue // the backfill may have changed during the wait
 		}
 		w.runTimeSlice(ctx, b)
@@ -169,12 +169,12 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 	return context.Cause(ctx)
 }
 
-// awaitReady waits until every node of the cluster can read the stored state of backfills; it
-// returns false if ctx ends first.
-func (r *Runner) awaitReady(ctx context.Context) bool {
+// awaitBackfillSupportOnAllNodes waits until every node of the cluster can read the stored state of
+// backfills; it returns false if ctx ends first.
+func (r *Runner) awaitBackfillSupportOnAllNodes(ctx context.Context) bool {
 	logged := false
 	for {
-		err := r.cfg.Repository.Ready(ctx, false)
+		err := r.cfg.Repository.CheckNodesSupportBackfills(ctx, false)
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err() == nil
 		}

@@ -42,7 +42,7 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 	p.progress = source.Progress{} // the previous page may be from another table
 	c.waitWhileStreamLags(ctx)
 	limit := c.nextPageSize(b)
-	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.findsRowsByDatabaseIndex(), Local: b.Why != Touched, After: after, Limit: limit}
+	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.shouldUseIndexScan(), Local: b.Why != Touched, After: after, Limit: limit}
 	err := c.fetchPage(ctx, &b.Backfill, page, p)
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
@@ -62,7 +62,7 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit)
-	if bf.isFilteredFanOut() {
+	if bf.isFanOutWithWhereClause() {
 		count *= 1 + route.MaxFanOutRules // a related row may have related rows of its own
 	}
 	first, err := c.out.ReserveSequenceNumbers(ctx, count)
@@ -102,7 +102,7 @@ type tableEnd struct {
 func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackfill) bool {
 	reader, ok := c.reader.(source.EndReader)
 	began := time.Now()
-	if !ok || b.isFilteredFanOut() || began.Before(b.end.notBefore) {
+	if !ok || b.isFanOutWithWhereClause() || began.Before(b.end.notBefore) {
 		return false
 	}
 	var err error
@@ -123,10 +123,10 @@ func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackf
 	return next.Shape == b.Shape && next.Read == 1 && len(met.Changes) == 0
 }
 
-func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, first int64, p *pageBuffer) (err error) {
+func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq int64, p *pageBuffer) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]
-	if bf.isFilteredFanOut() {
+	if bf.isFanOutWithWhereClause() {
 		err = c.buildFanOutMessages(ctx, bf, p)
 	} else {
 		for i := 0; i < len(p.batch.Changes) && err == nil; i++ {
@@ -138,7 +138,7 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, first int6
 	}
 	for i := range p.messages {
 		m := &p.messages[i]
-		m.Seq, m.For = first+int64(i), bf.For
+		m.Seq, m.For = firstSeq+int64(i), bf.For
 		// A streamed change is delivered a second time after m.Delay, in case the consumer first
 		// loaded the row from a lagging replica. A backfilled row normally needs no such
 		// redelivery. It does if the backfill repairs missed changes or fans out a change, because

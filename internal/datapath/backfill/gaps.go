@@ -23,7 +23,7 @@ type missedChangesByTable map[string][]source.Gap
 // and have none yet. Those in now can be backfilled immediately, and those in later must wait for
 // open transactions to end.
 func (s *schedule) missedChangesNeedingBackfill(gaps []source.Gap, alreadyAssigned map[source.Gap]bool) (now, later missedChangesByTable) {
-	s.pollOpenTransactionWait()
+	s.checkIfOpenTransactionsEnded()
 	var open []source.Gap
 	now, later = missedChangesByTable{}, missedChangesByTable{}
 	still := map[source.Gap]bool{}
@@ -53,11 +53,11 @@ func (s *schedule) missedChangesNeedingBackfill(gaps []source.Gap, alreadyAssign
 	return now, later
 }
 
-// pollOpenTransactionWait checks, without blocking, whether the wait for open database
+// checkIfOpenTransactionsEnded checks, without blocking, whether the wait for open database
 // transactions has finished. If so, it marks the missed changes that were waiting as ready to be
 // backfilled. If the wait has failed in a way that needs an operator, or has lasted too long, it
 // records the reason for the status.
-func (s *schedule) pollOpenTransactionWait() {
+func (s *schedule) checkIfOpenTransactionsEnded() {
 	select {
 	case answer := <-s.txWaiter.answers:
 		s.txWaitStarted, s.txWaitFault = time.Time{}, nil
@@ -103,7 +103,7 @@ func (s *schedule) scheduleMissedChangeBackfills(tables missedChangesByTable) {
 // missed changes as its own. Otherwise, if an operator paused or canceled it, a second backfill
 // would start for them.
 func (s *schedule) reportWhyBackfillsCannotStart(ctx context.Context, tables missedChangesByTable) {
-	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.Ready(ctx, false) != nil {
+	if s.txWaitFault == nil || len(tables) == 0 || s.Repository.CheckNodesSupportBackfills(ctx, false) != nil {
 		return
 	}
 	for table, gaps := range tables {

@@ -33,7 +33,7 @@ func TestMissedChanges_CountAsRepairedAfterAllRowsAndEndMarkerAreSent(t *testing
 				if err := w.complete(0); err != nil {
 					t.Error(err)
 				}
-				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].IsSummaryOfCompleted() || view.Backfills[0].Rows != int64(rows) {
+				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].IsCompletionSummary() || view.Backfills[0].Rows != int64(rows) {
 					t.Errorf("got %+v, want the gap that lasts, and the record of %d rows", view, rows)
 				}
 				if want := max(rows, 1) + 1; w.publishedCount() > want {
@@ -190,7 +190,7 @@ func TestAutomaticBackfill_ReportsMissingPrivilegeAndFinishesAfterGrant(t *testi
 		w.mu.Lock()
 		w.unread = nil
 		w.mu.Unlock()
-		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].IsSummaryOfCompleted() })
+		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].IsCompletionSummary() })
 	})
 }
 

@@ -152,7 +152,7 @@ func (s *schedule) loadStoredBackfill(bf *Backfill) {
 func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 	var best *activeBackfill
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPeriodicBackfillPageAt(&b.Backfill)) || !s.covered[b.Table] || s.waitsBehindSimilarBackfill(&b.Backfill) || s.awaitsOpenTransactions(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextPeriodicBackfillPageAt(&b.Backfill)) || !s.covered[b.Table] || s.mustWaitForRunningFanOut(&b.Backfill) || s.awaitsOpenTransactions(b, now) {
 			continue
 		}
 		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {
@@ -167,11 +167,11 @@ func (s *schedule) pickNextBackfill(now time.Time) *activeBackfill {
 	return best
 }
 
-// waitsBehindSimilarBackfill reports whether a fan-out backfill, which republishes the rows that a
+// mustWaitForRunningFanOut reports whether a fan-out backfill, which republishes the rows that a
 // change to another table affects, must wait for a running one of the same table. While it waits,
 // further changes can add their WHERE conditions to it, instead of each storing a backfill of its
 // own. See QueueFanOutBackfill.
-func (s *schedule) waitsBehindSimilarBackfill(bf *Backfill) bool {
+func (s *schedule) mustWaitForRunningFanOut(bf *Backfill) bool {
 	if bf.Why != Touched || bf.Since != 0 {
 		return false
 	}
@@ -180,7 +180,7 @@ func (s *schedule) waitsBehindSimilarBackfill(bf *Backfill) bool {
 		// error: Kafka may be rejecting one of b's rows, and that must not block bf, which may
 		// select other rows. If both select all rows, bf would hit the same rejected row, so bf
 		// loses nothing by waiting.
-		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isFilteredFanOut()) && b.canMergeWith(bf) {
+		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isFanOutWithWhereClause()) && b.canMergeWith(bf) {
 			return true
 		}
 	}
@@ -215,7 +215,7 @@ func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted ma
 		if every == 0 || alreadyStarted[table] || !s.covered[table] {
 			continue
 		}
-		if err := s.Repository.Ready(ctx, false); err != nil {
+		if err := s.Repository.CheckNodesSupportBackfills(ctx, false); err != nil {
 			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be started", "err", err)
 			return
 		}

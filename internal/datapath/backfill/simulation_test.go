@@ -284,7 +284,7 @@ func (o outlet) ReplicationLag() time.Duration {
 
 // The cluster.
 
-func (w *simulation) Ready(context.Context, bool) error { return nil }
+func (w *simulation) CheckNodesSupportBackfills(context.Context, bool) error { return nil }
 
 func (w *simulation) View() backfill.View {
 	w.mu.Lock()

@@ -83,9 +83,9 @@ func (b *Backfill) purgesStaleRows() bool { return b.Where == "" && b.Why != Tou
 // then does it repair the table's gaps (missed changes).
 func (b *Backfill) canRepairMissedChanges() bool { return b.purgesStaleRows() && b.For == "" }
 
-// isFilteredFanOut reports whether the backfill uses a WHERE condition to republish the rows that
-// a change to another table affects, such as the products of a renamed category.
-func (b *Backfill) isFilteredFanOut() bool { return b.Why == Touched && b.Where != "" }
+// isFanOutWithWhereClause reports whether the backfill uses a WHERE condition to republish the rows
+// that a change to another table affects, such as the products of a renamed category.
+func (b *Backfill) isFanOutWithWhereClause() bool { return b.Why == Touched && b.Where != "" }
 
 // hasEnded reports whether the backfill is done, canceled or failed.
 func (b *Backfill) hasEnded() bool {
@@ -117,7 +117,7 @@ func (b *Backfill) tableSchemaChanged(p *pageBuffer) bool {
 // no topic.
 func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
-	if len(p.messages) > 0 && !b.isFilteredFanOut() {
+	if len(p.messages) > 0 && !b.isFanOutWithWhereClause() {
 		// Ignore the topic of a fan-out backfill that has a WHERE condition. Its pages can include
 		// messages for further tables, so a different topic does not mean that the table's topic
 		// has changed.
@@ -140,9 +140,9 @@ var ErrChanged = errors.New("the backfill was changed concurrently")
 
 // Repository holds the backfills of one pipeline in the cluster.
 type Repository interface {
-	// Ready returns nil once every node runs a release that can read the backfills that Save
-	// writes. With forFanOut, the release must also support fan-out backfills.
-	Ready(ctx context.Context, forFanOut bool) error
+	// CheckNodesSupportBackfills returns nil once every node runs a release that can read the
+	// backfills that Save writes. With forFanOut, the release must also support fan-out backfills.
+	CheckNodesSupportBackfills(ctx context.Context, forFanOut bool) error
 	// View returns the state that this node has applied. The caller must not modify the slices.
 	View() View
 	// Save stores a backfill, and atomically marks the given missed changes as repaired. It returns
@@ -150,19 +150,20 @@ type Repository interface {
 	Save(ctx context.Context, bf Backfill, repaired []source.Gap) (Backfill, error)
 }
 
-// completedSummary returns the summary that is kept of a completed backfill: the table's row count,
-// the missed changes that were repaired, and the duration. This release keeps the last summary of
-// each table. A table may still lack one, because earlier releases keep only a few in total.
-func (b *Backfill) completedSummary(ended time.Time) Backfill {
+// completionSummary returns the summary that is kept of a completed backfill: the table's row
+// count, the missed changes that were repaired, and the duration. This release keeps the last
+// summary of each table. A table may still lack one, because earlier releases keep only a few in
+// total.
+func (b *Backfill) completionSummary(ended time.Time) Backfill {
 	return Backfill{
 		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: Closing, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
 		Began: b.Began, Sent: b.Sent, Took: b.Took, Ended: ended,
 	}
 }
 
-// IsSummaryOfCompleted reports whether this is only the summary that is kept of a completed
+// IsCompletionSummary reports whether this is only the summary that is kept of a completed
 // backfill.
-func (b *Backfill) IsSummaryOfCompleted() bool { return b.State == Done && b.Why == Closing }
+func (b *Backfill) IsCompletionSummary() bool { return b.State == Done && b.Why == Closing }
 
 // RepairsLostChanges reports whether the backfill makes up for changes that were really lost. It is
 // false for an initial load, although the rows that predate the pipeline are also recorded as a
@@ -200,7 +201,7 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	)
 	finished, touched := 0, map[string]bool{}
 	for _, bf := range slices.Backward(view.Backfills) { // the newest first
-		if bf.IsSummaryOfCompleted() {
+		if bf.IsCompletionSummary() {
 			continue
 		}
 		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(view.Gaps, g) }) {
@@ -222,7 +223,7 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 		}
 		switch {
 		case gone && s.complete[bf.Table].ID == bf.ID:
-			s.saveOrDeleteIfStateEmpty(ctx, bf.completedSummary(bf.Ended))
+			s.saveOrDeleteIfStateEmpty(ctx, bf.completionSummary(bf.Ended))
 		case gone:
 			bf.State = ""
 			s.saveOrDeleteIfStateEmpty(ctx, bf)
@@ -238,7 +239,7 @@ func (s *schedule) pruneOldBackfillSummaries(ctx context.Context, view *View) {
 	const maxUncovered = 1000
 	uncovered := 0
 	for _, bf := range slices.Backward(view.Backfills) {
-		if !bf.IsSummaryOfCompleted() {
+		if !bf.IsCompletionSummary() {
 			continue
 		}
 		_, known := s.covered[bf.Table]

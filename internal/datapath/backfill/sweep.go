@@ -32,7 +32,7 @@ func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 	closed := b.Gaps
 	level := slog.LevelInfo
-	if b.isFilteredFanOut() { // there may be several a second
+	if b.isFanOutWithWhereClause() { // there may be several a second
 		level = slog.LevelDebug
 	}
 	if b.IsInitialLoad() { // "gap" would read as if changes had been lost
@@ -46,7 +46,7 @@ func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 	case b.Why == Refresh:
 		// A periodic backfill stays stored for its next round, so the summary of this round is
 		// saved as a separate entry.
-		record := b.completedSummary(time.Now())
+		record := b.completionSummary(time.Now())
 		record.ID, record.Revision = 0, 0
 		if _, err := w.Repository.Save(ctx, record, nil); err != nil {
 			return fmt.Errorf("saving the result of a recurring backfill of %s: %w", b.Table, err)
@@ -54,7 +54,7 @@ func (w *worker) markComplete(ctx context.Context, b *activeBackfill) error {
 		b.resetProgress()
 		b.Began = w.schedule.nextPeriodicBackfillStart(&b.Backfill, time.Now())
 	case b.canRepairMissedChanges():
-		b.Backfill = b.completedSummary(time.Now())
+		b.Backfill = b.completionSummary(time.Now())
 	default:
 		b.State = ""
 	}
@@ -71,7 +71,7 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 		return err
 	}
 	if len(p.messages) == 0 {
-		if err := c.buildPlaceholderRowMessage(ctx, bf, p); err != nil {
+		if err := c.buildPurgeMessageForEmptyTable(ctx, bf, p); err != nil {
 			return err
 		}
 	}
@@ -98,10 +98,10 @@ func (c *copier) publishPurgeMessage(ctx context.Context, bf *Backfill) error {
 	return c.out.Publish(ctx, p.messages, 0)
 }
 
-// buildPlaceholderRowMessage builds the purge message for a table that has no row whose id the
+// buildPurgeMessageForEmptyTable builds the purge message for a table that has no row whose id the
 // message could carry. It uses a made-up row instead, and builds the messages as if that row had
 // been deleted. A compacted topic thus also gets a tombstone, which removes the made-up key again.
-func (c *copier) buildPlaceholderRowMessage(ctx context.Context, bf *Backfill, p *pageBuffer) error {
+func (c *copier) buildPurgeMessageForEmptyTable(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	first, err := c.out.ReserveSequenceNumbers(ctx, 1)
 	if err != nil {
 		return err
@@ -144,7 +144,7 @@ func (w *worker) postponeStaleRowPurgeIfRisky(ctx context.Context, b *activeBack
 	if why == nil {
 		return false, nil
 	}
-	if w.mustResendTable(b) {
+	if w.mustRestartBackfill(b) {
 		b.resetProgress()
 		return true, nil
 	}
@@ -200,12 +200,12 @@ func (w *worker) hasRecentInserts(b *activeBackfill) bool {
 	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
 
-// mustResendTable reports whether a backfill must start over. It is asked while the backfill has
-// sent all rows, but holds back the message that makes consumers delete the others. Starting over
-// is necessary if more changes were missed in the meantime. It is also necessary if the server's
-// row estimate shows that deleted rows were restored, because their keys may sort before the last
-// key that was sent.
-func (w *worker) mustResendTable(b *activeBackfill) bool {
+// mustRestartBackfill reports whether a backfill must start over. It is asked while the backfill
+// has sent all rows, but holds back the message that makes consumers delete the others. Starting
+// over is necessary if more changes were missed in the meantime. It is also necessary if the
+// server's row estimate shows that deleted rows were restored, because their keys may sort before
+// the last key that was sent.
+func (w *worker) mustRestartBackfill(b *activeBackfill) bool {
 	if time.Now().Before(b.EarliestNextAutoBackfill()) {
 		return false
 	}

@@ -119,7 +119,7 @@ func TestStaleRowPurge_AfterPeriodicBackfillDeletesAtMostHalfOfRows(t *testing.T
 		w.mu.Lock()
 		w.view.Covered = []source.Coverage{w.view.Covered[0].WithTableDropped(time.Now(), "5")}
 		w.mu.Unlock()
-		w.until(t, time.Minute, "only the record of the dropped table is left", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].IsSummaryOfCompleted() })
+		w.until(t, time.Minute, "only the record of the dropped table is left", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].IsCompletionSummary() })
 	})
 }
 

@@ -167,7 +167,7 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *activeBackfill, err e
 		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
 	case w.isCausedByWhereClause(ctx, &b.Backfill, err):
 		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
-		w.fallBackToAllRows(ctx, b, errSlow, missingIndexAdvice(b.Table))
+		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
 	default:
 		fix := "check the load on the database server"
 		if b.Where != "" {
@@ -194,7 +194,7 @@ func (r backoff) doubled() backoff {
 // fanOutQueryRecentlyTimedOut reports whether bf is a fan-out backfill with a WHERE condition, on a
 // table where such a query recently timed out.
 func (w *worker) fanOutQueryRecentlyTimedOut(bf *Backfill) bool {
-	return bf.isFilteredFanOut() && time.Now().Before(w.unindexed[bf.Table])
+	return bf.isFanOutWithWhereClause() && time.Now().Before(w.unindexed[bf.Table])
 }
 
 func missingIndexAdvice(table string) string {

@@ -32,7 +32,7 @@ const (
 // of changes needs only a few backfills. If there are still too many, QueueFanOutBackfill
 // stores a backfill of all rows instead.
 func QueueFanOutBackfill(ctx context.Context, repo Repository, r Router, query route.FanOutQuery) error {
-	if err := repo.Ready(ctx, true); err != nil {
+	if err := repo.CheckNodesSupportBackfills(ctx, true); err != nil {
 		return err
 	}
 	for {
@@ -91,33 +91,33 @@ func mergeQueryIntoPendingBackfill(all []Backfill, query route.FanOutQuery) (Bac
 // canMergeWith reports whether two fan-out backfills can be merged into one. They must have the
 // same Table and Through, and either both or neither must have a WHERE condition.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
-	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.isFilteredFanOut() == other.isFilteredFanOut()
+	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.isFanOutWithWhereClause() == other.isFanOutWithWhereClause()
 }
 
-// findsRowsByDatabaseIndex reports whether the next page of related rows is found by an index
+// shouldUseIndexScan reports whether the next page of related rows is found by an index
 // search. Each search finds all remaining rows, so for very many rows the searches soon cost more
 // than one table scan. The backfill then switches to a scan from its last key.
-func (b *activeBackfill) findsRowsByDatabaseIndex() bool {
-	return b.isFilteredFanOut() && b.indexQueryTime <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
+func (b *activeBackfill) shouldUseIndexScan() bool {
+	return b.isFanOutWithWhereClause() && b.indexQueryTime <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
 // isCausedByWhereClause reports whether a read failed because of the WHERE condition of a fan-out
 // backfill. It tests whether the table can be read without the condition.
 func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err error) bool {
 	var readErr readError
-	if !bf.isFilteredFanOut() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
+	if !bf.isFanOutWithWhereClause() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
 	}
 	_, err = w.copier.estimateRowCount(ctx, bf.Table)
 	return err == nil
 }
 
-// fallBackToAllRows gives up on a fan-out backfill whose WHERE condition fails, and queues
-// backfills of all rows instead. The backfill cannot be retried, because correcting the config file
-// does not change the condition stored in Raft. Nor can it be dropped, because the condition may
-// also select rows for other changes. It is kept as a failed backfill, so that the status shows why
-// all rows are sent.
-func (w *worker) fallBackToAllRows(ctx context.Context, b *activeBackfill, why error, fix string) {
+// fallBackToWholeTableBackfill gives up on a fan-out backfill whose WHERE condition fails, and
+// queues backfills of all rows instead. The backfill cannot be retried, because correcting the
+// config file does not change the condition stored in Raft. Nor can it be dropped, because the
+// condition may also select rows for other changes. It is kept as a failed backfill, so that the
+// status shows why all rows are sent.
+func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBackfill, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
 			"because the query for the related rows (touches setting, WHERE %s) failed", human.Abbreviate(b.Where, 100)), Err: why, Fix: fix,
@@ -141,7 +141,7 @@ func (w *worker) fallBackToAllRows(ctx context.Context, b *activeBackfill, why e
 }
 
 // hasFailedFanOutBackfill reports whether the table already has a failed fan-out backfill, which
-// fallBackToAllRows leaves behind for the status to show.
+// fallBackToWholeTableBackfill leaves behind for the status to show.
 func (s *schedule) hasFailedFanOutBackfill(table string) bool {
 	for _, b := range s.backfills {
 		if b.Why == Touched && b.State == Failed && b.Table == table {

@@ -39,7 +39,7 @@ type worker struct {
 // runTimeSlice gives a backfill its turn, and handles the error.
 func (w *worker) runTimeSlice(ctx context.Context, b *activeBackfill) {
 	if w.fanOutQueryRecentlyTimedOut(&b.Backfill) {
-		w.fallBackToAllRows(ctx, b, errSlow, missingIndexAdvice(b.Table))
+		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
 		return
 	}
 	err := w.copyPagesForTimeSlice(ctx, b)
@@ -61,7 +61,7 @@ func (w *worker) runTimeSlice(ctx context.Context, b *activeBackfill) {
 				// The condition is valid, but reads a table for which the role lacks a privilege.
 				why, fix = errors.New(fault.Summary()), fault.Fix
 			}
-			w.fallBackToAllRows(ctx, b, why, fix)
+			w.fallBackToWholeTableBackfill(ctx, b, why, fix)
 			return
 		}
 		w.saveFaultAndDelayRetry(ctx, b, fault)
@@ -91,7 +91,7 @@ func (w *worker) handleTransientError(ctx context.Context, b *activeBackfill, er
 	}
 	const fix = "check the database server's log for the cause"
 	if w.isCausedByWhereClause(ctx, &b.Backfill, err) {
-		w.fallBackToAllRows(ctx, b, readErr.error, fix)
+		w.fallBackToWholeTableBackfill(ctx, b, readErr.error, fix)
 		return
 	}
 	b.slow = b.slow.doubled()
@@ -116,10 +116,10 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
 	b.notBefore = time.Now().Add(after)
-	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isFilteredFanOut() {
+	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isFanOutWithWhereClause() {
 		// Do not save the fault to Raft if it is already there, or if it is only a table lock that
 		// blocks a fan-out backfill. Later fan-out backfills do not wait for one that has an error,
-		// so they would each start instead of being merged; see waitsBehindSimilarBackfill.
+		// so they would each start instead of being merged; see mustWaitForRunningFanOut.
 		return
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)

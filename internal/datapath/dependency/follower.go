@@ -215,14 +215,15 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 		case e.lookup == nil || e.index.streamBuilder == nil:
 			t.queue.queueIndexReconciliation(e.index, commitOf(c), e.table, "has changed")
 		default:
-			dst = t.findAffectedDocuments(dst, buf, e, c)
+			dst = t.appendDocumentsForOldAndNewRow(dst, buf, e, c)
 		}
 	}
 	return dst
 }
 
-// findAffectedDocuments finds the documents affected by the new and by the old version of a row.
-func (t *Tracker) findAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
+// appendDocumentsForOldAndNewRow finds the documents affected by the new and by the old version of
+// a row.
+func (t *Tracker) appendDocumentsForOldAndNewRow(dst []kafkasync.Message, buf *route.Buffer, e *tableDependency, c *source.Change) []kafkasync.Message {
 	for i, column := range e.layout.inputs {
 		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
 	}

@@ -193,18 +193,18 @@ func (q *queue) postponeJobGroup(l *jobGroup, d time.Duration) {
 	l.readyAt = time.Now().Add(d)
 }
 
-// suspendFailedQuery stops queueing rows for a failed query for affected documents, for the
+// suspendFailedLookup stops queueing rows for a failed query for affected documents, for the
 // duration suspendFor. Meanwhile a change that needs the query requests a reconciliation of the
 // whole index.
-func (q *queue) suspendFailedQuery(l *jobGroup) {
+func (q *queue) suspendFailedLookup(l *jobGroup) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.suspendedUntil = time.Now().Add(suspendFor)
 }
 
-// markSending records that a job's query is done and its messages are being published. takeReadyJob
-// skips the job until finish or retryIndividually is called.
-func (q *queue) markSending(j *job) {
+// markJobAsPublishing records that a job's query is done and its messages are being published.
+// takeReadyJob skips the job until finish or retryIndividually is called.
+func (q *queue) markJobAsPublishing(j *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	j.sending = true

@@ -176,7 +176,7 @@ func TablesNeededByStores(cluster string, rules *route.Router, generations []Gen
 func (t *Tracker) tablesNeededByStores(generations []Generation) route.StoreRequirements {
 	needs := TablesNeededByStores(t.cfg.Cluster, t.cfg.Router, generations)
 	if t.cfg.Targets != nil {
-		needs.Targets = DestinationTablesNoStoreReads(t.cfg.Router, t.cfg.Targets(), generations)
+		needs.Targets = WriteOnlyDestinationTables(t.cfg.Router, t.cfg.Targets(), generations)
 	}
 	return needs
 }
@@ -184,12 +184,12 @@ func (t *Tracker) tablesNeededByStores(generations []Generation) route.StoreRequ
 // destinationTableSetChanged reports whether the pipeline must restart because a store, of this
 // or another pipeline, has started or stopped writing to a table of this database.
 func (t *Tracker) destinationTableSetChanged(generations []Generation) bool {
-	return t.cfg.Targets != nil && !slices.Equal(DestinationTablesNoStoreReads(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.pipelineNeedsRestart(generations)
+	return t.cfg.Targets != nil && !slices.Equal(WriteOnlyDestinationTables(t.cfg.Router, t.cfg.Targets(), generations), t.captured.Targets) && t.pipelineNeedsRestart(generations)
 }
 
-// DestinationTablesNoStoreReads returns the tables that are the destination of a store and that a
+// WriteOnlyDestinationTables returns the tables that are the destination of a store and that a
 // rule matches, but that no store's query reads. See route.StoreRequirements.Targets.
-func DestinationTablesNoStoreReads(rules *route.Router, targets []string, generations []Generation) []string {
+func WriteOnlyDestinationTables(rules *route.Router, targets []string, generations []Generation) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)
 		return !hasRule || slices.ContainsFunc(generations, func(gen Generation) bool {

@@ -120,7 +120,7 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 			w.queue.finish(j)
 			return nil
 		}
-		w.sender.enqueueResult(ctx, j, w.messages)
+		w.sender.enqueueJobMessages(ctx, j, w.messages)
 		w.buf, w.messages = route.Buffer{}, nil // the sender owns their memory now
 		return nil
 	case ctx.Err() != nil:
@@ -134,7 +134,7 @@ func (w *worker) republishAffectedDocuments(ctx context.Context, j *job) error {
 		w.queue.postponeJobGroup(l, retryAfter)
 		return nil
 	}
-	w.queue.suspendFailedQuery(l)
+	w.queue.suspendFailedLookup(l)
 	return w.replaceJobsWithReconciliation(ctx, w.queue.closeCurrentBatch(l), "the query that finds the documents affected by a change to "+l.table+" failed")
 }
 

@@ -58,7 +58,7 @@ func (o *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Messa
 	if err := o.seq.assignNumbers(ctx, o.lease, messages, time.Now()); err != nil {
 		return err
 	}
-	return o.publishOrEndRun(ctx, messages)
+	return o.publishOrFailPipeline(ctx, messages)
 }
 
 // ReserveSequenceNumbers reserves n sequence numbers and returns the first. If they are reserved
@@ -127,14 +127,14 @@ func (o *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, mess
 		return err
 	}
 	defer o.tombstones.unlock()
-	messages, err := o.tombstones.withoutDeleted(messages, time.Now())
+	messages, err := o.tombstones.dropDeletedRows(messages, time.Now())
 	if err != nil || len(messages) == 0 {
 		return err
 	}
-	return o.publishOrEndRun(ctx, messages)
+	return o.publishOrFailPipeline(ctx, messages)
 }
 
-func (o *BackfillPublisher) publishOrEndRun(ctx context.Context, messages []kafkasync.Message) error {
+func (o *BackfillPublisher) publishOrFailPipeline(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.publish(ctx, messages); err != nil {
 		err = fmt.Errorf("publishing existing rows: %w", err)
 		// If the backfill's own sink could not be opened (o.sink is nil), the pipeline keeps

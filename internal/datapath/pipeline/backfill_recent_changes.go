@@ -59,9 +59,10 @@ func (g *recentTombstones) lock(ctx context.Context) error {
 
 func (g *recentTombstones) unlock() { <-g.locked }
 
-// remember records the tombstones among messages that are about to be published. If the messages
-// include tombstones or reinserted rows, it first waits for the rows that a backfill is publishing.
-func (g *recentTombstones) remember(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
+// recordBeforePublishing records the tombstones among messages that are about to be published. If
+// the messages include tombstones or reinserted rows, it first waits for the rows that a backfill
+// is publishing.
+func (g *recentTombstones) recordBeforePublishing(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
 	deleted := now.Sub(g.newest) < 2*rememberFor
 	first := 0
 	for first < len(messages) && messages[first].Value != nil && (!deleted || !g.reinsertsDeletedRow(&messages[first])) {
@@ -124,9 +125,9 @@ func (g *recentTombstones) dropExpiredKeys(now time.Time) {
 	}
 }
 
-// withoutDeleted returns the messages, in the same slice, without the rows that were deleted since
+// dropDeletedRows returns the messages, in the same slice, without the rows that were deleted since
 // they were read.
-func (g *recentTombstones) withoutDeleted(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
+func (g *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
 	if len(messages) == 0 {
 		return nil, nil
 	}
@@ -193,18 +194,18 @@ func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
 			c.recent.Store(new(rowSet))
 			c.rotatedAt = now
 		}
-		word, bit := c.hashRowToBit(&messages[i])
+		word, bit := c.bitsetPositionOfRow(&messages[i])
 		c.recent.Load()[word].Or(bit)
 	}
 }
 
 // mayContain reports whether m's row is in the set. Hash collisions can cause false positives.
 func (c *recentlyChangedRows) mayContain(m *kafkasync.Message) bool {
-	word, bit := c.hashRowToBit(m)
+	word, bit := c.bitsetPositionOfRow(m)
 	return (c.recent.Load()[word].Load()|c.older.Load()[word].Load())&bit != 0
 }
 
-func (c *recentlyChangedRows) hashRowToBit(m *kafkasync.Message) (word int, bit uint64) {
+func (c *recentlyChangedRows) bitsetPositionOfRow(m *kafkasync.Message) (word int, bit uint64) {
 	hash := maphash.Bytes(c.seed, m.Key) ^ 3*maphash.String(c.seed, m.Table)
 	return int(hash>>6) & (len(rowSet{}) - 1), 1 << (hash & 63)
 }

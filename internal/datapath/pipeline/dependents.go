@@ -67,13 +67,13 @@ type StoreCaptureState interface {
 // are saved in Raft as strings like "+ public.brands", in the list of TopicStateStore.
 const capturedPrefix = "+ "
 
-func hasCapturedTablePrefix(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
+func isQueryOnlyTableEntry(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
 
-// FilterByCapturedTablePrefix filters the strings saved in a TopicStateStore. It keeps those that
+// KeepQueryOnlyTableEntries filters the strings saved in a TopicStateStore. It keeps those that
 // name a table captured only for a store's query, such as "+ public.brands", and drops those about
 // Kafka topics and offsets.
-func FilterByCapturedTablePrefix(entries []string) []string {
-	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !hasCapturedTablePrefix(text) })
+func KeepQueryOnlyTableEntries(entries []string) []string {
+	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isQueryOnlyTableEntry(text) })
 }
 
 // QueryOnlyTables returns the tables that no rule in the config file lists, but that are captured
@@ -96,7 +96,7 @@ func (l *runLease) SaveQueryOnlyTables(ctx context.Context, tables []string) err
 	if slices.Equal(tables, l.QueryOnlyTables()) {
 		return nil
 	}
-	entries := slices.DeleteFunc(slices.Clone(l.Topics()), hasCapturedTablePrefix)
+	entries := slices.DeleteFunc(slices.Clone(l.Topics()), isQueryOnlyTableEntry)
 	for _, table := range tables {
 		entries = append(entries, capturedPrefix+table)
 	}

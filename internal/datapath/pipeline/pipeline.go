@@ -177,7 +177,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 		return fmt.Errorf("preparing the topics: %w", err)
 	}
 	known := p.newTopicMonitor(lease, out, fresh)
-	if err := known.checkAtStart(ctx); err != nil {
+	if err := known.detectLossOrTopicChangeAtStart(ctx); err != nil {
 		return err
 	}
 	p.cfg.Dependents.BeginTracking(ctx)

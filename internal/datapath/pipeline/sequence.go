@@ -37,7 +37,7 @@ func newSequenceAllocator(floor int64) *sequenceAllocator { return &sequenceAllo
 func (s *sequenceAllocator) assignNumbers(ctx context.Context, c SequenceReservation, msgs []kafkasync.Message, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	first, err := s.allocate(ctx, c, int64(len(msgs)), now)
+	first, err := s.ensureNextRangeReserved(ctx, c, int64(len(msgs)), now)
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (s *sequenceAllocator) assignNumbers(ctx context.Context, c SequenceReserva
 func (s *sequenceAllocator) reserve(ctx context.Context, c SequenceReservation, n int64, now time.Time) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	first, err := s.allocate(ctx, c, n, now)
+	first, err := s.ensureNextRangeReserved(ctx, c, n, now)
 	if err != nil {
 		return 0, err
 	}
@@ -62,9 +62,9 @@ func (s *sequenceAllocator) reserve(ctx context.Context, c SequenceReservation, 
 	return first, nil
 }
 
-// allocate returns the first of the next n sequence numbers, after making sure that all of them are
-// reserved in Raft.
-func (s *sequenceAllocator) allocate(ctx context.Context, c SequenceReservation, n int64, now time.Time) (int64, error) {
+// ensureNextRangeReserved returns the first of the next n sequence numbers, after making sure that
+// all of them are reserved in Raft.
+func (s *sequenceAllocator) ensureNextRangeReserved(ctx context.Context, c SequenceReservation, n int64, now time.Time) (int64, error) {
 	first, raise := s.planNextRange(n, c.ReservedSequenceNumbersEnd(), now)
 	if first+n > sequenceEnd {
 		return 0, &kafkasync.Fault{

@@ -255,18 +255,18 @@ func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message,
 	if len(msgs) > 0 {
 		s.publish.Observe(took.Seconds(), 1)
 	}
-	s.open = s.open.withPublishedBatch(b)
+	s.open = s.open.openTransactionAfterBatch(b)
 	s.messages += uint64(len(msgs))
 	// Consecutive changes usually share table, operation and transaction. Counting them in groups
 	// saves a map access and a histogram update per row.
 	for rest := b.Changes; len(rest) > 0; {
-		first, n := &rest[0], countLeadingAlike(rest, sameTableOpAndCommit)
+		first, n := &rest[0], countLeadingEqualToFirst(rest, sameTableOpAndCommit)
 		s.changes[TableOp{first.Table.Name, first.Op}] += uint64(n)
 		s.age.Observe(max(0, now.Sub(first.Committed).Seconds()), uint64(n))
 		rest = rest[n:]
 	}
 	for rest := msgs; len(rest) > 0; {
-		topic, n := rest[0].Topic, countLeadingAlike(rest, sameTopic)
+		topic, n := rest[0].Topic, countLeadingEqualToFirst(rest, sameTopic)
 		s.published[topic] += uint64(n)
 		rest = rest[n:]
 	}
@@ -278,7 +278,7 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for rest := msgs; len(rest) > 0; { // touched rows may span several tables
-		first, n := &rest[0], countLeadingAlike(rest, sameTable)
+		first, n := &rest[0], countLeadingEqualToFirst(rest, sameTable)
 		s.changes[TableOp{first.Table, first.Op}] += uint64(n)
 		s.published[first.Topic] += uint64(n)
 		rest = rest[n:]
@@ -286,9 +286,9 @@ func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.messages += uint64(len(msgs))
 }
 
-// withPublishedBatch returns the open transaction after a batch was published. A batch without
-// changes only moves the position, so no transaction is open after it.
-func (t Transaction) withPublishedBatch(b *source.Batch) Transaction {
+// openTransactionAfterBatch returns the open transaction after a batch was published. A batch
+// without changes only moves the position, so no transaction is open after it.
+func (t Transaction) openTransactionAfterBatch(b *source.Batch) Transaction {
 	if len(b.Changes) == 0 {
 		if b.Pos != "" {
 			return Transaction{}
@@ -323,9 +323,9 @@ func (s *Status) lagDuration(now time.Time) time.Duration {
 	return time.Duration(s.lag.lagSeconds(now) * float64(time.Second))
 }
 
-// countLeadingAlike counts the elements at the start of s that are like the first one; s is not
-// empty.
-func countLeadingAlike[T any](s []T, alike func(a, b *T) bool) int {
+// countLeadingEqualToFirst counts the elements at the start of s that are like the first one; s is
+// not empty.
+func countLeadingEqualToFirst[T any](s []T, alike func(a, b *T) bool) int {
 	n := 1
 	for n < len(s) && alike(&s[0], &s[n]) {
 		n++

@@ -78,10 +78,10 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 
 // commitFinalCheckpoint commits and confirms the position acknowledged since the last tick, and
 // stores the acknowledged topic offsets.
-func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer, topics *topicMonitor, outlets ...*BackfillPublisher) error {
+func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer, topics *topicMonitor, publishers ...*BackfillPublisher) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
-	return errors.Join(c.checkpoint(ctx), topics.saveAckedOffsets(ctx, outlets))
+	return errors.Join(c.checkpoint(ctx), topics.saveAckedOffsets(ctx, publishers))
 }
 
 // ackedPosition holds the newest position up to which all changes are acknowledged.
@@ -194,7 +194,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		return context.Cause(ctx)
 	}
 	if len(p.msgs) > 0 {
-		if err := p.tombstones.remember(ctx, p.msgs, began); err != nil {
+		if err := p.tombstones.recordBeforePublishing(ctx, p.msgs, began); err != nil {
 			return err
 		}
 		if err := p.sink.Publish(publishCtx, p.msgs); err != nil {

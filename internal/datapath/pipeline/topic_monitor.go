@@ -57,11 +57,11 @@ type topicMonitor struct {
 	stored []string              // known and routes as stored in Raft
 }
 
-// newTopicMonitor returns the monitor for a run. If the pipeline starts from scratch (fresh), the
+// newTopicMonitor returns the monitor for a run. If the pipeline starts from scratch, the
 // stored state is ignored, because all rows are published anyway.
-func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, fresh bool) *topicMonitor {
+func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredState bool) *topicMonitor {
 	m := &topicMonitor{sink: out, lease: lease, tablesByTopic: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, routes: map[string]string{}, stored: lease.Topics()}
-	if fresh {
+	if ignoreStoredState {
 		return m
 	}
 	for _, text := range m.stored {
@@ -75,11 +75,11 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, fresh bool) *
 	return m
 }
 
-// checkAtStart checks, before the first message is published, whether a table has moved to another
-// topic or Kafka has lost messages. If Kafka does not respond in time, a loss is still found later:
-// the sink fails if a new record gets an offset below the saved end offset, and checkPeriodically
-// repeats the check.
-func (m *topicMonitor) checkAtStart(ctx context.Context) error {
+// detectLossOrTopicChangeAtStart checks, before the first message is published, whether a table has
+// moved to another topic or Kafka has lost messages. If Kafka does not respond in time, a loss is
+// still found later: the sink fails if a new record gets an offset below the saved end offset, and
+// checkPeriodically repeats the check.
+func (m *topicMonitor) detectLossOrTopicChangeAtStart(ctx context.Context) error {
 	if err := m.detectChangedTopics(ctx); err != nil {
 		return err
 	}
@@ -217,12 +217,12 @@ func (m *topicMonitor) fetchTopicStates(ctx context.Context, names []string) ([]
 
 // saveAckedOffsets stores the offsets that Kafka has acknowledged to the run's sinks, for the next
 // run.
-func (m *topicMonitor) saveAckedOffsets(ctx context.Context, outlets []*BackfillPublisher) error {
+func (m *topicMonitor) saveAckedOffsets(ctx context.Context, publishers []*BackfillPublisher) error {
 	if m.sink == nil {
 		return nil
 	}
 	m.recordAckedEndOffsets(m.sink)
-	for _, one := range outlets {
+	for _, one := range publishers {
 		if one.sink != nil {
 			m.recordAckedEndOffsets(one.sink)
 		}
@@ -261,7 +261,7 @@ func (m *topicMonitor) saveTopicIDsAndOffsets(ctx context.Context) error {
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		entries = append(entries, routePrefix+routes[table]+" "+table)
 	}
-	entries = append(entries, FilterByCapturedTablePrefix(m.stored)...)
+	entries = append(entries, KeepQueryOnlyTableEntries(m.stored)...)
 	if slices.Equal(entries, m.stored) {
 		return nil
 	}

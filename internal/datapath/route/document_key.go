@@ -21,7 +21,7 @@ func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 		case values[i].Kind == source.Null:
 			problem = "NULL"
 		case len(values) == 1:
-			out, problem = appendUnquoted(out, &values[i], r.enc)
+			out, problem = appendUnquotedKeyValue(out, &values[i], r.enc)
 		default:
 			out, problem = appendJSON(append(out, open), &values[i], r.enc)
 		}
@@ -87,12 +87,12 @@ func cutJSONArrayElement(text string) (element, rest string, ok bool) {
 	return "", "", false
 }
 
-// parseKeyColumn is the inverse of appendUnquoted.
+// parseKeyColumn is the inverse of appendUnquotedKeyValue.
 func (r *Router) parseKeyColumn(b *source.Batch, text string, kind source.Kind) (source.Value, error) {
 	v := source.Value{Kind: kind, Bytes: b.CopyToArena([]byte(text))}
 	if kind != source.Binary {
 		var scratch [64]byte
-		if _, problem := appendUnquoted(scratch[:0], &v, r.enc); problem != "" {
+		if _, problem := appendUnquotedKeyValue(scratch[:0], &v, r.enc); problem != "" {
 			return v, errors.New("the value contains " + problem)
 		}
 		return v, nil

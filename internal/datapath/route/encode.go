@@ -22,13 +22,13 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 			return dst, notInteger
 		}
 		if v.Kind == source.BigInt && enc.BigintAsString {
-			return appendQuoted(dst, v.Bytes), ""
+			return appendQuotedWithoutEscaping(dst, v.Bytes), ""
 		}
 		return append(dst, v.Bytes...), ""
 	case source.Float:
 		switch string(v.Bytes) {
 		case "NaN", "Infinity", "-Infinity":
-			return appendQuoted(dst, v.Bytes), ""
+			return appendQuotedWithoutEscaping(dst, v.Bytes), ""
 		}
 		if !isNumber(v.Bytes) {
 			return dst, "a malformed floating-point number"
@@ -43,7 +43,7 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 		if !utf8.Valid(v.Bytes) {
 			return dst, notUTF8
 		}
-		return appendString(dst, v.Bytes), ""
+		return appendJSONString(dst, v.Bytes), ""
 	case source.Binary:
 		return append(appendBinary(append(dst, '"'), v.Bytes, enc), '"'), ""
 	default:
@@ -56,7 +56,9 @@ const (
 	notInteger = "a malformed integer"
 )
 
-func appendQuoted(dst, text []byte) []byte { return append(append(append(dst, '"'), text...), '"') }
+func appendQuotedWithoutEscaping(dst, text []byte) []byte {
+	return append(append(append(dst, '"'), text...), '"')
+}
 
 func appendBinary(dst, raw []byte, enc Encoding) []byte {
 	if enc.BinaryAsBase64 {
@@ -65,9 +67,9 @@ func appendBinary(dst, raw []byte, enc Encoding) []byte {
 	return hex.AppendEncode(dst, raw)
 }
 
-// appendString appends a JSON string and escapes only what JSON requires, so that a payload is
+// appendJSONString appends a JSON string and escapes only what JSON requires, so that a payload is
 // byte-identical to one that was encoded in another language.
-func appendString[S []byte | string](dst []byte, s S) []byte {
+func appendJSONString[S []byte | string](dst []byte, s S) []byte {
 	const digits = "0123456789abcdef"
 	dst = append(dst, '"')
 	from := 0 // the first byte that has not been copied yet
@@ -165,7 +167,7 @@ func (p *tableMessageLayout) appendKey(buf *Buffer, row, fallback []source.Value
 		if err != nil {
 			return err
 		}
-		out, problem := appendUnquoted(buf.bytes, v, p.router.enc)
+		out, problem := appendUnquotedKeyValue(buf.bytes, v, p.router.enc)
 		if problem != "" {
 			return p.unencodableValueError(i, problem)
 		}
@@ -202,9 +204,9 @@ func (p *tableMessageLayout) keyColumnValue(column int, row, fallback []source.V
 	}
 }
 
-// appendUnquoted appends a value in the format of a message key: as in the payload, but with
-// strings unquoted and unescaped.
-func appendUnquoted(dst []byte, v *source.Value, enc Encoding) (out []byte, problem string) {
+// appendUnquotedKeyValue appends a value in the format of a message key: as in the payload, but
+// with strings unquoted and unescaped.
+func appendUnquotedKeyValue(dst []byte, v *source.Value, enc Encoding) (out []byte, problem string) {
 	switch v.Kind {
 	case source.Text:
 		if !utf8.Valid(v.Bytes) {

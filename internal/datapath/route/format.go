@@ -63,17 +63,17 @@ func (r *Router) UsesSchemaRegistry(table string) bool {
 }
 
 // PayloadLayoutOf returns the payload of a captured table, given its current description.
-func (r *Router) PayloadLayoutOf(table string, now source.Description) (PayloadLayout, error) {
+func (r *Router) PayloadLayoutOf(table string, definition source.Description) (PayloadLayout, error) {
 	rule := r.findRule(table)
 	if rule == nil {
 		return PayloadLayout{}, fmt.Errorf("describing the payload of %s: no table rule matches the table", table)
 	}
-	_, columns, err := rule.chooseKeyAndPayload(table, now.Columns, now.PrimaryKey)
+	_, columns, err := rule.chooseKeyAndPayload(table, definition.Columns, definition.PrimaryKey)
 	if err != nil {
 		return PayloadLayout{}, err
 	}
 	topic, err := r.topicName(table, rule)
-	return r.newPayloadLayout(table, rule, topic, columns, now.Types), err
+	return r.newPayloadLayout(table, rule, topic, columns, definition.Types), err
 }
 
 func (r *Router) newPayloadLayout(table string, rule *rule, topic string, columns []Column, types map[string]source.Type) PayloadLayout {
@@ -167,7 +167,7 @@ func (p *tableMessageLayout) appendKeyFromTemplate(buf *Buffer, row, fallback []
 		if err != nil {
 			return err
 		}
-		out, problem := appendUnquoted(append(buf.bytes, p.keyTexts[n]...), v, p.router.enc)
+		out, problem := appendUnquotedKeyValue(append(buf.bytes, p.keyTexts[n]...), v, p.router.enc)
 		if problem != "" {
 			return p.unencodableValueError(i, problem)
 		}

@@ -70,7 +70,7 @@ func (r *Router) newMessageLayout(table *source.Table) (*tableMessageLayout, err
 	if err != nil {
 		return nil, err
 	}
-	topic, err := r.reserveTopicForChangedTable(table.Name, rule)
+	topic, err := r.reserveTopicAllowingRename(table.Name, rule)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic strin
 	}
 	p.identity = slices.Clone(p.key)
 	for _, c := range payload {
-		f := field{name: append(appendString(nil, c.Name), ':'), column: slices.Index(table.Columns, c.Source)}
+		f := field{name: append(appendJSONString(nil, c.Name), ':'), column: slices.Index(table.Columns, c.Source)}
 		p.payload = append(p.payload, f)
 		if slices.Contains(table.PrimaryKey, c.Source) && !slices.Contains(p.identity, f.column) {
 			p.identity = append(p.identity, f.column)

@@ -82,7 +82,7 @@ func compileTableRulePatterns(configured []Rule) []*rule {
 // matches reports whether the rule matches a table.
 func (r *rule) matches(table string) bool {
 	schema, _ := source.SplitName(table)
-	return r.match.matches(table) && !isStoreStateTable(table) && (r.match.schema == schema || !slices.Contains(r.Spares, schema))
+	return r.match.matches(table) && !isStoreBookkeepingTable(table) && (r.match.schema == schema || !slices.Contains(r.Spares, schema))
 }
 
 // chooseKeyAndPayload returns the key and the payload of a table, given its columns (at

@@ -27,9 +27,9 @@ func BookkeepingTableNamePrefix(schema, table string) string {
 		crc32.ChecksumIEEE([]byte(source.FullName(schema, table))))
 }
 
-// isStoreStateTable reports whether a table holds the bookkeeping of a store that writes to a
+// isStoreBookkeepingTable reports whether a table holds the bookkeeping of a store that writes to a
 // Postgres table. Such a table is never captured, even if a rule's pattern matches it. Publishing
 // its changes could make a store update its bookkeeping again, in an endless loop.
-func isStoreStateTable(table string) bool {
+func isStoreBookkeepingTable(table string) bool {
 	return strings.HasPrefix(table, StateSchema) && stateTable.MatchString(table)
 }

@@ -68,7 +68,7 @@ func (r *Router) SetTablesNeededByStores(n StoreRequirements) {
 // it.
 func (r *Router) ruleForStoreOnlyTable(table string) *rule {
 	n := r.needs.Load()
-	if n == nil || isStoreStateTable(table) {
+	if n == nil || isStoreBookkeepingTable(table) {
 		return nil
 	}
 	if slices.Contains(n.Roots, table) {
@@ -143,7 +143,7 @@ func (r *Router) NewUpdateMessageBuilder(table string, definition source.Descrip
 	w := &UpdateMessageBuilder{plan: r.buildMessageLayout(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
 	w.plan.blank.For = consumer
 	for _, name := range key {
-		w.kinds = append(w.kinds, valueKindIfIntegerColumn(definition.Forms[name]))
+		w.kinds = append(w.kinds, integerKindOrZero(definition.Forms[name]))
 	}
 	return w, w.plan.initEncoder(payload, definition.Types)
 }
@@ -184,9 +184,9 @@ func keyAndPayloadColumns(key []string, payload []Column) []string {
 	return columns
 }
 
-// valueKindIfIntegerColumn returns the kind of the values of an integer column; 0 for any other
+// integerKindOrZero returns the kind of the values of an integer column; 0 for any other
 // column.
-func valueKindIfIntegerColumn(columnFormat source.TextFormat) source.Kind {
+func integerKindOrZero(columnFormat source.TextFormat) source.Kind {
 	switch columnFormat {
 	case source.FormInt:
 		return source.Int

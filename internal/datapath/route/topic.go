@@ -117,10 +117,10 @@ func (r *Router) Release(removedTable string) {
 	maps.DeleteFunc(r.claims, func(_ string, c claim) bool { return c.table == removedTable && !c.rule.match.isLiteral() })
 }
 
-// reserveTopicForChangedTable claims and returns the topic of a table whose rows are being routed.
+// reserveTopicAllowingRename claims and returns the topic of a table whose rows are being routed.
 // Another table's claim is a conflict only if both tables are currently captured. Otherwise they
 // may be one renamed table, whose earlier changes still arrive under the old name.
-func (r *Router) reserveTopicForChangedTable(table string, rule *rule) (string, error) {
+func (r *Router) reserveTopicAllowingRename(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	topic, err := r.reserveTopicIn(r.claims, table, rule)

@@ -60,13 +60,13 @@ func ValidateFanOutRule(rules []Rule, t Touch) (what, fix string) {
 	}
 	for _, unclear := range []string{`\'`, `\"`, "$$"} {
 		// With this kind of quoting, the end of an SQL string depends on the server and its
-		// settings, so findQuotedColumnRef could not find it.
+		// settings, so findPlaceholderInsideQuotes could not find it.
 		if strings.Contains(t.Where, unclear) {
 			return "the where condition contains the unsupported quoting " + unclear,
 				"write a string in single quotes, and double any quote inside it, as in 'it''s'"
 		}
 	}
-	if name := findQuotedColumnRef(t.Where); name != "" {
+	if name := findPlaceholderInsideQuotes(t.Where); name != "" {
 		return fmt.Sprintf("the where condition has the placeholder %s within quotes", name),
 			fmt.Sprintf("write %[1]s without quotes, because values are quoted automatically; to use the value inside a string, "+
 				"concatenate it, as in path LIKE concat(%[1]s, '%%')", name)
@@ -90,10 +90,11 @@ func ValidateFanOutRule(rules []Rule, t Touch) (what, fix string) {
 	return "", ""
 }
 
-// findQuotedColumnRef returns the first $column of a condition that is inside quotes, or "". Such a
-// placeholder would allow SQL injection. Values are substituted with their own quotes, so '$name'
-// would put the row's text between two empty strings, where the server executes it as SQL.
-func findQuotedColumnRef(where string) string {
+// findPlaceholderInsideQuotes returns the first $column of a condition that is inside quotes, or
+// "". Such a placeholder would allow SQL injection. Values are substituted with their own quotes,
+// so '$name' would put the row's text between two empty strings, where the server executes it as
+// SQL.
+func findPlaceholderInsideQuotes(where string) string {
 	for _, at := range reference.FindAllStringIndex(where, -1) {
 		open := byte(0) // the currently open quote
 		for i := range at[0] {
@@ -280,7 +281,7 @@ func (r *Router) whyParentRowMustBeQueried(t *Touch, child, parent source.Descri
 			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",
 				name, t.Table), "if the changed table has a column with that value, map the two columns under touches, as in {id: product_id}"
 		}
-		if from := t.Columns[at].Source; !child.Forms[from].PrintsValuesLike(parent.Forms[name]) {
+		if from := t.Columns[at].Source; !child.Forms[from].FormatsValuesSameAs(parent.Forms[name]) {
 			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),
 				"use the same type for both columns; for text columns, use a deterministic (binary) collation"
 		}

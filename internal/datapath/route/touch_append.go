@@ -154,7 +154,7 @@ func (t *fanOutRulePlan) appendParentMessageOrQuery(dst []kafkasync.Message, buf
 // addQueryForRowsToRepublish adds to buf a query for the rows that a change to row republishes in
 // the other table, unless no row can match. alreadyPublished becomes FanOutQuery.Through.
 func (t *fanOutRulePlan) addQueryForRowsToRepublish(buf *Buffer, row, fallback []source.Value, alreadyPublished bool) {
-	if where, possible := t.where.sqlForChangedRow(row, fallback); possible {
+	if where, possible := t.where.renderWithRowValues(row, fallback); possible {
 		buf.TouchQueries.Add(FanOutQuery{Table: t.table, Where: where, Through: alreadyPublished})
 	}
 }
@@ -181,18 +181,18 @@ func (p *tableMessageLayout) resolveFanOutRuleColumns(described *map[string]sour
 			t.chained = len(touched.Touches) > 0
 		}
 		if given.Where == "" && described != nil {
-			p.planParentMessageWithoutQuery(&t, given, tables)
+			p.planParentMessageFromChildRow(&t, given, tables)
 		}
 		result.all = append(result.all, t)
 	}
 	return result
 }
 
-// planParentMessageWithoutQuery prepares t to republish a parent row from the values of the changed
+// planParentMessageFromChildRow prepares t to republish a parent row from the values of the changed
 // child row, without querying the database. The child row must contain every column of the parent's
 // message key and payload, each in the same text format as in the parent table. Otherwise t is left
 // unchanged.
-func (p *tableMessageLayout) planParentMessageWithoutQuery(t *fanOutRulePlan, given *Touch, described map[string]source.Description) {
+func (p *tableMessageLayout) planParentMessageFromChildRow(t *fanOutRulePlan, given *Touch, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
 	rule := p.router.findRule(t.table)
 	key, payload, err := rule.chooseKeyAndPayload(t.table, parent.Columns, parent.PrimaryKey)
@@ -210,7 +210,7 @@ func (p *tableMessageLayout) planParentMessageWithoutQuery(t *fanOutRulePlan, gi
 	var cells []parentColumnSource
 	for _, name := range table.Columns {
 		at := slices.IndexFunc(given.Columns, func(c Column) bool { return c.Name == name })
-		cells = append(cells, parentColumnSource{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: valueKindIfIntegerColumn(parent.Forms[name])})
+		cells = append(cells, parentColumnSource{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: integerKindOrZero(parent.Forms[name])})
 	}
 	direct := p.router.buildMessageLayout(table, rule, topic, key, payload)
 	if direct.initEncoder(payload, parent.Types) != nil {

@@ -162,11 +162,11 @@ func (c *whereTemplate) quoteColumn(column string) string {
 	return quote + strings.ReplaceAll(column, quote, quote+quote) + quote
 }
 
-// sqlForChangedRow fills in the template with the values of a changed row, and returns the WHERE
+// renderWithRowValues fills in the template with the values of a changed row, and returns the WHERE
 // condition that selects the rows to republish. Columns that are absent in row are taken from
 // fallback. It reports false if no row can match, as when an integer column would be compared with
 // 'about-us'.
-func (c *whereTemplate) sqlForChangedRow(row, fallback []source.Value) (sql string, possible bool) {
+func (c *whereTemplate) renderWithRowValues(row, fallback []source.Value) (sql string, possible bool) {
 	var text strings.Builder
 	for i, column := range c.columns {
 		text.WriteString(c.texts[i])

@@ -33,10 +33,10 @@ type avroField struct {
 // isAvroLogicalType reports whether Avro writes a type as a logical type.
 func isAvroLogicalType(t source.Type) bool { return t.Base > source.TypeText }
 
-// checkLogicalTypes returns an error if readers of s would silently misread values written with
-// latest, or vice versa. Registries compare only the underlying types, so they accept a decimal
-// with another scale, or days in place of microseconds.
-func (s *Schema) checkLogicalTypes(latest *Schema) error {
+// checkLogicalTypesCompatible returns an error if readers of s would silently misread values
+// written with latest, or vice versa. Registries compare only the underlying types, so they accept
+// a decimal with another scale, or days in place of microseconds.
+func (s *Schema) checkLogicalTypesCompatible(latest *Schema) error {
 	for _, f := range s.fields {
 		at := latest.fieldIndex(f.name)
 		if at < 0 || s.format != route.Avro {
@@ -52,9 +52,9 @@ func (s *Schema) checkLogicalTypes(latest *Schema) error {
 	return nil
 }
 
-// avroUnion returns the type of a field, as an Avro union, with a string branch for unrepresentable
-// values if the type can have one.
-func avroUnion(t source.Type) []any {
+// nullableAvroType returns the type of a field, as an Avro union, with a string branch for
+// unrepresentable values if the type can have one.
+func nullableAvroType(t source.Type) []any {
 	logical := func(base, name string) []any {
 		return []any{"null", map[string]any{"type": base, "logicalType": name}, "string"}
 	}
@@ -88,7 +88,7 @@ func (s *Schema) avroSchemaText() string {
 	record := avroRecord{Type: "record", Fields: []avroField{}}
 	record.Namespace, record.Name = s.splitRecordName()
 	for _, f := range s.fields {
-		union := avroUnion(f.Type)
+		union := nullableAvroType(f.Type)
 		if !f.textBranch {
 			union = union[:branchText]
 		}
@@ -111,9 +111,9 @@ func (s *Schema) parseAvroSchema(text string) bool {
 		textBranch := len(f.Type) > branchText
 		t, ok := parseType(toCompactJSON(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string {
 			if textBranch {
-				return toCompactJSON(avroUnion(t))
+				return toCompactJSON(nullableAvroType(t))
 			}
-			return toCompactJSON(avroUnion(t)[:branchText])
+			return toCompactJSON(nullableAvroType(t)[:branchText])
 		})
 		if !ok {
 			return false
@@ -204,6 +204,6 @@ func (r *valueDecoder) readAvroValue(t source.Type) source.Value {
 	case source.TypeDecimal:
 		return source.Value{Kind: source.Text, Bytes: decimalText(r.readBytes(uint64(r.readLong())), t.Scale)}
 	default:
-		return source.Value{Kind: source.Text, Bytes: timeText(t.Base, r.readLong())}
+		return source.Value{Kind: source.Text, Bytes: formatAvroTime(t.Base, r.readLong())}
 	}
 }

@@ -83,8 +83,8 @@ func toAvroTime(base source.Base, v *source.Value) (int64, bool) {
 	return t.UnixMicro(), t.Year() > 0
 }
 
-// timeText reverses toAvroTime.
-func timeText(base source.Base, n int64) []byte {
+// formatAvroTime reverses toAvroTime.
+func formatAvroTime(base source.Base, n int64) []byte {
 	t := time.UnixMicro(n)
 	if base == source.TypeDate {
 		t = time.Unix(n*secondsPerDay, 0)

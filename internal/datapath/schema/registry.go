@@ -166,7 +166,7 @@ func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.PayloadLa
 	case p.Format.Bare:
 		return errBare, nil
 	case latest.schema != nil:
-		rejected = wanted.checkLogicalTypes(latest.schema)
+		rejected = wanted.checkLogicalTypesCompatible(latest.schema)
 	case p.Format.Name == route.Protobuf:
 		rejected = wanted.checkFieldNumbers(latest.text)
 	}
@@ -239,7 +239,7 @@ func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
 	if err == nil {
 		return out, nil
 	}
-	misfit, ok := errors.AsType[*misfitError](err)
+	misfit, ok := errors.AsType[*valueSchemaMismatchError](err)
 	if !ok || e.chosen.rejection == nil {
 		return dst, fmt.Errorf("encoding a row of %s: %w", e.payload.Table, err)
 	}

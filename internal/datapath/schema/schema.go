@@ -34,7 +34,7 @@ type field struct {
 	name   string
 	number int // Protobuf only
 	// Type is normalized, so columns that the format does not distinguish have equal types: see
-	// typeInFormat.
+	// columnTypeForSchemaFormat.
 	source.Type
 	textBranch bool // Avro only: the union has a third branch
 }
@@ -66,7 +66,7 @@ func FromPayloadLayout(p *route.PayloadLayout) (*Schema, error) {
 // fieldForColumn returns the schema field for a column. It does not assign the Protobuf field
 // number.
 func (s *Schema) fieldForColumn(p *route.PayloadLayout, column int) field {
-	f := field{name: s.fieldName(p.Names[column]), Type: typeInFormat(s.format, p.Types[column], p.Encoding)}
+	f := field{name: s.fieldName(p.Names[column]), Type: columnTypeForSchemaFormat(s.format, p.Types[column], p.Encoding)}
 	switch {
 	case s.format != route.Avro:
 	case !p.Format.Nullable:
@@ -170,9 +170,9 @@ func (s *Schema) describeChanges(latest *Schema) string {
 	return strings.Join(all, ", ")
 }
 
-// typeInFormat returns the type that a column has in a format. All integers have 64 bits, so that
-// the commonest migration of an id, to bigint, needs no new version.
-func typeInFormat(format string, t source.Type, enc route.Encoding) source.Type {
+// columnTypeForSchemaFormat returns the type that a column has in a format. All integers have 64
+// bits, so that the commonest migration of an id, to bigint, needs no new version.
+func columnTypeForSchemaFormat(format string, t source.Type, enc route.Encoding) source.Type {
 	big := t.Base == source.TypeBigInt || t.Base == source.TypeUnsigned
 	json := format == route.JSONSchema
 	switch {

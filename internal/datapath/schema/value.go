@@ -39,10 +39,11 @@ type fieldMapping struct {
 	label  []byte // the value's prefix: the Protobuf tag, or the JSON name and colon
 }
 
-// misfitError is the error for a value that its field cannot hold, or that has no field.
-type misfitError struct{ field string }
+// valueSchemaMismatchError is the error for a value that its field cannot hold, or that has no
+// field.
+type valueSchemaMismatchError struct{ field string }
 
-func (e *misfitError) Error() string {
+func (e *valueSchemaMismatchError) Error() string {
 	return "a value of the field " + e.field + " does not fit the schema"
 }
 
@@ -92,7 +93,7 @@ func (s *Schema) Writer(p *route.PayloadLayout, id int) *Writer {
 func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 	for i := range w.unmapped {
 		if one := &w.unmapped[i]; !isNull(&row[one.column]) {
-			return dst, &misfitError{one.name}
+			return dst, &valueSchemaMismatchError{one.name}
 		}
 	}
 	dst = append(dst, w.header...)
@@ -114,7 +115,7 @@ func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 			Risk: "the row's change cannot be published", Fix: "remove the column from the payload setting of the table rule for " + w.table,
 		}
 	}
-	return dst, &misfitError{failed.name}
+	return dst, &valueSchemaMismatchError{failed.name}
 }
 
 func isNull(v *source.Value) bool { return v.Kind == source.Null || v.Kind == source.Absent }

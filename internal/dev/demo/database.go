@@ -34,8 +34,8 @@ type dbInfo struct {
 	shell         string   // the command that opens a client
 }
 
-// kind is a database system.
-type kind struct {
+// databaseKind is a database system.
+type databaseKind struct {
 	name          string
 	component     devstack.Component
 	prompt        string // the prompt of its client
@@ -45,18 +45,18 @@ type kind struct {
 }
 
 // databaseKindByName returns the kind of that name.
-func databaseKindByName(source string) (kind, error) {
+func databaseKindByName(source string) (databaseKind, error) {
 	switch source {
 	case "", "postgres":
-		return kind{name: "Postgres", component: devstack.ComponentPostgres, prompt: "shop=#", parsePosition: parseLSN, start: startPostgres}, nil
+		return databaseKind{name: "Postgres", component: devstack.ComponentPostgres, prompt: "shop=#", parsePosition: parseLSN, start: startPostgres}, nil
 	case "mysql":
-		return kind{name: "MySQL", component: devstack.ComponentMySQL, prompt: "mysql>", parsePosition: parseGTID, start: mysqlStarter(devstack.StartMySQL)}, nil
+		return databaseKind{name: "MySQL", component: devstack.ComponentMySQL, prompt: "mysql>", parsePosition: parseGTID, start: mysqlStarter(devstack.StartMySQL)}, nil
 	case "mariadb":
-		return kind{
+		return databaseKind{
 			name: "MariaDB", component: devstack.ComponentMariaDB, prompt: "MariaDB [shop]>", parsePosition: parseGTID, start: mysqlStarter(devstack.StartMariaDB), seconds: true,
 		}, nil
 	}
-	return kind{}, fmt.Errorf("starting the demo: unknown source %q: expected postgres, mysql or mariadb", source)
+	return databaseKind{}, fmt.Errorf("starting the demo: unknown source %q: expected postgres, mysql or mariadb", source)
 }
 
 // change is one transaction of the application.

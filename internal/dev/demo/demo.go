@@ -76,11 +76,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	d.screen.line("%s: a real %s, an embedded Kafka, three kafkasync nodes and a real %s,", d.screen.bold("kafkasync demo"), k.name, t.name)
 	d.screen.line("in temporary directories. All of them stop when the demo exits.")
 	if err := devstack.Install(ctx, cfg.Out, k.component, t.component); err != nil {
-		return explainInterrupt(ctx, err)
+		return replaceErrorIfInterrupted(ctx, err)
 	}
-	d.stack, err = d.start(ctx, k, t)
+	d.stack, err = d.startStackAndPrintAddresses(ctx, k, t)
 	if err != nil {
-		return explainInterrupt(ctx, err)
+		return replaceErrorIfInterrupted(ctx, err)
 	}
 	defer func() { err = errors.Join(err, d.stack.close()) }()
 	d.began = readCPUUsage(os.DirFS("/proc"), os.Getpid())
@@ -88,16 +88,16 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if shown == nil {
 		// Change the joined tables only now that the demo's consumer has stopped. That consumer can
 		// verify only messages that result from changes to the products table itself.
-		shown = d.changeJoinedTables(ctx)
+		shown = d.showUpdatesToJoinedTables(ctx)
 	}
 	if shown != nil && !errors.Is(shown, errMissing) {
-		return explainInterrupt(ctx, d.stack.withLogTails(shown))
+		return replaceErrorIfInterrupted(ctx, d.stack.withLogTails(shown))
 	}
 	if err := cmp.Or(d.printSummary(), shown); err != nil {
 		return d.stack.withLogTails(err)
 	}
 	if cfg.Keep {
-		return d.restartNodesUntilCanceled(ctx)
+		return d.superviseNodesUntilCanceled(ctx)
 	}
 	d.screen.line("")
 	d.screen.line("%s keeps the servers and nodes running so that you can experiment.", d.screen.bold(cfg.Call+" demo --keep"))
@@ -129,9 +129,9 @@ func (d *demo) runDemoStepsWithConsumer(ctx context.Context) error {
 // errDone is the cause with which the consumer ends after the last scene.
 var errDone = errors.New("the demo is over")
 
-func (d *demo) runDemoSteps(ctx context.Context, consume func()) error {
+func (d *demo) runDemoSteps(ctx context.Context, startConsumer func()) error {
 	for _, scene := range []func(context.Context) error{
-		func(ctx context.Context) error { return d.initialLoad(ctx, consume) },
+		func(ctx context.Context) error { return d.showInitialLoad(ctx, startConsumer) },
 		d.insertOneRow,
 		d.bulkUpdate,
 		d.showDelayedRedeliveries,
@@ -143,12 +143,12 @@ func (d *demo) runDemoSteps(ctx context.Context, consume func()) error {
 			return err
 		}
 	}
-	return d.awaitPublished(ctx)
+	return d.awaitCheckpointCaughtUp(ctx)
 }
 
-// start starts the servers and the nodes, and prints their addresses.
-func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) {
-	d.screen.title("Starting")
+// startStackAndPrintAddresses starts the servers and the nodes, and prints their addresses.
+func (d *demo) startStackAndPrintAddresses(ctx context.Context, k databaseKind, t targetKind) (*stack, error) {
+	d.screen.printTitle("Starting")
 	d.screen.printRemark("  waiting for %s with %s rows, for %s and for the nodes", k.name, human.WithCommas(d.cfg.Rows), t.name)
 	began := time.Now()
 	s, err := startStack(ctx, d.cfg, k, t)
@@ -178,9 +178,9 @@ func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) 
 	return s, d.screen.err
 }
 
-// explainInterrupt returns err, or, if ctx has ended, an error that says that the user has
+// replaceErrorIfInterrupted returns err, or, if ctx has ended, an error that says that the user has
 // interrupted the demo.
-func explainInterrupt(ctx context.Context, err error) error {
+func replaceErrorIfInterrupted(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return errors.New("the demo was interrupted, and has stopped its servers and nodes")
 	}

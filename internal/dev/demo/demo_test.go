@@ -175,7 +175,7 @@ func TestDemo_RunsAndCleansUp(t *testing.T) {
 	} {
 		t.Run("counts every row of "+c.source+" and stays until Ctrl-C", func(t *testing.T) { countsAndStays(t, program, c.source, c.store, c.client) })
 	}
-	t.Run("interrupted, says so and leaves nothing", func(t *testing.T) { explainInterrupt(t, program) })
+	t.Run("interrupted, says so and leaves nothing", func(t *testing.T) { replaceErrorIfInterrupted(t, program) })
 	t.Run("killed, leaves nothing", func(t *testing.T) { killed(t, program) })
 }
 
@@ -267,7 +267,7 @@ func runsAsPrinted(t *testing.T, s *demoProcess, commands, client string) {
 	s.until(t, " is back after ")
 }
 
-func explainInterrupt(t *testing.T, program string) {
+func replaceErrorIfInterrupted(t *testing.T, program string) {
 	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
 	s.until(t, "streams changes from Postgres")
 	exit, _ := s.end(t, syscall.SIGTERM)

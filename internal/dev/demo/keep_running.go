@@ -13,11 +13,11 @@ import (
 // restartPause is the time between two attempts to start a node.
 const restartPause = time.Second
 
-// restartNodesUntilCanceled keeps everything running until ctx ends, and restarts any node that
+// superviseNodesUntilCanceled keeps everything running until ctx ends, and restarts any node that
 // exits, as a service manager does.
-func (d *demo) restartNodesUntilCanceled(ctx context.Context) error {
-	if err := d.showCommands(ctx); err != nil {
-		return explainInterrupt(ctx, err)
+func (d *demo) superviseNodesUntilCanceled(ctx context.Context) error {
+	if err := d.printCommandsToTry(ctx); err != nil {
+		return replaceErrorIfInterrupted(ctx, err)
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -39,13 +39,13 @@ func (d *demo) restartNodesUntilCanceled(ctx context.Context) error {
 	return d.screen.err
 }
 
-// showCommands prints commands that the user can try.
-func (d *demo) showCommands(ctx context.Context) error {
+// printCommandsToTry prints commands that the user can try.
+func (d *demo) printCommandsToTry(ctx context.Context) error {
 	leader, _, err := d.stack.awaitLeader(ctx)
 	if err != nil {
 		return err
 	}
-	d.screen.title("Everything keeps running until Ctrl-C. In other terminals:")
+	d.screen.printTitle("Everything keeps running until Ctrl-C. In other terminals:")
 	d.screen.line("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
 	d.screen.line("  %s", d.stack.db.info().shell)
 	d.screen.line("  %s%d", d.stack.target.info().read, onStock)
@@ -68,7 +68,7 @@ func (s *stack) restartNodeOnExit(ctx context.Context, n *devstack.Program, news
 		}
 		ended := time.Now()
 		news <- fmt.Sprintf("node %s, process %d, has exited and is being restarted", n.Name(), n.PID())
-		if !s.restart(ctx, n, news) {
+		if !s.retryNodeStart(ctx, n, news) {
 			return
 		}
 		text := fmt.Sprintf("node %s is back after %s, as process %d", n.Name(), formatDuration(time.Since(ended)), n.PID())
@@ -82,9 +82,9 @@ func (s *stack) restartNodeOnExit(ctx context.Context, n *devstack.Program, news
 	}
 }
 
-// restart retries starting a node until it succeeds: its port may be in use, for example. It
+// retryNodeStart retries starting a node until it succeeds: its port may be in use, for example. It
 // returns false if ctx ends first.
-func (s *stack) restart(ctx context.Context, n *devstack.Program, news chan<- string) bool {
+func (s *stack) retryNodeStart(ctx context.Context, n *devstack.Program, news chan<- string) bool {
 	for said := false; ; said = true {
 		err := n.Start(ctx)
 		if err == nil {

@@ -38,20 +38,20 @@ type rowSeqs struct{ instant, delayMessage int64 }
 // had.
 type backfillMessages struct {
 	rows  map[string]bool // by payload
-	first []received
+	first []receivedMessage
 	swept bool // the last message of the backfill has arrived
 }
 
 // receivedTransaction holds the messages of one transaction.
 type receivedTransaction struct {
-	times         map[string]int // how often each payload has arrived
-	first         []received     // the first instant messages
-	delayMessages []received     // the first delay messages
-	last          time.Duration  // from the commit until every row had a message
+	times         map[string]int    // how often each payload has arrived
+	first         []receivedMessage // the first instant messages
+	delayMessages []receivedMessage // the first delay messages
+	last          time.Duration     // from the commit until every row had a message
 }
 
-// received is a message and its latency.
-type received struct {
+// receivedMessage is a message and its latency.
+type receivedMessage struct {
 	kafkasync.Message
 	after time.Duration // since the commit
 }
@@ -63,7 +63,7 @@ func newMessageLog(position func(pos string) (uint64, error)) *messageLog {
 func (l *messageLog) add(m kafkasync.Message) error {
 	after := time.Since(m.Committed)
 	if m.Op == kafkasync.Refreshed {
-		l.addBackfillMessage(received{m, after})
+		l.addBackfillMessage(receivedMessage{m, after})
 		return nil
 	}
 	pos, err := l.parsePosition(m.Pos)
@@ -81,7 +81,7 @@ func (l *messageLog) add(m kafkasync.Message) error {
 	if m.Delayed != 0 {
 		l.delayMessages++
 		if len(a.delayMessages) < shown {
-			a.delayMessages = append(a.delayMessages, received{m, after})
+			a.delayMessages = append(a.delayMessages, receivedMessage{m, after})
 		}
 		return nil
 	}
@@ -96,14 +96,14 @@ func (l *messageLog) add(m kafkasync.Message) error {
 	}
 	a.last = after
 	if len(a.first) < shown {
-		a.first = append(a.first, received{m, after})
+		a.first = append(a.first, receivedMessage{m, after})
 	}
 	return nil
 }
 
 // addBackfillMessage records a message of a backfill. It belongs to no transaction, so it does not
 // count as a change.
-func (l *messageLog) addBackfillMessage(m received) {
+func (l *messageLog) addBackfillMessage(m receivedMessage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := &l.existing
@@ -123,7 +123,7 @@ func (l *messageLog) addBackfillMessage(m received) {
 
 // backfillProgress returns how many rows the backfill has sent, its first messages, and whether it
 // has ended.
-func (l *messageLog) backfillProgress() (rows int, first []received, over bool) {
+func (l *messageLog) backfillProgress() (rows int, first []receivedMessage, over bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.existing.rows), l.existing.first, l.existing.swept
@@ -233,7 +233,7 @@ type deliveryTally struct {
 	unexpected int // the number of messages about rows that were not changed
 }
 
-func (l *messageLog) compareWithChanges(changes ...*change) deliveryTally {
+func (l *messageLog) tallyDeliveryOf(changes ...*change) deliveryTally {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	total := deliveryTally{messages: l.messages}
@@ -261,10 +261,10 @@ func (l *messageLog) compareWithChanges(changes ...*change) deliveryTally {
 }
 
 // sampleMessagesOf returns the first few messages that arrived for a change, for display.
-func (l *messageLog) sampleMessagesOf(c *change) []received {
+func (l *messageLog) sampleMessagesOf(c *change) []receivedMessage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var all []received
+	var all []receivedMessage
 	for _, a := range l.receivedTransactionsFor(c) {
 		all = append(all, a.first...)
 	}
@@ -273,10 +273,10 @@ func (l *messageLog) sampleMessagesOf(c *change) []received {
 
 // sampleRedeliveriesOf returns the first few delayed redeliveries that arrived for a change, for
 // display.
-func (l *messageLog) sampleRedeliveriesOf(c *change) []received {
+func (l *messageLog) sampleRedeliveriesOf(c *change) []receivedMessage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var all []received
+	var all []receivedMessage
 	for _, a := range l.receivedTransactionsFor(c) {
 		all = append(all, a.delayMessages...)
 	}

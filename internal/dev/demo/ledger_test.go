@@ -65,7 +65,7 @@ func TestMessageLog_CountsLostRepeatedAndUnexpectedMessages(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			l := newMessageLog(parseLSN)
 			tt.arrive(t, l)
-			got := l.compareWithChanges(first, second)
+			got := l.tallyDeliveryOf(first, second)
 			if got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
@@ -99,7 +99,7 @@ func TestMessageLog_DoesNotCountBackfillMessagesAsChanges(t *testing.T) {
 	if rows, first, over := l.backfillProgress(); rows != 3 || len(first) != 4 || over {
 		t.Errorf("got %d rows, %d messages to show, over: %t, want 3 rows, 4 messages, and that more may come", rows, len(first), over)
 	}
-	if got, want := l.compareWithChanges(c), (deliveryTally{rows: 1, messages: 1}); got != want {
+	if got, want := l.tallyDeliveryOf(c), (deliveryTally{rows: 1, messages: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	add(kafkasync.Message{Value: one, Seq: 5, Sweep: 1}) // the sweep, which has no delay message

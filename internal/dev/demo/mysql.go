@@ -27,14 +27,14 @@ func mysqlStarter(start func(context.Context, devstack.MySQLConfig) (*devstack.M
 			return nil, err
 		}
 		m := &mysql{server: server}
-		if err := m.prepare(ctx, rows); err != nil {
+		if err := m.createShopDatabase(ctx, rows); err != nil {
 			return nil, errors.Join(err, m.close())
 		}
 		return m, nil
 	}
 }
 
-func (m *mysql) prepare(ctx context.Context, rows int) (err error) {
+func (m *mysql) createShopDatabase(ctx context.Context, rows int) (err error) {
 	if err := m.server.CreateDatabase(ctx, "shop"); err != nil {
 		return err
 	}

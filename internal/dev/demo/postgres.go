@@ -25,13 +25,13 @@ func startPostgres(ctx context.Context, rows int) (_ database, err error) {
 	if p.server, err = devstack.StartPostgres(ctx, devstack.PostgresConfig{}); err != nil {
 		return nil, err
 	}
-	if err := p.prepare(ctx, rows); err != nil {
+	if err := p.createShopDatabase(ctx, rows); err != nil {
 		return nil, errors.Join(err, p.close())
 	}
 	return p, nil
 }
 
-func (p *postgres) prepare(ctx context.Context, rows int) (err error) {
+func (p *postgres) createShopDatabase(ctx context.Context, rows int) (err error) {
 	if err := p.server.CreateDatabase(ctx, "shop"); err != nil {
 		return err
 	}

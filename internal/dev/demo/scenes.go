@@ -9,11 +9,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// initialLoad waits until the rows that existed before kafkasync started are in the store, which is
-// empty at first. It calls consume, which starts the consumer, as soon as the topic exists, so that
-// the consumer is reading before the later scenes measure anything.
-func (d *demo) initialLoad(ctx context.Context, consume func()) error {
-	d.screen.title("Initial load of the existing rows")
+// showInitialLoad waits until the rows that existed before kafkasync started are in the store,
+// which is empty at first. It calls startConsumer as soon as the topic exists, so that the consumer
+// is reading before the later scenes measure anything.
+func (d *demo) showInitialLoad(ctx context.Context, startConsumer func()) error {
+	d.screen.printTitle("Initial load of the existing rows")
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		d.screen.printWaiting("the first message")
 		return d.stack.countTopicRecords() > 0, 0
@@ -24,7 +24,7 @@ func (d *demo) initialLoad(ctx context.Context, consume func()) error {
 	if !ok {
 		return fmt.Errorf("waiting for the first message: nothing arrived within %s", stallTimeout)
 	}
-	consume()
+	startConsumer()
 	ok, err = pollUntil(ctx, func() (bool, int) {
 		rows, _, over := d.ledger.backfillProgress()
 		d.screen.printWaiting("the existing rows to reach Kafka: %s of %s", human.WithCommas(rows), human.WithCommas(d.cfg.Rows))
@@ -47,12 +47,12 @@ func (d *demo) initialLoad(ctx context.Context, consume func()) error {
 
 // insertOneRow inserts one row.
 func (d *demo) insertOneRow(ctx context.Context) error {
-	d.screen.title("One row")
+	d.screen.printTitle("One row")
 	c, err := d.execAndPrint(ctx, "INSERT INTO products (name) VALUES ('the first change')")
 	if err != nil {
 		return err
 	}
-	if err := d.awaitRows(ctx, c); err != nil {
+	if err := d.awaitMessagesForChangedRows(ctx, c); err != nil {
 		return err
 	}
 	d.printSampleMessages(c, true)
@@ -61,12 +61,12 @@ func (d *demo) insertOneRow(ctx context.Context) error {
 
 // bulkUpdate runs a bulk update, which an application's ORM callbacks would not see.
 func (d *demo) bulkUpdate(ctx context.Context) error {
-	d.screen.title("A bulk update, which ORM callbacks would miss")
+	d.screen.printTitle("A bulk update, which ORM callbacks would miss")
 	c, err := d.execAndPrint(ctx, "UPDATE products SET featured = true WHERE on_stock")
 	if err != nil {
 		return err
 	}
-	if err := d.awaitRows(ctx, c); err != nil {
+	if err := d.awaitMessagesForChangedRows(ctx, c); err != nil {
 		return err
 	}
 	d.printSampleMessages(c, true)
@@ -77,7 +77,7 @@ func (d *demo) bulkUpdate(ctx context.Context) error {
 
 // showDelayedRedeliveries waits for the delay messages, and prints the first ones.
 func (d *demo) showDelayedRedeliveries(ctx context.Context) error {
-	d.screen.title(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
+	d.screen.printTitle(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
 	if err := d.awaitRedeliveries(ctx); err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (d *demo) printSampleMessages(c *change, showLatency bool) {
 	d.printMessages(d.ledger.sampleMessagesOf(c), showLatency)
 }
 
-func (d *demo) printMessages(messages []received, showLatency bool) {
+func (d *demo) printMessages(messages []receivedMessage, showLatency bool) {
 	for _, m := range messages {
 		after, delayMessage := "", ""
 		if showLatency {
@@ -122,7 +122,7 @@ const killAt = 0.25
 
 // killLeader kills the leader while it publishes a large transaction, and leaves it down.
 func (d *demo) killLeader(ctx context.Context) error {
-	d.screen.title("kill -9 of the leader, in the middle of a larger update")
+	d.screen.printTitle("kill -9 of the leader, in the middle of a larger update")
 	// Measure the progress by the number of records in the broker. The demo's consumer may lag so
 	// far behind that the whole update would be published before the kill. Delayed redeliveries of
 	// the update do not distort the number, because none is due yet.
@@ -148,19 +148,19 @@ func (d *demo) killLeader(ctx context.Context) error {
 	d.killed = leader
 	d.screen.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.screen.formatCommandLine("$", fmt.Sprintf("kill -9 %d", pid)),
 		leader.Name(), human.WithCommas(inKafka), human.WithCommas(len(d.bulk.rows)))
-	return d.awaitTakeover(ctx, killed, held)
+	return d.awaitLeaderFailover(ctx, killed, held)
 }
 
 // awaitBulkUpdatePartlyPublished waits until the fraction killAt of the bulk update is in Kafka.
-func (d *demo) awaitBulkUpdatePartlyPublished(ctx context.Context, before int) error {
+func (d *demo) awaitBulkUpdatePartlyPublished(ctx context.Context, recordsBefore int) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
-		n := d.stack.countTopicRecords() - before
+		n := d.stack.countTopicRecords() - recordsBefore
 		d.screen.printWaiting("part of the update to reach Kafka: %s messages so far", human.WithCommas(n))
 		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
 	})
 	if err == nil && !ok {
 		err = fmt.Errorf("%s of %s messages are in Kafka, and no new message has arrived for %s",
-			human.WithCommas(d.stack.countTopicRecords()-before), human.WithCommas(len(d.bulk.rows)), stallTimeout)
+			human.WithCommas(d.stack.countTopicRecords()-recordsBefore), human.WithCommas(len(d.bulk.rows)), stallTimeout)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the bulk update: %w", err)
@@ -168,9 +168,9 @@ func (d *demo) awaitBulkUpdatePartlyPublished(ctx context.Context, before int) e
 	return nil
 }
 
-// awaitTakeover waits until another node has published the rest of the bulk update and one more
-// change. held is the epoch of the killed node's lease.
-func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64) error {
+// awaitLeaderFailover waits until another node has published the rest of the bulk update and one
+// more change.
+func (d *demo) awaitLeaderFailover(ctx context.Context, killed time.Time, killedLeaderEpoch uint64) error {
 	// Make one more change, so that the new leader has something to publish even if the old leader
 	// finished the bulk update before it was killed.
 	meanwhile, err := d.execAndPrint(ctx, "INSERT INTO products (name) VALUES ('while no node leads')")
@@ -194,11 +194,11 @@ func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64)
 		return err
 	}
 	d.screen.line("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), formatDuration(d.failover))
-	if epoch != held+1 {
-		d.screen.printRemark("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-held)
+	if epoch != killedLeaderEpoch+1 {
+		d.screen.printRemark("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-killedLeaderEpoch)
 	}
 	for _, c := range []*change{d.bulk, meanwhile} {
-		if err := d.awaitRows(ctx, c); err != nil {
+		if err := d.awaitMessagesForChangedRows(ctx, c); err != nil {
 			return err
 		}
 	}

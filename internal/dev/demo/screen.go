@@ -48,8 +48,8 @@ func (s *screen) printWaiting(format string, args ...any) {
 	}
 }
 
-// title prints the title of a scene.
-func (s *screen) title(text string) { s.line("\n%s", s.bold(text)) }
+// printTitle prints the title of a scene.
+func (s *screen) printTitle(text string) { s.line("\n%s", s.bold(text)) }
 
 // printRemark prints a remark.
 func (s *screen) printRemark(format string, args ...any) {
@@ -84,8 +84,8 @@ func formatDuration(d time.Duration) string {
 
 // printSummary prints the figures, and returns an error if a row is missing or wrong.
 func (d *demo) printSummary() error {
-	total := d.ledger.compareWithChanges(d.changes...)
-	d.screen.title("Summary")
+	total := d.ledger.tallyDeliveryOf(d.changes...)
+	d.screen.printTitle("Summary")
 	plain := func(text string) string { return text }
 	verdict := d.screen.green
 	if total.checkNoneLostOrUnexpected() != nil {
@@ -105,7 +105,7 @@ func (d *demo) printSummary() error {
 	d.printSummaryRow("lost", human.WithCommas(total.lost), verdict, "rows for which no message arrived")
 	if d.stored.rows > 0 {
 		style := d.screen.green
-		if d.stored.checkEqual() != nil {
+		if d.stored.checkStoreMatchesTables() != nil {
 			style = d.screen.red
 		}
 		d.printSummaryRow("store", human.WithCommas(d.stored.rows-d.stored.wrong), style,
@@ -122,14 +122,14 @@ func (d *demo) printSummary() error {
 		}
 		d.printSummaryRow("bulk update", formatDuration(last), plain, meaning)
 	}
-	if figure, meaning := readCPUUsage(os.DirFS("/proc"), os.Getpid()).otherProgramsShare(d.began); figure != "" {
+	if figure, meaning := readCPUUsage(os.DirFS("/proc"), os.Getpid()).describeUsageByOtherPrograms(d.began); figure != "" {
 		d.printSummaryRow("other load", figure, plain, meaning)
 	}
 	d.screen.line("  %-13s%s   %s", "status page", statusPageURL(d.stack.nodes.All[0]), d.screen.dim("shows the whole cluster while the demo runs"))
 	if d.screen.err != nil {
 		return d.screen.err
 	}
-	return cmp.Or(total.checkNoneLostOrUnexpected(), d.stored.checkEqual())
+	return cmp.Or(total.checkNoneLostOrUnexpected(), d.stored.checkStoreMatchesTables())
 }
 
 // printSummaryRow prints a figure and its meaning.

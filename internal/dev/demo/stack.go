@@ -28,7 +28,7 @@ const (
 
 // stack holds the servers and the nodes.
 type stack struct {
-	kind   kind
+	kind   databaseKind
 	db     database // the server, and the connection of the application
 	kafka  *kfake.Cluster
 	target target
@@ -37,7 +37,7 @@ type stack struct {
 	file   string             // the config file of all processes
 }
 
-func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack, err error) {
+func startStack(ctx context.Context, cfg Config, k databaseKind, t targetKind) (_ *stack, err error) {
 	s := &stack{kind: k}
 	defer func() {
 		if err != nil {
@@ -201,7 +201,7 @@ func loopbackHostPort(port int) string { return net.JoinHostPort("127.0.0.1", st
 
 // isNodeReady reports whether a node is part of the cluster. The pipeline may not run yet.
 func isNodeReady(ctx context.Context, ports []int) bool {
-	return get(ctx, loopbackHostPort(ports[0]), "/readyz", nil) == nil
+	return getJSON(ctx, loopbackHostPort(ports[0]), "/readyz", nil) == nil
 }
 
 // status is the part of a node's answer to /api/status that the demo needs.
@@ -243,7 +243,7 @@ func (s *stack) status(ctx context.Context) (newest status, ok bool) {
 	var group sync.WaitGroup
 	for i, n := range s.nodes.All {
 		group.Go(func() {
-			if get(ctx, n.Addr(), "/api/status", &answers[i]) != nil {
+			if getJSON(ctx, n.Addr(), "/api/status", &answers[i]) != nil {
 				answers[i] = status{}
 			}
 		})

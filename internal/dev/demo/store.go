@@ -87,8 +87,8 @@ type storeComparison struct {
 	held  int // the number of documents in the store
 }
 
-// checkEqual returns nil if the store equals the join.
-func (c storeComparison) checkEqual() error {
+// checkStoreMatchesTables returns nil if the store equals the join.
+func (c storeComparison) checkStoreMatchesTables() error {
 	if c.wrong > 0 || c.held != c.rows {
 		return fmt.Errorf("the store has %s documents for %s products, and %s are missing or differ from the tables",
 			human.WithCommas(c.held), human.WithCommas(c.rows), human.WithCommas(c.wrong))
@@ -126,8 +126,8 @@ func awaitEqualDocuments(ctx context.Context, scr *screen, t target, want map[st
 	return c, nil
 }
 
-// compareStore compares the store with the tables as they are now.
-func (d *demo) compareStore(ctx context.Context) (storeComparison, error) {
+// compareStoreWithTables compares the store with the tables as they are now.
+func (d *demo) compareStoreWithTables(ctx context.Context) (storeComparison, error) {
 	want, err := expectedDocuments(ctx, d.stack.db)
 	if err != nil {
 		return storeComparison{}, err
@@ -152,11 +152,11 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("waiting for the store: %w", err)
 	}
-	c, err := d.compareStore(ctx)
+	c, err := d.compareStoreWithTables(ctx)
 	if err != nil {
 		return err
 	}
-	if err := c.checkEqual(); err != nil {
+	if err := c.checkStoreMatchesTables(); err != nil {
 		return err
 	}
 	d.screen.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
@@ -167,10 +167,10 @@ func (d *demo) awaitInitialLoad(ctx context.Context) error {
 	return d.screen.err
 }
 
-// changeJoinedTables changes the two tables that the documents are joined with, shows a document
-// before and after, and compares all of them.
-func (d *demo) changeJoinedTables(ctx context.Context) (err error) {
-	d.screen.title("The store stays in sync with all three tables of its query")
+// showUpdatesToJoinedTables changes the two tables that the documents are joined with, shows a
+// document before and after, and compares all of them.
+func (d *demo) showUpdatesToJoinedTables(ctx context.Context) (err error) {
+	d.screen.printTitle("The store stays in sync with all three tables of its query")
 	const product, category = onStock, onStock%categories + 1
 	show := func() error {
 		id := strconv.Itoa(product)
@@ -182,7 +182,7 @@ func (d *demo) changeJoinedTables(ctx context.Context) (err error) {
 		return d.screen.err
 	}
 	// Stop at a difference without reporting it: the demo's final summary does that.
-	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.checkEqual() != nil {
+	if d.stored, err = d.compareStoreWithTables(ctx); err != nil || d.stored.checkStoreMatchesTables() != nil {
 		return err
 	}
 	if err := show(); err != nil {
@@ -197,7 +197,7 @@ func (d *demo) changeJoinedTables(ctx context.Context) (err error) {
 			return fmt.Errorf("running %s: %w", sql, err)
 		}
 	}
-	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.checkEqual() != nil {
+	if d.stored, err = d.compareStoreWithTables(ctx); err != nil || d.stored.checkStoreMatchesTables() != nil {
 		return err
 	}
 	if err := show(); err != nil {

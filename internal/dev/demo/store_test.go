@@ -43,8 +43,8 @@ func TestCompareStore_PassesOnlyIfAllDocumentsMatchDatabase(t *testing.T) {
 					delete(bodies, test.id)
 				}
 				got, err := awaitEqualDocuments(t.Context(), newScreen(io.Discard), fixed{bodies: bodies}, want, time.Second)
-				if err != nil || got != test.want || (got.checkEqual() == nil) != (test.name == "equal") {
-					t.Errorf("got %+v, the verdict %v and %v, want %+v", got, got.checkEqual(), err, test.want)
+				if err != nil || got != test.want || (got.checkStoreMatchesTables() == nil) != (test.name == "equal") {
+					t.Errorf("got %+v, the verdict %v and %v, want %+v", got, got.checkStoreMatchesTables(), err, test.want)
 				}
 			})
 		})

@@ -150,5 +150,5 @@ func (o openSearchTarget) post(ctx context.Context, action string, request, resp
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	return send(ctx, http.MethodPost, o.URL()+"/"+storeName+"/"+action, &body, response)
+	return sendJSONRequest(ctx, http.MethodPost, o.URL()+"/"+storeName+"/"+action, &body, response)
 }

@@ -19,15 +19,16 @@ const stallTimeout = 30 * time.Second
 // which messages are missing.
 var errMissing = errors.New("some Kafka messages did not arrive")
 
-// get sends a GET request to a node, and decodes the JSON into response unless that is nil.
-func get(ctx context.Context, addr, path string, response any) error {
+// getJSON sends a GET request to a node, and decodes the JSON into response unless that is nil.
+func getJSON(ctx context.Context, addr, path string, response any) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	return send(ctx, http.MethodGet, "http://"+addr+path, http.NoBody, response)
+	return sendJSONRequest(ctx, http.MethodGet, "http://"+addr+path, http.NoBody, response)
 }
 
-// send sends a request with a JSON body, and decodes the result into response unless that is nil.
-func send(ctx context.Context, method, url string, body io.Reader, response any) (err error) {
+// sendJSONRequest sends a request with a JSON body, and decodes the result into response unless
+// that is nil.
+func sendJSONRequest(ctx context.Context, method, url string, body io.Reader, response any) (err error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
 		return err
@@ -96,9 +97,9 @@ func (d *demo) awaitRedeliveries(ctx context.Context) error {
 	return nil
 }
 
-// awaitRows waits until messages have arrived for as many distinct rows as the statement c changed.
-// It only counts them; printSummary later checks that they are the right rows.
-func (d *demo) awaitRows(ctx context.Context, c *change) error {
+// awaitMessagesForChangedRows waits until messages have arrived for as many distinct rows as the
+// statement c changed. It only counts them; printSummary later checks that they are the right rows.
+func (d *demo) awaitMessagesForChangedRows(ctx context.Context, c *change) error {
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		n := d.ledger.countArrivedRows(c)
 		d.screen.printWaiting("the changed rows to reach Kafka: %s of %s", human.WithCommas(n), human.WithCommas(len(c.rows)))
@@ -114,9 +115,9 @@ func (d *demo) awaitRows(ctx context.Context, c *change) error {
 	return nil
 }
 
-// awaitPublished waits until the nodes have nothing left to publish: until the position confirmed
-// to Postgres, or the pipeline's checkpoint, is past all messages that have arrived.
-func (d *demo) awaitPublished(ctx context.Context) error {
+// awaitCheckpointCaughtUp waits until the nodes have nothing left to publish: until the position
+// confirmed to Postgres, or the pipeline's checkpoint, is past all messages that have arrived.
+func (d *demo) awaitCheckpointCaughtUp(ctx context.Context) error {
 	var failed error
 	ok, err := pollUntil(ctx, func() (bool, int) {
 		d.screen.printWaiting("the nodes to save a checkpoint")

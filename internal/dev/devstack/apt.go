@@ -53,19 +53,19 @@ func aptGet(ctx context.Context, args ...string) error {
 	}, args...)...)
 }
 
-func runAsRoot(ctx context.Context, line ...string) error {
+func runAsRoot(ctx context.Context, commandLine ...string) error {
 	if os.Geteuid() != 0 {
 		if !onPath("sudo") {
-			return fmt.Errorf("not root, and no sudo: run as root: %s", strings.Join(line, " "))
+			return fmt.Errorf("not root, and no sudo: run as root: %s", strings.Join(commandLine, " "))
 		}
-		line = append([]string{"sudo", "-n"}, line...)
+		commandLine = append([]string{"sudo", "-n"}, commandLine...)
 	}
-	return run(ctx, "", line...)
+	return run(ctx, "", commandLine...)
 }
 
 // run runs a program to completion. If it fails, the error includes the tail of its output.
-func run(ctx context.Context, dir string, line ...string) error {
-	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
+func run(ctx context.Context, dir string, commandLine ...string) error {
+	cmd := exec.CommandContext(ctx, commandLine[0], commandLine[1:]...)
 	cmd.Dir = dir
 	return runCommand(cmd)
 }

@@ -208,8 +208,9 @@ func prometheusPackageDir() (unpackedPackageDir, error) {
 	return unpackedPackageDir{filepath.Join(cache, "prometheus-debian")}, err
 }
 
-// PrometheusProgram returns the path of a program of ComponentPrometheus: prometheus or promtool.
-func PrometheusProgram(name string) (string, error) {
+// PrometheusProgramPath returns the path of a program of ComponentPrometheus: prometheus or
+// promtool.
+func PrometheusProgramPath(name string) (string, error) {
 	tree, err := prometheusPackageDir()
 	if err != nil {
 		return "", err
@@ -218,7 +219,7 @@ func PrometheusProgram(name string) (string, error) {
 }
 
 func prometheusInstalled() bool {
-	_, err := PrometheusProgram("promtool")
+	_, err := PrometheusProgramPath("promtool")
 	return err == nil
 }
 
@@ -232,7 +233,7 @@ func installPrometheus(ctx context.Context, log io.Writer) error {
 		return err
 	}
 	logInstalling(log, "Prometheus (19 MB) into %s", tree.root)
-	return createAtomically(tree.root, func(work, staged string) error {
+	return createDirAtomically(tree.root, func(work, staged string) error {
 		return debianPackages{release: release, alone: []string{"prometheus"}}.unpack(ctx, work, staged)
 	})
 }

@@ -49,8 +49,9 @@ const (
 	ComponentOpenSearch Component = "opensearch"
 	ComponentRegistry   Component = "registry" // Apicurio, a schema registry, from Maven
 
-	ComponentPrometheus Component = "prometheus" // the server and promtool: see PrometheusProgram
-	// ComponentDebezium is Debezium's connectors, and Kafka Connect to run them: see DebeziumJars.
+	ComponentPrometheus Component = "prometheus" // the server and promtool: see PrometheusProgramPath
+	// ComponentDebezium is Debezium's connectors, and Kafka Connect to run them: see
+	// DebeziumJarsDir.
 	ComponentDebezium Component = "debezium"
 )
 
@@ -69,7 +70,7 @@ func installers() map[Component]installer {
 		ComponentMariaDB:    {flavourMariaDB().installed, flavourMariaDB().install},
 		ComponentPrometheus: {prometheusInstalled, installPrometheus},
 		ComponentRuby:       {rubyInstalled, installRuby},
-		ComponentOpenSearch: {openSearch().installed, installOpenSearch},
+		ComponentOpenSearch: {openSearchEngine().installed, installOpenSearch},
 		ComponentRegistry:   {registryInstalled, installRegistry},
 		ComponentKcat:       aptInstaller("kcat", "kcat"),
 		ComponentSystemd:    aptInstaller("systemd-analyze", "systemd"),
@@ -81,7 +82,7 @@ func installers() map[Component]installer {
 	}
 	for version := range elasticsearchReleases() {
 		install := func(ctx context.Context, log io.Writer) error { return installElasticsearch(ctx, log, version) }
-		all[ElasticsearchComponent(version)] = installer{elasticsearch(version).installed, install}
+		all[ElasticsearchComponent(version)] = installer{elasticsearchEngine(version).installed, install}
 	}
 	return all
 }
@@ -135,9 +136,9 @@ func logInstalling(log io.Writer, format string, args ...any) {
 	_, _ = fmt.Fprintf(log, "installing "+format+"\n", args...)
 }
 
-// createAtomically creates dir so that it appears only once it is complete. build must create the
-// directory staged, which is then renamed to dir; work is a scratch directory.
-func createAtomically(dir string, build func(work, staged string) error) (err error) {
+// createDirAtomically creates dir so that it appears only once it is complete. build must create
+// the directory staged, which is then renamed to dir; work is a scratch directory.
+func createDirAtomically(dir string, build func(work, staged string) error) (err error) {
 	work, err := os.MkdirTemp(filepath.Dir(dir), filepath.Base(dir)+"-")
 	if err != nil {
 		return fmt.Errorf("creating a folder for the download: %w", err)

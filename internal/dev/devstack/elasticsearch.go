@@ -20,7 +20,7 @@ func elasticsearchReleases() map[string]string {
 // "9.1".
 func ElasticsearchComponent(version string) Component { return Component("elasticsearch-" + version) }
 
-func elasticsearch(version string) searchEngine {
+func elasticsearchEngine(version string) searchEngine {
 	dirName := "elasticsearch-" + elasticsearchReleases()[version]
 	return searchEngine{
 		name: "Elasticsearch", prefix: "ES", dirName: dirName, home: filepath.Join(dirName, dirName), jvm: "openjdk-" + elasticsearchJava,
@@ -31,7 +31,7 @@ func elasticsearch(version string) searchEngine {
 // installElasticsearch installs the distribution that Elastic publishes for plugin tests. It has
 // the whole server, but few modules and no Java.
 func installElasticsearch(ctx context.Context, log io.Writer, version string) error {
-	e, release := elasticsearch(version), elasticsearchReleases()[version]
+	e, release := elasticsearchEngine(version), elasticsearchReleases()[version]
 	cache, err := createSearchEngineInstallDir()
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func installElasticsearch(ctx context.Context, log io.Writer, version string) er
 		}
 	}
 	logInstalling(log, "Elasticsearch %s (Maven, up to 96 MB) into %s", release, dir)
-	return createAtomically(dir, func(work, staged string) error {
+	return createDirAtomically(dir, func(work, staged string) error {
 		if err := run(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+staged,
 			fmt.Sprintf("-Dartifact=org.elasticsearch.distribution.integ-test-zip:elasticsearch:%s:zip", release)); err != nil {
 			return err
@@ -58,5 +58,5 @@ func installElasticsearch(ctx context.Context, log io.Writer, version string) er
 
 // StartElasticsearch is like StartOpenSearch, with a version that ElasticsearchComponent names.
 func StartElasticsearch(ctx context.Context, version string) (*OpenSearch, error) {
-	return elasticsearch(version).start(ctx, quickSearch)
+	return elasticsearchEngine(version).start(ctx, quickSearch)
 }

@@ -41,15 +41,15 @@ type cleanupProcess struct {
 // when this process dies. It stops the server that launchServer registered with it, using the named
 // signal, and then removes dir, unless dir is "".
 //
-// waiting holds the pipes of other cleanup processes that must run after the new one. The new
-// process keeps these pipes open until it exits.
-func startCleanupProcess(signal, dir string, waiting ...*os.File) (*cleanupProcess, error) {
+// laterCleanupPipes holds the pipes of other cleanup processes that must run after the new one. The
+// new process keeps these pipes open until it exits.
+func startCleanupProcess(signal, dir string, laterCleanupPipes ...*os.File) (*cleanupProcess, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("opening the guard's pipe: %w", err)
 	}
 	cmd := exec.Command("/bin/sh", "-c", guardScript, "devstack-guard", signal, dir) //nolint:noctx // it must outlive every context
-	cmd.Stdin, cmd.ExtraFiles = r, waiting
+	cmd.Stdin, cmd.ExtraFiles = r, laterCleanupPipes
 	cmd.Dir = "/"
 	// In its own session, neither Ctrl-C nor a signal to our process group reaches the guard.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

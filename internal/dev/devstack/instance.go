@@ -48,7 +48,7 @@ func (i *serverInstance) stopProcess(sig syscall.Signal) error {
 	if i.proc == nil {
 		return nil
 	}
-	err := i.proc.End(sig)
+	err := i.proc.SignalAndWait(sig)
 	i.proc = nil
 	return errors.Join(err, i.guard.clearServerPID())
 }

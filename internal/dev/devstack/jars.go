@@ -15,8 +15,8 @@ const kafkaVersion = "4.3.1" // the same as in kafka.pom.xml, which a test check
 //go:embed kafka.pom.xml
 var kafkaPOM []byte
 
-// kafkaLibs returns the directory of Kafka's jars.
-func kafkaLibs() (string, error) {
+// kafkaJarsDir returns the directory of Kafka's jars.
+func kafkaJarsDir() (string, error) {
 	cache, err := cacheDir()
 	if err != nil {
 		return "", err
@@ -35,7 +35,7 @@ const (
 )
 
 func kafkaInstalled() bool {
-	libs, err := kafkaLibs()
+	libs, err := kafkaJarsDir()
 	return err == nil && jarsInstalled(libs) && exists(kafkaStartupCacheDir(libs))
 }
 
@@ -43,7 +43,7 @@ func kafkaInstalled() bool {
 func kafkaStartupCacheDir(libs string) string { return libs + "-start" }
 
 func installKafka(ctx context.Context, log io.Writer) error {
-	libs, err := kafkaLibs()
+	libs, err := kafkaJarsDir()
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func createKafkaStartupCache(ctx context.Context, libs string) error {
 	if exists(start) {
 		return nil
 	}
-	return createAtomically(start, func(_, staged string) error {
+	return createDirAtomically(start, func(_, staged string) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("preparing the start of Kafka: %w", err)
 		}
@@ -83,16 +83,16 @@ const DebeziumVersion = "3.6.1" // the same as in debezium.pom.xml, which a test
 //go:embed debezium.pom.xml
 var debeziumPOM []byte
 
-// DebeziumJars returns the directory of the jars of ComponentDebezium.
-func DebeziumJars() (string, error) { return packagesDir("debezium", debeziumPOM) }
+// DebeziumJarsDir returns the directory of the jars of ComponentDebezium.
+func DebeziumJarsDir() (string, error) { return packagesDir("debezium", debeziumPOM) }
 
 func debeziumInstalled() bool {
-	libs, err := DebeziumJars()
+	libs, err := DebeziumJarsDir()
 	return err == nil && jarsInstalled(libs)
 }
 
 func installDebezium(ctx context.Context, log io.Writer) error {
-	libs, err := DebeziumJars()
+	libs, err := DebeziumJarsDir()
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func installJars(ctx context.Context, log io.Writer, what, libs string, pom []by
 		return nil // only Java was missing
 	}
 	logInstalling(log, "%s into %s", what, libs)
-	return createAtomically(libs, func(work, staged string) error {
+	return createDirAtomically(libs, func(work, staged string) error {
 		if err := os.WriteFile(filepath.Join(work, "pom.xml"), pom, 0o644); err != nil {
 			return fmt.Errorf("writing the list of jars: %w", err)
 		}

@@ -51,7 +51,7 @@ func StartKafka(ctx context.Context, cfg KafkaConfig) (*Kafka, error) {
 	if !kafkaInstalled() {
 		return nil, errors.New("this machine has no Apache Kafka: devstack.Install was not called")
 	}
-	libs, err := kafkaLibs()
+	libs, err := kafkaJarsDir()
 	if err != nil {
 		return nil, err
 	}
@@ -98,9 +98,9 @@ func (k *Kafka) configure() error {
 	settings := map[string]string{
 		"process.roles":                    "broker,controller",
 		"node.id":                          "1",
-		"controller.quorum.voters":         "1@" + loopback(k.controller),
-		"listeners":                        "PLAINTEXT://" + loopback(k.port) + ",CONTROLLER://" + loopback(k.controller),
-		"advertised.listeners":             "PLAINTEXT://" + loopback(k.port),
+		"controller.quorum.voters":         "1@" + loopbackHostPort(k.controller),
+		"listeners":                        "PLAINTEXT://" + loopbackHostPort(k.port) + ",CONTROLLER://" + loopbackHostPort(k.controller),
+		"advertised.listeners":             "PLAINTEXT://" + loopbackHostPort(k.port),
 		"controller.listener.names":        "CONTROLLER",
 		"log.dirs":                         k.filePath("data"),
 		"num.partitions":                   "6",
@@ -138,7 +138,7 @@ func (k *Kafka) addProxyListeners(settings map[string]string) {
 	protocols := []string{"PLAINTEXT:PLAINTEXT", "CONTROLLER:PLAINTEXT"}
 	for i, front := range k.cfg.Fronts {
 		name := fmt.Sprintf("FRONT%d", i)
-		listeners = append(listeners, name+"://"+loopback(k.behind[i]))
+		listeners = append(listeners, name+"://"+loopbackHostPort(k.behind[i]))
 		advertised = append(advertised, name+"://"+front)
 		protocols = append(protocols, name+":PLAINTEXT")
 	}
@@ -157,10 +157,10 @@ func (k *Kafka) formatStorage(ctx context.Context) error {
 	first, err := os.ReadFile(filepath.Join(kafkaStartupCacheDir(k.libs), kafkaBootstrap))
 	if errors.Is(err, os.ErrNotExist) {
 		// One argument, because 1 in 64 IDs starts with "-" and would be parsed as an option.
-		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+kafkaID(), "-c", k.filePath("server.properties"))...)
+		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+randomKafkaUUID(), "-c", k.filePath("server.properties"))...)
 		err = run(ctx, k.dir, line...)
 	} else if err == nil {
-		ids := "version=1\nnode.id=1\ncluster.id=" + kafkaID() + "\ndirectory.id=" + kafkaID() + "\n"
+		ids := "version=1\nnode.id=1\ncluster.id=" + randomKafkaUUID() + "\ndirectory.id=" + randomKafkaUUID() + "\n"
 		err = errors.Join(os.MkdirAll(k.filePath("data"), 0o755),
 			os.WriteFile(filepath.Join(k.filePath("data"), kafkaBootstrap), first, 0o644),
 			os.WriteFile(properties, []byte(ids), 0o644))
@@ -171,8 +171,8 @@ func (k *Kafka) formatStorage(ctx context.Context) error {
 	return nil
 }
 
-// kafkaID returns a random id in the form that Kafka gives to clusters and directories.
-func kafkaID() string {
+// randomKafkaUUID returns a random id in the form that Kafka gives to clusters and directories.
+func randomKafkaUUID() string {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // never fails
 	return base64.RawURLEncoding.EncodeToString(id[:])
@@ -189,14 +189,14 @@ func (k *Kafka) filePath(name string) string { return filepath.Join(k.dir, name)
 func (k *Kafka) Version() string { return kafkaVersion }
 
 // Brokers returns the address for clients, 127.0.0.1:port; it stays the same after a restart.
-func (k *Kafka) Brokers() string { return loopback(k.port) }
+func (k *Kafka) Brokers() string { return loopbackHostPort(k.port) }
 
 // Behind returns the broker address to which the proxy at proxyAddress must connect. It stays the
 // same after a restart.
 func (k *Kafka) Behind(proxyAddress string) string {
 	for i, address := range k.cfg.Fronts {
 		if address == proxyAddress {
-			return loopback(k.behind[i])
+			return loopbackHostPort(k.behind[i])
 		}
 	}
 	return ""

@@ -35,7 +35,7 @@ func LlamaCommand(ctx context.Context, log io.Writer, address string) (*exec.Cmd
 				return err
 			}
 		}
-		return createAtomically(modelDir, func(work, staged string) error { return convertModelToGGUF(ctx, work, staged) })
+		return createDirAtomically(modelDir, func(work, staged string) error { return convertModelToGGUF(ctx, work, staged) })
 	})
 	return exec.CommandContext(ctx, filepath.Join(programs, "bin/llama-server"), "--embeddings", "--threads", "1", "--host", host, "--port", port,
 		"--model", filepath.Join(modelDir, "model.gguf")), err

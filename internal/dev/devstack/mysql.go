@@ -54,7 +54,7 @@ func startMySQL(ctx context.Context, f mysqlFlavour, cfg MySQLConfig) (*MySQL, e
 	if err != nil {
 		return nil, err
 	}
-	if err := m.firstStart(ctx); err != nil {
+	if err := m.initDataDirAndStart(ctx); err != nil {
 		return nil, errors.Join(err, m.Close())
 	}
 	return m, nil
@@ -75,13 +75,13 @@ func newMySQL(f mysqlFlavour, cfg MySQLConfig) (*MySQL, error) {
 	return &MySQL{serverInstance: inst, cfg: cfg, flavour: f, tree: unpackedPackageDir{filepath.Join(dir, mysqlTree)}}, nil
 }
 
-// firstStart creates the data directory if it is missing, and starts the server on a free
+// initDataDirAndStart creates the data directory if it is missing, and starts the server on a free
 // port.
-func (m *MySQL) firstStart(ctx context.Context) error {
+func (m *MySQL) initDataDirAndStart(ctx context.Context) error {
 	if exists(m.dataDir()) {
 		return m.startOnFreePort(ctx)
 	}
-	if err := m.initialize(ctx); err != nil {
+	if err := m.initDataDir(ctx); err != nil {
 		return err
 	}
 	if m.cfg.TLS != nil {
@@ -102,9 +102,9 @@ func (m *MySQL) startOnFreePort(ctx context.Context) error {
 	})
 }
 
-// initialize creates the data directory. It copies the one from the installation, unless
+// initDataDir creates the data directory. It copies the one from the installation, unless
 // the settings need another layout.
-func (m *MySQL) initialize(ctx context.Context) error {
+func (m *MySQL) initDataDir(ctx context.Context) error {
 	var layout []string
 	for _, name := range []string{"lower_case_table_names", "innodb_page_size", "innodb_data_file_path", "innodb_undo_tablespaces"} {
 		if value, ok := m.cfg.Settings[name]; ok {
@@ -196,7 +196,7 @@ func (m *MySQL) dataDir() string { return m.filePath("data") }
 func (m *MySQL) Flavour() string { return m.flavour.key }
 
 // Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
-func (m *MySQL) Addr() string { return loopback(m.port) }
+func (m *MySQL) Addr() string { return loopbackHostPort(m.port) }
 
 // URL returns the address of a database ("" for none) for root, with the password
 // if there is one.

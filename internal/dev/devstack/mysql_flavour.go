@@ -54,7 +54,7 @@ func flavourMySQL() mysqlFlavour {
 			"auto_generate_certs":      "OFF",
 			"plugin_load_add":          "rpl_semi_sync_source=semisync_source.so;rpl_semi_sync_replica=semisync_replica.so",
 		},
-		create: createMySQL,
+		create: createMySQLDataDir,
 		dialect: mysqlDialect{
 			executed:   "SELECT @@global.gtid_executed",
 			password:   "ALTER USER root@localhost IDENTIFIED BY %s",
@@ -90,7 +90,7 @@ func flavourMariaDB() mysqlFlavour {
 			// that readers have already seen
 			"rpl_semi_sync_master_wait_point": "AFTER_SYNC",
 		},
-		create: createMariaDB,
+		create: createMariaDBDataDir,
 		dialect: mysqlDialect{
 			executed:   "SELECT @@global.gtid_binlog_pos",
 			password:   "ALTER USER root@localhost IDENTIFIED BY %s",
@@ -109,9 +109,9 @@ func flavourMariaDB() mysqlFlavour {
 	}
 }
 
-// createMySQL creates a data directory of MySQL. It takes two seconds, most of them for the tables
-// of mysql and sys.
-func createMySQL(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
+// createMySQLDataDir creates a data directory of MySQL. It takes two seconds, most of them for the
+// tables of mysql and sys.
+func createMySQLDataDir(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
 	// A small redo log keeps the directory cheap to copy for every server.
 	args := append(mysqldDirectoryArgs(tree, data, "--no-defaults"), "--initialize-insecure", "--innodb-redo-log-capacity=8M", "--auto-generate-certs=OFF", "--mysqlx=OFF")
 	line, err := tree.command("mysqld", append(args, settings...)...)
@@ -129,9 +129,10 @@ func createMySQL(ctx context.Context, tree unpackedPackageDir, data string, sett
 	return nil
 }
 
-// createMariaDB creates a MariaDB data directory, without a test database or anonymous users. It
-// replaces mariadb-install-db, which does not find its programs in unpacked, uninstalled packages.
-func createMariaDB(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
+// createMariaDBDataDir creates a MariaDB data directory, without a test database or anonymous
+// users. It replaces mariadb-install-db, which does not find its programs in unpacked, uninstalled
+// packages.
+func createMariaDBDataDir(ctx context.Context, tree unpackedPackageDir, data string, settings []string) error {
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return fmt.Errorf("creating the data folder: %w", err)
 	}
@@ -197,7 +198,7 @@ func (f mysqlFlavour) install(ctx context.Context, log io.Writer) error {
 		return err
 	}
 	logInstalling(log, "%s into %s", f.label, dir)
-	return createAtomically(dir, func(work, staged string) error {
+	return createDirAtomically(dir, func(work, staged string) error {
 		tree := unpackedPackageDir{filepath.Join(staged, mysqlTree)}
 		if err := f.packages.unpack(ctx, work, tree.root); err != nil {
 			return err

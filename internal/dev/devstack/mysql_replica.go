@@ -41,7 +41,7 @@ func (m *MySQL) startAsReplica(ctx context.Context, primary *MySQL) error {
 			return err
 		}
 	}
-	if err := m.firstStart(ctx); err != nil {
+	if err := m.initDataDirAndStart(ctx); err != nil {
 		return err
 	}
 	tls := 0

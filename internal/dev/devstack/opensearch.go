@@ -32,7 +32,7 @@ type searchEngine struct {
 	settings string // in addition to the common settings
 }
 
-func openSearch() searchEngine {
+func openSearchEngine() searchEngine {
 	const dirName = "opensearch-" + openSearchVersion
 	return searchEngine{name: "OpenSearch", prefix: "OPENSEARCH", dirName: dirName, home: filepath.Join(dirName, "libexec", "opensearch"), jvm: dirName}
 }
@@ -68,7 +68,7 @@ func installOpenSearch(ctx context.Context, log io.Writer) error {
 	if err != nil {
 		return err
 	}
-	dir := filepath.Join(cache, openSearch().dirName)
+	dir := filepath.Join(cache, openSearchEngine().dirName)
 	logInstalling(log, "OpenSearch %s (740 MB) into %s", openSearchVersion, dir)
 	if err := installFromConda(ctx, dir, "opensearch="+openSearchVersion); err != nil {
 		return err
@@ -93,12 +93,12 @@ type OpenSearch struct {
 // StartOpenSearch starts a server and returns once it answers. ctx limits only the start; the
 // server then runs until Close.
 func StartOpenSearch(ctx context.Context) (*OpenSearch, error) {
-	return StartOpenSearchWith(ctx, quickSearch)
+	return StartOpenSearchWithJVMOptions(ctx, quickSearch)
 }
 
-// StartOpenSearchWith is like StartOpenSearch, with the given JVM options.
-func StartOpenSearchWith(ctx context.Context, java string) (*OpenSearch, error) {
-	return openSearch().start(ctx, java)
+// StartOpenSearchWithJVMOptions is like StartOpenSearch, with the given JVM options.
+func StartOpenSearchWithJVMOptions(ctx context.Context, jvmOptions string) (*OpenSearch, error) {
+	return openSearchEngine().start(ctx, jvmOptions)
 }
 
 func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, error) {
@@ -184,7 +184,7 @@ func (s *OpenSearch) isReady(ctx context.Context) bool {
 }
 
 // URL returns the server's address; it stays the same after a restart.
-func (s *OpenSearch) URL() string { return "http://" + loopback(s.port) }
+func (s *OpenSearch) URL() string { return "http://" + loopbackHostPort(s.port) }
 
 // Kill ends the server with SIGKILL. From Elasticsearch 8 on, the server is a child of the launcher
 // and must be killed too, or it would write to its directory during a clean shutdown.

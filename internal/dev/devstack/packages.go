@@ -27,31 +27,31 @@ func InstallPythonPackages(ctx context.Context, log io.Writer, name string, requ
 	if err != nil {
 		return "", err
 	}
-	err = installOnce(ctx, func() bool { return pythonInstalled(dir) }, func() error { return installPython(ctx, log, dir, requirements) })
+	err = installOnce(ctx, func() bool { return pythonPackagesInstalled(dir) }, func() error { return pipInstallInVirtualEnv(ctx, log, dir, requirements) })
 	return filepath.Join(dir, "bin", "python"), err
 }
 
-// NodePackages installs the packages of a package-lock.json, and returns the directory that
+// InstallNodePackages installs the packages of a package-lock.json, and returns the directory that
 // contains node_modules.
-func NodePackages(ctx context.Context, log io.Writer, name string, manifest, lock []byte) (dir string, err error) {
+func InstallNodePackages(ctx context.Context, log io.Writer, name string, manifest, lock []byte) (dir string, err error) {
 	if dir, err = packagesDir(name, append(manifest[:len(manifest):len(manifest)], lock...)); err != nil {
 		return "", err
 	}
-	return dir, installOnce(ctx, func() bool { return exists(dir) && onPath("node") }, func() error { return installNode(ctx, log, dir, manifest, lock) })
+	return dir, installOnce(ctx, func() bool { return exists(dir) && onPath("node") }, func() error { return npmInstall(ctx, log, dir, manifest, lock) })
 }
 
 // pythonList is the file with the list of installed packages. It is written last, so it marks a
 // complete installation.
 const pythonList = "requirements.txt"
 
-func pythonInstalled(dir string) bool {
+func pythonPackagesInstalled(dir string) bool {
 	// bin/python is a symlink to the system's Python, which may have been replaced since.
 	return exists(filepath.Join(dir, pythonList)) && exists(filepath.Join(dir, "bin", "python"))
 }
 
-// installPython installs packages with pip. They embed the path of their directory, so it cannot be
-// renamed afterwards.
-func installPython(ctx context.Context, log io.Writer, dir string, requirements []byte) error {
+// pipInstallInVirtualEnv installs packages with pip. They embed the path of their directory, so it
+// cannot be renamed afterwards.
+func pipInstallInVirtualEnv(ctx context.Context, log io.Writer, dir string, requirements []byte) error {
 	logInstalling(log, "packages of Python into %s", dir)
 	if err := createVirtualEnv(ctx, dir); err != nil {
 		// Debian ships venv and pip in a separate package.
@@ -83,8 +83,8 @@ func createVirtualEnv(ctx context.Context, dir string) error {
 	return run(ctx, "", "python3", "-m", "venv", dir)
 }
 
-// installNode installs packages with npm.
-func installNode(ctx context.Context, log io.Writer, dir string, manifest, lock []byte) error {
+// npmInstall installs packages with npm.
+func npmInstall(ctx context.Context, log io.Writer, dir string, manifest, lock []byte) error {
 	if !onPath("node") || !onPath("npm") {
 		if err := aptInstall(ctx, log, "nodejs", "npm"); err != nil {
 			return err
@@ -94,7 +94,7 @@ func installNode(ctx context.Context, log io.Writer, dir string, manifest, lock 
 		return nil // only node was missing
 	}
 	logInstalling(log, "packages of Node into %s", dir)
-	return createAtomically(dir, func(_, staged string) error {
+	return createDirAtomically(dir, func(_, staged string) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("creating a folder for the packages: %w", err)
 		}

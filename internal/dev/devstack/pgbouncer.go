@@ -95,7 +95,7 @@ func (b *PgBouncer) start(ctx context.Context) error {
 }
 
 // Addr returns the pooler's address, 127.0.0.1:port.
-func (b *PgBouncer) Addr() string { return loopback(b.port) }
+func (b *PgBouncer) Addr() string { return loopbackHostPort(b.port) }
 
 // URL returns the connection string of a database of the server, through the
 // pooler, for the superuser.

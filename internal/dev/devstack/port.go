@@ -22,7 +22,7 @@ const (
 // this process exits.
 func FreeAddress(ctx context.Context) (string, error) {
 	port, err := freePort(ctx)
-	return loopback(port), err
+	return loopbackHostPort(port), err
 }
 
 // freePort returns a port on which no process listens, and reserves it so that no other test
@@ -37,7 +37,7 @@ func freePort(ctx context.Context) (int, error) {
 			continue
 		}
 		var l net.Listener
-		if l, err = listener.Listen(ctx, "tcp", loopback(port)); err != nil {
+		if l, err = listener.Listen(ctx, "tcp", loopbackHostPort(port)); err != nil {
 			continue
 		}
 		if err := l.Close(); err != nil {
@@ -68,7 +68,7 @@ func reservePort(port int) error {
 	return nil
 }
 
-func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+func loopbackHostPort(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 // onFreePort calls start with a free port, and with another one if a process took that port
 // meanwhile.

@@ -42,7 +42,7 @@ type Postgres struct {
 // StartPostgres starts a server and returns once it accepts connections. ctx limits
 // only the start; the server then runs until Close.
 func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
-	bin, err := versionBinDir(cfg.Version)
+	bin, err := binDirForVersion(cfg.Version)
 	if err != nil {
 		return nil, err
 	}
@@ -56,16 +56,16 @@ func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 		return nil, err
 	}
 	p := &Postgres{serverInstance: inst, cfg: cfg, bin: bin, user: user}
-	if err := p.firstStart(ctx); err != nil {
+	if err := p.initDataDirAndStart(ctx); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	return p, nil
 }
 
-// firstStart creates the data directory if it is missing, and starts the server on a free
+// initDataDirAndStart creates the data directory if it is missing, and starts the server on a free
 // port.
-func (p *Postgres) firstStart(ctx context.Context) error {
-	if err := p.initialize(ctx); err != nil {
+func (p *Postgres) initDataDirAndStart(ctx context.Context) error {
+	if err := p.initDataDirIfMissing(ctx); err != nil {
 		return err
 	}
 	return p.startOnFreePort(ctx)
@@ -78,7 +78,7 @@ func (p *Postgres) startOnFreePort(ctx context.Context) error {
 	})
 }
 
-func (p *Postgres) initialize(ctx context.Context) error {
+func (p *Postgres) initDataDirIfMissing(ctx context.Context) error {
 	if _, err := os.Stat(p.dataFile("PG_VERSION")); err == nil {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (p *Postgres) dataDir() string { return filepath.Join(p.dir, "data") }
 func (p *Postgres) dataFile(name string) string { return filepath.Join(p.dataDir(), name) }
 
 // Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
-func (p *Postgres) Addr() string { return loopback(p.port) }
+func (p *Postgres) Addr() string { return loopbackHostPort(p.port) }
 
 // BinDir returns the directory of psql, pg_recvlogical and the other clients.
 func (p *Postgres) BinDir() string { return p.bin }

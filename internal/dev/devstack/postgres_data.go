@@ -23,7 +23,7 @@ func (p *Postgres) createDataDir(ctx context.Context) error {
 		return runCommand(p.Command(ctx, "initdb", append(line, "--auth=scram-sha-256", "--pwfile="+pwfile, "-D", p.dataDir())...))
 	}
 	line = append(line, "--auth=trust")
-	prepared, err := p.cachedDataDir(ctx, line)
+	prepared, err := p.initdbCachePath(ctx, line)
 	if err != nil {
 		return err
 	}
@@ -33,12 +33,12 @@ func (p *Postgres) createDataDir(ctx context.Context) error {
 	if err := runCommand(p.Command(ctx, "initdb", append(line, "-D", p.dataDir())...)); err != nil {
 		return err
 	}
-	return p.cacheDataDir(ctx, prepared)
+	return p.copyDataDirToCache(ctx, prepared)
 }
 
-// cachedDataDir returns the cache directory for the output of this version's initdb with the given
-// arguments.
-func (p *Postgres) cachedDataDir(ctx context.Context, line []string) (string, error) {
+// initdbCachePath returns the cache directory for the output of this version's initdb with the
+// given arguments.
+func (p *Postgres) initdbCachePath(ctx context.Context, line []string) (string, error) {
 	version, err := p.Command(ctx, "initdb", "--version").Output()
 	if err != nil {
 		return "", fmt.Errorf("asking initdb for its version: %w", err)
@@ -51,10 +51,10 @@ func (p *Postgres) cachedDataDir(ctx context.Context, line []string) (string, er
 	return filepath.Join(cache, fmt.Sprintf("postgresql-cluster-%x", made[:4])), nil
 }
 
-// cacheDataDir caches the new data directory for later servers, without its WAL:
+// copyDataDirToCache caches the new data directory for later servers, without its WAL:
 // assignNewSystemIdentifier writes a new one.
-func (p *Postgres) cacheDataDir(ctx context.Context, prepared string) error {
-	return createAtomically(prepared, func(_, staged string) error {
+func (p *Postgres) copyDataDirToCache(ctx context.Context, prepared string) error {
+	return createDirAtomically(prepared, func(_, staged string) error {
 		if err := run(ctx, "", "cp", "-a", p.dataDir(), staged); err != nil {
 			return err
 		}

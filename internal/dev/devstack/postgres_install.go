@@ -117,8 +117,8 @@ func (r postgresRelease) dir() (string, error) {
 	return filepath.Join(cache, "postgresql-"+r.version), nil
 }
 
-// bin returns the directory of the programs, relative to dir.
-func (r postgresRelease) bin() string {
+// relativeBinDir returns the directory of the programs, relative to dir.
+func (r postgresRelease) relativeBinDir() string {
 	if r.debian == "" {
 		return "bin"
 	}
@@ -133,9 +133,9 @@ func (r postgresRelease) installed() bool {
 	return err == nil && exists(dir)
 }
 
-// versionBinDir returns the directory with the programs of an installed version; "" is that of the
-// system.
-func versionBinDir(version string) (string, error) {
+// binDirForVersion returns the directory with the programs of an installed version; "" is that of
+// the system.
+func binDirForVersion(version string) (string, error) {
 	if version == "" {
 		return postgresBinDir()
 	}
@@ -152,7 +152,7 @@ func versionBinDir(version string) (string, error) {
 	if !exists(dir) {
 		return "", fmt.Errorf("PostgreSQL %s is not on this machine: devstack.Install was not called", version)
 	}
-	return filepath.Join(dir, r.bin()), nil
+	return filepath.Join(dir, r.relativeBinDir()), nil
 }
 
 // install downloads a release.
@@ -181,7 +181,7 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 	if r.debian == "" {
 		return installFromConda(ctx, dir, "postgresql="+r.version)
 	}
-	return createAtomically(dir, func(work, staged string) error {
+	return createDirAtomically(dir, func(work, staged string) error {
 		packages := debianPackages{release: r.debian, with: []string{"postgresql-" + r.version}}
 		if err := packages.unpack(ctx, work, staged); err != nil {
 			return err
@@ -202,7 +202,7 @@ func (r postgresRelease) wrapBinariesInShellScripts(tree, dir unpackedPackageDir
 	if err != nil {
 		return err
 	}
-	bin, programs := r.bin(), filepath.Join(filepath.Dir(r.bin()), "programs")
+	bin, programs := r.relativeBinDir(), filepath.Join(filepath.Dir(r.relativeBinDir()), "programs")
 	if err := errors.Join(os.Rename(tree.filePath(bin), tree.filePath(programs)), os.Mkdir(tree.filePath(bin), 0o755)); err != nil {
 		return fmt.Errorf("making room for the scripts that start the programs: %w", err)
 	}

@@ -103,10 +103,10 @@ func (p *Postgres) WaitReplayed(ctx context.Context, lsn string) error {
 	return nil
 }
 
-// WaitSlot waits until a standby of version 17 or later has a copy of a failover slot that would
-// survive a promotion, with a confirmed position of at least lsn. The standby's slot sync worker
-// polls every 200 ms while the slot advances, and backs off to every 30 s while it does not.
-func (p *Postgres) WaitSlot(ctx context.Context, slot, lsn string) error {
+// WaitSlotSynced waits until a standby of version 17 or later has a copy of a failover slot that
+// would survive a promotion, with a confirmed position of at least lsn. The standby's slot sync
+// worker polls every 200 ms while the slot advances, and backs off to every 30 s while it does not.
+func (p *Postgres) WaitSlotSynced(ctx context.Context, slot, lsn string) error {
 	err := p.waitFor(ctx, `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND synced
 		AND NOT temporary AND invalidation_reason IS NULL AND confirmed_flush_lsn >= $2::text::pg_lsn)`, slot, lsn)
 	if err != nil {

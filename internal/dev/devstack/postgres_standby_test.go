@@ -63,7 +63,7 @@ func TestStandby_KeepsFailoverSlotAfterPromotion(t *testing.T) {
 	s := startStandby(t, p, devstack.PostgresConfig{})
 	ctx := t.Context()
 	lsn := query(t, p.URL("postgres"), "SELECT lsn::text FROM pg_create_logical_replication_slot('s', 'pgoutput', false, false, true)")
-	if err := s.WaitSlot(ctx, "s", lsn); err != nil {
+	if err := s.WaitSlotSynced(ctx, "s", lsn); err != nil {
 		t.Fatal(err)
 	}
 	if err := firstOf(p.Kill, func() error { return s.Promote(ctx) }); err != nil {

@@ -144,9 +144,9 @@ func (p *Process) Signal(sig syscall.Signal) error {
 	return nil
 }
 
-// End sends a signal and waits until the process has ended. After a minute it kills the process and
-// returns an error.
-func (p *Process) End(sig syscall.Signal) error {
+// SignalAndWait sends a signal and waits until the process has ended. After a minute it kills the
+// process and returns an error.
+func (p *Process) SignalAndWait(sig syscall.Signal) error {
 	if err := p.Signal(sig); err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func childrenOf(parent int) []int {
 	}
 	var children []int
 	for _, path := range stats {
-		if ppid, state := parentAndState(path); ppid == parent && state != 'Z' {
+		if ppid, state := readParentPIDAndState(path); ppid == parent && state != 'Z' {
 			if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil {
 				children = append(children, pid)
 			}
@@ -182,8 +182,8 @@ func childrenOf(parent int) []int {
 	return children
 }
 
-// parentAndState reads a file /proc/PID/stat. It returns 0 if the process has ended.
-func parentAndState(path string) (ppid int, state byte) {
+// readParentPIDAndState reads a file /proc/PID/stat. It returns 0 if the process has ended.
+func readParentPIDAndState(path string) (ppid int, state byte) {
 	stat, err := os.ReadFile(path)
 	if err != nil {
 		return 0, 0
@@ -219,6 +219,6 @@ func killAll(pids []int) error {
 }
 
 func alive(pid int) bool {
-	_, state := parentAndState(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
+	_, state := readParentPIDAndState(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
 	return state != 0 && state != 'Z'
 }

@@ -78,7 +78,7 @@ func (r *Redis) Start(ctx context.Context) error {
 }
 
 // Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
-func (r *Redis) Addr() string { return loopback(r.port) }
+func (r *Redis) Addr() string { return loopbackHostPort(r.port) }
 
 // URL returns the address as a URL, without credentials.
 func (r *Redis) URL() string {

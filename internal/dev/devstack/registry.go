@@ -35,7 +35,7 @@ func installRegistry(ctx context.Context, log io.Writer) error {
 		return err
 	}
 	logInstalling(log, "Apicurio Registry %s (Maven, 101 MB) into %s", registryVersion, dir)
-	return createAtomically(dir, func(work, staged string) error {
+	return createDirAtomically(dir, func(work, staged string) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("creating the folder of the registry: %w", err)
 		}
@@ -96,7 +96,7 @@ func (r *Registry) isReady(ctx context.Context) bool {
 }
 
 // URL returns the address of Confluent's API.
-func (r *Registry) URL() string { return "http://" + loopback(r.port) + "/apis/ccompat/v6" }
+func (r *Registry) URL() string { return "http://" + loopbackHostPort(r.port) + "/apis/ccompat/v6" }
 
 // Close kills the server and removes its directory.
 func (r *Registry) Close() error { return r.close(syscall.SIGKILL) }

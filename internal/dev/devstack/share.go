@@ -50,7 +50,7 @@ func StartServerSharing(ctx context.Context, components ...Component) (*SharedSe
 		}
 		s.servers[c] = &sharedServer{}
 	}
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", loopback(0))
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", loopbackHostPort(0))
 	if err != nil {
 		return nil, fmt.Errorf("sharing servers: %w", err)
 	}
@@ -94,7 +94,7 @@ func (s *sharedServer) start(ctx context.Context, c Component) error {
 		s.address, s.close = sharedAddress{k.dir, k.port}, k.Close
 	case ComponentOpenSearch:
 		// A larger heap, because this server holds the indexes of all test packages.
-		o, err := StartOpenSearchWith(ctx, quickSearch+" -Xms1g -Xmx1g")
+		o, err := StartOpenSearchWithJVMOptions(ctx, quickSearch+" -Xms1g -Xmx1g")
 		if err != nil {
 			return err
 		}

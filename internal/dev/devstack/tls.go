@@ -222,11 +222,11 @@ func (m *MySQL) configureTLS() error {
 
 // copyCertificatesFrom copies another server's CA and certificate to m, for a client that uses one
 // name for both.
-func (m *MySQL) copyCertificatesFrom(of *MySQL) error {
+func (m *MySQL) copyCertificatesFrom(other *MySQL) error {
 	for _, name := range []string{caCertFile, caKeyFile, certFile, keyFile} {
-		text, err := os.ReadFile(of.filePath(name))
+		text, err := os.ReadFile(other.filePath(name))
 		if err != nil {
-			return fmt.Errorf("reading the certificates of %s: %w", of.name, err)
+			return fmt.Errorf("reading the certificates of %s: %w", other.name, err)
 		}
 		if err := m.writePrivateFile(name, string(text)); err != nil {
 			return err

@@ -41,7 +41,7 @@ func TestOpen_StartsEmptyWithNewID(t *testing.T) {
 	if err := os.CopyFS(killed, os.DirFS(dataDir)); err != nil { // what kill -9 leaves behind
 		t.Fatal(err)
 	}
-	if _, err := Find(killed); err == nil || !strings.Contains(err.Error(), "no embedded broker is running") {
+	if _, err := FindEndpoint(killed); err == nil || !strings.Contains(err.Error(), "no embedded broker is running") {
 		t.Errorf("Find after a kill: got %v, want that no broker runs", err)
 	}
 	if second := open(t, killed); second.ID == first.ID {
@@ -55,7 +55,7 @@ func TestOpen_SecondOpenOfSameDirLeavesFirstBrokerRunning(t *testing.T) {
 	if _, err := Open(t.Context(), Config{DataDir: dataDir}); err == nil || !strings.Contains(err.Error(), "another process") {
 		t.Fatalf("got %v, want that another process uses the directory", err)
 	}
-	if got, err := Find(dataDir); err != nil || got.Brokers[0] != b.Endpoint.Brokers[0] {
+	if got, err := FindEndpoint(dataDir); err != nil || got.Brokers[0] != b.Endpoint.Brokers[0] {
 		t.Errorf("got %v, %v, want %v", got, err, b.Endpoint)
 	}
 }

@@ -54,8 +54,8 @@ func newTLSEndpoint(certDir, address string) Endpoint {
 	}}
 }
 
-// Find returns the endpoint of the broker that runs on a data_dir.
-func Find(dataDir string) (Endpoint, error) {
+// FindEndpoint returns the endpoint of the broker that runs on a data_dir.
+func FindEndpoint(dataDir string) (Endpoint, error) {
 	dir, err := brokerDirPath(dataDir)
 	if err != nil {
 		return Endpoint{}, err

@@ -59,7 +59,7 @@ func (e *RetryError) Unwrap() error { return e.Err }
 type Assignment[P any] struct {
 	Partitions map[rdkafka.PartitionKey]P
 	// Last holds the last known offset and metadata of each partition, including partitions of
-	// other members. See restoreOffsets.
+	// other members. See restoreOffsetsIfTopicRecreated.
 	Last map[rdkafka.PartitionKey]rdkafka.Position
 
 	Lost       bool      // partitions were lost (session timeout), and none assigned since
@@ -104,10 +104,10 @@ type pendingRevoke[P any] struct {
 	lost       bool // another member may already own the partitions
 }
 
-// NewAssignment returns an empty assignment. last holds the offsets known to this process's
+// NewAssignment returns an empty assignment. lastOffsets holds the offsets known to this process's
 // previous group member (Assignment.Last).
-func NewAssignment[P any](member Client, work Work[P], last map[rdkafka.PartitionKey]rdkafka.Position, log *slog.Logger) *Assignment[P] {
-	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: last, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
+func NewAssignment[P any](member Client, work Work[P], lastOffsets map[rdkafka.PartitionKey]rdkafka.Position, log *slog.Logger) *Assignment[P] {
+	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: lastOffsets, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
 }
 
 // ApplyRebalanceAndPoll completes any pending revocation and assignment that it can, and then waits
@@ -279,12 +279,12 @@ func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkaf
 	if len(assigned) == 0 {
 		return nil, nil, nil, nil
 	}
-	found, all, err := FetchOffsetsOf(ctx, a.member, assigned)
+	found, all, err := FetchPartitionOffsets(ctx, a.member, assigned)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("finding the start offsets: %w", a.work.Explain(err))
 	}
 	found = slices.DeleteFunc(found, func(f *Partition) bool { return f.Leaderless })
-	a.restoreOffsets(ctx, found)
+	a.restoreOffsetsIfTopicRecreated(ctx, found)
 	positions, partitions, err = a.work.Begin(ctx, found, all)
 	if err != nil {
 		return nil, nil, nil, err
@@ -297,10 +297,10 @@ func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkaf
 	return positions, partitions, moved, nil
 }
 
-// Restart unassigns and reassigns partitions whose offsets are no longer valid. They must be idle.
-// It does nothing while a revocation is pending, because librdkafka would mistake this Unassign for
-// the answer to the revocation.
-func (a *Assignment[P]) Restart(ctx context.Context, positions []rdkafka.Position) error {
+// RestartPartitions unassigns and reassigns partitions whose offsets are no longer valid. They must
+// be idle. It does nothing while a revocation is pending, because librdkafka would mistake this
+// Unassign for the answer to the revocation.
+func (a *Assignment[P]) RestartPartitions(ctx context.Context, positions []rdkafka.Position) error {
 	if len(positions) == 0 || a.leaving != nil {
 		return nil
 	}
@@ -331,9 +331,9 @@ func (a *Assignment[P]) Leave(ctx context.Context) {
 //
 // at is the offset after the last record that the caller has read. end must come from the previous
 // poll of the end offsets, not the current one, so that librdkafka has had time to fetch up to it.
-// reads is false while no fetching is expected.
-func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64, reads bool) error {
-	if !reads || at.Offset >= end {
+// expectsFetching is false while no fetching is expected.
+func (a *Assignment[P]) CheckPartitionNotStalled(at rdkafka.Position, end int64, expectsFetching bool) error {
+	if !expectsFetching || at.Offset >= end {
 		delete(a.stalls, at.Key())
 		return nil
 	}

@@ -17,8 +17,8 @@ func (a *Assignment[P]) HasNoPendingAssignOrCommit() bool {
 }
 
 // Commit asynchronously commits the changed offsets, if Work.Every has elapsed and no commit is in
-// flight. If all is true, it includes the unchanged offsets.
-func (a *Assignment[P]) Commit(all bool) error {
+// flight. With includeUnchanged, it commits all offsets.
+func (a *Assignment[P]) Commit(includeUnchanged bool) error {
 	now := time.Now()
 	if a.settled = false; now.Before(a.nextCommit) {
 		return nil
@@ -27,7 +27,7 @@ func (a *Assignment[P]) Commit(all bool) error {
 	if a.Committing {
 		return nil
 	}
-	positions := a.offsetsToCommit(slices.Collect(maps.Values(a.Partitions)), all || a.all)
+	positions := a.offsetsToCommit(slices.Collect(maps.Values(a.Partitions)), includeUnchanged || a.all)
 	if a.all = false; len(positions) == 0 {
 		a.settled = a.waiting == nil && a.leaving == nil
 		return nil
@@ -99,11 +99,12 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Posit
 	}
 }
 
-// restoreOffsets restores the committed offsets of a topic that was deleted and recreated. The
-// brokers delete a group's offsets along with the topic, so the partitions would look as if they
-// had never been read. With the last offset and topic ID that this process remembers, the code that
-// chooses the start offsets sees the changed ID and detects the lost messages.
-func (a *Assignment[P]) restoreOffsets(ctx context.Context, assigned []*Partition) {
+// restoreOffsetsIfTopicRecreated restores the committed offsets of a topic that was deleted and
+// recreated. The brokers delete a group's offsets along with the topic, so the partitions would
+// look as if they had never been read. With the last offset and topic ID that this process
+// remembers, the code that chooses the start offsets sees the changed ID and detects the lost
+// messages.
+func (a *Assignment[P]) restoreOffsetsIfTopicRecreated(ctx context.Context, assigned []*Partition) {
 	var restored []rdkafka.Position
 	for _, f := range assigned {
 		if last := a.Last[f.Key()]; f.Committed < 0 && TopicRecreated(topicIDFromMetadata(last.Metadata), f.ID) {
@@ -121,7 +122,7 @@ func (a *Assignment[P]) restoreOffsets(ctx context.Context, assigned []*Partitio
 // RememberCommittedOffset remembers a partition's committed offset, even if another member owns the
 // partition. If the topic is recreated, Kafka forgets the offset. Should this process then be
 // assigned the partition, it needs the remembered offset to detect the lost messages: see
-// restoreOffsets.
+// restoreOffsetsIfTopicRecreated.
 func (a *Assignment[P]) RememberCommittedOffset(f *Partition) {
 	if f.Committed >= 0 {
 		a.Last[f.Key()] = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: f.Committed, Metadata: f.Note}

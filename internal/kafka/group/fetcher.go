@@ -67,13 +67,13 @@ func (s *fetcherSet) detachConsumer(consumer *StandaloneConsumer) {
 	defer s.mu.Unlock()
 	f := consumer.fetcher
 	if f.consumers = slices.DeleteFunc(f.consumers, func(u *StandaloneConsumer) bool { return u == consumer }); len(f.consumers) == 0 {
-		s.stopOffering(f)
+		s.closeToNewConsumers(f)
 		f.client.InterruptPoll()
 	}
 }
 
-// stopOffering keeps acquire from adding users to f. The caller holds s.mu.
-func (s *fetcherSet) stopOffering(f *fetcher) {
+// closeToNewConsumers keeps acquire from adding users to f. The caller holds s.mu.
+func (s *fetcherSet) closeToNewConsumers(f *fetcher) {
 	s.open = slices.DeleteFunc(s.open, func(other *fetcher) bool { return other == f })
 }
 
@@ -85,7 +85,7 @@ func (s *fetcherSet) pollWhileFetcherHasConsumers(f *fetcher) {
 		s.mu.Lock()
 		users := f.consumers
 		if fatal != nil { // librdkafka reports it only once, so a later user would never find out
-			s.stopOffering(f)
+			s.closeToNewConsumers(f)
 		}
 		if err, failed := event.(error); failed || fatal != nil {
 			for _, user := range users {

@@ -58,15 +58,15 @@ type Holder interface {
 // PartitionReader delivers the records of one partition, in order. One goroutine at a time may use
 // it, which need not be the Member's goroutine.
 type PartitionReader interface {
-	// Take calls each for the records already fetched, without waiting, up to maxRecords records
-	// and about size bytes. The first record always fits. The records' bytes are stored in buffer
-	// and are valid until its next use; a Record is valid only during the call. If the partition
-	// ends in something other than a record, such as a transaction marker, buffer.End reports how
-	// far it has been read.
+	// TakeFetchedRecords calls each for the records already fetched, without waiting, up to
+	// maxRecords records and about size bytes. The first record always fits. The records' bytes are
+	// stored in buffer and are valid until its next use; a Record is valid only during the call. If
+	// the partition ends in something other than a record, such as a transaction marker, buffer.End
+	// reports how far it has been read.
 	//
 	// After an error that satisfies rdkafka.IsOutOfRange, Take returns no more records. After one
 	// that satisfies rdkafka.IsRetriedFetchError, it may return more.
-	Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error
+	TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error
 	Close()
 }
 
@@ -113,9 +113,9 @@ type PartitionOwnership interface {
 // Partition holds a partition's start, end and committed offsets.
 type Partition = rdkafka.PartitionOffsets
 
-// FetchOffsetsOf returns the offsets of the given partitions, in order, and of all partitions of
-// their topics.
-func FetchOffsetsOf(ctx context.Context, o Offsets, positions []rdkafka.Position) (of []*Partition, all []Partition, err error) {
+// FetchPartitionOffsets returns the offsets of the given partitions, in order, and of all
+// partitions of their topics.
+func FetchPartitionOffsets(ctx context.Context, o Offsets, positions []rdkafka.Position) (of []*Partition, all []Partition, err error) {
 	topics := map[string]bool{}
 	for _, p := range positions {
 		topics[p.Topic] = true

@@ -33,7 +33,7 @@ const (
 
 // properties returns the properties for the member of a group.
 func (s Settings) properties(brokers []string, group string) map[string]string {
-	m := rdkafka.Defaults("kafkasync")
+	m := rdkafka.DefaultProperties("kafkasync")
 	maps.Copy(m, map[string]string{
 		// Reconnect a silent connection after this long, which also ends a commit waiting on it.
 		"socket.timeout.ms": "10000",
@@ -211,8 +211,8 @@ type kafkaPartitionReader struct {
 	record    Record // reused, so that its headers are allocated only once
 }
 
-// Take implements PartitionReader.
-func (f *kafkaPartitionReader) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
+// TakeFetchedRecords implements PartitionReader.
+func (f *kafkaPartitionReader) TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
 	if err := f.Partition.ReadFetchedRecords(buffer, maxRecords, size); err != nil {
 		return err
 	}

@@ -37,8 +37,8 @@ func (r *MessageIndexByRow) Reset() {
 	r.from, r.end = 0, 0
 }
 
-// Forget makes Find ignore all messages so far, such as those before a truncate.
-func (r *MessageIndexByRow) Forget() { r.from = r.end }
+// IgnoreMessagesSoFar makes Find ignore all messages so far, such as those before a truncate.
+func (r *MessageIndexByRow) IgnoreMessagesSoFar() { r.from = r.end }
 
 // Find returns the index of the newest message for m's row. On a hash collision it may miss a
 // message, but never returns another row's.

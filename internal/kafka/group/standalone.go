@@ -197,14 +197,14 @@ func (s *StandaloneConsumer) Committed(ctx context.Context, positions []rdkafka.
 	return found, err
 }
 
-func (s *StandaloneConsumer) offsets() *rdkafka.Offsets {
+func (s *StandaloneConsumer) offsetsClient() *rdkafka.Offsets {
 	return &rdkafka.Offsets{Admin: s.admin, Consumer: s, KeepLeaderless: true}
 }
 
 // FetchOffsets implements Offsets. It also assigns the partitions that were created since the last
 // call.
 func (s *StandaloneConsumer) FetchOffsets(ctx context.Context, topics []string) ([]Partition, error) {
-	found, err := s.offsets().FetchOffsets(ctx, topics)
+	found, err := s.offsetsClient().FetchOffsets(ctx, topics)
 	if err == nil {
 		s.assignNewPartitions(found)
 	}
@@ -213,7 +213,7 @@ func (s *StandaloneConsumer) FetchOffsets(ctx context.Context, topics []string) 
 
 // OffsetAtTime implements Offsets.
 func (s *StandaloneConsumer) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (int64, error) {
-	return s.offsets().OffsetAtTime(ctx, topic, partition, t)
+	return s.offsetsClient().OffsetAtTime(ctx, topic, partition, t)
 }
 
 // ExcludePartitionsOfOthers implements PartitionOwnership. No other consumer can own a partition.

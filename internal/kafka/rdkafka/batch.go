@@ -118,14 +118,14 @@ func (p *Producer) Produce(b *Batch, from int) (int, error) {
 	return int(done.taken), errorFromCode(done.err)
 }
 
-// NoteAllReportsPolled tells the producer that no record is in flight, which unblocks all
+// NoteNoRecordsInFlight tells the producer that no record is in flight, which unblocks all
 // partitions.
 //
 // Produce holds back a partition's records until Kafka has acknowledged the first one, and that
 // acknowledgement may never come. After an outage longer than metadata.max.age.ms, librdkafka
 // forgets a topic's partitions. If partitions were added meanwhile, the first record may go to
 // another partition than predicted, and the predicted one would stay blocked forever.
-func (p *Producer) NoteAllReportsPolled() {
+func (p *Producer) NoteNoRecordsInFlight() {
 	for _, t := range p.topics {
 		C.ks_drained(t.handle)
 	}

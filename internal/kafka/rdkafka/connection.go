@@ -17,8 +17,9 @@ type Client struct {
 	BrokersKey, PropertiesPlace string
 }
 
-// Defaults returns the default properties of every client. The user's properties override them.
-func Defaults(clientID string) map[string]string {
+// DefaultProperties returns the default properties of every client. The user's properties override
+// them.
+func DefaultProperties(clientID string) map[string]string {
 	return map[string]string{
 		"client.id": clientID,
 		// The default of 10 s would prolong every Kafka outage by up to that time.
@@ -36,10 +37,10 @@ func Defaults(clientID string) map[string]string {
 	}
 }
 
-// ToolCommand returns the start of a command line for one of Kafka's tools, such as
+// CLICommandPrefix returns the start of a command line for one of Kafka's tools, such as
 // kafka-topics.sh. If clients need TLS or SASL, so does the tool, or it hangs for a minute and
 // fails.
-func ToolCommand(tool string, brokers []string, properties map[string]string) string {
+func CLICommandPrefix(tool string, brokers []string, properties map[string]string) string {
 	line := tool + " --bootstrap-server " + strings.Join(brokers, ",")
 	if protocol := properties["security.protocol"]; protocol != "" && !strings.EqualFold(protocol, "plaintext") {
 		line += " --command-config client.properties"
@@ -67,7 +68,7 @@ func GrantACLCommand(brokers []string, properties map[string]string, rights stri
 		return "in the IAM policy, allow the kafka-cluster actions that correspond to " + rights
 	}
 	user := cmp.Or(properties["sasl.username"], "PRINCIPAL")
-	return ToolCommand("kafka-acls.sh", brokers, properties) + " --add --allow-principal 'User:" + user + "' " + rights
+	return CLICommandPrefix("kafka-acls.sh", brokers, properties) + " --add --allow-principal 'User:" + user + "' " + rights
 }
 
 // ExplainConnectionError returns a retryable error (class Wait) with a suggested remedy for a

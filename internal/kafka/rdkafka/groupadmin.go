@@ -81,7 +81,7 @@ func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 		send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
 			C.rd_kafka_ListConsumerGroups(a.client.handle, options, queue)
 		},
-		parse: parseListing,
+		parse: parseGroupListings,
 	}
 	var groups []GroupListing
 	var errs []error
@@ -109,7 +109,7 @@ func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 	return groups, nil
 }
 
-func parseListing(result *C.rd_kafka_event_t) ([]GroupListing, error) {
+func parseGroupListings(result *C.rd_kafka_event_t) ([]GroupListing, error) {
 	var count C.size_t
 	if errs := C.rd_kafka_ListConsumerGroups_result_errors(result, &count); count > 0 {
 		return nil, toGoError(*errs)
@@ -149,11 +149,11 @@ func (a *GroupAdmin) CommittedWithMetadata(ctx context.Context, group string) (m
 			defer C.rd_kafka_ListConsumerGroupOffsets_destroy(request)
 			C.rd_kafka_ListConsumerGroupOffsets(a.client.handle, &request, 1, options, queue)
 		},
-		parse: parseCommitted,
+		parse: parseCommittedOffsets,
 	})
 }
 
-func parseCommitted(result *C.rd_kafka_event_t) (map[PartitionKey]Position, error) {
+func parseCommittedOffsets(result *C.rd_kafka_event_t) (map[PartitionKey]Position, error) {
 	var count C.size_t
 	groups := C.rd_kafka_ListConsumerGroupOffsets_result_groups(result, &count)
 	committed := map[PartitionKey]Position{}
@@ -219,11 +219,11 @@ func (a *GroupAdmin) Describe(ctx context.Context, group string) (GroupDescripti
 			defer C.free(unsafe.Pointer(name))
 			C.rd_kafka_DescribeConsumerGroups(a.client.handle, &name, 1, options, queue)
 		},
-		parse: parseDescription,
+		parse: parseGroupDescription,
 	})
 }
 
-func parseDescription(result *C.rd_kafka_event_t) (GroupDescription, error) {
+func parseGroupDescription(result *C.rd_kafka_event_t) (GroupDescription, error) {
 	var count C.size_t
 	groups := C.rd_kafka_DescribeConsumerGroups_result_groups(result, &count)
 	described := GroupDescription{Owners: map[PartitionKey]string{}}

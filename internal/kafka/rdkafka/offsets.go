@@ -62,7 +62,7 @@ type Offsets struct {
 // properties, overridden by the mandatory ones.
 func Config(clientID string, brokers []string, properties map[string]string) ck.ConfigMap {
 	m := ck.ConfigMap{}
-	for _, more := range []map[string]string{Defaults(clientID), properties} {
+	for _, more := range []map[string]string{DefaultProperties(clientID), properties} {
 		for name, value := range more {
 			m[name] = value
 		}
@@ -139,7 +139,7 @@ func (o *Offsets) FetchOffsets(ctx context.Context, topics []string) (_ []Partit
 func (o *Offsets) FetchEndOffsets(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
-	partitions, err := o.Partitions(ctx, topics)
+	partitions, err := o.ListPartitions(ctx, topics)
 	if err != nil || len(partitions) == 0 {
 		return nil, err
 	}
@@ -188,8 +188,8 @@ func (o *Offsets) FetchCommittedOffsets(ctx context.Context, partitions []Partit
 	return nil
 }
 
-// Partitions returns the partitions of those topics that exist, without their offsets.
-func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
+// ListPartitions returns the partitions of those topics that exist, without their offsets.
+func (o *Offsets) ListPartitions(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	if len(topics) == 0 {
@@ -228,7 +228,7 @@ func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Partitio
 // partition.
 func (o *Offsets) List(ctx context.Context, partitions []PartitionOffsets, spec ck.OffsetSpec) ([]int64, error) {
 	for pause := 50 * time.Millisecond; ; pause *= 2 {
-		found, err := o.list(ctx, partitions, spec)
+		found, err := o.listWithoutRetry(ctx, partitions, spec)
 		changing := IsCode(err, ck.ErrNotLeaderForPartition, ck.ErrUnknownLeaderEpoch, ck.ErrFencedLeaderEpoch, ck.ErrOffsetNotAvailable)
 		if !changing || pause > time.Second {
 			return found, err
@@ -241,7 +241,7 @@ func (o *Offsets) List(ctx context.Context, partitions []PartitionOffsets, spec 
 	}
 }
 
-func (o *Offsets) list(ctx context.Context, partitions []PartitionOffsets, spec ck.OffsetSpec) ([]int64, error) {
+func (o *Offsets) listWithoutRetry(ctx context.Context, partitions []PartitionOffsets, spec ck.OffsetSpec) ([]int64, error) {
 	asked, index := make(map[ck.TopicPartition]ck.OffsetSpec, len(partitions)), make(map[PartitionKey]int, len(partitions))
 	for i := range partitions {
 		if p := &partitions[i]; !p.Leaderless || !o.KeepLeaderless {

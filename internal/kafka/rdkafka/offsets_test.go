@@ -81,7 +81,7 @@ func TestAdminConfig_BacksOffBetweenReconnects(t *testing.T) {
 		ask  func(context.Context) error
 	}{
 		{"which partitions there are", func(ctx context.Context) error {
-			_, err := o.Partitions(ctx, []string{"products"})
+			_, err := o.ListPartitions(ctx, []string{"products"})
 			return err
 		}},
 		{"which offset a time has", func(ctx context.Context) error {

@@ -131,9 +131,9 @@ func (t *Topic) MergeEndOffset(from *Topic, partition int32) {
 // Name is the topic's name.
 func (t *Topic) Name() string { return t.name }
 
-// Partitions fetches a topic's partition count, which also updates librdkafka's metadata. It cannot
-// be canceled.
-func (p *Producer) Partitions(t *Topic, limit time.Duration) (int32, error) {
+// FetchPartitionCount fetches a topic's partition count, which also updates librdkafka's metadata.
+// It cannot be canceled.
+func (p *Producer) FetchPartitionCount(t *Topic, limit time.Duration) (int32, error) {
 	found := C.ks_ask(p.handle, t.handle, C.int(limit.Milliseconds()))
 	return int32(found.count), errorFromCode(found.err)
 }

@@ -98,7 +98,7 @@ func TestDeliveryReport_ReturnsMemoryCostOfAcknowledgedRecords(t *testing.T) {
 	cluster := broker(t, 3)
 	p := open(t, map[string]string{"bootstrap.servers": strings.Join(cluster.ListenAddrs(), ",")})
 	products := topic(t, p)
-	if count, err := p.Partitions(products, 10*time.Second); count != 3 || err != nil {
+	if count, err := p.FetchPartitionCount(products, 10*time.Second); count != 3 || err != nil {
 		t.Fatalf("got %d partitions, error %v, want 3", count, err)
 	}
 	const records = 1000

@@ -63,10 +63,10 @@ func (p *Partition) ReadFetchedRecords(dst *Records, maxRecords, maxBytes int) e
 // Len is the number of records.
 func (r *Records) Len() int { return r.count }
 
-// End returns the partition's end offset if the last read reached it, meaning that all records
-// before it have been taken. It may be well above the last record's offset, because transaction
-// markers take offsets too. It requires enable.partition.eof.
-func (r *Records) End() (offset int64, reached bool) { return r.end, r.ended }
+// PartitionEndOffset returns the partition's end offset if the last read reached it, meaning that
+// all records before it have been taken. It may be well above the last record's offset, because
+// transaction markers take offsets too. It requires enable.partition.eof.
+func (r *Records) PartitionEndOffset() (offset int64, reached bool) { return r.end, r.ended }
 
 // Size is how many bytes r occupies.
 func (r *Records) Size() int { return len(r.bytes) }

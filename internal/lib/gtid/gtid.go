@@ -58,7 +58,7 @@ func (id ID) String() string {
 // maxNumber is the largest transaction number that MySQL assigns.
 const maxNumber = 1<<63 - 2
 
-func parseNumber(text string) (int64, error) {
+func parseTransactionNumber(text string) (int64, error) {
 	// ParseInt would accept a sign.
 	if text == "" || strings.Trim(text, "0123456789") != "" {
 		return 0, fmt.Errorf("%q is not a transaction number", text)

@@ -202,8 +202,8 @@ func (p MariaPosition) TransactionsBehind(id MariaID) uint64 {
 	return id.Sequence - min(p.newest[id.Domain].Sequence, id.Sequence)
 }
 
-// EndsWith reports whether a transaction is the last one of its domain.
-func (p MariaPosition) EndsWith(id MariaID) bool { return p.newest[id.Domain] == id }
+// IsNewestInDomain reports whether a transaction is the last one of its domain.
+func (p MariaPosition) IsNewestInDomain(id MariaID) bool { return p.newest[id.Domain] == id }
 
 // Reached reports whether a reader at p has read everything up to other. This assumes increasing
 // sequence numbers (gtid_strict_mode). If two servers have assigned the same number, their binlogs

@@ -78,11 +78,11 @@ func (s *Set) addIntervalsAndTags(source UUID, fields []string) error {
 
 func parseInterval(text string) (interval, error) {
 	from, to, isRange := strings.Cut(text, "-")
-	first, err := parseNumber(strings.TrimSpace(from))
+	first, err := parseTransactionNumber(strings.TrimSpace(from))
 	if err != nil || !isRange {
 		return interval{first, first}, err
 	}
-	last, err := parseNumber(strings.TrimSpace(to))
+	last, err := parseTransactionNumber(strings.TrimSpace(to))
 	if err == nil && last < first {
 		err = fmt.Errorf("the range %q ends before it begins", text)
 	}

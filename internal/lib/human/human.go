@@ -43,12 +43,12 @@ func Seconds(s float64) string {
 	}
 }
 
-// TimeUntilDue formats the time until next, rounded up to seconds, minutes or hours. waiting is the
-// number of waiting messages, or -1 if it is unknown. next may be nil although a message waits,
-// because a new message is counted before its due time has been read.
-func TimeUntilDue(waiting int64, next *time.Time, now time.Time) string {
+// TimeUntilDue formats the time until next, rounded up to seconds, minutes or hours.
+// waitingMessages is -1 if the number is unknown. next may be nil although a message waits, because
+// a new message is counted before its due time has been read.
+func TimeUntilDue(waitingMessages int64, next *time.Time, now time.Time) string {
 	switch {
-	case next == nil && waiting == 0:
+	case next == nil && waitingMessages == 0:
 		return "nothing"
 	case next == nil:
 		return "not known yet"

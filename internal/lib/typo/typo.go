@@ -2,9 +2,9 @@
 // mean" hints for the config file and the commands.
 package typo
 
-// Suggest returns a "did you mean" hint with the nearest name, or otherwise if no name is similar
-// enough.
-func Suggest(written string, names []string, otherwise string) string {
+// DidYouMean returns a "did you mean" hint with the nearest name, or otherwise if no name is
+// similar enough.
+func DidYouMean(written string, names []string, otherwise string) string {
 	if near := Nearest(written, names); near != "" {
 		return "did you mean " + near + "?"
 	}

@@ -25,7 +25,7 @@ func TestNearest_PicksSmallestEditDistance(t *testing.T) {
 func TestSuggest_ReturnsNearestName(t *testing.T) {
 	names := []string{"shop", "billing"}
 	for written, want := range map[string]string{"shpo": "did you mean shop?", "other": "there are two"} {
-		if got := Suggest(written, names, "there are two"); got != want {
+		if got := DidYouMean(written, names, "there are two"); got != want {
 			t.Errorf("%q: got %q, want %q", written, got, want)
 		}
 	}

@@ -99,7 +99,7 @@ func TestDutyCycle_OneSlowTaskDoesNotLengthenIntervalBetweenTasks(t *testing.T) 
 		{time.Second, 50 * time.Second},
 		{2 * time.Second, 50 * time.Second},
 	} {
-		if got := share.Pause(run.took); got != run.want {
+		if got := share.PauseAfterRun(run.took); got != run.want {
 			t.Errorf("run %d, of %s: got a pause of %s, want %s", i, run.took, got, run.want)
 		}
 	}

@@ -128,7 +128,7 @@ func (f *fixture) Vectors(_ context.Context, generation string, ids, _ []string)
 	return found, nil
 }
 
-func (f *fixture) ListPending(_ context.Context, generation string, _ int) (ids []string, total int64, err error) {
+func (f *fixture) ListDocsAwaitingEmbedding(_ context.Context, generation string, _ int) (ids []string, total int64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, d := range f.generations[generation] {
@@ -173,7 +173,7 @@ func (f *fixture) stored(id int) store.Document {
 }
 
 func (f *fixture) countPending() int {
-	ids, _, _ := f.ListPending(f.t.Context(), f.CachedState().Record.NewestIndex().Name, 0)
+	ids, _, _ := f.ListDocsAwaitingEmbedding(f.t.Context(), f.CachedState().Record.NewestIndex().Name, 0)
 	return len(ids)
 }
 
@@ -194,7 +194,7 @@ func (f *fixture) embedAllPending(docs []store.Document) {
 func (f *fixture) wantVector(d store.Document, text string) {
 	f.t.Helper()
 	var got []float32
-	if err := json.Unmarshal(d.Vectors[0].Values, &got); err != nil || !slices.Equal(got, devembed.Vector(f.cfg.Model, text, f.provider.Dimensions)) {
+	if err := json.Unmarshal(d.Vectors[0].Values, &got); err != nil || !slices.Equal(got, devembed.FakeEmbedding(f.cfg.Model, text, f.provider.Dimensions)) {
 		f.t.Fatalf("document %s: got the vector %.40s and %v, want that of %q", d.ID, d.Vectors[0].Values, err, text)
 	}
 }

@@ -69,7 +69,7 @@ func (l *rateLimiter) awaitRateLimit(ctx context.Context, leader store.Leader, t
 		if turn.Before(l.pausedTo) {
 			turn = l.pausedTo
 		}
-		refused := l.whyBlockedLocked(leader) != nil || turn.After(deadline) || now.After(deadline)
+		refused := l.whyCannotEmbedLocked(leader) != nil || turn.After(deadline) || now.After(deadline)
 		admitted := !refused && !turn.After(now)
 		if admitted {
 			l.adjustTokenUsageLocked(leader, tokens)
@@ -117,16 +117,16 @@ func (l *rateLimiter) reportSpentTokens(ctx context.Context, leader store.Leader
 	return nil
 }
 
-// whyBlocked returns why no text can be embedded now, or nil.
-func (l *rateLimiter) whyBlocked(leader store.Leader) error {
+// whyCannotEmbed returns why no text can be embedded now, or nil.
+func (l *rateLimiter) whyCannotEmbed(leader store.Leader) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.whyBlockedLocked(leader)
+	return l.whyCannotEmbedLocked(leader)
 }
 
-func (l *rateLimiter) whyBlockedLocked(leader store.Leader) error {
+func (l *rateLimiter) whyCannotEmbedLocked(leader store.Leader) error {
 	answer, spent := leader.CachedState(), l.unreported
-	if state := &answer.Record.Embedding; state.Day == record.DayOf(answer.Now) {
+	if state := &answer.Record.Embedding; state.Day == record.FormatUTCDate(answer.Now) {
 		spent += state.Spent[l.cfg.To]
 	}
 	if l.outage != nil || l.cfg.TokensPerDay == 0 || spent < int64(l.cfg.TokensPerDay) {

@@ -37,10 +37,10 @@ type missingVector struct {
 	text  *text
 }
 
-func (g missingVector) destination() *store.Vector { return &g.doc.Vectors[g.embed] }
+func (g missingVector) slotInDocument() *store.Vector { return &g.doc.Vectors[g.embed] }
 
 func (g missingVector) setValues(values []byte) {
-	g.destination().Values, g.destination().Source = values, g.text.source
+	g.slotInDocument().Values, g.slotInDocument().Source = values, g.text.source
 }
 
 // embedAndWriteToTarget gets a vector for each text in the chunk's documents, and then writes the
@@ -121,8 +121,8 @@ func (p *documentChunk) reuseStoredVectors(ctx context.Context, generation strin
 				p.step.counts.reused.Add(1)
 				return true
 			}
-			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.destination().Values == nil {
-				*g.destination() = v
+			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.slotInDocument().Values == nil {
+				*g.slotInDocument() = v
 			}
 		}
 		return false
@@ -158,7 +158,7 @@ func (p *documentChunk) embedField(ctx context.Context, embed int) {
 				p.step.counts.reused.Add(1)
 			}
 		case result.refusal != nil:
-			*g.destination() = store.Vector{Field: g.destination().Field}
+			*g.slotInDocument() = store.Vector{Field: g.slotInDocument().Field}
 			g.doc.VectorState, p.refused[g.doc.ID] = store.VectorsRefused, result.refusal
 		default:
 			g.doc.VectorState = max(g.doc.VectorState, store.VectorsPending)

@@ -53,9 +53,9 @@ func sameModel(a, b []byte) bool {
 	return ab >= minSimilarity*math.Sqrt(aa*bb)
 }
 
-// checkModel detects a replaced model: it compares the vector of the fixed Probe text with the
-// first such vector that any process has recorded.
-func (p *provider) checkModel(ctx context.Context, leader store.Leader, vector []float32) error {
+// checkModelUnchanged detects a replaced model: it compares the vector of the fixed Probe text with
+// the first such vector that any process has recorded.
+func (p *provider) checkModelUnchanged(ctx context.Context, leader store.Leader, vector []float32) error {
 	seen := fingerprint(vector)
 	first := p.firstProbe.Load()
 	if first == nil {

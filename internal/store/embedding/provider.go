@@ -127,7 +127,7 @@ func (p *provider) embedBatch(ctx context.Context, c writeContext, texts []*text
 func (p *provider) recordOutage(err error) {
 	_, retryAfter := httpStatusOf(err)
 	p.limits.delayRequests(retryAfter)
-	p.limits.setOutage(p.client.wrapWithFix(err))
+	p.limits.setOutage(p.client.faultWithSuggestedFix(err))
 }
 
 // sendWithinLimits sends texts when their turn has come, and repeats them after status 429.
@@ -168,7 +168,7 @@ func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text,
 	tokens = cmp.Or(tokens, estimate)
 	p.limits.adjustTokenUsage(leader, tokens-estimate)
 	p.counts.tokens.Add(uint64(tokens))
-	if err := p.checkModel(ctx, leader, vectors[0]); err != nil {
+	if err := p.checkModelUnchanged(ctx, leader, vectors[0]); err != nil {
 		return err
 	}
 	p.dimensions.Store(int64(len(vectors[0])))
@@ -191,7 +191,7 @@ func (p *provider) checkAvailability(ctx context.Context, leader store.Leader) e
 			p.limits.setOutage(nil)
 		}
 	}
-	return cmp.Or(p.limits.reportSpentTokens(ctx, leader), p.limits.whyBlocked(leader))
+	return cmp.Or(p.limits.reportSpentTokens(ctx, leader), p.limits.whyCannotEmbed(leader))
 }
 
 // acquireSemaphore takes a slot of the shared semaphore. A write of only a few documents may take a

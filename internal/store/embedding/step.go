@@ -86,7 +86,7 @@ func (s *Embedder) providerForField(e record.Embed) (found *provider) {
 func (s *Embedder) CanEmbedNow(leader store.Leader, embeds []record.Embed) bool {
 	return !slices.ContainsFunc(embeds, func(e record.Embed) bool {
 		p := s.providerForField(e)
-		return p == nil || p.limits.whyBlocked(leader) != nil
+		return p == nil || p.limits.whyCannotEmbed(leader) != nil
 	})
 }
 
@@ -173,7 +173,7 @@ func (s *Embedder) EmbedTrialDocument(ctx context.Context, doc *store.Document) 
 		}
 		vectors, _, err := p.client.embed(ctx, input)
 		if err != nil {
-			return fmt.Errorf("embedding a sample text: %w", p.client.wrapWithFix(err))
+			return fmt.Errorf("embedding a sample text: %w", p.client.faultWithSuggestedFix(err))
 		}
 		last := len(input) - 1
 		doc.Vectors = append(doc.Vectors, store.Vector{Field: e.To, Values: encodeVector(vectors[last]), Source: hashOfModelAndText(e, input[last])})

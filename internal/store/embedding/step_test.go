@@ -24,7 +24,7 @@ func withFixture(t *testing.T, cfg Config, test func(*testing.T, *fixture)) {
 
 func TestWrite_SendsEachTextToProviderOnce(t *testing.T) {
 	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
-		f.provider.Fail(devembed.Reordered)
+		f.provider.SetFault(devembed.Reordered)
 		docs := documents(500, "cup", 1)
 		f.writeErr = errors.New("the target is down")
 		if _, err := f.step.EmbedAndWrite(t.Context(), f, f.record.Next.Name, f.record.Next.Definition.Embeds, docs); !errors.Is(err, f.writeErr) {
@@ -100,7 +100,7 @@ func TestWrite_StoresDocumentsWithoutNewVectorsDuringProviderOutage(t *testing.T
 			withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 				f.write(documents(300, "cup", 1)...)
 				f.restart()
-				f.provider.Fail(fault)
+				f.provider.SetFault(fault)
 				docs, began := documents(400, "mug", 2), time.Now()
 				if refused := f.write(docs...); len(refused) > 0 || f.countPending() != 400 || time.Since(began) > requestTimeout {
 					t.Fatalf("got %d refused and %d pending after %s, want all pending within 30s", len(refused), f.countPending(), time.Since(began))
@@ -117,7 +117,7 @@ func TestWrite_StoresDocumentsWithoutNewVectorsDuringProviderOutage(t *testing.T
 					t.Errorf("got %d requests and %s after %s, want the price and the delete at once", requests, f.stored(7).Body, time.Since(began))
 				}
 
-				f.provider.Fail(devembed.None)
+				f.provider.SetFault(devembed.None)
 				f.embedAllPending(docs)
 				f.wantCurrentVectors(docs...)
 				f.wantEmbeddedCount("the outage", 400)
@@ -128,8 +128,8 @@ func TestWrite_StoresDocumentsWithoutNewVectorsDuringProviderOutage(t *testing.T
 
 func TestWrite_HonorsRetryAfter(t *testing.T) {
 	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
-		f.provider.Fail(devembed.RateLimited)
-		time.AfterFunc(time.Second, func() { f.provider.Fail(devembed.None) })
+		f.provider.SetFault(devembed.RateLimited)
+		time.AfterFunc(time.Second, func() { f.provider.SetFault(devembed.None) })
 		began := time.Now()
 		f.write(document(1, "cup", 1))
 		if _, requests := f.provider.ReadAndResetRequestCounts(); requests != 2 || time.Since(began) != devembed.RetryAfter*time.Second {
@@ -248,7 +248,7 @@ func TestEmbedSample_ExplainsFailuresWithoutSecrets(t *testing.T) {
 		"correct api_key":                  func(f *fixture) { f.provider.APIKey = "another" },
 		"no such route, with the key ***":  func(f *fixture) { f.cfg.URL = "http://user:" + apiKey + "@provider/v2?key=" + apiKey },
 		"with 32 dimensions instead of 64": func(f *fixture) { f.cfg.Dimensions = 64 },
-		"no response":                      func(f *fixture) { f.cfg.URL += "?key=" + apiKey; f.provider.Fail(devembed.Silent) },
+		"no response":                      func(f *fixture) { f.cfg.URL += "?key=" + apiKey; f.provider.SetFault(devembed.Silent) },
 	} {
 		withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 			change(f)

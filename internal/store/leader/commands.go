@@ -35,12 +35,12 @@ func (s *Leader) ExecuteStoreCommand(ctx context.Context, o api.ManageStore) (ap
 	if all[o.Store] == "" {
 		names := slices.Sorted(maps.Keys(all))
 		fix := "'kafkasync store list' shows the stores; a new store appears only after 'kafkasync stores' has loaded it from the config file"
-		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.Suggest(o.Store, names, fix))
+		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.DidYouMean(o.Store, names, fix))
 	}
-	h, live := s.stateOf(o.Store, nil)
+	h, live := s.storeStateAndLiveReports(o.Store, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	known, err := decodeRecord(s.records.EncodedStoreState(o.Store))
+	known, err := decodeStoreRaftState(s.records.EncodedStoreState(o.Store))
 	if err != nil || known.NewestIndex() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
@@ -135,7 +135,7 @@ func (o *storeCommand) approveRiskyAction(ctx context.Context) (api.Result, erro
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.Adopted = o.live[at].Definition.Hash })
 	}
 	text := fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
-	gen, served, held := o.known.NewestIndex(), o.known.Served, o.leader.errorAwaitingApproval(o.Store, &o.known) != nil
+	gen, served, held := o.known.NewestIndex(), o.known.Served, o.leader.faultOfActionAwaitingApproval(o.Store, &o.known) != nil
 	switch {
 	case !held && served != nil && served.Passes.DeletesAwaitingApproval() > 0:
 		return o.applyUnlessDryRun(ctx, text, func(r *record.Record) { r.ApproveBlockedMassDelete(time.Now().UTC().Truncate(time.Millisecond)) })
@@ -155,10 +155,10 @@ func (o *storeCommand) approveRiskyAction(ctx context.Context) (api.Result, erro
 	})
 }
 
-// errorAwaitingApproval returns the error of an action, such as a mass delete, that waits for an
-// operator to confirm it with 'store adopt'; nil if there is none.
-func (s *Leader) errorAwaitingApproval(name string, known *record.Record) *kafkasync.Fault {
-	h, live := s.stateOf(name, nil)
+// faultOfActionAwaitingApproval returns the error of an action, such as a mass delete, that waits
+// for an operator to confirm it with 'store adopt'; nil if there is none.
+func (s *Leader) faultOfActionAwaitingApproval(name string, known *record.Record) *kafkasync.Fault {
+	h, live := s.storeStateAndLiveReports(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// The stored errors are refreshed only by a process's next status report. Until then, ignore

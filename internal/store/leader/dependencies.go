@@ -39,7 +39,7 @@ func (d *decodedRecords) decodeAll(texts map[string]string) map[string]*record.R
 	for name, text := range texts {
 		known := d.byText[text]
 		if known == nil {
-			decoded, _ := decodeRecord(text)
+			decoded, _ := decodeStoreRaftState(text)
 			known = &decoded
 		}
 		byName[name], byText[text] = known, known
@@ -57,7 +57,7 @@ func (s *Leader) IndexesOfPipeline(pipeline string) (all []dependency.Generation
 		for _, gen := range known.ActiveIndexes() {
 			if gen.Definition.Pipeline == pipeline {
 				all = append(all, dependency.Generation{
-					Store: name, Name: gen.Name, Group: record.GroupName(s.cfg.Name, name, gen.Name), Table: gen.Definition.Table, Started: gen.HasStartedLoading(), Trace: gen.Trace,
+					Store: name, Name: gen.Name, Group: record.ConsumerGroupName(s.cfg.Name, name, gen.Name), Table: gen.Definition.Table, Started: gen.HasStartedLoading(), Trace: gen.Trace,
 				})
 			}
 		}
@@ -80,7 +80,7 @@ func (s *Leader) StoreStateChanged() <-chan struct{} { return s.changed.Next() }
 // starts once the source transaction after is visible to queries. RequestReconciliation returns
 // when the request is stored in Raft.
 func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Generation, why string, after source.Commit) error {
-	h, _ := s.stateOf(gen.Store, nil)
+	h, _ := s.storeStateAndLiveReports(gen.Store, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	_, err := s.updateStoreRaftState(ctx, gen.Store, func(known *record.Record) {
@@ -91,21 +91,21 @@ func (s *Leader) RequestReconciliation(ctx context.Context, gen *dependency.Gene
 	return err
 }
 
-// dropQueryTablesIfOldRelease discards the list of the query's tables (e.Trace) that a store
+// ignoreDependenciesIfNodeOutdated discards the list of the query's tables (e.Trace) that a store
 // process has reported, if any node runs a release that cannot use the list. If such a node became
 // leader, it would wait for the config file to have rules for tables that are captured only because
 // a store reads them. Until all nodes are upgraded, periodic reconciliation keeps a new index up to
 // date.
-func (s *Leader) dropQueryTablesIfOldRelease(ctx context.Context, name string, e *record.Event) {
+func (s *Leader) ignoreDependenciesIfNodeOutdated(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
 	}
-	known, _ := decodeRecord(s.records.EncodedStoreState(name))
+	known, _ := decodeStoreRaftState(s.records.EncodedStoreState(name))
 	gen := known.Generation(e.Generation)
 	if gen == nil || gen.Trace != nil {
 		return
 	}
-	replies := cluster.Poll[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelf, nil)
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelf, nil)
 	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", replies); older != nil {
 		if e.Trace = nil; !gen.HasStartedLoading() {
 			e.Regular = &older.What
@@ -119,8 +119,8 @@ func (s *Leader) dropQueryTablesIfOldRelease(ctx context.Context, name string, e
 func (s *Leader) recordIfPipelineTracksQueryTables(name string, known *record.Record) {
 	for _, gen := range known.ActiveIndexes() {
 		if m := s.pipelines.Find(gen.Definition.Pipeline); m != nil && gen.Trace != nil {
-			if followed, _ := m.Dependencies.TablesTrackedForIndex(record.GroupName(s.cfg.Name, name, gen.Name)); record.SameQueryDependencies(followed, gen.Trace) {
-				gen.MarkPipelineTracksQueryTables(dependency.WhyResultCanChangeUnnoticed(gen.Trace, s.syncModesOfQueryTables(gen, m)))
+			if followed, _ := m.Dependencies.TablesTrackedForIndex(record.ConsumerGroupName(s.cfg.Name, name, gen.Name)); record.SameQueryDependencies(followed, gen.Trace) {
+				gen.RecordQueryTablesTracked(dependency.WhyCDCMissesQueryResultChanges(gen.Trace, s.syncModesOfQueryTables(gen, m)))
 			}
 		}
 	}
@@ -134,7 +134,7 @@ func (s *Leader) mustWaitForQueryTableCapture(name string, gen *record.Generatio
 	if gen.Trace == nil {
 		return r.Derives && gen.Passes.Regular == ""
 	}
-	followed, since := m.Dependencies.TablesTrackedForIndex(record.GroupName(s.cfg.Name, name, gen.Name))
+	followed, since := m.Dependencies.TablesTrackedForIndex(record.ConsumerGroupName(s.cfg.Name, name, gen.Name))
 	if !record.SameQueryDependencies(followed, gen.Trace) || gen.Followed == "" {
 		return true
 	}
@@ -142,9 +142,9 @@ func (s *Leader) mustWaitForQueryTableCapture(name string, gen *record.Generatio
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(gen.Definition.Table) || slices.ContainsFunc(gen.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
 	// Also wait until the store's Raft state shows the tables as captured. If that were recorded
-	// after the load has started, MarkPipelineTracksQueryTables would request a needless
+	// after the load has started, RecordQueryTablesTracked would request a needless
 	// reconciliation.
-	outdated := gen.Passes.Regular != dependency.WhyResultCanChangeUnnoticed(gen.Trace, s.syncModesOfQueryTables(gen, m))
+	outdated := gen.Passes.Regular != dependency.WhyCDCMissesQueryResultChanges(gen.Trace, s.syncModesOfQueryTables(gen, m))
 	return (joining || outdated) && time.Since(since) < tableCaptureTimeout
 }
 

@@ -51,7 +51,7 @@ func TestInitialLoad_WaitsForCaptureOfQueryTablesUnlessPeerRunsOldRelease(t *tes
 	if gen = w.sendReport(r).Record.Next; gen.Trace == nil || gen.Followed != "" || !w.mustWaitForQueryTableCapture("search", gen, &r, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", gen)
 	}
-	if generations := w.IndexesOfPipeline("shop"); len(generations) != 1 || generations[0].Group != record.GroupName("k", "search", gen.Name) || len(w.IndexesOfPipeline("other")) > 0 {
+	if generations := w.IndexesOfPipeline("shop"); len(generations) != 1 || generations[0].Group != record.ConsumerGroupName("k", "search", gen.Name) || len(w.IndexesOfPipeline("other")) > 0 {
 		t.Fatalf("got the fills %+v, want that of the store, for its pipeline alone", generations)
 	}
 	if err := w.RequestReconciliation(t.Context(), &w.IndexesOfPipeline("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {

@@ -99,16 +99,16 @@ func (d *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	if gen.Resending {
 		return d.recoverIndexOnNewBroker(ctx, gen)
 	}
-	group, topic := record.GroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
+	group, topic := record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
 	// A new pipeline publishes a snapshot of all rows anyway. If the topic still has that snapshot
 	// from its first message on, read the topic from the beginning. Starting a backfill as well
 	// would only make the store load each row twice.
-	if isInitialSnapshotPending(m, &view, table) && !gen.ReadsInheritingTables() && !snapshotPredatesBrokerRestart(d.known, &view, table) {
+	if isInitialSnapshotPending(m, &view, table) && !gen.QueryReadsChildTables() && !snapshotPredatesBrokerRestart(d.known, &view, table) {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil {
 			return err
 		}
-		if !firstMessagesExpired(lags) {
+		if !topicHasExpiredMessages(lags) {
 			return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.Stage = record.Backfilling })
 		}
 	}
@@ -165,7 +165,7 @@ func (d *storeCoordinator) mayPurgeStaleDocuments(gen *record.Generation, rows i
 	case counted:
 		had = min(had, p.Documents)
 	}
-	if gen.Adopt || d.cfg.Ephemeral || !record.WouldDeleteMost(had, rows, minimum) {
+	if gen.Adopt || d.cfg.Ephemeral || !record.WouldDeleteOverHalf(had, rows, minimum) {
 		return true, nil
 	}
 	return false, record.NewMassDeleteBlockedError(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",

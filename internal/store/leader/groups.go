@@ -63,5 +63,5 @@ func (s *Leader) tryDeleteOldConsumerGroup(ctx context.Context, h *storeState, n
 func (s *Leader) deleteConsumerGroup(ctx context.Context, name, generation string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return s.groups.Delete(ctx, record.GroupName(s.cfg.Name, name, generation))
+	return s.groups.Delete(ctx, record.ConsumerGroupName(s.cfg.Name, name, generation))
 }

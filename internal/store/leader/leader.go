@@ -34,7 +34,7 @@ type Records interface {
 	Ready() error
 	Stores() map[string]string
 	EncodedStoreState(name string) string
-	ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error
+	UpdateStoreState(ctx context.Context, name string, change func(record string) (string, error)) error
 }
 
 // Leader coordinates the stores. It handles the status reports of the processes that run them, and
@@ -109,9 +109,9 @@ func (s *Leader) Run(ctx context.Context) {
 	}
 }
 
-// stateOf returns a store's in-memory state, and the latest reports of its live processes, sorted
-// by process. latest is a new report to add, or nil.
-func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []record.Report) {
+// storeStateAndLiveReports returns a store's in-memory state, and the latest reports of its live
+// processes, sorted by process. latest is a new report to add, or nil.
+func (s *Leader) storeStateAndLiveReports(name string, latest *record.Report) (*storeState, []record.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.stores[name]
@@ -151,7 +151,7 @@ func (s *Leader) heardFromAllStoreProcesses() bool {
 	return !s.since.IsZero() && time.Since(s.since) > record.ProcessTimeout
 }
 
-func decodeRecord(text string) (r record.Record, err error) {
+func decodeStoreRaftState(text string) (r record.Record, err error) {
 	if text == "" {
 		return r, nil
 	}
@@ -165,7 +165,7 @@ func decodeRecord(text string) (r record.Record, err error) {
 // twice. The caller holds storeState.recordMu.
 func (s *Leader) updateStoreRaftState(ctx context.Context, name string, edit func(*record.Record)) (r record.Record, err error) {
 	edited := func(text string) (string, error) {
-		if r, err = decodeRecord(text); err != nil {
+		if r, err = decodeStoreRaftState(text); err != nil {
 			return "", err
 		}
 		edit(&r)
@@ -180,15 +180,15 @@ func (s *Leader) updateStoreRaftState(ctx context.Context, name string, edit fun
 	if after, err := edited(before); err != nil || after == before {
 		return r, err
 	}
-	err = s.records.ChangeStore(ctx, name, edited)
+	err = s.records.UpdateStoreState(ctx, name, edited)
 	s.changed.Broadcast() // also after an error: the change may have been stored
 	s.wakeLongPolls(name)
 	return r, cluster.MapNoLeaderToUnavailable(err)
 }
 
-// Report handles the periodic status report of a process that runs a store. The result holds a
-// record.Answer with the store's current state and the leader's instructions.
-func (s *Leader) Report(ctx context.Context, o api.StoreHeartbeat) (api.Result, error) {
+// HandleHeartbeat handles the periodic status report of a process that runs a store. The result
+// holds a record.Answer with the store's current state and the leader's instructions.
+func (s *Leader) HandleHeartbeat(ctx context.Context, o api.StoreHeartbeat) (api.Result, error) {
 	var r record.Report
 	if err := json.Unmarshal(o.Report, &r); err != nil {
 		return api.Result{}, fmt.Errorf("decoding the status report of store %s: %w", o.Store, err)
@@ -205,7 +205,7 @@ func (s *Leader) Report(ctx context.Context, o api.StoreHeartbeat) (api.Result, 
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := s.addTargetOwnership(ctx, o.Store, &answer); err != nil {
+	if err := s.addTargetOwnershipToAnswer(ctx, o.Store, &answer); err != nil {
 		return api.Result{}, err
 	}
 	answer.Position = cluster.PipelineState(s.records, m.Name).Position
@@ -215,22 +215,22 @@ func (s *Leader) Report(ctx context.Context, o api.StoreHeartbeat) (api.Result, 
 }
 
 func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
-	h, live := s.stateOf(name, r)
+	h, live := s.storeStateAndLiveReports(name, r)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true, Processes: len(live)}
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.tryDeleteOldConsumerGroup(ctx, h, name, e.Generation)
 	}
-	s.dropQueryTablesIfOldRelease(ctx, name, r.Event)
+	s.ignoreDependenciesIfNodeOutdated(ctx, name, r.Event)
 	// Reindex with a changed definition only when all processes have it. During a deployment,
 	// processes with the old and the new config file would otherwise keep canceling each other's
 	// reindex. A new leader first waits until it has heard from every process, unless the store has
 	// no index yet.
-	agreed := !configsDiffer(live) && (s.heardFromAllStoreProcesses() || s.cfg.Ephemeral || s.records.EncodedStoreState(name) == "")
+	agreed := !storeDefinitionsDiffer(live) && (s.heardFromAllStoreProcesses() || s.cfg.Ephemeral || s.records.EncodedStoreState(name) == "")
 	var err error
 	answer.Record, err = s.updateStoreRaftState(ctx, name, func(known *record.Record) {
-		s.recordCurrentBroker(known)
+		s.resetStateIfBrokerChanged(known)
 		if r.Event != nil {
 			known.ApplyStoreEvent(r.Event, answer.Now)
 		}
@@ -267,8 +267,8 @@ func (s *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	return answer, nil
 }
 
-// configsDiffer reports whether the processes have different definitions of the store.
-func configsDiffer(live []record.Report) bool {
+// storeDefinitionsDiffer reports whether the processes have different definitions of the store.
+func storeDefinitionsDiffer(live []record.Report) bool {
 	return slices.ContainsFunc(live, func(r record.Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
 }
 

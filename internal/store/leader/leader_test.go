@@ -79,7 +79,7 @@ func definitionWith(query string) record.Definition {
 func (w *leaderFixture) sendReport(r record.Report) record.Answer {
 	w.t.Helper()
 	text, err := json.Marshal(r)
-	result, failed := w.Report(w.t.Context(), api.StoreHeartbeat{Store: "search", Report: text})
+	result, failed := w.HandleHeartbeat(w.t.Context(), api.StoreHeartbeat{Store: "search", Report: text})
 	var answer record.Answer
 	if err := errors.Join(err, failed, json.Unmarshal(result.Answer, &answer)); err != nil {
 		w.t.Fatal(err)
@@ -109,8 +109,8 @@ func (w *leaderFixture) storeStatus(consumers ...api.Consumer) api.Store {
 
 func (w *leaderFixture) expectFault(want string) {
 	w.t.Helper()
-	if got := w.storeStatus(); !strings.Contains(fmt.Sprint(got.State, health.ProblemsOf(&got)), want) {
-		w.t.Errorf("got %s %v, want %q", got.State, health.ProblemsOf(&got), want)
+	if got := w.storeStatus(); !strings.Contains(fmt.Sprint(got.State, health.ProblemsOfStore(&got)), want) {
+		w.t.Errorf("got %s %v, want %q", got.State, health.ProblemsOfStore(&got), want)
 	}
 }
 

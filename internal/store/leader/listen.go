@@ -15,7 +15,7 @@ import (
 
 // Listen is a long poll by a store process. It returns when the leader's state of one store has
 // changed, or after the timeout. Processes of earlier releases use it, and current processes fall
-// back to it while ListenAll fails.
+// back to it while LongPollAllStores fails.
 func (s *Leader) Listen(ctx context.Context, o api.StoreLongPoll) (api.Result, error) {
 	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
@@ -38,11 +38,11 @@ func (s *Leader) Listen(ctx context.Context, o api.StoreLongPoll) (api.Result, e
 	return api.Result{}, nil
 }
 
-// ListenAll is a long poll by a store process for all of its stores. The request has the revision
-// number that the process last saw for each store. ListenAll returns when one of those numbers is
-// outdated, or after record.ReportEvery. The poll also counts as a heartbeat, so the process need
-// not keep repeating the status of an idle store.
-func (s *Leader) ListenAll(ctx context.Context, o api.AllStoresLongPoll) (result api.Result, err error) {
+// LongPollAllStores is a long poll by a store process for all of its stores. The request has the
+// revision number that the process last saw for each store. LongPollAllStores returns when one of
+// those numbers is outdated, or after record.ReportEvery. The poll also counts as a heartbeat, so
+// the process need not keep repeating the status of an idle store.
+func (s *Leader) LongPollAllStores(ctx context.Context, o api.AllStoresLongPoll) (result api.Result, err error) {
 	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return result, err
 	}
@@ -104,7 +104,7 @@ func (s *Leader) forgetDeadProcesses(h *storeState) {
 
 // wakeLongPolls wakes the long polls for a store.
 func (s *Leader) wakeLongPolls(name string) {
-	h, _ := s.stateOf(name, nil)
+	h, _ := s.storeStateAndLiveReports(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.wakeLongPollsLocked(h)

@@ -25,7 +25,7 @@ func (leaderRecords) Status() raftstate.Status {
 func TestLongPoll_ReturnsOnStoreChangeOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
-		h, _ := s.stateOf("search", nil)
+		h, _ := s.storeStateAndLiveReports("search", nil)
 		news := h.news
 		takes := func(what string, o api.StoreLongPoll, want time.Duration) {
 			t.Helper()
@@ -50,8 +50,8 @@ func (leaderRecords) Ready() error { return nil }
 func TestStoreLongPoll_CountsAsHeartbeatAndReturnsWhenProcessJoinsOrDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leaderRecords{}, nil, nil, slog.New(slog.DiscardHandler))
-		s.stateOf("search", &record.Report{Process: "dead"})
-		h, _ := s.stateOf("search", &record.Report{Process: "idle"})
+		s.storeStateAndLiveReports("search", &record.Report{Process: "dead"})
+		h, _ := s.storeStateAndLiveReports("search", &record.Report{Process: "idle"})
 		known := map[string]int64{"search": h.news, "unreported": 0}
 		// listen polls until there is news, and returns the news of search.
 		listen := func(what string, want time.Duration) int64 {
@@ -59,7 +59,7 @@ func TestStoreLongPoll_CountsAsHeartbeatAndReturnsWhenProcessJoinsOrDies(t *test
 			var bulletin record.Bulletin
 			began := time.Now()
 			for len(bulletin.News) == 0 && time.Since(began) < time.Hour {
-				result, err := s.ListenAll(t.Context(), api.AllStoresLongPoll{Process: "idle", News: known})
+				result, err := s.LongPollAllStores(t.Context(), api.AllStoresLongPoll{Process: "idle", News: known})
 				if err := errors.Join(err, json.Unmarshal(result.Answer, &bulletin)); err != nil {
 					t.Fatal(err)
 				}
@@ -71,11 +71,11 @@ func TestStoreLongPoll_CountsAsHeartbeatAndReturnsWhenProcessJoinsOrDies(t *test
 			return known["search"]
 		}
 		listen("the other process expires", record.ProcessTimeout+record.ReportEvery)
-		if _, live := s.stateOf("search", nil); len(live) != 1 || live[0].Process != "idle" {
+		if _, live := s.storeStateAndLiveReports("search", nil); len(live) != 1 || live[0].Process != "idle" {
 			t.Errorf("got the processes %+v, want only the one that polls", live)
 		}
 		time.AfterFunc(time.Millisecond, func() { s.wakeLongPolls("other") })
-		time.AfterFunc(time.Second, func() { s.stateOf("search", &record.Report{Process: "new"}) })
+		time.AfterFunc(time.Second, func() { s.storeStateAndLiveReports("search", &record.Report{Process: "new"}) })
 		listen("a process joins", time.Second)
 		if news := listen("the own report is too old", 8*time.Second); news != 0 {
 			t.Errorf("got the news %d, want 0, which asks for a report", news)

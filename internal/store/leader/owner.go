@@ -62,10 +62,10 @@ func (s *Leader) allowOverwritingTarget(ctx context.Context, name, targetName st
 	return cluster.MapNoLeaderToUnavailable(err)
 }
 
-// addTargetOwnership tells a store process which installation id to record as the owner of its
-// target, and whether it may overwrite a target that someone else owns. It revokes that permission
-// once the store's index is live.
-func (s *Leader) addTargetOwnership(ctx context.Context, name string, answer *record.Answer) (err error) {
+// addTargetOwnershipToAnswer tells a store process which installation id to record as the owner of
+// its target, and whether it may overwrite a target that someone else owns. It revokes that
+// permission once the store's index is live.
+func (s *Leader) addTargetOwnershipToAnswer(ctx context.Context, name string, answer *record.Answer) (err error) {
 	if known := &answer.Record; known.Served != nil && known.Next == nil {
 		if err := s.allowOverwritingTarget(ctx, name, ""); err != nil {
 			return err
@@ -76,11 +76,11 @@ func (s *Leader) addTargetOwnership(ctx context.Context, name string, answer *re
 	return err
 }
 
-// AdoptTargets allows a pipeline's stores to overwrite targets that belong to another installation.
-// It applies only to stores that have never completed a load. 'recover --adopt-slot' needs this:
-// after losing its state, this installation has a new id, so its own targets look like someone
-// else's.
-func (s *Leader) AdoptTargets(ctx context.Context, pipeline string) error {
+// AllowTargetTakeover allows a pipeline's stores to overwrite targets that belong to another
+// installation. It applies only to stores that have never completed a load. 'recover --adopt-slot'
+// needs this: after losing its state, this installation has a new id, so its own targets look like
+// someone else's.
+func (s *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error {
 	places := map[string]string{}
 	for _, one := range s.currentConfig().Stores {
 		if one.Pipeline == pipeline {
@@ -88,7 +88,7 @@ func (s *Leader) AdoptTargets(ctx context.Context, pipeline string) error {
 		}
 	}
 	for name, text := range s.records.Stores() {
-		known, _ := decodeRecord(text) // the status shows the error
+		known, _ := decodeStoreRaftState(text) // the status shows the error
 		if delete(places, name); known.Served == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
 			places[name] = known.Next.Definition.Place
 		}

@@ -28,7 +28,7 @@ func TestApprovalToOverwriteForeignIndex_AppliesOnceAndKeepsMassDeleteLimit(t *t
 		},
 		"recover --adopt-slot before the first report": func(w *leaderFixture, _ record.Report) error {
 			w.cfg.Stores[0].Pipeline = "shop"
-			return w.AdoptTargets(t.Context(), "shop")
+			return w.AllowTargetTakeover(t.Context(), "shop")
 		},
 	} {
 		w := newLeaderFixture(t)

@@ -23,7 +23,7 @@ func (d *storeCoordinator) backfillAllRowsToIndex(ctx context.Context, gen *reco
 	if err := d.pipeline.Backfills.RequireSupportOnAllNodes(ctx); err != nil {
 		return err
 	}
-	request := api.StartBackfill{For: record.GroupName(d.cfg.Name, d.name, gen.Name)}
+	request := api.StartBackfill{For: record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name)}
 	started, err := d.pipeline.Backfills.StartBackfills(ctx, []string{gen.Definition.Table}, request)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (d *storeCoordinator) backfillIfManyDocsRejected(ctx context.Context, gen *
 // them, and they would slow down the current generation's backfill.
 func (s *Leader) cancelBackfills(ctx context.Context, name string, generations []string, m *supervisor.Pipeline) error {
 	for _, b := range m.Backfills.View().Backfills {
-		obsolete := slices.ContainsFunc(generations, func(generation string) bool { return b.For == record.GroupName(s.cfg.Name, name, generation) })
+		obsolete := slices.ContainsFunc(generations, func(generation string) bool { return b.For == record.ConsumerGroupName(s.cfg.Name, name, generation) })
 		if !obsolete || b.State != backfill.Running && b.State != backfill.Paused {
 			continue
 		}
@@ -128,11 +128,11 @@ func (d *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 			gen.Passes.Current.Backfill = id
 		}
 	})
-	if _, live := d.stateOf(d.name, nil); b == nil || mergeProgress(gen.Name, d.known, live).Behind >= caughtUpLag {
+	if _, live := d.storeStateAndLiveReports(d.name, nil); b == nil || mergeProgress(gen.Name, d.known, live).Behind >= caughtUpLag {
 		return err
 	}
 	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
-	if !d.cfg.Ephemeral && record.WouldDeleteMost(d.known.Rows, b.Rows, record.MinGuarded) {
+	if !d.cfg.Ephemeral && record.WouldDeleteOverHalf(d.known.Rows, b.Rows, record.MinGuarded) {
 		event.Progress.Held = d.known.Rows - b.Rows
 	}
 	return d.updateIndexState(ctx, gen.Name, func(stored *record.Record, gen *record.Generation) {

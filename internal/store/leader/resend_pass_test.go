@@ -28,7 +28,7 @@ func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 	w.editRecord(func(r *record.Record) { r.Served.RequestReconciliation("public.tags has changed", source.Commit{}) })
 	gen, backfills := report(time.Minute), w.pipelines[0].Backfills
 	b := backfills.View().Backfills[0]
-	if b.ID != gen.Passes.Current.Backfill || b.For != record.GroupName("k", "search", gen.Name) || !gen.Passes.BlocksStaleDocumentPurge() {
+	if b.ID != gen.Passes.Current.Backfill || b.For != record.ConsumerGroupName("k", "search", gen.Name) || !gen.Passes.BlocksStaleDocumentPurge() {
 		t.Fatalf("got %+v for %+v, want a backfill for this fill alone, whose sweep waits", b, gen.Passes.Current)
 	}
 	b.State, b.Rows = backfill.Done, 3

@@ -28,10 +28,10 @@ import (
 // pipeline acquires its lease. A new lease raises the pipeline's epoch, which invalidates the note
 // of a clean shutdown (record.CleanStop), so every store would need a repair.
 func (s *Leader) RecordBrokerRestart(ctx context.Context) error {
-	return s.forEachStore(func(name string) error { return s.lockAndUpdateStoreRaftState(ctx, name, s.recordCurrentBroker) })
+	return s.forEachStore(func(name string) error { return s.lockAndUpdateStoreRaftState(ctx, name, s.resetStateIfBrokerChanged) })
 }
 
-func (s *Leader) recordCurrentBroker(known *record.Record) {
+func (s *Leader) resetStateIfBrokerChanged(known *record.Record) {
 	known.ResetIfBrokerChanged(s.cfg.BrokerID, s.started, s.pipelineEpoch)
 }
 
@@ -57,7 +57,7 @@ func (s *Leader) forEachStore(do func(name string) error) error {
 // lockAndUpdateStoreRaftState is like updateStoreRaftState, for a caller that does not hold
 // storeState.recordMu.
 func (s *Leader) lockAndUpdateStoreRaftState(ctx context.Context, name string, edit func(*record.Record)) error {
-	h, _ := s.stateOf(name, nil)
+	h, _ := s.storeStateAndLiveReports(name, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	_, err := s.updateStoreRaftState(ctx, name, edit)
@@ -74,7 +74,7 @@ func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *rec
 	if d.report.Definition.Place != gen.Definition.Place {
 		return nil
 	}
-	group, topic := record.GroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
+	group, topic := record.ConsumerGroupName(d.cfg.Name, d.name, gen.Name), gen.Definition.Topic
 	// If possible, read the new topic from its beginning, where the pipeline has already published
 	// the changes made during the downtime. Reconciliation would find those changes too, but it
 	// would block a mass delete for confirmation, even one that really is in the WAL or binlog.
@@ -84,7 +84,7 @@ func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *rec
 		if err != nil {
 			return err
 		}
-		replays = !firstMessagesExpired(lags)
+		replays = !topicHasExpiredMessages(lags)
 	}
 	if replays && gen.Resuming {
 		return d.updateIndexState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { gen.ResumeWithoutBackfill() })
@@ -103,8 +103,8 @@ func (d *storeCoordinator) recoverIndexOnNewBroker(ctx context.Context, gen *rec
 	return d.backfillAllRowsToIndex(ctx, gen, (*record.Generation).RecordBackfillStarted)
 }
 
-// firstMessagesExpired reports whether a topic has lost its first messages.
-func firstMessagesExpired(lags []consumer.PartitionLag) bool {
+// topicHasExpiredMessages reports whether a topic has lost its first messages.
+func topicHasExpiredMessages(lags []consumer.PartitionLag) bool {
 	return slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 })
 }
 
@@ -131,25 +131,25 @@ func (s *Leader) DrainStores(ctx context.Context, broker StoppedBroker) {
 }
 
 func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBroker) error {
-	known, err := decodeRecord(s.records.EncodedStoreState(name))
+	known, err := decodeStoreRaftState(s.records.EncodedStoreState(name))
 	gen := known.Served
 	if err != nil || gen == nil || !s.inConfig(name) { // an initial load restarts anyway
 		return err
 	}
-	h, live := s.stateOf(name, nil)
+	h, live := s.storeStateAndLiveReports(name, nil)
 	if len(live) == 0 || gen.Resending || known.Broker != s.cfg.BrokerID {
 		return errors.New("the store is not following its table yet")
 	}
 	stop := record.CleanStop{Epoch: s.pipelineEpoch(gen.Definition.Pipeline), Delayed: broker.HasPendingDelays(gen.Definition.Topic)}
 	if stop.Delayed && !live[0].Verifiable { // its pass would resend all rows
-		if s.mayReadStaleRowAfterCommit(gen) {
+		if s.mayQueryBeforeCommitVisible(gen) {
 			return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
 		}
 		stop.Delayed = false
 	}
 	token := (&catchUpWaiter{Leader: s, name: name, state: &h.waits}).sendRequestToProcesses(&h.waits.drain)
 	err = wait.Until(ctx, func() (bool, error) {
-		_, live := s.stateOf(name, nil)
+		_, live := s.storeStateAndLiveReports(name, nil)
 		return slices.ContainsFunc(live, func(r record.Report) bool { return r.Drained == token }), broker.Err()
 	})
 	if err != nil {
@@ -162,11 +162,11 @@ func (s *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 	})
 }
 
-// mayReadStaleRowAfterCommit reports whether the store may query a changed row before the
+// mayQueryBeforeCommitVisible reports whether the store may query a changed row before the
 // transaction is visible to queries. It would then write a stale document, which only the delayed
 // redelivery of the message repairs. One such case is a touches setting: the query that finds the
 // rows to republish does not wait for the transaction to become visible.
-func (s *Leader) mayReadStaleRowAfterCommit(gen *record.Generation) bool {
+func (s *Leader) mayQueryBeforeCommitVisible(gen *record.Generation) bool {
 	m := s.pipelines.Find(gen.Definition.Pipeline)
 	if m == nil || m.Router.HasFanOutRules() && m.Router.RepublishesUnchangedRows(gen.Definition.Table) {
 		return true

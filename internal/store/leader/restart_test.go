@@ -38,7 +38,7 @@ func TestRepairAfterLostMessages_RestartsRunningReconciliation(t *testing.T) {
 		t.Fatalf("got %+v, want a new pass and a retry of the rejected documents to be due", gen)
 	}
 	gen.Passes.Apply(&record.ReconciliationEvent{ID: 2}, now)
-	if gen.Passes.Current.IsBackgroundCheck() {
+	if gen.Passes.Current.IsRoutineDriftCheck() {
 		t.Error("got a background pass, whose repairs would count as drift")
 	}
 	if gen.Passes.Apply(end, now); !isIndexFullyLoaded(gen) {

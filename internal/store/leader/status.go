@@ -45,7 +45,7 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(shown)) {
 		one := shown[name]
-		known, err := decodeRecord(records[name])
+		known, err := decodeStoreRaftState(records[name])
 		s.addStoreStatus(&one, &known, err)
 		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.NewestIndex(), status.Repairs, time.Now()))
 		addPipelineStatus(&one, status.Pipelines)
@@ -53,7 +53,7 @@ func (s *Leader) AddStoresToStatus(status *api.Status) {
 			// If the store's consumer group has stalled, count that time as lag. The lag that store
 			// processes report can be too low: it covers only the messages that they have fetched,
 			// and a process that cannot reach a node reports nothing.
-			if known.Served != nil && c.Group == record.GroupName(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
+			if known.Served != nil && c.Group == record.ConsumerGroupName(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
 				one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
 			}
 			return record.IsStoreGroup(c.Group, s.cfg.Name, name)
@@ -104,7 +104,7 @@ func estimateTotalRows(all []api.Backfill, gen *record.Generation) int64 {
 // (known) and the status reports of its processes. decodeErr is the error from decoding known, or
 // nil.
 func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr error) {
-	h, live := s.stateOf(one.Name, nil)
+	h, live := s.storeStateAndLiveReports(one.Name, nil)
 	s.mu.Lock()
 	lastError := cmp.Or(decodeErr, h.lastError)
 	embedded := h.embedded
@@ -121,7 +121,7 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	warnIfQueryTablesUntracked(one, known, live)
 	lastError = cmp.Or(lastError, whyLiveIndexStale(one.Name, known))
 	switch {
-	case len(live) > 0 && configsDiffer(live):
+	case len(live) > 0 && storeDefinitionsDiffer(live):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
 			What: "the store processes run with different config files; a changed query takes effect only after every process has loaded it",
 			Fix:  "send SIGHUP to every 'kafkasync stores' process that still uses the old config file",

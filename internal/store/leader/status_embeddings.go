@@ -21,7 +21,7 @@ func embeddingStatus(counts record.EmbedCounts, known *record.Record, live []rec
 // describeMissingEmbeddings describes the vectors that the live index still lacks, if any. The
 // command 'store wait' prints this among the things it did not wait for.
 func (w *catchUpWaiter) describeMissingEmbeddings(known *record.Record) []string {
-	_, live := w.stateOf(w.name, nil)
+	_, live := w.storeStateAndLiveReports(w.name, nil)
 	if n := mergeProgress(known.Served.Name, known, live).PendingVectors; n > 0 {
 		return []string{"the pending vectors of " + human.Pluralize(int(n), "document")}
 	}

@@ -47,10 +47,10 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitForStore) (api.Result, erro
 		return api.Result{}, err
 	}
 	if s.records.EncodedStoreState(o.Store) == "" && !s.inConfig(o.Store) && s.records.Ready() == nil {
-		fix := typo.Suggest(o.Store, slices.Sorted(maps.Keys(s.records.Stores())), "'kafkasync store list' shows the stores")
+		fix := typo.DidYouMean(o.Store, slices.Sorted(maps.Keys(s.records.Stores())), "'kafkasync store list' shows the stores")
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
-	h, _ := s.stateOf(o.Store, nil)
+	h, _ := s.storeStateAndLiveReports(o.Store, nil)
 	w := &catchUpWaiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.TimeSinceFirstAttempt())}
 	deadline := time.Now().Add(timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)
@@ -100,7 +100,7 @@ func (w *catchUpWaiter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return w.runStepUnlessAlreadyDone(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
+	return w.runStepUnlessAlreadyDone(ctx, &w.state.searchable, time.Now(), func() error { return w.awaitChangesSearchable(ctx) })
 }
 
 // runStepUnlessAlreadyDone calls phase, which performs one step of 'store wait', such as waiting
@@ -146,7 +146,7 @@ func (w *catchUpWaiter) pollUntil(ctx context.Context, step string, done func(*r
 	return wait.Until(ctx, func() (_ bool, err error) {
 		if now := w.records.EncodedStoreState(w.name); now != text {
 			text = now
-			known, err = decodeRecord(text)
+			known, err = decodeStoreRaftState(text)
 		}
 		if err := cmp.Or(err, cluster.RequireLeader(w.records), w.failIfStoreNeedsOperator(&known)); err != nil {
 			return false, err
@@ -164,7 +164,7 @@ func isIndexFullyLoaded(gen *record.Generation) bool {
 
 // failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
 func (w *catchUpWaiter) failIfStoreNeedsOperator(known *record.Record) error {
-	if hold := w.errorAwaitingApproval(w.name, known); hold != nil {
+	if hold := w.faultOfActionAwaitingApproval(w.name, known); hold != nil {
 		return w.needsOperatorError(hold.What, hold.Fix)
 	}
 	if m := w.pipelineOf(known); m != nil {
@@ -207,7 +207,7 @@ func (w *catchUpWaiter) needsOperatorError(what, fix string) error {
 // error instead.
 func (w *catchUpWaiter) result() (api.Result, error) {
 	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
-	known, err := decodeRecord(w.records.EncodedStoreState(w.name))
+	known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 	gen := known.Served
 	if err != nil || gen == nil {
 		return result, err
@@ -236,7 +236,7 @@ func (w *catchUpWaiter) result() (api.Result, error) {
 }
 
 func (w *catchUpWaiter) timeoutError(timeout time.Duration) error {
-	known, err := decodeRecord(w.records.EncodedStoreState(w.name))
+	known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 	shown := api.Store{Name: w.name}
 	w.addStoreStatus(&shown, &known, err)
 	if m := w.pipelineOf(&known); m != nil {

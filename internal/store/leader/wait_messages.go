@@ -28,10 +28,10 @@ const maxBackfillCascade = 5
 func (w *catchUpWaiter) awaitIndexLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.pollUntil(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
-		_, live := w.stateOf(w.name, nil)
+		_, live := w.storeStateAndLiveReports(w.name, nil)
 		ready := w.records.Ready() == nil
 		if !ready || !isIndexFullyLoaded(known.Served) || known.Next != nil || len(live) == 0 || w.isConfigReloadPending(&live[0]) ||
-			configsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash {
+			storeDefinitionsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash {
 			return false, nil
 		}
 		w.served = new(*known.Served)
@@ -104,7 +104,7 @@ func (w *catchUpWaiter) awaitQuerySchemaCheck(ctx context.Context, requestID int
 // statusOfProcessInChargeOfStore returns the latest status report of the process that runs the
 // store's singleton tasks, such as reconciliation; nil if no process runs the store.
 func (w *catchUpWaiter) statusOfProcessInChargeOfStore(known *record.Record) *record.Report {
-	_, live := w.stateOf(w.name, nil)
+	_, live := w.storeStateAndLiveReports(w.name, nil)
 	if len(live) == 0 {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (w *catchUpWaiter) statusOfProcessInChargeOfStore(known *record.Record) *re
 // recordIfPipelineTracksQueryTables, which would otherwise run only at a process's next status
 // report.
 func (w *catchUpWaiter) updateLiveIndexRecord(ctx context.Context, edit func(*record.Generation)) error {
-	h, _ := w.stateOf(w.name, nil)
+	h, _ := w.storeStateAndLiveReports(w.name, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
 	_, err := w.updateStoreRaftState(ctx, w.name, func(known *record.Record) {
@@ -189,10 +189,10 @@ func (w *catchUpWaiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeli
 	})
 }
 
-// makeSearchable waits until searches reflect the messages that Kafka has now. The leader has no
-// connection to the target, so it asks the 'kafkasync stores' processes to catch up and to refresh
-// the index.
-func (w *catchUpWaiter) makeSearchable(ctx context.Context) error {
+// awaitChangesSearchable waits until searches reflect the messages that Kafka has now. The leader
+// has no connection to the target, so it asks the 'kafkasync stores' processes to catch up and to
+// refresh the index.
+func (w *catchUpWaiter) awaitChangesSearchable(ctx context.Context) error {
 	for before, after := int64(0), int64(-1); before != after; {
 		err := w.pollUntil(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
 			gen := known.Served
@@ -204,7 +204,7 @@ func (w *catchUpWaiter) makeSearchable(ctx context.Context) error {
 		}
 		token := w.sendRequestToProcesses(&w.state.catchUp)
 		err = w.pollUntil(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
-			_, live := w.stateOf(w.name, nil)
+			_, live := w.storeStateAndLiveReports(w.name, nil)
 			return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp == token }), nil
 		})
 		if err != nil {
@@ -213,7 +213,7 @@ func (w *catchUpWaiter) makeSearchable(ctx context.Context) error {
 		// While catching up, the store may have read the last message of a backfill, which starts a
 		// purge of stale documents. Sweep has then changed, and the loop repeats, because those
 		// deletes need another index refresh.
-		known, err := decodeRecord(w.records.EncodedStoreState(w.name))
+		known, err := decodeStoreRaftState(w.records.EncodedStoreState(w.name))
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errReplaced)
 		}

@@ -92,12 +92,12 @@ func (w *catchUpWaiter) whyReconciliationNeeded(gen *record.Generation, m *super
 		return "the store has drifted recently", true
 	case polls && poller.LastCatalogPollTime().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case gen.Trace != nil && dependency.WhyResultCanChangeUnnoticed(gen.Trace, w.syncModesOfQueryTables(gen, m)) != "":
+	case gen.Trace != nil && dependency.WhyCDCMissesQueryResultChanges(gen.Trace, w.syncModesOfQueryTables(gen, m)) != "":
 		// The table has only just stopped being captured: the Raft state does not ask for
 		// continuous reconciliation yet, so the first case has not matched.
 		return "a table that the query reads is not captured", true
 	}
-	return gen.Passes.PendingReason(), false
+	return gen.Passes.RequestedRunReason(), false
 }
 
 // isReconciliationQuick reports whether comparing all documents with the query is expected to take

@@ -55,7 +55,7 @@ func TestWaitCommand_SharesWorkWithConcurrentWaitAndListsWhatMayBeStale(t *testi
 		r.Served, r.Next = r.Next, nil
 		r.Served.Stage, r.Served.Refused, r.Served.Passes.Regular = record.Sent, []record.Refusal{{ID: "7"}}, "now()"
 	})
-	h, _ := w.stateOf("search", nil)
+	h, _ := w.storeStateAndLiveReports("search", nil)
 	h.waits.published, h.waits.searchable = time.Now(), time.Now()
 	if _, err := w.Wait(t.Context(), api.WaitForStore{Store: "search", TimeoutSeconds: 0.02}); err == nil {
 		t.Error("got no error, want that an earlier wait covers no later call")
@@ -105,7 +105,7 @@ func TestWaitCommand_RestartsRunningIndexComparisonOnlyIfItIsThrottled(t *testin
 		startPass(r)
 	})
 	report := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true}
-	h, _ := w.stateOf("search", nil)
+	h, _ := w.storeStateAndLiveReports("search", nil)
 	one := &catchUpWaiter{Leader: w.Leader, name: "search", state: &h.waits, served: w.sendReport(report).Record.Served}
 	for _, hurried := range []bool{false, true} {
 		id, err := one.requestReconciliation(t.Context(), false)

@@ -103,10 +103,10 @@ func (x *Index) indexesBehindAlias(ctx context.Context) ([]*indexInfo, error) {
 	return all, err
 }
 
-// Serve implements store.Switch. It points the store's alias at the new index. The other aliases of
-// the previous index move in the same atomic request. Unless adopt is set, Serve refuses to replace
-// an index that is newer, or that kafkasync did not create.
-func (x *Index) Serve(ctx context.Context, generation string, adopt bool) error {
+// MakeLive implements store.Switch. It points the store's alias at the new index. The other aliases
+// of the previous index move in the same atomic request. Unless adopt is set, Serve refuses to
+// replace an index that is newer, or that kafkasync did not create.
+func (x *Index) MakeLive(ctx context.Context, generation string, adopt bool) error {
 	x.aliasMu.Lock()
 	defer x.aliasMu.Unlock()
 	own, err := x.fetchIndexInfo(ctx, generation)
@@ -130,7 +130,7 @@ func (x *Index) Serve(ctx context.Context, generation string, adopt bool) error 
 		}
 		actions = append(actions, x.detachAliases(previous, wanted)...)
 	}
-	if err := x.FetchCommittedOffsets(ctx, generation); err != nil {
+	if err := x.Refresh(ctx, generation); err != nil {
 		return err
 	}
 	return x.updateAliases(ctx, append(x.addAliasActions(own, wanted), actions...))

@@ -32,7 +32,7 @@ func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
 	e = settings(`{"aliases": {"ALIAS_file": {"is_write_index": true}, "ALIAS_dropped": {}}}`)
 	e.createGeneration(t, "1")
 	e.requireAliases(t, "1")
-	must(t, e.Serve(t.Context(), "1", false))
+	must(t, e.MakeLive(t.Context(), "1", false))
 	must(t, e.Create(t.Context(), "1", store.Owner{})) // by a process that was frozen
 	e.rawRequest(t, "PUT", "ALIAS-1/_alias/ALIAS_manual", `{"filter": {"ids": {"values": ["2"]}}}`)
 	e.rawRequest(t, "PUT", "ALIAS_other", `{"aliases": {"ALIAS_file": {}}}`)
@@ -41,11 +41,11 @@ func TestSwitchToNewIndex_MovesAllAliases(t *testing.T) {
 	e = settings(`{"aliases": {"ALIAS_file": {"is_write_index": true}}}`)
 	e.createGeneration(t, "2")
 	e.rawRequest(t, "PUT", "ALIAS-2/_doc/filtered", `{}`)
-	must(t, e.CheckAndRaiseMark(t.Context(), "2", 0, 1))
+	must(t, e.CheckAndRaiseDataLossCounter(t.Context(), "2", 0, 1))
 	e.requireAliases(t, "1", "ALIAS", "ALIAS_dropped", "ALIAS_file", "ALIAS_manual", "ALIAS_template")
 	e.requireAliases(t, "2")
 
-	must(t, e.Serve(t.Context(), "2", false))
+	must(t, e.MakeLive(t.Context(), "2", false))
 	e.requireAliases(t, "1")
 	e.requireAliases(t, "2", "ALIAS", "ALIAS_file", "ALIAS_manual", "ALIAS_template")
 	e.requireCount(t, "ALIAS_manual", `{"match_all": {}}`, 1)
@@ -56,7 +56,7 @@ func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	e := open(t, "")
 	e = e.withTypedColumns(t, `{"aliases": {"`+e.alias+`_all": {}}}`)
 	e.createGeneration(t, "1")
-	must(t, e.Serve(t.Context(), "1", false))
+	must(t, e.MakeLive(t.Context(), "1", false))
 	for _, alias := range []string{"ALIAS", "ALIAS_all"} {
 		e.rawRequest(t, "DELETE", "ALIAS-1/_alias/"+alias, "")
 		must(t, e.Watch(t.Context(), "1", ""))
@@ -73,7 +73,7 @@ func TestAliasCheck_RestoresDeletedAliasAndReportsMovedAlias(t *testing.T) {
 	e.requireHits(t, "1")
 
 	e.createGeneration(t, "2")
-	must(t, e.Serve(t.Context(), "2", false))
+	must(t, e.MakeLive(t.Context(), "2", false))
 	must(t, e.Watch(t.Context(), "1", "2"))
 	e.requireAliases(t, "1")
 }

@@ -63,8 +63,8 @@ func hasErrorType(err error, kind string) bool {
 	return ok && f.cause.Type == kind
 }
 
-// statusOf returns the HTTP status of an error response; 0 for any other error.
-func statusOf(err error) int {
+// httpStatusOf returns the HTTP status of an error response; 0 for any other error.
+func httpStatusOf(err error) int {
 	if f, ok := errors.AsType[*engineError](err); ok {
 		return f.status
 	}
@@ -73,7 +73,7 @@ func statusOf(err error) int {
 
 // isTimeout reports whether this client or a proxy has given up waiting for the engine.
 func isTimeout(err error) bool {
-	return errors.Is(err, errTimeout) || statusOf(err) == http.StatusGatewayTimeout
+	return errors.Is(err, errTimeout) || httpStatusOf(err) == http.StatusGatewayTimeout
 }
 
 // transportFault explains a request that got no complete response. ctx is the request's context.

@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxFractionFields keeps the document that probeMapping indexes below the engine's limit of 1,000
-// fields.
+// maxFractionFields keeps the document that probeDynamicMapping indexes below the engine's limit of
+// 1,000 fields.
 const maxFractionFields = 100
 
 // numberSamples summarizes the numbers that sample documents have in one field.
@@ -46,7 +46,7 @@ func (x *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte) 
 	if at := slices.IndexFunc(indexes, (*indexInfo).isCreatedByKafkasync); at >= 0 {
 		return truncatedFractionWarnings(indexes[at], "the index maps", fields), nil
 	}
-	trial, err := x.probeMapping(ctx, fields)
+	trial, err := x.probeDynamicMapping(ctx, fields)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func fieldsWithDecimals(documents [][]byte, columns []source.ResultColumn) map[s
 		document, _ := decodeObject(body) // nil where the query returns none
 		for _, c := range columns {
 			if c.Type == source.TypeUnknown {
-				collectNumbers(all, c.Name, document[c.Name])
+				collectNumberSamplesByField(all, c.Name, document[c.Name])
 			}
 		}
 	}
@@ -94,15 +94,15 @@ func fieldsWithDecimals(documents [][]byte, columns []source.ResultColumn) map[s
 	return fields
 }
 
-func collectNumbers(all map[string]numberSamples, path string, value any) {
+func collectNumberSamplesByField(all map[string]numberSamples, path string, value any) {
 	switch v := value.(type) {
 	case map[string]any:
 		for name, inner := range v {
-			collectNumbers(all, path+"."+name, inner)
+			collectNumberSamplesByField(all, path+"."+name, inner)
 		}
 	case []any:
 		for _, element := range v {
-			collectNumbers(all, path, element)
+			collectNumberSamplesByField(all, path, element)
 		}
 	case json.Number:
 		n := all[path]
@@ -114,11 +114,11 @@ func collectNumbers(all map[string]numberSamples, path string, value any) {
 	}
 }
 
-// probeMapping finds out which types the engine would guess for the fields in the worst case. It
-// writes one document to a temporary index, and returns that index's mapping. The document has an
-// integer in each field in which any sample document had one. A real index is needed, because only
-// the engine knows the effect of its index templates.
-func (x *Index) probeMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
+// probeDynamicMapping finds out which types the engine would guess for the fields in the worst
+// case. It writes one document to a temporary index, and returns that index's mapping. The document
+// has an integer in each field in which any sample document had one. A real index is needed,
+// because only the engine knows the effect of its index templates.
+func (x *Index) probeDynamicMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
 	document := map[string]any{}
 	for path, n := range fields {
 		object, names := document, strings.Split(path, ".")

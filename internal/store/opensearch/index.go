@@ -104,7 +104,7 @@ func (x *Index) Create(ctx context.Context, generation string, owner store.Owner
 		fallthrough
 	case err == nil:
 		return x.postponeAliasesUntilIndexIsLive(ctx, generation)
-	case statusOf(err) == http.StatusBadRequest:
+	case httpStatusOf(err) == http.StatusBadRequest:
 		return x.indexCreationError(err)
 	default:
 		return err
@@ -120,7 +120,7 @@ func (x *Index) createIndex(ctx context.Context, generation string, body map[str
 	if !strings.Contains(string(x.settings), "gc_deletes") {
 		childObject(body, "settings")[gcDeletes] = "1h"
 		err := x.client.send(ctx, http.MethodPut, path, body, nil)
-		if statusOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), gcDeletes) {
+		if httpStatusOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), gcDeletes) {
 			return err
 		}
 		delete(childObject(body, "settings"), gcDeletes)
@@ -208,10 +208,10 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 	return x.client.send(ctx, http.MethodPut, indexPath(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
 }
 
-// CheckAndRaiseMark implements store.Marker. The mark is a counter in the index's _meta. If it is
-// below least, the index was restored from a backup, and the error is store.ErrLost. Otherwise the
-// counter is raised to next.
-func (x *Index) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
+// CheckAndRaiseDataLossCounter implements store.Marker. The mark is a counter in the index's _meta.
+// If it is below least, the index was restored from a backup, and the error is store.ErrLost.
+// Otherwise the counter is raised to next.
+func (x *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
 	index, err := x.fetchIndexInfo(ctx, generation)

@@ -142,7 +142,7 @@ func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
 	if len(refused) != 3 {
 		t.Errorf("got %v, want the wrong price, the long key and the empty one refused", refused)
 	}
-	must(t, e.Serve(t.Context(), "1", false))
+	must(t, e.MakeLive(t.Context(), "1", false))
 	e.requireHits(t, "1", "3")
 	requireContains(t, e.TryWrite(t.Context(), cheap), "rejects the document 2", "price")
 	if left := e.rawRequest(t, "GET", "_cat/indices/ALIAS-trial*", ""); left != "" {
@@ -154,12 +154,12 @@ func TestSwitchToNewIndex_NeverMovesAliasToOlderIndex(t *testing.T) {
 	e := open(t, "")
 	e.createGeneration(t, "1")
 	e.createGeneration(t, "2")
-	must(t, e.Serve(t.Context(), "1", false))
+	must(t, e.MakeLive(t.Context(), "1", false))
 	e.requireHits(t, "1")
 	requireContains(t, e.Remove(t.Context(), "1"), "the alias still points to")
-	must(t, e.Serve(t.Context(), "2", false))
-	must(t, e.Serve(t.Context(), "2", false))
-	requireContains(t, e.Serve(t.Context(), "1", false), "newer") // a process that was frozen
+	must(t, e.MakeLive(t.Context(), "2", false))
+	must(t, e.MakeLive(t.Context(), "2", false))
+	requireContains(t, e.MakeLive(t.Context(), "1", false), "newer") // a process that was frozen
 	e.requireHits(t, "2")
 	must(t, e.Remove(t.Context(), "1"))
 	must(t, e.Remove(t.Context(), "1"))
@@ -175,9 +175,9 @@ func TestSwitchToNewIndex_ReplacesOtherProgramsIndexOnlyWithConsent(t *testing.T
 			e.rawRequest(t, "PUT", c.index, c.settings)
 			e.rawRequest(t, "PUT", c.index+"/_doc/theirs?refresh=true", "{}")
 			e.createGeneration(t, "1")
-			requireContains(t, e.Serve(t.Context(), "1", false), "kafkasync did not create", "kafkasync store adopt search")
+			requireContains(t, e.MakeLive(t.Context(), "1", false), "kafkasync did not create", "kafkasync store adopt search")
 			e.requireHits(t, "theirs")
-			must(t, e.Serve(t.Context(), "1", true))
+			must(t, e.MakeLive(t.Context(), "1", true))
 			e.requireHits(t, "1")
 			if c.left != "" {
 				e.rawRequest(t, "GET", c.index+"/_doc/theirs", "")
@@ -194,12 +194,12 @@ func TestContentHash_IsZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 	e.rawRequest(t, "POST", "ALIAS-1/_update/edited", `{"doc": {"name": "kettle"}}`)
 	e.rawRequest(t, "PUT", "ALIAS-1/_doc/added", `{"name": "cup"}`)
 	ids := []string{"1", "edited", "added", "absent", ""}
-	stored, err := e.Versions(t.Context(), "1", ids) // before any refresh
+	stored, err := e.DocumentVersions(t.Context(), "1", ids) // before any refresh
 	if want := fmt.Sprint(map[string]store.Stored{"1": {Version: 10, Hash: store.Hash(doc("1").Body)}, "edited": {Version: 11}, "added": {Version: 1}}); err != nil || fmt.Sprint(stored) != want {
 		t.Errorf("got %v and %v, want %s", stored, err, want)
 	}
-	must(t, e.FetchCommittedOffsets(t.Context(), "1"))
-	got, err := e.Hashes(t.Context(), "1", ids)
+	must(t, e.Refresh(t.Context(), "1"))
+	got, err := e.DocumentHashes(t.Context(), "1", ids)
 	if want := fmt.Sprint(map[string]uint64{"1": store.Hash(doc("1").Body), "edited": 0, "added": 0}); err != nil || fmt.Sprint(got) != want {
 		t.Errorf("got %v and %v, want %s", got, err, want)
 	}
@@ -211,7 +211,7 @@ func TestContentHash_IsZeroForDocumentsWrittenByOtherPrograms(t *testing.T) {
 	if ids, _, err := e.List(t.Context(), "1", 5, ""); err != nil || !slices.Equal(ids, []string{"added"}) {
 		t.Errorf("got %q and %v as older than all of ours, want the one without a version", ids, err)
 	}
-	must(t, e.CheckAndRaiseMark(t.Context(), "1", 0, 1))
+	must(t, e.CheckAndRaiseDataLossCounter(t.Context(), "1", 0, 1))
 	if mapping := e.rawRequest(t, "GET", "ALIAS-1/_mapping", ""); !strings.Contains(mapping, `"owner":"shop"`) {
 		t.Errorf("got %s, want the _meta of the settings beside the mark", mapping)
 	}
@@ -230,8 +230,8 @@ func TestHashes_WorkWithAnyIndexSettings(t *testing.T) {
 			e.rawRequest(t, "PUT", "ALIAS-1", c.existing)
 		}
 		e.createGeneration(t, "1")
-		must(t, e.Serve(t.Context(), "1", false))
-		if got, err := e.Hashes(t.Context(), "1", []string{"1", "2"}); err != nil || len(got) != 1 || got["1"] != store.Hash(doc("1").Body) {
+		must(t, e.MakeLive(t.Context(), "1", false))
+		if got, err := e.DocumentHashes(t.Context(), "1", []string{"1", "2"}); err != nil || len(got) != 1 || got["1"] != store.Hash(doc("1").Body) {
 			t.Errorf("an index %s: got %v and %v, want one hash", name, got, err)
 		}
 		if got, err := e.ListHashes(t.Context(), "1", []string{"1", "2"}); err != nil ||

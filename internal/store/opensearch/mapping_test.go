@@ -42,7 +42,7 @@ func (e indexFixture) createAndServe(t *testing.T, generation string, bodies ...
 		docs = append(docs, store.Document{ID: strconv.Itoa(i), Version: 2, Body: []byte(body)})
 	}
 	refused, err := e.Write(t.Context(), generation, docs)
-	must(t, errors.Join(err, e.Serve(t.Context(), generation, false)))
+	must(t, errors.Join(err, e.MakeLive(t.Context(), generation, false)))
 	return refused
 }
 

@@ -24,9 +24,9 @@ func (i *indexInfo) owner() (owner store.Owner) {
 	return owner
 }
 
-// Claims implements store.Owners. It lists the indexes that any kafkasync installation has created
-// for this alias, each with its owner.
-func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
+// ListIndexOwners implements store.Owners. It lists the indexes that any kafkasync installation has
+// created for this alias, each with its owner.
+func (x *Index) ListIndexOwners(ctx context.Context) ([]store.Claim, error) {
 	served, err := x.indexesBehindAlias(ctx)
 	if err != nil {
 		return nil, err
@@ -46,8 +46,8 @@ func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
 	return claims, nil
 }
 
-// Claim implements store.Owners.
-func (x *Index) Claim(ctx context.Context, generation string, owner store.Owner) error {
+// SetOwnerIfUnset implements store.Owners.
+func (x *Index) SetOwnerIfUnset(ctx context.Context, generation string, owner store.Owner) error {
 	x.metaMu.Lock()
 	defer x.metaMu.Unlock()
 	index, err := x.fetchIndexInfo(ctx, generation)

@@ -20,7 +20,7 @@ func TestReads_RejectPartialResults(t *testing.T) {
 		x.docValues.Store(&docValues{"1", true})
 		_, count := x.Count(t.Context(), "1")
 		_, _, list := x.List(t.Context(), "1", 5, "scroll")
-		_, hashes := x.Hashes(t.Context(), "1", []string{"7"})
+		_, hashes := x.DocumentHashes(t.Context(), "1", []string{"7"})
 		for read, err := range map[string]error{"Count": count, "List": list, "Hashes": hashes} {
 			if !errorMatches(err, "partial result") {
 				t.Errorf("%s with the response %s: got %v, want an error", read, answer, err)
@@ -42,7 +42,7 @@ func TestDocumentHashSearch_UsesPrimaryShardsIfEngineSupportsIt(t *testing.T) {
 		})
 		x.docValues.Store(&docValues{"1", true})
 		for range 3 {
-			if hashes, err := x.Hashes(t.Context(), "1", []string{"7"}); err != nil || len(hashes) != 1 {
+			if hashes, err := x.DocumentHashes(t.Context(), "1", []string{"7"}); err != nil || len(hashes) != 1 {
 				t.Fatalf("got %v, %v, want one hash", hashes, err)
 			}
 		}

@@ -25,8 +25,8 @@ const (
 	clearTimeout = 2 * time.Second
 )
 
-// FetchCommittedOffsets implements store.Refresher.
-func (x *Index) FetchCommittedOffsets(ctx context.Context, generation string) error {
+// Refresh implements store.Refresher.
+func (x *Index) Refresh(ctx context.Context, generation string) error {
 	return x.client.send(ctx, http.MethodPost, indexPath(x.indexName(generation), "/_refresh"), nil, nil)
 }
 
@@ -68,7 +68,7 @@ func (x *Index) search(ctx context.Context, generation, path string, body any, r
 	if !anyShard {
 		err = x.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
 	}
-	if anyShard || statusOf(err) == http.StatusBadRequest {
+	if anyShard || httpStatusOf(err) == http.StatusBadRequest {
 		if err = x.client.send(ctx, http.MethodPost, path, body, result); err == nil {
 			x.anyShard.Store(true)
 		}
@@ -101,7 +101,7 @@ func (x *Index) List(ctx context.Context, generation string, belowVersion int64,
 		err = cmp.Or(err, result.requireComplete(x.indexName(generation)))
 	}
 	if err != nil {
-		x.EndList(ctx, result.Scroll)
+		x.CloseListCursor(ctx, result.Scroll)
 		return nil, "", err
 	}
 	for i := range result.Hits.Hits {
@@ -110,14 +110,14 @@ func (x *Index) List(ctx context.Context, generation string, belowVersion int64,
 	if len(ids) == scrollPageSize {
 		return ids, result.Scroll, nil
 	}
-	x.EndList(ctx, result.Scroll)
+	x.CloseListCursor(ctx, result.Scroll)
 	return ids, "", nil
 }
 
 // openScroll starts a scroll over the documents whose version is missing or lower than
 // belowVersion, and stores the first page in result.
 func (x *Index) openScroll(ctx context.Context, generation string, belowVersion int64, result *searchResult) error {
-	if err := x.FetchCommittedOffsets(ctx, generation); err != nil {
+	if err := x.Refresh(ctx, generation); err != nil {
 		return err
 	}
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"query":{"bool":{"must_not":{"range":{"kafkasync.v":{"gte":%d}}}}}}`,
@@ -125,9 +125,10 @@ func (x *Index) openScroll(ctx context.Context, generation string, belowVersion 
 	return x.search(ctx, generation, "/_search?allow_partial_search_results=false&scroll="+scrollKeepAlive, body, result)
 }
 
-// EndList implements store.ListEnder. It clears the scroll that List has opened. Scrolls must not
-// be left to expire, because an engine node allows only 500 open scrolls for all its clients.
-func (x *Index) EndList(ctx context.Context, next string) {
+// CloseListCursor implements store.ListEnder. It clears the scroll that List has opened. Scrolls
+// must not be left to expire, because an engine node allows only 500 open scrolls for all its
+// clients.
+func (x *Index) CloseListCursor(ctx context.Context, next string) {
 	if next == "" {
 		return
 	}
@@ -137,9 +138,9 @@ func (x *Index) EndList(ctx context.Context, next string) {
 	_ = x.client.send(ctx, http.MethodDelete, "/_search/scroll", map[string]string{"scroll_id": next}, nil)
 }
 
-// Hashes implements store.Reader. It reads doc values, which is much cheaper than reading _source,
-// and therefore sees only refreshed writes.
-func (x *Index) Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+// DocumentHashes implements store.Reader. It reads doc values, which is much cheaper than reading
+// _source, and therefore sees only refreshed writes.
+func (x *Index) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
 	found, ok, err := x.searchDocValues(ctx, generation, ids, map[string]any{"_source": false})
 	hashes := make(map[string]uint64, len(ids))
 	for i := range found {
@@ -148,7 +149,7 @@ func (x *Index) Hashes(ctx context.Context, generation string, ids []string) (ma
 	if ok || err != nil {
 		return hashes, err
 	}
-	stored, err := x.Versions(ctx, generation, ids)
+	stored, err := x.DocumentVersions(ctx, generation, ids)
 	for id, one := range stored {
 		hashes[id] = one.Hash
 	}
@@ -217,7 +218,7 @@ func (x *Index) searchDocValues(ctx context.Context, generation string, ids []st
 	var result searchResult
 	path := "/_search?allow_partial_search_results=false&filter_path=timed_out,_shards,hits.hits._id,hits.hits._version,hits.hits.fields"
 	switch err := x.search(ctx, generation, path, request, &result); {
-	case statusOf(err) == http.StatusBadRequest:
+	case httpStatusOf(err) == http.StatusBadRequest:
 		// The user may have lowered index.max_result_window.
 		return nil, false, nil
 	case err != nil:
@@ -226,8 +227,8 @@ func (x *Index) searchDocValues(ctx context.Context, generation string, ids []st
 	return result.Hits.Hits, true, nil
 }
 
-// Versions implements store.VersionReader.
-func (x *Index) Versions(ctx context.Context, generation string, ids []string) (map[string]store.Stored, error) {
+// DocumentVersions implements store.VersionReader.
+func (x *Index) DocumentVersions(ctx context.Context, generation string, ids []string) (map[string]store.Stored, error) {
 	stored := make(map[string]store.Stored, len(ids))
 	return stored, x.multiGet(ctx, generation, ids, "?_source_includes=kafkasync", func(id string, version int64, source json.RawMessage) {
 		var fields struct {

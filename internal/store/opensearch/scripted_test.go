@@ -203,7 +203,7 @@ func TestListIDs_PrefersPrimaryShardsAndClearsScroll(t *testing.T) {
 					open--
 				}
 				return http.StatusOK, `{"errors":false}`
-			}).DeleteOlder(t.Context(), "1", 5)
+			}).DeleteBelowVersion(t.Context(), "1", 5)
 			if !errorMatches(err, "503") || open != 0 || primary == elasticsearch {
 				t.Errorf("%s fails, Elasticsearch %t: got %v, %d open scrolls, primaries %t", failing, elasticsearch, err, open, primary)
 			}

@@ -72,9 +72,9 @@ func (x *Index) Vectors(ctx context.Context, generation string, ids, fields []st
 	})
 }
 
-// ListPending implements store.VectorReader. It searches for the documents whose vectors still have
-// to be computed.
-func (x *Index) ListPending(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
+// ListDocsAwaitingEmbedding implements store.VectorReader. It searches for the documents whose
+// vectors still have to be computed.
+func (x *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
 	var result searchResult
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)
 	if err := x.search(ctx, generation, "/_search?allow_partial_search_results=false", body, &result); err != nil {

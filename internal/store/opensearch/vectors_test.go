@@ -25,7 +25,7 @@ func TestVectors_AreKeptInTheDocument(t *testing.T) {
 	}
 	e := openWithVectors(t, settings)
 	storetest.RunVectorTests(t, e.Target(), storetest.DocumentWithNameField)
-	must(t, e.Serve(t.Context(), "20261121-103000", false))
+	must(t, e.MakeLive(t.Context(), "20261121-103000", false))
 	found, err := e.CheckMapping(t.Context())
 	if err != nil || (len(found) == 0) != searchable {
 		t.Errorf("got %v and %v, want a warning unless the field is searchable", found, err)

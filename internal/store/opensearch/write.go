@@ -76,7 +76,7 @@ func (x *Index) writeBulk(ctx context.Context, generation string, docs []store.D
 	if err == nil && len(docs) > 1 {
 		return x.retryDocsRejectedByMLModel(ctx, generation, docs, rejections)
 	}
-	if statusOf(err) != http.StatusRequestEntityTooLarge {
+	if httpStatusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
 	}
 	if len(docs) == 1 {
@@ -206,10 +206,10 @@ func (x *Index) itemError(generation string, item *bulkItem) error {
 	}
 }
 
-// DeleteOlder implements store.Writer. It deletes all documents whose version is lower than the
-// given version. The deletes use that version as their external version, so that a delayed older
-// write cannot bring a document back.
-func (x *Index) DeleteOlder(ctx context.Context, generation string, version int64) error {
+// DeleteBelowVersion implements store.Writer. It deletes all documents whose version is lower than
+// the given version. The deletes use that version as their external version, so that a delayed
+// older write cannot bring a document back.
+func (x *Index) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	for after := ""; ; {
 		ids, next, err := x.List(ctx, generation, version, after)
 		if err != nil {
@@ -220,7 +220,7 @@ func (x *Index) DeleteOlder(ctx context.Context, generation string, version int6
 			docs[i] = store.Document{ID: id, Version: version}
 		}
 		if _, err := x.Write(ctx, generation, docs); err != nil || next == "" {
-			x.EndList(ctx, next)
+			x.CloseListCursor(ctx, next)
 			return err
 		}
 		after = next

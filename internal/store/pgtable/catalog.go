@@ -112,8 +112,8 @@ func (t *target) reloadLayout(ctx context.Context) (l *columnLayout, err error) 
 }
 
 // cachedLayout returns the cached columns and SQL statements for the target table, and loads them
-// on first use. The periodic check for data loss (CheckAndRaiseMark) reloads them every few
-// seconds.
+// on first use. The periodic check for data loss (CheckAndRaiseDataLossCounter) reloads them every
+// few seconds.
 func (t *target) cachedLayout(ctx context.Context) (*columnLayout, error) {
 	if l := t.layout.Load(); l != nil {
 		return l, nil
@@ -126,7 +126,7 @@ func (t *target) cachedLayout(ctx context.Context) (*columnLayout, error) {
 
 func tableColumnRef(_ int, c column) string { return "t." + quoteName(c.Name) }
 
-func documentColumnRef(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Unlimited) }
+func batchRowColumnRef(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Unlimited) }
 
 // keyTextSQL returns the SQL expression that turns a primary key into one text value. That text is
 // the key of NAME_versions, the side table with each row's version. Postgres does the formatting,
@@ -150,9 +150,9 @@ func (l *columnLayout) keyTextSQL(ref func(int, column) string) string {
 func (l *columnLayout) keyJoinSQL() string {
 	var all strings.Builder
 	for i, c := range l.key {
-		fmt.Fprintf(&all, "%s::%s %s %s AND ", tableColumnRef(i, c), c.Unlimited, c.Equals, documentColumnRef(i, c))
+		fmt.Fprintf(&all, "%s::%s %s %s AND ", tableColumnRef(i, c), c.Unlimited, c.Equals, batchRowColumnRef(i, c))
 	}
-	return all.String() + l.keyTextSQL(tableColumnRef) + " = " + l.keyTextSQL(documentColumnRef)
+	return all.String() + l.keyTextSQL(tableColumnRef) + " = " + l.keyTextSQL(batchRowColumnRef)
 }
 
 // rowCastToTextSQL returns the expression for the text of the written columns. Unlike =, a
@@ -167,8 +167,8 @@ func (l *columnLayout) rowDigestSQL(ref func(int, column) string) string {
 
 // unnestKeysSQL returns the call that unnests the parameters from $first on, one for each key
 // column.
-func (l *columnLayout) unnestKeysSQL(first int) string {
-	return joinFormatted(l.key, func(i int, _ column) string { return fmt.Sprintf("unnest($%d::text[])", first+i) })
+func (l *columnLayout) unnestKeysSQL(firstParam int) string {
+	return joinFormatted(l.key, func(i int, _ column) string { return fmt.Sprintf("unnest($%d::text[])", firstParam+i) })
 }
 
 func columnAliases(columns []column) string {

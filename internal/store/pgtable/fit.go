@@ -31,7 +31,7 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 				return err
 			}
 			defer func() { _ = tx.Rollback(ctx) }() // closes the connection if it fails
-			_, err = tx.Exec(ctx, "WITH d AS ("+l.documentRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
+			_, err = tx.Exec(ctx, "WITH d AS ("+l.batchArgsToRowsSQL(1)+") "+t.upsertSQL(l, ""), args...)
 			return err
 		})
 	}

@@ -50,7 +50,7 @@ func (t *target) readLatestLoadMetadata(ctx context.Context, conn *pgx.Conn) (ge
 	return generation, err
 }
 
-func ownerText(owner store.Owner) string {
+func encodeOwnerAsJSON(owner store.Owner) string {
 	if owner == (store.Owner{}) {
 		return ""
 	}
@@ -99,7 +99,7 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 		}
 		_, err = conn.Exec(ctx, "INSERT INTO "+t.generationTableName()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
 			ON CONFLICT (target) DO UPDATE SET name = $2, owner = $3, mark = 0, columns = $4, identity = $5 WHERE f.name < $2`,
-			t.table, generation, ownerText(owner), l.generation.Columns, identity, t.lockID)
+			t.table, generation, encodeOwnerAsJSON(owner), l.generation.Columns, identity, t.lockID)
 		return err
 	})
 	if err == nil {
@@ -134,13 +134,13 @@ func (t *target) createStateTables(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// CheckAndRaiseMark implements store.Marker. The mark is a counter in the metadata table. If it is
-// below least, the database was restored from a backup, and the error is store.ErrLost. Otherwise
-// the counter is raised to next.
+// CheckAndRaiseDataLossCounter implements store.Marker. The mark is a counter in the metadata
+// table. If it is below least, the database was restored from a backup, and the error is
+// store.ErrLost. Otherwise the counter is raised to next.
 //
 // Raising the counter also removes the tombstones of rows that were deleted over an hour ago. A
 // tombstone only has to stop a delayed older write, and no write arrives an hour late.
-func (t *target) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
+func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
 		err = t.requireLatestLoad(generation, l.generation.Name)
@@ -164,9 +164,9 @@ func (t *target) exec(ctx context.Context, sql string, args ...any) error {
 	})
 }
 
-// Claims implements store.Owners. It returns which store and installation own the target table. A
-// table that has rows but no kafkasync metadata counts as another program's.
-func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
+// ListIndexOwners implements store.Owners. It returns which store and installation own the target
+// table. A table that has rows but no kafkasync metadata counts as another program's.
+func (t *target) ListIndexOwners(ctx context.Context) (claims []store.Claim, err error) {
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		// Check for rows first, and read the metadata second. In the other order, an initial load
 		// could start in between: its rows would be seen without its metadata, and be mistaken for
@@ -184,10 +184,11 @@ func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
 	return claims, t.wrapWithRemedy("reading the owner of", err)
 }
 
-// Claim implements store.Owners. It records the table's owner, unless one is recorded already.
-func (t *target) Claim(ctx context.Context, generation string, owner store.Owner) error {
-	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", generation, ownerText(owner))
-	if sqlState(err) == undefinedTable { // CheckAndRaiseMark reports the loss
+// SetOwnerIfUnset implements store.Owners. It records the table's owner, unless one is recorded
+// already.
+func (t *target) SetOwnerIfUnset(ctx context.Context, generation string, owner store.Owner) error {
+	err := t.exec(ctx, "UPDATE "+t.generationTableName()+" SET owner = $2 WHERE name = $1 AND owner = ''", generation, encodeOwnerAsJSON(owner))
+	if sqlState(err) == undefinedTable { // CheckAndRaiseDataLossCounter reports the loss
 		return nil
 	}
 	return t.wrapWithRemedy("recording the owner of", err)
@@ -196,7 +197,8 @@ func (t *target) Claim(ctx context.Context, generation string, owner store.Owner
 // tableFingerprint returns a hash that changes when the table's rows may have changed without a
 // write by the store. It covers the written columns, the table's files, which TRUNCATE and a
 // restored dump replace, and the server's start time. The start time reveals a failover or a
-// point-in-time recovery, which can lose writes too recent for CheckAndRaiseMark to notice.
+// point-in-time recovery, which can lose writes too recent for CheckAndRaiseDataLossCounter to
+// notice.
 func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *columnLayout) (string, error) {
 	var files string
 	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),
@@ -209,7 +211,7 @@ func (t *target) tableFingerprint(ctx context.Context, conn *pgx.Conn, l *column
 func (t *target) Watch(ctx context.Context, generation string, requestPass func(why string) error) error {
 	const doing = "checking for a TRUNCATE of"
 	l, err := t.reloadLayout(ctx)
-	if err != nil || l.generation.Name != generation { // CheckAndRaiseMark reports another generation
+	if err != nil || l.generation.Name != generation { // CheckAndRaiseDataLossCounter reports another generation
 		return t.wrapWithRemedy(doing, err)
 	}
 	var identity string
@@ -226,11 +228,11 @@ func (t *target) Watch(ctx context.Context, generation string, requestPass func(
 	return t.wrapWithRemedy(doing, t.exec(ctx, "UPDATE "+t.generationTableName()+" SET identity = $2 WHERE name = $1", generation, identity))
 }
 
-// addNewFields adds any unknown fields of the document body to the columns that the store writes.
-// Such a field appears when the query uses SELECT * and the source table gains a column. Watch then
-// notices the changed columns, and requests a reconciliation that fills the new column in the other
-// rows.
-func (t *target) addNewFields(ctx context.Context, l *columnLayout, generation string, body []byte) (*columnLayout, error) {
+// registerNewDocumentFields adds any unknown fields of the document body to the columns that the
+// store writes. Such a field appears when the query uses SELECT * and the source table gains a
+// column. Watch then notices the changed columns, and requests a reconciliation that fills the new
+// column in the other rows.
+func (t *target) registerNewDocumentFields(ctx context.Context, l *columnLayout, generation string, body []byte) (*columnLayout, error) {
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(body, &fields) // the server rejects a malformed document
 	for name := range fields {

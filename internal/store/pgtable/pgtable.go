@@ -101,13 +101,13 @@ func New(cfg Config, storeName string) (store.Target, error) {
 
 // Close closes the idle connections.
 func (t *target) Close() (err error) {
-	for conn := t.takeIdle(); conn != nil; conn = t.takeIdle() {
+	for conn := t.takeIdleConn(); conn != nil; conn = t.takeIdleConn() {
 		err = errors.Join(err, conn.PgConn().Conn().Close())
 	}
 	return err
 }
 
-func (t *target) takeIdle() *pgx.Conn {
+func (t *target) takeIdleConn() *pgx.Conn {
 	select {
 	case conn := <-t.idle:
 		return conn
@@ -131,7 +131,7 @@ func (t *target) withConnTimeout(ctx context.Context, limit time.Duration, do fu
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	conn := t.takeIdle()
+	conn := t.takeIdleConn()
 	defer func() {
 		if conn != nil && !conn.IsClosed() {
 			t.idle <- conn

@@ -45,16 +45,16 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, vi
 	if err != nil {
 		return t.wrapWithRemedy("reading", err)
 	}
-	return t.wrapWithRemedy("reading", t.bisectOnBadRow(ctx, l, documentsAtVersion(ids, 0), func(l *columnLayout, docs []store.Document) error {
+	return t.wrapWithRemedy("reading", t.bisectOnBadRow(ctx, l, bodylessDocuments(ids, 0), func(l *columnLayout, docs []store.Document) error {
 		keys, err := t.keyArgs(l, docs)
 		if err != nil {
 			return err
 		}
 		var texts string
 		if withValues {
-			texts = joinFormatted(l.values, textOutputSQL)
+			texts = joinFormatted(l.values, columnTextOutputSQL)
 		}
-		sql := fmt.Sprintf(readSQL, l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnRef), texts, t.table, l.keyJoinSQL(), t.versionsTable(), l.keyTextSQL(documentColumnRef))
+		sql := fmt.Sprintf(readSQL, l.unnestKeysSQL(1), columnAliases(l.key), l.rowDigestSQL(tableColumnRef), texts, t.table, l.keyJoinSQL(), t.versionsTable(), l.keyTextSQL(batchRowColumnRef))
 		return t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 			var n, hash int64
 			var row storedRow
@@ -69,14 +69,14 @@ func (t *target) readRows(ctx context.Context, ids []string, withValues bool, vi
 	}, func(store.Document, error) {})) // no row has an invalid key
 }
 
-// textOutputSQL returns the expression for a column's text output, from which a cast to text can
-// differ.
-func textOutputSQL(i int, c column) string {
+// columnTextOutputSQL returns the expression for a column's text output, from which a cast to text
+// can differ.
+func columnTextOutputSQL(i int, c column) string {
 	return fmt.Sprintf("CASE WHEN num_nulls(%s) = 0 THEN concat(%[1]s) END", tableColumnRef(i, c))
 }
 
-// Versions implements store.VersionReader.
-func (t *target) Versions(ctx context.Context, _ string, ids []string) (map[string]store.Stored, error) {
+// DocumentVersions implements store.VersionReader.
+func (t *target) DocumentVersions(ctx context.Context, _ string, ids []string) (map[string]store.Stored, error) {
 	all := make(map[string]store.Stored, len(ids))
 	return all, t.readRows(ctx, ids, false, func(id string, _ *columnLayout, row storedRow) {
 		if row.exists {
@@ -85,9 +85,9 @@ func (t *target) Versions(ctx context.Context, _ string, ids []string) (map[stri
 	})
 }
 
-// Hashes implements store.Reader.
-func (t *target) Hashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
-	all, err := t.Versions(ctx, generation, ids)
+// DocumentHashes implements store.Reader.
+func (t *target) DocumentHashes(ctx context.Context, generation string, ids []string) (map[string]uint64, error) {
+	all, err := t.DocumentVersions(ctx, generation, ids)
 	hashes := make(map[string]uint64, len(all))
 	for id, one := range all {
 		hashes[id] = one.Hash
@@ -132,7 +132,7 @@ func (t *target) List(ctx context.Context, _ string, belowVersion int64, pageTok
 	if err != nil {
 		return nil, "", t.wrapWithRemedy(doing, err)
 	}
-	sql, to := fmt.Sprintf(listSQL, joinFormatted(l.key, textOutputSQL), t.table, t.versionsTable(), l.keyTextSQL(tableColumnRef)), from+listBlocks
+	sql, to := fmt.Sprintf(listSQL, joinFormatted(l.key, columnTextOutputSQL), t.table, t.versionsTable(), l.keyTextSQL(tableColumnRef)), from+listBlocks
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		var blocks int64
 		if err := conn.QueryRow(ctx, blocksSQL, t.table).Scan(&blocks); err != nil {

@@ -73,7 +73,7 @@ func TestWrite_LeavesUnchangedRowsAndOtherColumnsAlone(t *testing.T) {
 	p.write(product("1", 2, "cup"), product("2", 2, "pan"))
 	p.requireResult(location, before)
 	p.requireResult("SELECT p FROM products p WHERE id = 2", "(mine,2,pan,PAN)")
-	if hashes, err := p.Reader.Hashes(t.Context(), generation, []string{"1"}); err != nil || hashes["1"] != store.Hash(product("1", 2, "cup").Body) {
+	if hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1"}); err != nil || hashes["1"] != store.Hash(product("1", 2, "cup").Body) {
 		t.Errorf("got %v and %v, want that the user's column does not affect the hash", hashes, err)
 	}
 }
@@ -90,7 +90,7 @@ func TestWrite_RejectsOnlyBadRows(t *testing.T) {
 		t.Errorf("got %v and %v, want four rejections with the server's reasons", rejected, err)
 	}
 	p.requireResult(allProducts, "1 cup, 4 pot")
-	if hashes, err := p.Reader.Hashes(t.Context(), generation, []string{"1", "2", "5000000000"}); err != nil || len(hashes) != 1 {
+	if hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2", "5000000000"}); err != nil || len(hashes) != 1 {
 		t.Errorf("got %v and %v, want the hash of row 1", hashes, err)
 	}
 	if err := p.Writer.TryWrite(t.Context(), product("1", 1, "bad")); err == nil {
@@ -149,7 +149,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	kept := product("1", 5, "cup")
 	p.write(kept, product("2", 5, "pot"), product("3", 5, "pan"))
 	p.exec("UPDATE products SET name = 'edited' WHERE id = 2; DELETE FROM products WHERE id = 3; INSERT INTO products VALUES (4, 'added')")
-	hashes, err := p.Reader.Hashes(t.Context(), generation, []string{"1", "2", "3", "4"})
+	hashes, err := p.Reader.DocumentHashes(t.Context(), generation, []string{"1", "2", "3", "4"})
 	if want := map[string]uint64{"1": store.Hash(kept.Body), "2": 0, "4": 0}; err != nil || !maps.Equal(hashes, want) {
 		t.Errorf("got %v and %v, want %v", hashes, err, want)
 	}
@@ -177,7 +177,7 @@ func TestReader_DetectsRowsEditedByHand(t *testing.T) {
 	if _, err := p.Writer.Write(t.Context(), generation, []store.Document{kept}); !errors.Is(err, store.ErrLost) {
 		t.Errorf("without the state: got %v, want ErrLost", err)
 	}
-	if claims, err := p.Owners.Claims(t.Context()); err != nil || !slices.Equal(claims, []store.Claim{{Served: true}}) {
+	if claims, err := p.Owners.ListIndexOwners(t.Context()); err != nil || !slices.Equal(claims, []store.Claim{{Served: true}}) {
 		t.Errorf("got %v and %v, want the claim of another program", claims, err)
 	}
 }
@@ -187,7 +187,7 @@ func TestDataLossCheck_AlsoPurgesTombstonesOlderThanAnHour(t *testing.T) {
 	p.write(product("1", 1, "cup"), product("2", 1, ""), product("3", 1, ""))
 	versions := route.BookkeepingTableNamePrefix("public", "products") + "_versions"
 	p.exec("UPDATE " + versions + " SET deleted = deleted - interval '61 minutes' WHERE key < '3'")
-	must(t, p.Marker.CheckAndRaiseMark(t.Context(), generation, 0, 1))
+	must(t, p.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 0, 1))
 	p.requireResult("SELECT array_agg(key ORDER BY key) FROM "+versions, "{1,3}")
 }
 
@@ -246,7 +246,7 @@ func TestTarget_QuotesNamesAndIgnoresSearchPath(t *testing.T) {
 	if ids, _, err := p.Reader.List(t.Context(), generation, math.MaxInt64, ""); err != nil || !slices.Equal(ids, []string{doc.ID}) {
 		t.Errorf("got %q and %v, want %q", ids, err, doc.ID)
 	}
-	must(t, p.Writer.DeleteOlder(t.Context(), generation, 2))
+	must(t, p.Writer.DeleteBelowVersion(t.Context(), generation, 2))
 	db.requireResult("SELECT count(*) FROM "+table, "0")
 	db.requireResult("SELECT ROW(prosecdef, proconfig[1]) FROM pg_proc WHERE pronamespace = 'kafkasync'::regnamespace", `(f,"search_path=pg_catalog, pg_temp")`)
 

@@ -38,9 +38,9 @@ func bodyWithVectors(d *store.Document) []byte {
 	return append(body, '}')
 }
 
-// encodeBody returns the JSON that is passed to the SQL function that writes a batch (see
-// writeBody): the document's fields, its vectors, and the vectors' metadata.
-func encodeBody(d *store.Document) []byte {
+// encodeBodyForWriteFunction returns the JSON that is passed to the SQL function that writes a
+// batch (see writeBody): the document's fields, its vectors, and the vectors' metadata.
+func encodeBodyForWriteFunction(d *store.Document) []byte {
 	body := bodyWithVectors(d)
 	if len(d.Vectors) == 0 {
 		return body
@@ -95,9 +95,9 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 	})
 }
 
-// ListPending implements store.VectorReader. It returns the IDs of up to limit rows whose embedding
-// vectors still have to be computed, and the total number of such rows.
-func (t *target) ListPending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
+// ListDocsAwaitingEmbedding implements store.VectorReader. It returns the IDs of up to limit rows
+// whose embedding vectors still have to be computed, and the total number of such rows.
+func (t *target) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	sql := fmt.Sprintf("SELECT ARRAY(SELECT coalesce(id, key) FROM %s WHERE pending LIMIT $1), count(*) FROM %[1]s WHERE pending", t.versionsTable())
 	err = t.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, sql, limit).Scan(&ids, &total)

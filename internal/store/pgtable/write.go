@@ -51,9 +51,9 @@ END`
 func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 	body := strings.NewReplacer(
 		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.generationTableName(), "{versions}", t.versionsTable(), "{table}", t.table,
-		"{documents}", l.documentRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
+		"{documents}", l.batchArgsToRowsSQL(2), "{upsert}", t.upsertSQL(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
 		"{digest}", l.rowDigestSQL(func(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Type) }),
-		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyTextSQL(documentColumnRef), "{same}", l.keyJoinSQL(),
+		"{keys}", l.unnestKeysSQL(6), "{aliases}", columnAliases(l.key), "{key}", l.keyTextSQL(batchRowColumnRef), "{same}", l.keyJoinSQL(),
 	).Replace(writeBody)
 	name = t.prefix + "_write_" + shortHash(body)
 	// A generic plan from the time when the table was empty would scan the table.
@@ -62,9 +62,9 @@ func (t *target) buildWriteFunction(l *columnLayout) (name, definition string) {
 		name, strings.Repeat(", text[]", len(l.key)), quoteText(body))
 }
 
-// documentRowsSQL returns the query that turns the parameters from $first on into typed rows: see
-// batchArgs.
-func (l *columnLayout) documentRowsSQL(first int) string {
+// batchArgsToRowsSQL returns the query that turns the parameters from $first on into typed rows:
+// see batchArgs.
+func (l *columnLayout) batchArgsToRowsSQL(firstParam int) string {
 	typed := joinFormatted(l.columns, func(i int, c column) string {
 		if c.KeyOrder > 0 { // a delete has only the ID
 			return fmt.Sprintf("coalesce(d.field%d, d.c%[1]d)::%s AS c%[1]d", i, c.Unlimited)
@@ -74,7 +74,7 @@ func (l *columnLayout) documentRowsSQL(first int) string {
 	return fmt.Sprintf(`SELECT d.id COLLATE "C" AS id, d.version, d.hash, d.sources, d.pending, %s AS key, %s
 		FROM ROWS FROM (unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), %s, json_to_recordset($%d::json) AS (%s, `+sourcesField+` text, `+pendingField+` boolean))
 		d (id, version, hash, %s, %s, sources, pending)`,
-		l.keyTextSQL(documentColumnRef), typed, first, first+1, first+2, l.unnestKeysSQL(first+4), first+3,
+		l.keyTextSQL(batchRowColumnRef), typed, firstParam, firstParam+1, firstParam+2, l.unnestKeysSQL(firstParam+4), firstParam+3,
 		joinFormatted(l.columns, func(_ int, c column) string { return quoteName(c.Name) + " text" }),
 		columnAliases(l.key), joinFormatted(l.columns, func(i int, _ column) string { return fmt.Sprint("field", i) }))
 }
@@ -136,7 +136,7 @@ func (t *target) batchArgs(l *columnLayout, docs []store.Document) ([]any, error
 			bodies.WriteString("{}")
 			continue
 		}
-		bodies.Write(encodeBody(d))
+		bodies.Write(encodeBodyForWriteFunction(d))
 		hashes[i] = new(int64(d.ContentHashForTarget()))
 	}
 	bodies.WriteByte(']')
@@ -151,7 +151,7 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 		l, err = t.reloadLayout(ctx)
 	}
 	if at := slices.IndexFunc(docs, func(d store.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
-		l, err = t.addNewFields(ctx, l, generation, bodyWithVectors(&docs[at]))
+		l, err = t.registerNewDocumentFields(ctx, l, generation, bodyWithVectors(&docs[at]))
 	}
 	rejected := map[string]error{}
 	if err == nil {
@@ -244,9 +244,9 @@ func rejectionReason(err error) error {
 	return err
 }
 
-// DeleteOlder implements store.Writer. It raises the minimum version of writes (floor) first, so
-// that no older write can insert a row that the scan for old rows has already passed.
-func (t *target) DeleteOlder(ctx context.Context, generation string, version int64) error {
+// DeleteBelowVersion implements store.Writer. It raises the minimum version of writes (floor)
+// first, so that no older write can insert a row that the scan for old rows has already passed.
+func (t *target) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	l, err := t.reloadLayout(ctx)
 	if err == nil {
 		err = t.requireLatestLoad(generation, l.generation.Name)
@@ -263,7 +263,7 @@ func (t *target) DeleteOlder(ctx context.Context, generation string, version int
 		if err != nil {
 			return err
 		}
-		rejected, err := t.Write(ctx, generation, documentsAtVersion(ids, version-1))
+		rejected, err := t.Write(ctx, generation, bodylessDocuments(ids, version-1))
 		for id, why := range rejected {
 			return t.wrapWithRemedy("deleting the row "+id+" from", why)
 		}
@@ -273,6 +273,6 @@ func (t *target) DeleteOlder(ctx context.Context, generation string, version int
 	}
 }
 
-func documentsAtVersion(ids []string, version int64) []store.Document {
+func bodylessDocuments(ids []string, version int64) []store.Document {
 	return slicesx.Map(ids, func(id string) store.Document { return store.Document{ID: id, Version: version} })
 }

@@ -17,10 +17,10 @@ import (
 // largeTable is the number of rows above which a table must not be scanned for one document.
 const largeTable = 10_000
 
-// Diagnose lists each table of a query as synced incrementally (traced) or by periodic comparison
-// (reconciled), with advice that would make the store faster. If a finding is an error, the store
-// must not load documents, because that would harm the database.
-func Diagnose(rules *route.Router, q source.Query, trace *source.Trace) []kafkasync.Finding {
+// DiagnoseTableSyncModes lists each table of a query as synced incrementally (traced) or by
+// periodic comparison (reconciled), with advice that would make the store faster. If a finding is
+// an error, the store must not load documents, because that would harm the database.
+func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.Trace) []kafkasync.Finding {
 	var found []kafkasync.Finding
 	add := func(id string, severity kafkasync.Severity, what, why, fix string, sql ...string) {
 		found = append(found, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix, SQL: strings.Join(sql, " ")})

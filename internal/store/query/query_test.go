@@ -59,7 +59,7 @@ func TestFindings_ReportHowEachQueryTableIsSyncedAndItsProblems(t *testing.T) {
 			tt.edit(&trace.Tables[1], trace)
 		}
 		var got strings.Builder
-		for _, f := range query.Diagnose(rules, source.Query{Table: root}, trace) {
+		for _, f := range query.DiagnoseTableSyncModes(rules, source.Query{Table: root}, trace) {
 			fmt.Fprintf(&got, "%s %s: %s; %s; %s\n", f.ID, f.Severity, f.What, f.Why, f.Fix)
 		}
 		if !strings.Contains(got.String(), tt.want) || tt.not != "" && strings.Contains(got.String(), tt.not) {

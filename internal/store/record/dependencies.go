@@ -16,13 +16,13 @@ func (gen *Generation) HasStartedLoading() bool {
 	return gen.Stage != Planned && gen.Stage != Created || gen.Resuming
 }
 
-// MarkPipelineTracksQueryTables records that the running pipeline now maps changes in the tables of
+// RecordQueryTablesTracked records that the running pipeline now maps changes in the tables of
 // the query (gen.Trace) to the affected documents. whyContinuous is why the index must still be
 // reconciled continuously, or "".
 //
 // Documents that were loaded before the dependencies changed may have missed updates. In that case
 // the method requests a full comparison of the index with the query.
-func (gen *Generation) MarkPipelineTracksQueryTables(whyContinuous string) {
+func (gen *Generation) RecordQueryTablesTracked(whyContinuous string) {
 	fingerprint := cmp.Or(gen.Trace.Fingerprint, "none")
 	switch {
 	case !gen.HasStartedLoading():
@@ -40,7 +40,7 @@ func (gen *Generation) MarkPipelineTracksQueryTables(whyContinuous string) {
 }
 
 // queryTablesAlteredByDDL reports whether DDL that can change documents has run on the query's
-// tables since the last MarkPipelineTracksQueryTables. It compares fingerprints of the tables
+// tables since the last RecordQueryTablesTracked. It compares fingerprints of the tables
 // (Identity). The first fingerprint never counts as a change. Otherwise an upgrade from a release
 // without fingerprints would make every store with an HTTP target resend all rows.
 func (gen *Generation) queryTablesAlteredByDDL() bool {
@@ -49,16 +49,16 @@ func (gen *Generation) queryTablesAlteredByDDL() bool {
 }
 
 // HasUnhandledSchemaChange reports whether the latest analysis of the query (gen.Trace) shows a
-// schema change that has not been handled yet. MarkPipelineTracksQueryTables handles the change by
+// schema change that has not been handled yet. RecordQueryTablesTracked handles the change by
 // requesting a reconciliation, but runs only after the pipeline has switched to that analysis.
 func (gen *Generation) HasUnhandledSchemaChange() bool {
 	return gen.Trace != nil && (gen.Followed != cmp.Or(gen.Trace.Fingerprint, "none") || gen.queryTablesAlteredByDDL())
 }
 
-// ReadsInheritingTables reports whether the query also returns the rows of Postgres child tables
+// QueryReadsChildTables reports whether the query also returns the rows of Postgres child tables
 // (INHERITS). The pipeline's initial snapshot omits those rows, so the index needs its own
 // backfill.
-func (gen *Generation) ReadsInheritingTables() bool { return gen.Trace != nil && gen.Trace.Children }
+func (gen *Generation) QueryReadsChildTables() bool { return gen.Trace != nil && gen.Trace.Children }
 
 // SameQueryDependencies reports whether two analyses of a query's dependencies are equal, ignoring
 // what depends on the tables' rows: the estimates, and which partitions are empty.

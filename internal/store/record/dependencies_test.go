@@ -34,7 +34,7 @@ func TestChangeToQueryTablesOrViews_RequestsOneFullIndexComparison(t *testing.T)
 	} {
 		gen.Passes.Requested = nil
 		step.edit()
-		if gen.MarkPipelineTracksQueryTables(step.regular); (gen.Passes.Requested != nil) != step.pass || gen.Passes.Regular != step.regular {
+		if gen.RecordQueryTablesTracked(step.regular); (gen.Passes.Requested != nil) != step.pass || gen.Passes.Regular != step.regular {
 			t.Errorf("%s: got %+v, want a pass: %t, and regular passes for %q", step.name, gen.Passes, step.pass, step.regular)
 		}
 	}
@@ -45,7 +45,7 @@ func TestSchemaChange_StaysPendingUntilPipelineUsesNewSchema(t *testing.T) {
 	for _, trace := range []*source.Trace{{Fingerprint: "a", Identity: "2"}, {Fingerprint: "b", Identity: "2"}} {
 		gen.Trace = trace
 		before := gen.HasUnhandledSchemaChange()
-		if gen.MarkPipelineTracksQueryTables(""); !before || gen.HasUnhandledSchemaChange() {
+		if gen.RecordQueryTablesTracked(""); !before || gen.HasUnhandledSchemaChange() {
 			t.Errorf("%+v: got %t before Follow and %t after it, want true and false", trace, before, gen.HasUnhandledSchemaChange())
 		}
 	}

@@ -26,8 +26,9 @@ type Embedding struct {
 	Day   string           `json:"day,omitempty"`
 }
 
-// DayOf returns the UTC date of t, such as "2026-11-21". Daily token limits apply per UTC date.
-func DayOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+// FormatUTCDate returns the UTC date of t, such as "2026-11-21". Daily token limits apply per UTC
+// date.
+func FormatUTCDate(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
 // recordEmbeddingUsage adds the tokens that a process has spent on embeddings, and stores the
 // fingerprint of each embedding model that is used for the first time. A duplicate event counts its
@@ -41,7 +42,7 @@ func (r *Record) recordEmbeddingUsage(e *Embedding, now time.Time) {
 		state.Probes = probes
 	}
 	for field, tokens := range e.Spent {
-		if day := DayOf(now); state.Day != day || state.Spent == nil {
+		if day := FormatUTCDate(now); state.Day != day || state.Spent == nil {
 			state.Day, state.Spent = day, map[string]int64{}
 		}
 		state.Spent[field] += tokens
@@ -54,10 +55,10 @@ func (r *Record) usesModel(model string) bool {
 	})
 }
 
-// FieldWithChangedModel returns a vector field whose embedding model the new definition d changes,
-// if the reindex would overwrite that field in place. Applications would then search a mix of two
-// models' vectors. It returns "" if there is no such field.
-func (r *Record) FieldWithChangedModel(d *Definition) string {
+// VectorFieldWithChangedModel returns a vector field whose embedding model the new definition d
+// changes, if the reindex would overwrite that field in place. Applications would then search a mix
+// of two models' vectors. It returns "" if there is no such field.
+func (r *Record) VectorFieldWithChangedModel(d *Definition) string {
 	newest := r.NewestIndex()
 	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {
 		return ""

@@ -25,7 +25,7 @@ func TestEmbeddingModelChange_IsReportedOnlyIfItOverwritesLiveVectors(t *testing
 		if c.probed {
 			r.ApplyStoreEvent(&record.Event{Embedding: &record.Embedding{Probes: map[string][]byte{"old": {1}}}}, time.Now())
 		}
-		if got := r.FieldWithChangedModel(&record.Definition{InPlace: c.inPlace, Embeds: c.embeds}); got != c.want {
+		if got := r.VectorFieldWithChangedModel(&record.Definition{InPlace: c.inPlace, Embeds: c.embeds}); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

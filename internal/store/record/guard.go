@@ -12,10 +12,10 @@ import (
 // store's size.
 const MinGuarded = 100
 
-// WouldDeleteMost is the delete guard: it reports whether a store would shrink to less than half of
-// the documents that it had, which needs an operator's consent. A store that had fewer documents
-// than minimum is exempt.
-func WouldDeleteMost(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
+// WouldDeleteOverHalf is the delete guard: it reports whether a store would shrink to less than
+// half of the documents that it had, which needs an operator's consent. A store that had fewer
+// documents than minimum is exempt.
+func WouldDeleteOverHalf(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
 
 // NeedsApprovalError is the error of a store that waits for an operator to confirm a risky action,
 // such as a mass delete, with 'store adopt'.
@@ -45,18 +45,18 @@ type DeleteGuard struct {
 	Deleted int64     `json:"deleted,omitempty"` // by passes since then
 }
 
-// Allows reports whether n more documents may be deleted, after which left documents remain. It
-// returns false only if the deletes in the window exceed half of Peak, and fewer than half of Peak
-// remain. Either condition alone can be normal: a store of the last hour's orders deletes many
-// times its size in a day, and an application may delete most of a table.
-func (g *DeleteGuard) Allows(n, left int64) bool {
-	return !WouldDeleteMost(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
+// AllowsDeleting reports whether n more documents may be deleted, after which left documents
+// remain. It returns false only if the deletes in the window exceed half of Peak, and fewer than
+// half of Peak remain. Either condition alone can be normal: a store of the last hour's orders
+// deletes many times its size in a day, and an application may delete most of a table.
+func (g *DeleteGuard) AllowsDeleting(n, left int64) bool {
+	return !WouldDeleteOverHalf(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
 }
 
-// MassDeleteCountersAt returns the counts against which a scan that starts now checks its deletes.
+// DeleteGuardForNewScan returns the counts against which a scan that starts now checks its deletes.
 // documents is the target's current size. The counts restart after 24 hours, unless deletes are
 // waiting for an operator's confirmation.
-func (p *ReconciliationState) MassDeleteCountersAt(now time.Time, documents int64) DeleteGuard {
+func (p *ReconciliationState) DeleteGuardForNewScan(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
 	if now.Sub(g.Since) >= 24*time.Hour && p.DeletesAwaitingApproval() == 0 {
 		g = DeleteGuard{Since: now}

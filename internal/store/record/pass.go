@@ -114,7 +114,7 @@ func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
 	if gen.Definition.Queue { // its consumers load the rows
 		return
 	}
-	if current := gen.Passes.Current; current != nil && current.IsBackgroundCheck() { // it could take hours
+	if current := gen.Passes.Current; current != nil && current.IsRoutineDriftCheck() { // it could take hours
 		gen.Passes.AbortCurrentRun()
 	}
 	if gen.Passes.Requested != nil && commit.Pos == "" && commit.Xid == 0 {
@@ -123,22 +123,22 @@ func (gen *Generation) RequestReconciliation(why string, commit source.Commit) {
 	gen.Passes.Requested = &Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
 }
 
-// IsBackgroundCheck reports whether the pass runs only as a routine check for stale documents
+// IsRoutineDriftCheck reports whether the pass runs only as a routine check for stale documents
 // (drift).
-func (p *Pass) IsBackgroundCheck() bool { return p.Why == "" }
+func (p *Pass) IsRoutineDriftCheck() bool { return p.Why == "" }
 
 // AbortCurrentRun ends the running reconciliation without a result. The next reconciliation gets
 // the same ID. If the aborted one had been requested, that request becomes pending again.
 func (p *ReconciliationState) AbortCurrentRun() {
-	if p.Requested == nil && !p.Current.IsBackgroundCheck() {
+	if p.Requested == nil && !p.Current.IsRoutineDriftCheck() {
 		p.Requested = &p.Current.Request
 	}
 	p.Current = nil
 }
 
-// PendingReason returns the reason for the requested reconciliation that is running or
+// RequestedRunReason returns the reason for the requested reconciliation that is running or
 // waiting to start; "" if there is none.
-func (p *ReconciliationState) PendingReason() string {
+func (p *ReconciliationState) RequestedRunReason() string {
 	switch {
 	case p.Requested != nil:
 		return p.Requested.Why
@@ -214,5 +214,5 @@ func (p *ReconciliationState) startRun(e *ReconciliationEvent, now time.Time) {
 	} else if p.Regular == "" && p.DeletesAwaitingApproval() > 0 {
 		pass.Why = "the delete guard is withholding deletes"
 	}
-	p.Current, p.Requested, p.Guard = pass, nil, p.MassDeleteCountersAt(now, e.Documents)
+	p.Current, p.Requested, p.Guard = pass, nil, p.DeleteGuardForNewScan(now, e.Documents)
 }

@@ -140,7 +140,7 @@ type Generation struct {
 	// seen to use for finding the documents that a changed row affects; "" if there is none.
 	Followed string `json:"followed,omitempty"`
 	// Identity is the value of Trace.Identity, a fingerprint of the query's table definitions, at
-	// the last MarkPipelineTracksQueryTables. It is "" until a store process has reported one. A
+	// the last RecordQueryTablesTracked. It is "" until a store process has reported one. A
 	// leader of an earlier release drops this field when it saves the store's state.
 	Identity string `json:"identity,omitempty"`
 }
@@ -209,16 +209,16 @@ func (r *Record) Generation(name string) *Generation {
 	return nil
 }
 
-// GroupName returns the name of the consumer group that keeps one index of a store up to date.
-// cluster is the name of the kafkasync cluster, from the config file.
-func GroupName(cluster, store, generation string) string {
+// ConsumerGroupName returns the name of the consumer group that keeps one index of a store up to
+// date. cluster is the name of the kafkasync cluster, from the config file.
+func ConsumerGroupName(cluster, store, generation string) string {
 	return cluster + "-store-" + store + "-" + generation
 }
 
 // IsStoreGroup reports whether a consumer group belongs to a store. It also recognizes the groups
 // of indexes that were replaced long ago, because it looks only at the name.
 func IsStoreGroup(group, cluster, store string) bool {
-	generation, found := strings.CutPrefix(group, GroupName(cluster, store, ""))
+	generation, found := strings.CutPrefix(group, ConsumerGroupName(cluster, store, ""))
 	_, err := time.Parse(nameLayout, generation)
 	return found && err == nil
 }

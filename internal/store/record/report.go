@@ -203,5 +203,5 @@ func (a *Answer) IsStoreIdle() bool {
 	p := &gen.Passes
 	loaded := gen.Stage == Sent && gen.Sweep == gen.Swept && !gen.Resending && gen.Outdated == "" && !gen.MoreRefused
 	traced := gen.Trace != nil && !gen.HasUnhandledSchemaChange() && p.Regular == "" && !gen.RepairedStaleDocsRecently(a.Now)
-	return loaded && traced && p.Requested == nil && (p.Current == nil || p.Current.IsBackgroundCheck())
+	return loaded && traced && p.Requested == nil && (p.Current == nil || p.Current.IsRoutineDriftCheck())
 }

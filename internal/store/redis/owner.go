@@ -54,8 +54,8 @@ type ownerRegistry struct {
 // so that two stores do not overwrite each other. key is the Redis hash with the target's metadata.
 func (s *Server) OwnerRegistry(key string) store.Owners { return ownerRegistry{s.target, key} }
 
-// Claims implements store.Owners.
-func (o ownerRegistry) Claims(ctx context.Context) ([]store.Claim, error) {
+// ListIndexOwners implements store.Owners.
+func (o ownerRegistry) ListIndexOwners(ctx context.Context) ([]store.Claim, error) {
 	fields, err := o.target.client.HMGet(ctx, o.key, "name", "owner").Result()
 	if err != nil || fields[0] == nil {
 		return nil, o.target.wrapWithRemedy("reading the owner of the keys in", err)
@@ -69,8 +69,8 @@ func (o ownerRegistry) Claims(ctx context.Context) ([]store.Claim, error) {
 	return []store.Claim{claim}, nil
 }
 
-// Claim implements store.Owners.
-func (o ownerRegistry) Claim(ctx context.Context, generation string, owner store.Owner) error {
+// SetOwnerIfUnset implements store.Owners.
+func (o ownerRegistry) SetOwnerIfUnset(ctx context.Context, generation string, owner store.Owner) error {
 	err := o.target.client.Eval(ctx, claimScript, []string{o.key}, generation, FormatOwnerField(generation, owner)).Err()
 	return o.target.wrapWithRemedy("recording the owner of the keys in", err)
 }

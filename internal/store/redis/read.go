@@ -17,10 +17,11 @@ const (
 	scanCount = 1000
 )
 
-// Hashes implements store.Reader. Other targets store a hash with each document, and return 0 if
-// another program has changed the document. This method hashes the actual value instead, so such a
-// document simply has a different hash. Only a key that the store did not write has the hash 0.
-func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
+// DocumentHashes implements store.Reader. Other targets store a hash with each document, and return
+// 0 if another program has changed the document. This method hashes the actual value instead, so
+// such a document simply has a different hash. Only a key that the store did not write has the hash
+// 0.
+func (t *target) DocumentHashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	hashes := make(map[string]uint64, len(ids))
 	return hashes, t.readValuesAndScores(ctx, ids, func(id string, body []byte, score any) {
 		switch {

@@ -133,7 +133,7 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	if info["Cluster"]["cluster_enabled"] == "1" {
 		return t.clusterModeError(nil)
 	}
-	if memory := info["Memory"]; evictsDocuments(memory["maxmemory_policy"]) && memory["maxmemory"] != "0" {
+	if memory := info["Memory"]; policyEvictsKeysWithoutTTL(memory["maxmemory_policy"]) && memory["maxmemory"] != "0" {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("Redis at %s evicts keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
@@ -146,10 +146,10 @@ func (t *target) TryWrite(ctx context.Context, doc store.Document) error {
 	return t.wrapWithRemedy("testing write access to", t.client.Eval(ctx, tryScript, keys).Err())
 }
 
-// evictsDocuments reports whether a maxmemory-policy evicts keys without a TTL. It lists the safe
-// policies, because other servers have their own names for eviction: "eviction" in Dragonfly,
-// "optimistic-volatile" in Upstash. Some servers report no policy.
-func evictsDocuments(policy string) bool {
+// policyEvictsKeysWithoutTTL reports whether a maxmemory-policy evicts keys without a TTL. It lists
+// the safe policies, because other servers have their own names for eviction: "eviction" in
+// Dragonfly, "optimistic-volatile" in Upstash. Some servers report no policy.
+func policyEvictsKeysWithoutTTL(policy string) bool {
 	return policy != "" && policy != "noeviction" && !strings.HasPrefix(policy, "volatile-")
 }
 

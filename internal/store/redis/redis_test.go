@@ -102,8 +102,8 @@ func TestWrite_StoresPlainJSONAndExpiresOnlyTombstones(t *testing.T) {
 func TestDeleteOlder_PreventsLateWritesFromRestoringOldVersions(t *testing.T) {
 	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("1", 2)))
-	must(t, target.Writer.DeleteOlder(t.Context(), generation, 10))
-	must(t, target.Writer.DeleteOlder(t.Context(), generation, 5))
+	must(t, target.Writer.DeleteBelowVersion(t.Context(), generation, 10))
+	must(t, target.Writer.DeleteBelowVersion(t.Context(), generation, 5))
 	must(t, write(t, target, doc("1", 9), doc("2", 9), doc("3", 10)))
 	if got := client.Keys(t.Context(), "p:?").Val(); !slices.Equal(got, []string{"p:3"}) {
 		t.Errorf("got %q, want only p:3", got)
@@ -127,11 +127,11 @@ func TestReader_DetectsEditsByOtherProgramsAndKeepsTheirKeys(t *testing.T) {
 	must(t, write(t, target, doc("changed", 2), doc("deleted", 2)))
 	must(t, client.MSet(t.Context(), "p:changed", "{}", "p:foreign", doc("", 0).Body).Err())
 	must(t, client.Del(t.Context(), "p:deleted").Err())
-	got, err := target.Reader.Hashes(t.Context(), generation, []string{"changed", "deleted", "foreign"})
+	got, err := target.Reader.DocumentHashes(t.Context(), generation, []string{"changed", "deleted", "foreign"})
 	if foreign, exists := got["foreign"]; err != nil || len(got) != 2 || got["changed"] != store.Hash([]byte("{}")) || !exists || foreign != 0 {
 		t.Errorf("got %v and %v, want the hash of what is there now, and 0 for the foreign key", got, err)
 	}
-	must(t, target.Writer.DeleteOlder(t.Context(), generation, 10))
+	must(t, target.Writer.DeleteBelowVersion(t.Context(), generation, 10))
 	if got := client.Keys(t.Context(), "p:[^k]*").Val(); !slices.Equal(got, []string{"p:foreign"}) {
 		t.Errorf("got %q, want only the foreign key", got)
 	}
@@ -140,21 +140,21 @@ func TestReader_DetectsEditsByOtherProgramsAndKeepsTheirKeys(t *testing.T) {
 func TestDataLossCheck_DetectsSnapshotRestoreOrFlushAll(t *testing.T) {
 	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
-	must(t, target.Marker.CheckAndRaiseMark(ctx, generation, 0, 1))
+	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1))
 	must(t, client.Save(ctx).Err())
-	must(t, target.Marker.CheckAndRaiseMark(ctx, generation, 1, 2))
+	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
 	must(t, server.Kill())
 	if err := write(t, target, doc("1", 2)); err == nil || errors.Is(err, store.ErrLost) {
 		t.Fatalf("while it is away: got %v, want an error that is no loss", err)
 	}
 	must(t, server.Start(ctx))
-	if err := target.Marker.CheckAndRaiseMark(ctx, generation, 2, 3); !errors.Is(err, store.ErrLost) {
+	if err := target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 2, 3); !errors.Is(err, store.ErrLost) {
 		t.Errorf("restored: got %v, want ErrLost", err)
 	}
-	must(t, target.Marker.CheckAndRaiseMark(ctx, generation, 1, 2))
+	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 1, 2))
 
 	must(t, client.FlushAll(ctx).Err())
-	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteOlder(ctx, generation, 2), target.Marker.CheckAndRaiseMark(ctx, generation, 0, 1)} {
+	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteBelowVersion(ctx, generation, 2), target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 1)} {
 		if !errors.Is(err, store.ErrLost) {
 			t.Errorf("flushed: got %v, want ErrLost", err)
 		}
@@ -171,16 +171,16 @@ func TestDataLossCheck_DetectsSingleWriteLostInRedisCrash(t *testing.T) {
 	must(t, write(t, target, doc("1", 2)))
 	must(t, client.Save(ctx).Err())
 	restart()
-	must(t, target.Marker.CheckAndRaiseMark(ctx, generation, 0, 0))
+	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0))
 	must(t, write(t, target, doc("2", 2)))
 	restart()
-	for _, err := range []error{target.Marker.CheckAndRaiseMark(ctx, generation, 0, 0), write(t, target, doc("3", 2))} {
+	for _, err := range []error{target.Marker.CheckAndRaiseDataLossCounter(ctx, generation, 0, 0), write(t, target, doc("3", 2))} {
 		if !errors.Is(err, store.ErrLost) {
 			t.Errorf("got %v, want ErrLost", err)
 		}
 	}
 	must(t, target.Marker.Create(ctx, generation+"0", store.Owner{}))
-	must(t, target.Marker.CheckAndRaiseMark(ctx, generation+"0", 0, 0))
+	must(t, target.Marker.CheckAndRaiseDataLossCounter(ctx, generation+"0", 0, 0))
 }
 
 func TestTrialWrite_ExplainsEvictingFullReadOnlyOrUnreachableRedis(t *testing.T) {
@@ -197,7 +197,7 @@ func TestTrialWrite_ExplainsEvictingFullReadOnlyOrUnreachableRedis(t *testing.T)
 	must(t, write(t, target, doc("1", 2)))
 	requireFix(t, try("maxmemory", "1"), "raise maxmemory")
 	requireFix(t, write(t, target, doc("2", 2)), "raise maxmemory")
-	must(t, target.Writer.DeleteOlder(ctx, generation, 3))
+	must(t, target.Writer.DeleteBelowVersion(ctx, generation, 3))
 	must(t, try("maxmemory", "0"))
 
 	host, port, _ := strings.Cut(devtest.Redis(t).Addr(), ":")

@@ -124,8 +124,8 @@ func versionToScore(version int64) int64 { return version - 1<<53 }
 
 // writeCounter detects that Redis has lost recent writes, as in a failover. Redis counts the
 // batches that it has applied, and writeCounter remembers the highest count that this process has
-// seen. A lower count in Redis means a loss. CheckAndRaiseMark alone would miss the loss of the
-// last few writes, because its counter is raised only once a minute.
+// seen. A lower count in Redis means a loss. CheckAndRaiseDataLossCounter alone would miss the loss
+// of the last few writes, because its counter is raised only once a minute.
 type writeCounter struct {
 	mu         sync.Mutex
 	generation string // the newest generation; its count may restart in an empty Redis
@@ -184,10 +184,10 @@ func (t *target) Create(ctx context.Context, generation string, owner store.Owne
 	return err
 }
 
-// CheckAndRaiseMark implements store.Marker. The mark is a counter in the metadata hash. If it is
-// missing or below least, Redis was flushed or restored from a snapshot, and the error is
+// CheckAndRaiseDataLossCounter implements store.Marker. The mark is a counter in the metadata hash.
+// If it is missing or below least, Redis was flushed or restored from a snapshot, and the error is
 // store.ErrLost. Otherwise the counter is raised to next.
-func (t *target) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
+func (t *target) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	found, err := t.runScript(ctx, "checking for lost writes in", markScript, generation, nil, least, next)
 	if err == nil && found == 0 {
 		return t.dataLostError()
@@ -225,9 +225,9 @@ func (t *target) Write(ctx context.Context, generation string, docs []store.Docu
 	return rejected, nil
 }
 
-// DeleteOlder implements store.Writer. It deletes, in batches, all documents whose version is lower
-// than the given version. Afterwards Redis ignores writes with such a version.
-func (t *target) DeleteOlder(ctx context.Context, generation string, version int64) error {
+// DeleteBelowVersion implements store.Writer. It deletes, in batches, all documents whose version
+// is lower than the given version. Afterwards Redis ignores writes with such a version.
+func (t *target) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	const doing = "deleting stale documents from"
 	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", versionToScore(version)), Count: maxDocuments}
 	for {

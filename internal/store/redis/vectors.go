@@ -79,9 +79,10 @@ func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (m
 	})
 }
 
-// ListPending implements store.VectorReader. It returns the IDs of up to limit random documents
-// whose embedding vectors still have to be computed, and the total number of such documents.
-func (t *target) ListPending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
+// ListDocsAwaitingEmbedding implements store.VectorReader. It returns the IDs of up to limit random
+// documents whose embedding vectors still have to be computed, and the total number of such
+// documents.
+func (t *target) ListDocsAwaitingEmbedding(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
 	total, err = t.client.SCard(ctx, t.pendingVectorsKey()).Result()
 	if err == nil && total > 0 && limit > 0 {
 		ids, err = t.client.SRandMemberN(ctx, t.pendingVectorsKey(), int64(limit)).Result()

@@ -110,7 +110,7 @@ func (s *streams) shardOf(id string) int {
 }
 
 func (s *streams) streamKey(name string) string { return s.prefix + "stream:" + name }
-func (s *streams) truncateWarningKey() string {
+func (s *streams) tableTruncatedFlagKey() string {
 	return s.prefix + "kafkasync:truncated:" + s.cfg.Stream
 }
 

@@ -233,14 +233,14 @@ func TestRedisDataLoss_IsDetectedByNewlyStartedProcess(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newStreamFixture(t, redstream.Config{Shards: 2})
 			s.runCommand("SAVE")
-			must(t, s.Marker.CheckAndRaiseMark(t.Context(), generation, 0, 1))
+			must(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 0, 1))
 			must(t, s.Marker.Create(t.Context(), generation, store.Owner{})) // a repeat changes nothing
-			must(t, s.Marker.CheckAndRaiseMark(t.Context(), generation, 1, 1))
+			must(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 1, 1))
 			lose(s)
 			s = s.otherProcess()
-			requireErrLost(t, s.Marker.CheckAndRaiseMark(t.Context(), generation, 1, 1))
+			requireErrLost(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), generation, 1, 1))
 			must(t, s.Marker.Create(t.Context(), newer, store.Owner{}))
-			must(t, s.Marker.CheckAndRaiseMark(t.Context(), newer, 0, 1))
+			must(t, s.Marker.CheckAndRaiseDataLossCounter(t.Context(), newer, 0, 1))
 		})
 	}
 }
@@ -248,7 +248,7 @@ func TestRedisDataLoss_IsDetectedByNewlyStartedProcess(t *testing.T) {
 func TestTrim_WarnsIfTableWasTruncatedOrRubyGemAlsoTrimsStream(t *testing.T) {
 	s := newStreamFixture(t, redstream.Config{})
 	must(t, s.write("1"))
-	must(t, s.Writer.DeleteOlder(t.Context(), generation, 9))
+	must(t, s.Writer.DeleteBelowVersion(t.Context(), generation, 9))
 	s.requireEntries(products, "1")
 	requireContains(t, s.otherProcess().trim(), "the store's table was truncated")
 	if ttl := s.client.TTL(t.Context(), "redstream:kafkasync:truncated:products").Val(); ttl <= 0 {
@@ -269,7 +269,7 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 		command = append(command, word)
 	}
 	s.runCommand(command...)
-	must(t, errors.Join(s.Writer.TryWrite(t.Context(), store.Document{}), s.Marker.Create(t.Context(), generation, store.Owner{}), s.write("1"), s.Writer.DeleteOlder(t.Context(), generation, 9)))
+	must(t, errors.Join(s.Writer.TryWrite(t.Context(), store.Document{}), s.Marker.Create(t.Context(), generation, store.Owner{}), s.write("1"), s.Writer.DeleteBelowVersion(t.Context(), generation, 9)))
 	s.runCommand("MSET", "app:redstream:offset:products:indexer", "1-1", "app:redstream:offset:products:cacher", "1-1")
 	s.trim()
 	s.requireEntries("app:"+products, "1")

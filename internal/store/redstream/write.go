@@ -116,9 +116,9 @@ func (s *streams) Create(ctx context.Context, generation string, owner store.Own
 	return err
 }
 
-// CheckAndRaiseMark implements store.Marker. It returns store.ErrLost if Redis has lost data: see
-// markScript.
-func (s *streams) CheckAndRaiseMark(ctx context.Context, generation string, least, next int64) error {
+// CheckAndRaiseDataLossCounter implements store.Marker. It returns store.ErrLost if Redis has lost
+// data: see markScript.
+func (s *streams) CheckAndRaiseDataLossCounter(ctx context.Context, generation string, least, next int64) error {
 	_, err := s.runScript(ctx, "checking for lost writes in", markScript, generation, least, next)
 	return err
 }
@@ -140,8 +140,8 @@ func (s *streams) Write(ctx context.Context, generation string, docs []store.Doc
 // how long the status shows other cases in which consumers may have missed deletes.
 const truncateWarningFor = 24 * time.Hour
 
-// DeleteOlder implements store.Writer. No entry type can represent a truncate, so Trim warns the
-// operator instead.
-func (s *streams) DeleteOlder(ctx context.Context, _ string, _ int64) error {
-	return s.server.WrapWithRemedy("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncateWarningKey(), "", truncateWarningFor).Err())
+// DeleteBelowVersion implements store.Writer. No entry type can represent a truncate, so Trim warns
+// the operator instead.
+func (s *streams) DeleteBelowVersion(ctx context.Context, _ string, _ int64) error {
+	return s.server.WrapWithRemedy("recording the table's TRUNCATE in", s.server.Set(ctx, s.tableTruncatedFlagKey(), "", truncateWarningFor).Err())
 }

@@ -38,7 +38,7 @@ func testLargeVersionsAreNotRounded(t *testing.T, gen generation) {
 	gen.writeDocuments(t, doc("high", highest-3), deletion("highest", highest-1), deletion("deleted", highest-1))
 	gen.writeDocuments(t, doc("deleted", highest-2))
 	gen.requireDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest))
-	must(t, gen.Writer.DeleteOlder(t.Context(), gen.name, base+highest-1))
+	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, base+highest-1))
 	gen.requireDocuments(t, doc("highest", highest))
 }
 
@@ -67,7 +67,7 @@ func testDeleteOlderKeepsNewerVersions(t *testing.T, gen generation) {
 	gen.requireDocuments(t, all...)
 	gen.writeDocuments(t, doc("just written", 1))
 	for _, version := range []int64{2, 2, 1} { // repeated, and then an earlier one
-		must(t, gen.Writer.DeleteOlder(t.Context(), gen.name, base+version))
+		must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, base+version))
 	}
 	gen.requireDocuments(t, kept...)
 	gen.writeDocuments(t, doc("0", 2))
@@ -138,7 +138,7 @@ func testTargetDetectsDataLoss(t *testing.T, gen generation) {
 	}
 	mark := func(least, next int64) {
 		t.Helper()
-		must(t, gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, least, next))
+		must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, least, next))
 	}
 	generation{gen.Target, newer}.requireDataLossError(t, 0, "a fill that was never created")
 	gen.requireDataLossError(t, 1, "a new fill, asked for the mark 1")
@@ -152,27 +152,27 @@ func testTargetDetectsDataLoss(t *testing.T, gen generation) {
 	createIndexGeneration(t, gen.Target, gen.name) // nor does one that creates the generation again
 	mark(base+1, base+2)
 	gen.requireDocuments(t, doc("1", 1))
-	must(t, gen.Writer.DeleteOlder(t.Context(), gen.name, base+10))
+	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, base+10))
 	mark(base+2, base+3)
 }
 
-func testOldIndexWritesCannotAffectReindex(t *testing.T, old generation) {
+func testNewIndexIgnoresOldIndexWrites(t *testing.T, old generation) {
 	if old.Marker == nil {
 		return
 	}
 	old.writeDocuments(t, doc("1", 1), doc("2", 1))
-	must(t, old.Marker.CheckAndRaiseMark(t.Context(), old.name, 0, 7))
+	must(t, old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 0, 7))
 	gen := createIndexGeneration(t, old.Target, newer)
 	gen.requireDataLossError(t, 7, "a newer fill, asked for the mark of the former one")
 	gen.writeDocuments(t, doc("1", 2))
-	must(t, gen.Writer.DeleteOlder(t.Context(), gen.name, base+2))
-	must(t, gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, 0, 3))
+	must(t, gen.Writer.DeleteBelowVersion(t.Context(), gen.name, base+2))
+	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 0, 3))
 
 	// A process with the old config file keeps writing to the old index. In a target that is
 	// reindexed in place, those writes may fail. But they must not fail with ErrLost (data loss),
 	// which would trigger yet another reindex.
 	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
-	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.CheckAndRaiseMark(t.Context(), old.name, 7, 8))
+	err = errors.Join(err, old.Writer.DeleteBelowVersion(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.CheckAndRaiseDataLossCounter(t.Context(), old.name, 7, 8))
 	if errors.Is(err, store.ErrLost) || err != nil && gen.Switch != nil {
 		t.Fatalf("the former fill got %v", err)
 	}
@@ -184,7 +184,7 @@ func testOldIndexWritesCannotAffectReindex(t *testing.T, old generation) {
 
 	old.requireDocuments(t, doc("1", 5), doc("3", 5))
 	for _, name := range []string{old.name, gen.name, gen.name} {
-		must(t, gen.Switch.Serve(t.Context(), name, false))
+		must(t, gen.Switch.MakeLive(t.Context(), name, false))
 	}
 	for range 2 {
 		must(t, gen.Switch.Remove(t.Context(), old.name))
@@ -194,5 +194,5 @@ func testOldIndexWritesCannotAffectReindex(t *testing.T, old generation) {
 	}
 	old.requireDataLossError(t, 0, "a removed fill")
 	gen.requireDocuments(t, doc("1", 2))
-	must(t, gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, 3, 4))
+	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 3, 4))
 }

@@ -12,7 +12,7 @@ import (
 // applications read.
 func (gen generation) requireOwner(t *testing.T, name string, owner store.Owner) {
 	t.Helper()
-	claims, err := gen.Owners.Claims(t.Context())
+	claims, err := gen.Owners.ListIndexOwners(t.Context())
 	must(t, err)
 	served := slices.DeleteFunc(claims, func(c store.Claim) bool { return !c.Served })
 	if want := (store.Claim{Generation: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
@@ -23,7 +23,7 @@ func (gen generation) requireOwner(t *testing.T, name string, owner store.Owner)
 func (gen generation) pointAliasAt(t *testing.T, name string) {
 	t.Helper()
 	if gen.Switch != nil {
-		must(t, gen.Switch.Serve(t.Context(), name, false))
+		must(t, gen.Switch.MakeLive(t.Context(), name, false))
 	}
 }
 
@@ -36,16 +36,16 @@ func testFirstStoreToClaimIndexKeepsIt(t *testing.T, gen generation) {
 	first, second := store.Owner{Installation: "1", Store: "search"}, store.Owner{Installation: "2", Store: "search"}
 	gen.pointAliasAt(t, gen.name)
 	gen.requireOwner(t, gen.name, store.Owner{})
-	must(t, gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, 0, 7))
-	must(t, gen.Owners.Claim(t.Context(), gen.name, first))
-	must(t, gen.Owners.Claim(t.Context(), gen.name, second))
-	must(t, gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, 7, 8))
+	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 0, 7))
+	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), gen.name, first))
+	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), gen.name, second))
+	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 7, 8))
 	must(t, gen.Marker.Create(t.Context(), gen.name, first))
 	if err := gen.Marker.Create(t.Context(), gen.name, second); !errors.Is(err, store.ErrLost) {
 		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrLost", err)
 	}
 	gen.requireOwner(t, gen.name, first)
-	must(t, gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, 8, 9))
+	must(t, gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, 8, 9))
 }
 
 func testNewIndexDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
@@ -55,7 +55,7 @@ func testNewIndexDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
 	const newest = "20261123-090000"
 	owner := store.Owner{Installation: "1", Store: "search", Ephemeral: true}
 	must(t, gen.Marker.Create(t.Context(), newer, owner))
-	claims, err := gen.Owners.Claims(t.Context())
+	claims, err := gen.Owners.ListIndexOwners(t.Context())
 	if want := (store.Claim{Generation: newer, Owner: owner, Served: gen.Switch == nil}); err != nil || !slices.Contains(claims, want) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}
@@ -64,6 +64,6 @@ func testNewIndexDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
 	createIndexGeneration(t, gen.Target, newest) // as an earlier release does
 	gen.pointAliasAt(t, newest)
 	gen.requireOwner(t, newest, store.Owner{})
-	must(t, gen.Owners.Claim(t.Context(), newest, owner))
+	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), newest, owner))
 	gen.requireOwner(t, newest, owner)
 }

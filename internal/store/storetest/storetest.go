@@ -42,7 +42,7 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		{"writers at the same time leave the highest version", testNewestOfConcurrentWritesWins},
 		{"a try leaves nothing behind", testTryWriteLeavesNoData},
 		{"the mark tells a loss", testTargetDetectsDataLoss},
-		{"a former fill does not disturb a newer one", testOldIndexWritesCannotAffectReindex},
+		{"a former fill does not disturb a newer one", testNewIndexIgnoresOldIndexWrites},
 		{"a fill keeps its first owner", testFirstStoreToClaimIndexKeepsIt},
 		{"a new fill does not inherit the owner", testNewIndexDoesNotInheritOwnerLabel},
 	} {
@@ -114,7 +114,7 @@ func (gen generation) requireDocuments(t *testing.T, docs ...store.Document) {
 	}
 	got := map[string]uint64{}
 	for page := range slices.Chunk(append(ids, "never written"), 1000) {
-		hashes, err := gen.Reader.Hashes(t.Context(), gen.name, page)
+		hashes, err := gen.Reader.DocumentHashes(t.Context(), gen.name, page)
 		must(t, err)
 		maps.Copy(got, hashes)
 	}
@@ -136,14 +136,14 @@ func (gen generation) requireDocuments(t *testing.T, docs ...store.Document) {
 }
 
 // listIDsBelowVersion returns the sorted, distinct IDs whose version is lower than below. It calls
-// between with each page.
-func (gen generation) listIDsBelowVersion(t *testing.T, below int64, between func(ids []string)) []string {
+// onPage with each page.
+func (gen generation) listIDsBelowVersion(t *testing.T, below int64, onPage func(ids []string)) []string {
 	t.Helper()
 	var all []string
 	for after := ""; ; {
 		ids, next, err := gen.Reader.List(t.Context(), gen.name, below, after)
 		must(t, err)
-		between(ids)
+		onPage(ids)
 		all = append(all, ids...)
 		if after = next; after == "" {
 			slices.Sort(all)
@@ -156,7 +156,7 @@ func (gen generation) listIDsBelowVersion(t *testing.T, below int64, between fun
 // that its counter (see store.Marker) should be at least wantMark.
 func (gen generation) requireDataLossError(t *testing.T, wantMark int64, why string) {
 	t.Helper()
-	if err := gen.Marker.CheckAndRaiseMark(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, store.ErrLost) {
+	if err := gen.Marker.CheckAndRaiseDataLossCounter(t.Context(), gen.name, wantMark, wantMark+1); !errors.Is(err, store.ErrLost) {
 		t.Fatalf("%s: got %v, want ErrLost", why, err)
 	}
 }

@@ -42,17 +42,17 @@ func RunVectorTests(t *testing.T, target store.Target, document func(id string, 
 func (gen generation) requireVectors(t *testing.T, docs []store.Document, pending ...string) {
 	t.Helper()
 	if refresher, ok := gen.Reader.(store.Refresher); ok {
-		must(t, refresher.FetchCommittedOffsets(t.Context(), gen.name))
+		must(t, refresher.Refresh(t.Context(), gen.name))
 	}
 	reader, all := gen.Reader.(store.VectorReader), []string{"1", "2", "3", "4"}
-	ids, total, err := reader.ListPending(t.Context(), gen.name, 10)
+	ids, total, err := reader.ListDocsAwaitingEmbedding(t.Context(), gen.name, 10)
 	if slices.Sort(ids); err != nil || !slices.Equal(ids, pending) || total != int64(len(pending)) {
 		t.Fatalf("got the pending %q of %d and %v, want %q", ids, total, err, pending)
 	}
-	if ids, total, err := reader.ListPending(t.Context(), gen.name, 0); err != nil || len(ids) > 0 || total != int64(len(pending)) {
+	if ids, total, err := reader.ListDocsAwaitingEmbedding(t.Context(), gen.name, 0); err != nil || len(ids) > 0 || total != int64(len(pending)) {
 		t.Fatalf("got the pending %q of %d and %v, want only their number", ids, total, err)
 	}
-	hashes, err := gen.Reader.Hashes(t.Context(), gen.name, all)
+	hashes, err := gen.Reader.DocumentHashes(t.Context(), gen.name, all)
 	must(t, err)
 	vectors, err := reader.Vectors(t.Context(), gen.name, all, []string{VectorField})
 	must(t, err)

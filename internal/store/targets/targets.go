@@ -160,8 +160,8 @@ func (c Config) NumberSetting(key string) int {
 	return n
 }
 
-// Files returns the paths of the files that the target reads.
-func (c Config) Files() (paths []string) {
+// ReferencedFilePaths returns the paths of the files that the target reads.
+func (c Config) ReferencedFilePaths() (paths []string) {
 	kind, _ := Find(c.Kind)
 	for _, key := range kind.Keys {
 		if key.Type == File {

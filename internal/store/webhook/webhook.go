@@ -161,9 +161,9 @@ func statusError(status int, responseBody []byte) error {
 
 // protocolError returns the error for a 2xx response that violates the contract. Such a response
 // may come from another program.
-func (r *receiver) protocolError(how string) error {
+func (r *receiver) protocolError(violation string) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: r.host + " " + how,
+		Class: kafkasync.Wait, What: r.host + " " + violation,
 		Fix: `correct the store's url, or make the receiver respond with an empty body or with {"refused": {"ID": "reason"}} (docs/store-http.md)`,
 	}
 }

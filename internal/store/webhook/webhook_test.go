@@ -93,7 +93,7 @@ func (m *memoryReceiver) hashes() map[string]uint64 {
 	return all
 }
 
-func (m *memoryReceiver) Hashes(context.Context, string, []string) (map[string]uint64, error) {
+func (m *memoryReceiver) DocumentHashes(context.Context, string, []string) (map[string]uint64, error) {
 	return m.hashes(), nil
 }
 
@@ -137,7 +137,7 @@ func TestRequests_MatchExamplesInDocs(t *testing.T) {
 	teapot := store.Document{ID: "42", Version: 3590516402000000, Body: []byte(`{"id":42,"name":"teapot","price":9.90}`)}
 	_, err = target.Writer.Write(t.Context(), generation, []store.Document{teapot, {ID: "43", Version: 3590516402000002}})
 	must(t, err)
-	must(t, target.Writer.DeleteOlder(t.Context(), generation, 3590516201743730))
+	must(t, target.Writer.DeleteBelowVersion(t.Context(), generation, 3590516201743730))
 	must(t, target.Writer.TryWrite(t.Context(), teapot))
 	if got := []string{<-requests, <-requests, <-requests}; !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -190,7 +190,7 @@ func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
 			if err := target.Writer.TryWrite(t.Context(), doc("1", 1)); !says(err, test.err+test.rejected) {
 				t.Errorf("a try: got %v, want %q", err, test.err+test.rejected)
 			}
-			if err := target.Writer.DeleteOlder(t.Context(), generation, 2); (err == nil) != (test.err+test.rejected == "") {
+			if err := target.Writer.DeleteBelowVersion(t.Context(), generation, 2); (err == nil) != (test.err+test.rejected == "") {
 				t.Errorf("deleting older documents: got %v, want an error unless the answer is a plain success", err)
 			}
 		})

@@ -92,8 +92,8 @@ func (r *receiver) write(ctx context.Context, generation string, entries []entry
 	}
 }
 
-// DeleteOlder implements store.Writer.
-func (r *receiver) DeleteOlder(ctx context.Context, generation string, version int64) error {
+// DeleteBelowVersion implements store.Writer.
+func (r *receiver) DeleteBelowVersion(ctx context.Context, generation string, version int64) error {
 	_, err := r.send(ctx, request{Generation: generation, DeleteOlder: &version})
 	return err
 }

@@ -13,7 +13,7 @@ import (
 // target, directly or through the targets of other stores. trace lists the tables that the query
 // reads.
 func (o *Store) checkQueryReadsOwnTarget(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
-	path := o.findDependencyPath(ctx, o.Name, trace, map[string]bool{})
+	path := o.findStoreDependencyChain(ctx, o.Name, trace, map[string]bool{})
 	if path == nil {
 		return nil
 	}
@@ -25,11 +25,11 @@ func (o *Store) checkQueryReadsOwnTarget(ctx context.Context, trace *source.Trac
 	}}
 }
 
-// findDependencyPath searches for a chain of stores that leads from o to the store named goal, in
-// which each store's query reads the table that the next store writes. It returns a description of
-// each link, or nil if there is no such chain. It does not follow a store whose query cannot be
-// analyzed, because that store reports the error itself.
-func (o *Store) findDependencyPath(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
+// findStoreDependencyChain searches for a chain of stores that leads from o to the store named
+// goal, in which each store's query reads the table that the next store writes. It returns a
+// description of each link, or nil if there is no such chain. It does not follow a store whose
+// query cannot be analyzed, because that store reports the error itself.
+func (o *Store) findStoreDependencyChain(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
 	for key := range o.set.open.Range {
 		writer, _ := key.(*Store)
 		table := writer.TargetTableIn(&o.pipeline)
@@ -42,7 +42,7 @@ func (o *Store) findDependencyPath(ctx context.Context, goal string, trace *sour
 			return step
 		}
 		if next, err := writer.Loader.AnalyzeDependencies(ctx, source.Query{Table: writer.Table, SQL: writer.Query}); err == nil {
-			if rest := writer.findDependencyPath(ctx, goal, next, visited); rest != nil {
+			if rest := writer.findStoreDependencyChain(ctx, goal, next, visited); rest != nil {
 				return append(step, rest...)
 			}
 		}

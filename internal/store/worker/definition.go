@@ -17,9 +17,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// openTargetAndHashConfig opens the target, and builds the store's definition. The address and the
-// credentials are not part of the definition, because they change no document.
-func (o *Store) openTargetAndHashConfig(parts ExternalSystems) (err error) {
+// openTargetAndBuildDefinition opens the target, and builds the store's definition. The address and
+// the credentials are not part of the definition, because they change no document.
+func (o *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) {
 	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query)}
 	if d.Topic, err = topicOf(o.Router, o.Table); err != nil {
 		return err
@@ -58,8 +58,9 @@ func (o *Store) openTargetAndHashConfig(parts ExternalSystems) (err error) {
 	return err
 }
 
-// CheckEmbedColumns returns an error if the query's columns do not fit the store's embed setting.
-func (o *Store) CheckEmbedColumns(ctx context.Context) error {
+// CheckEmbeddingColumns returns an error if the query's columns do not fit the store's embed
+// setting.
+func (o *Store) CheckEmbeddingColumns(ctx context.Context) error {
 	if len(o.Embed) == 0 {
 		return nil
 	}

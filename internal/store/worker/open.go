@@ -65,7 +65,7 @@ type ExternalSystems struct {
 	Kafka      store.Client
 }
 
-func productionDependencies(cfg *config.Config) ExternalSystems {
+func realExternalSystems(cfg *config.Config) ExternalSystems {
 	return ExternalSystems{
 		NewLoader: database.NewLoader,
 		Kafka:     store.KafkaClient(cfg.Embedded), // an embedded broker has exactly one store process
@@ -81,7 +81,7 @@ func Open(cfg *config.Config, log *slog.Logger) (*Set, error) {
 	o := newStoreSet()
 	var errs []error
 	for _, entry := range cfg.Stores {
-		if one, err := o.buildStore(cfg, entry, productionDependencies(cfg), log); err != nil {
+		if one, err := o.buildStore(cfg, entry, realExternalSystems(cfg), log); err != nil {
 			errs = append(errs, fmt.Errorf("setting up store %s: %w", entry.Name, err))
 		} else {
 			o.All = append(o.All, *one)
@@ -131,7 +131,7 @@ func (o *Set) buildStore(cfg *config.Config, entry config.Store, parts ExternalS
 	}
 	one := &Store{Store: entry, Source: o.sources[p.Name], set: o}
 	one.Documents = one.documentLoaderFor(source.Query{Table: one.Table, SQL: one.Query})
-	if err := one.openTargetAndHashConfig(parts); err != nil {
+	if err := one.openTargetAndBuildDefinition(parts); err != nil {
 		return nil, err
 	}
 	o.open.Store(one, nil)
@@ -161,7 +161,7 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 func (o *Store) ValidateQuery(ctx context.Context) error {
 	err := o.Documents.Load(ctx, nil, nil)
 	if err == nil {
-		return o.CheckEmbedColumns(ctx)
+		return o.CheckEmbeddingColumns(ctx)
 	}
 	if kafkasync.ClassOf(err) == kafkasync.Retry {
 		return err
@@ -180,5 +180,5 @@ func (o *Store) DiagnoseTablesReadByQuery(ctx context.Context) ([]kafkasync.Find
 	if err != nil {
 		return nil, fmt.Errorf("analyzing the store's query: %w", err)
 	}
-	return append(query.Diagnose(o.Router, q, trace), o.checkQueryReadsOwnTarget(ctx, trace)...), nil
+	return append(query.DiagnoseTableSyncModes(o.Router, q, trace), o.checkQueryReadsOwnTarget(ctx, trace)...), nil
 }

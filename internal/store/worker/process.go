@@ -41,18 +41,18 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 			What: "the config file has no stores", Fix: "kafkasync init --store opensearch=URL --table TABLE # prints what to add",
 		}
 	case cfg.HTTP.Token == "":
-		return nil, ErrNoToken()
+		return nil, MissingHTTPTokenFault()
 	}
 	host, _ := os.Hostname() // informational only
 	name := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
-	return &Process{Parts: productionDependencies(cfg), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
+	return &Process{Parts: realExternalSystems(cfg), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
 }
 
 // Run runs the stores until ctx ends.
 func (p *Process) Run(ctx context.Context) error {
 	r := &storeRunner{Process: p, set: newStoreSet(), running: map[string]*runningStore{}, listener: newLeaderPoller(p.name, p.node)}
 	defer r.set.Close(ctx)
-	defer r.stopExcept(nil)
+	defer r.stopChangedOrRemovedStores(nil)
 	var listening sync.WaitGroup
 	defer listening.Wait()
 	r.applyConfig(ctx, p.cfg.Stores)
@@ -84,7 +84,7 @@ func (p *Process) Reload(ctx context.Context, stores []config.Store) error {
 // Validate returns why stores cannot be set up under cfg. It connects to nothing.
 func Validate(ctx context.Context, cfg config.Config, stores []config.Store) error {
 	if cfg.Stores = stores; len(stores) > 0 && cfg.HTTP.Token == "" {
-		return ErrNoToken()
+		return MissingHTTPTokenFault()
 	}
 	opened, err := Open(&cfg, slog.New(slog.DiscardHandler))
 	opened.Close(ctx)

@@ -63,7 +63,7 @@ func (r *storeRunner) applyConfig(ctx context.Context, entries []config.Store) {
 	for _, entry := range entries {
 		names, wanted[entry.Name] = append(names, entry.Name), readStoreSettings(entry)
 	}
-	r.stopExcept(wanted)
+	r.stopChangedOrRemovedStores(wanted)
 	for _, entry := range entries {
 		if one := r.running[entry.Name]; one != nil {
 			one.store.NoteConfigReload(names)
@@ -74,8 +74,8 @@ func (r *storeRunner) applyConfig(ctx context.Context, entries []config.Store) {
 	}
 }
 
-// stopExcept stops all stores but those that run with the wanted settings.
-func (r *storeRunner) stopExcept(wanted map[string]settings) {
+// stopChangedOrRemovedStores stops all stores but those that run with the wanted settings.
+func (r *storeRunner) stopChangedOrRemovedStores(wanted map[string]settings) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	for name, one := range r.running {
@@ -141,8 +141,8 @@ func (o *Store) reportSetupError(ctx context.Context, node *client.Client, proce
 	}
 }
 
-// ErrNoToken returns the error of a config file that has stores and no http.token.
-func ErrNoToken() error {
+// MissingHTTPTokenFault returns the error of a config file that has stores and no http.token.
+func MissingHTTPTokenFault() error {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: "stores need http.token, which the config " +
 		"file does not set", Fix: "set http.token to a long random string, and restart the nodes"}
 }

@@ -72,7 +72,7 @@ func Parse(sql, schema string, d Dialect) Statement {
 		return Statement{Verb: Commit}
 	}
 	p := &parser{rest: lex(sql, d), schema: schema, mariaDB: d.MariaDB}
-	p.skipSetStatementAndAnalyze()
+	p.skipMariaDBStatementPrefixes()
 	switch {
 	case p.accept("BEGIN"), p.accept("START", "TRANSACTION"):
 		return Statement{Verb: Begin}
@@ -107,9 +107,9 @@ type parser struct {
 	mariaDB bool
 }
 
-// skipSetStatementAndAnalyze skips MariaDB's SET STATEMENT ... FOR and ANALYZE prefixes. Both
+// skipMariaDBStatementPrefixes skips MariaDB's SET STATEMENT ... FOR and ANALYZE prefixes. Both
 // execute the statement that follows.
-func (p *parser) skipSetStatementAndAnalyze() {
+func (p *parser) skipMariaDBStatementPrefixes() {
 	for {
 		switch {
 		case p.accept("SET", "STATEMENT"):

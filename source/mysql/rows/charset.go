@@ -102,21 +102,21 @@ func (d *multiByteCharset) newToUTF8Decoder() decoder {
 				i += n
 				continue
 			}
-			if err := a.appendConverted(convert, wire[from:i]); err != nil {
+			if err := a.appendAsUTF8(convert, wire[from:i]); err != nil {
 				return source.Value{}, err
 			}
 			a.bytes = utf8.AppendRune(a.bytes, r)
 			i += n
 			from = i
 		}
-		if err := a.appendConverted(convert, wire[from:]); err != nil {
+		if err := a.appendAsUTF8(convert, wire[from:]); err != nil {
 			return source.Value{}, err
 		}
 		return a.valueOfBytesAppendedSince(source.Text, at)
 	}
 }
 
-func (a *arena) appendConverted(t transform.Transformer, text []byte) error {
+func (a *arena) appendAsUTF8(t transform.Transformer, text []byte) error {
 	t.Reset()
 	for {
 		wrote, read, err := t.Transform(a.bytes[len(a.bytes):cap(a.bytes)], text, true)

@@ -10,13 +10,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// LastUpdateHasHiddenChange reports whether the update that Rows is currently yielding changed
+// DecodedValuesHideChange reports whether the update that Rows is currently yielding changed
 // more than its decoded values show. See source.Change.Concealed.
-func (l *Layout) LastUpdateHasHiddenChange() bool { return l.concealed }
+func (l *Layout) DecodedValuesHideChange() bool { return l.concealed }
 
-// rawImagesShowHiddenChange reports whether the last decoded update changed more than its decoded
+// hasChangeLostInDecoding reports whether the last decoded update changed more than its decoded
 // values show, by comparing the raw bytes of its before and after images.
-func (l *Layout) rawImagesShowHiddenChange() bool {
+func (l *Layout) hasChangeLostInDecoding() bool {
 	for i := range l.columns {
 		c := &l.columns[i]
 		before, after := c.raw[imageBefore], c.raw[imageAfter]

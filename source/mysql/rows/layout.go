@@ -35,7 +35,7 @@ type Layout struct {
 	arena    arena
 	inflater inflater
 
-	concealed bool // see LastUpdateHasHiddenChange
+	concealed bool // see DecodedValuesHideChange
 }
 
 // column is one column of a table's rows.
@@ -187,7 +187,7 @@ func (l *Layout) decodeRow(e *rowsEvent) (old, now []source.Value, err error) {
 	if err := l.decodeImage(&e.rest, e.after, e.afterCount, partial, imageAfter); err != nil {
 		return nil, nil, err
 	}
-	l.concealed = e.before != nil && l.rawImagesShowHiddenChange()
+	l.concealed = e.before != nil && l.hasChangeLostInDecoding()
 	return old, l.new, nil
 }
 

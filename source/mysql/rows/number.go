@@ -64,12 +64,12 @@ func decodeDouble(a *arena, wire []byte) (source.Value, error) {
 // either end use as few bytes as possible.
 const groupDigits = 9
 
-// partialDecimalGroupSize returns the number of bytes for a partial group of digits.
-func partialDecimalGroupSize(digits int) int { return (digits + 1) / 2 }
+// bytesForLeftoverDigits returns the number of bytes for a partial group of digits.
+func bytesForLeftoverDigits(digits int) int { return (digits + 1) / 2 }
 
 // decimalSize returns the number of bytes for the digits on one side of the point.
 func decimalSize(digits int) int {
-	return digits/groupDigits*4 + partialDecimalGroupSize(digits%groupDigits)
+	return digits/groupDigits*4 + bytesForLeftoverDigits(digits%groupDigits)
 }
 
 func decimalDecoder(precision, scale int) decoder {
@@ -79,7 +79,7 @@ func decimalDecoder(precision, scale int) decoder {
 // decodeDecimal decodes a DECIMAL(precision, scale). All bits of a negative number are inverted,
 // and then the first bit of every number, so that the bytes sort like the numbers.
 func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, error) {
-	first, whole := partialDecimalGroupSize((precision-scale)%groupDigits), decimalSize(precision-scale)
+	first, whole := bytesForLeftoverDigits((precision-scale)%groupDigits), decimalSize(precision-scale)
 	last := whole + scale/groupDigits*4
 	at := len(a.bytes)
 	if len(wire) == 0 {
@@ -97,13 +97,13 @@ func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, 
 		plain[i] ^= invert
 	}
 	digits := len(a.bytes)
-	ok := a.appendDecimalGroup(plain[:first], (precision-scale)%groupDigits)
-	ok = a.appendDecimalGroups(plain[first:whole]) && ok
+	ok := a.tryAppendZeroPaddedDigits(plain[:first], (precision-scale)%groupDigits)
+	ok = a.tryAppendDecimalDigits(plain[first:whole]) && ok
 	a.trimLeadingZeros(digits)
 	if scale > 0 {
 		a.bytes = append(a.bytes, '.')
-		ok = a.appendDecimalGroups(plain[whole:last]) && ok
-		ok = a.appendDecimalGroup(plain[last:n], scale%groupDigits) && ok
+		ok = a.tryAppendDecimalDigits(plain[whole:last]) && ok
+		ok = a.tryAppendZeroPaddedDigits(plain[last:n], scale%groupDigits) && ok
 	}
 	if !ok {
 		return source.Value{}, fmt.Errorf("decoding a DECIMAL(%d,%d): the bytes %x are invalid: a digit group is out of range",
@@ -112,17 +112,17 @@ func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, 
 	return a.valueOfBytesAppendedSince(source.Text, at)
 }
 
-// appendDecimalGroups appends digits of a DECIMAL, which MySQL stores in groups of nine digits per
-// four bytes. It returns false if a group holds a number with more than nine digits.
-func (a *arena) appendDecimalGroups(groups []byte) bool {
+// tryAppendDecimalDigits appends digits of a DECIMAL, which MySQL stores in groups of nine digits
+// per four bytes. It returns false if a group holds a number with more than nine digits.
+func (a *arena) tryAppendDecimalDigits(packedDigits []byte) bool {
 	ok := true
-	for ; len(groups) > 0; groups = groups[4:] {
-		ok = a.appendDecimalGroup(groups[:4], groupDigits) && ok
+	for ; len(packedDigits) > 0; packedDigits = packedDigits[4:] {
+		ok = a.tryAppendZeroPaddedDigits(packedDigits[:4], groupDigits) && ok
 	}
 	return ok
 }
 
-func (a *arena) appendDecimalGroup(group []byte, digits int) bool {
+func (a *arena) tryAppendZeroPaddedDigits(group []byte, digits int) bool {
 	n := bigEndian(group)
 	end := len(a.bytes) + digits
 	for range digits {

@@ -206,11 +206,11 @@ func paginationKeyDecoder(f *mysql.Field, decode decoder) decoder {
 		return decode
 	case mysql.MYSQL_TYPE_FLOAT:
 		return func(a *arena, wire []byte) (source.Value, error) {
-			return a.appendExactFloat(float64(math.Float32frombits(binary.LittleEndian.Uint32(wire))))
+			return a.appendFloatAsDouble(float64(math.Float32frombits(binary.LittleEndian.Uint32(wire))))
 		}
 	case mysql.MYSQL_TYPE_DOUBLE:
 		return func(a *arena, wire []byte) (source.Value, error) {
-			return a.appendExactFloat(math.Float64frombits(binary.LittleEndian.Uint64(wire)))
+			return a.appendFloatAsDouble(math.Float64frombits(binary.LittleEndian.Uint64(wire)))
 		}
 	case mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		return decodeDatetimeAsSQLText
@@ -218,8 +218,8 @@ func paginationKeyDecoder(f *mysql.Field, decode decoder) decoder {
 	return decodeBytes
 }
 
-// appendExactFloat writes a number as a DOUBLE, because the server compares a FLOAT as a DOUBLE.
-func (a *arena) appendExactFloat(f float64) (source.Value, error) {
+// appendFloatAsDouble writes a number as a DOUBLE, because the server compares a FLOAT as a DOUBLE.
+func (a *arena) appendFloatAsDouble(f float64) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = strconv.AppendFloat(a.bytes, f, 'e', -1, 64)
 	return a.valueOfBytesAppendedSince(source.Text, at)

@@ -183,7 +183,7 @@ func (d *Decoder) decodeInsert(ctx context.Context, b *source.Batch, r *reader) 
 	if rel == nil || err != nil {
 		return err
 	}
-	if err := expectTuple(r, 'N'); err != nil {
+	if err := expectTupleKind(r, 'N'); err != nil {
 		return err
 	}
 	row, err := rel.decodeRow(b, r, false)

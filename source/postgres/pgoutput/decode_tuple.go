@@ -91,8 +91,8 @@ func (c *column) decodeValue(b *source.Batch, r *reader) (source.Value, error) {
 	}
 }
 
-// expectTuple reads the kind of the next tuple, and returns an error if it is not kind.
-func expectTuple(r *reader, kind byte) error {
+// expectTupleKind reads the kind of the next tuple, and returns an error if it is not kind.
+func expectTupleKind(r *reader, kind byte) error {
 	if got := r.byte(); got != kind && !r.broken {
 		return fmt.Errorf("decoding the WAL: the tuple type is %q, but %q was expected", got, kind)
 	}

@@ -22,7 +22,7 @@ type relation struct {
 	message relationMessage
 	arrived uint64 // its number among the Relation messages of the connection
 	// partitions lists the partitions whose rows were sent under this relation, including detached
-	// ones (see oidsOfRelationsStoringRows).
+	// ones (see partitionOIDsOrOwnOID).
 	partitions []uint32
 	// root is the OID under which the server last sent this table's rows: its own, or that of its
 	// partitioned parent.
@@ -167,9 +167,9 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 		rel.last = max(rel.last, i)
 	}
 	rel.ignored = ignoredColumnMask(d.Selector, name, columns, primary)
-	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOldValues(rel, source.ColumnsReferencingParents(d.Selector, name))}
+	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.walLacksOldValues(rel, source.ColumnsReferencingParents(d.Selector, name))}
 	rel.table.Optional = optional
-	rel.table.OldUnknown = slices.DeleteFunc(d.columnsReadByStoreQueries(rel), func(column string) bool { return !d.lacksOldValues(rel, []string{column}) })
+	rel.table.OldUnknown = slices.DeleteFunc(d.columnsReadByStoreQueries(rel), func(column string) bool { return !d.walLacksOldValues(rel, []string{column}) })
 	rel.resolved = true
 	return nil
 }
@@ -201,7 +201,7 @@ func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
 	}
 	t := rel.table
 	columns := ColumnsNeededFromOldRow(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
-	for _, oid := range d.oidsOfRelationsStoringRows(rel) {
+	for _, oid := range d.partitionOIDsOrOwnOID(rel) {
 		if err := d.relations[oid].message.requireInReplicaIdentity(t.Name, columns); err != nil {
 			return err
 		}
@@ -210,10 +210,10 @@ func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
 	return nil
 }
 
-// oidsOfRelationsStoringRows returns the OIDs of the relation's partitions, or its own OID if it
+// partitionOIDsOrOwnOID returns the OIDs of the relation's partitions, or its own OID if it
 // has none. Each has its own replica identity. Detached partitions are omitted, because their key
 // may have changed since.
-func (d *Decoder) oidsOfRelationsStoringRows(rel *relation) []uint32 {
+func (d *Decoder) partitionOIDsOrOwnOID(rel *relation) []uint32 {
 	present := slices.DeleteFunc(slices.Clone(rel.partitions), func(oid uint32) bool { return d.relations[oid].root != rel.message.oid })
 	if len(present) == 0 {
 		return []uint32{rel.message.oid}
@@ -246,9 +246,9 @@ func (m *relationMessage) hasColumns(names []string) bool {
 	})
 }
 
-// lacksOldValues reports whether the WAL lacks the old value of any of the columns.
-func (d *Decoder) lacksOldValues(rel *relation, columns []string) bool {
-	return len(columns) > 0 && slices.ContainsFunc(d.oidsOfRelationsStoringRows(rel), func(oid uint32) bool {
+// walLacksOldValues reports whether the WAL lacks the old value of any of the columns.
+func (d *Decoder) walLacksOldValues(rel *relation, columns []string) bool {
+	return len(columns) > 0 && slices.ContainsFunc(d.partitionOIDsOrOwnOID(rel), func(oid uint32) bool {
 		return d.relations[oid].message.requireInReplicaIdentity("", columns) != nil
 	})
 }
@@ -256,10 +256,10 @@ func (d *Decoder) lacksOldValues(rel *relation, columns []string) bool {
 // ColumnsNeededFromOldRow returns the columns whose old values a Kafka message needs if a row is
 // deleted or its key changes: the message's key, and the columns of the primary key that are in its
 // payload.
-func ColumnsNeededFromOldRow(messageKey, primaryKey, wanted []string) []string {
+func ColumnsNeededFromOldRow(messageKey, primaryKey, payloadColumns []string) []string {
 	columns := slices.Clone(messageKey)
 	for _, name := range primaryKey {
-		if slices.Contains(wanted, name) && !slices.Contains(columns, name) {
+		if slices.Contains(payloadColumns, name) && !slices.Contains(columns, name) {
 			columns = append(columns, name)
 		}
 	}
@@ -357,15 +357,15 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 		}
 	}
 	if c.binary == nil {
-		c.binary = d.failWithoutBinaryDecoder
+		c.binary = d.failAndSwitchToTextFormat
 	}
 	return c, nil
 }
 
-// failWithoutBinaryDecoder is the binary decoder of types that have none. A binary stream meets
+// failAndSwitchToTextFormat is the binary decoder of types that have none. A binary stream meets
 // such a type only if the column's type has changed, either since the WAL was written or since the
-// stream started. failWithoutBinaryDecoder ends the stream, and the next one uses text format.
-func (d *Decoder) failWithoutBinaryDecoder(*source.Batch, []byte) (source.Value, error) {
+// stream started. failAndSwitchToTextFormat ends the stream, and the next one uses text format.
+func (d *Decoder) failAndSwitchToTextFormat(*source.Batch, []byte) (source.Value, error) {
 	if d.TextOnly != nil {
 		d.TextOnly.Store(true)
 	}

@@ -199,7 +199,7 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 		return record
 	}
 	table := &streamedTable{
-		bufferedColumns: d.predictColumnsNeededAtCommit(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
+		bufferedColumns: d.chooseColumnsToBuffer(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
 	}
 	t.tables[m.oid] = table
 	t.table, t.afterRelation = 0, true

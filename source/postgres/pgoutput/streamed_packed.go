@@ -32,8 +32,8 @@ type bufferedColumns struct {
 	ignored []bool // see ignoredColumnMask; only while the transaction runs
 }
 
-func newBufferedColumns(keep []byte) *bufferedColumns {
-	return &bufferedColumns{keep: keep, last: bytes.LastIndexByte(keep, 1)}
+func newBufferedColumns(keepMask []byte) *bufferedColumns {
+	return &bufferedColumns{keep: keepMask, last: bytes.LastIndexByte(keepMask, 1)}
 }
 
 // appendLengthPrefixed appends data with a length prefix.
@@ -61,7 +61,7 @@ func (l *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, err
 				break
 			}
 			var err error
-			if dst, err = appendCompactColumnValue(dst, kept == 1, r); err != nil {
+			if dst, err = packColumnIfWanted(dst, kept == 1, r); err != nil {
 				return nil, err
 			}
 		}
@@ -71,9 +71,9 @@ func (l *bufferedColumns) packRow(dst []byte, kind byte, r *reader) ([]byte, err
 	}
 }
 
-// appendCompactColumnValue reads a column value from r and, if it is wanted, appends it to dst in
+// packColumnIfWanted reads a column value from r and, if it is wanted, appends it to dst in
 // packed format.
-func appendCompactColumnValue(dst []byte, wanted bool, r *reader) ([]byte, error) {
+func packColumnIfWanted(dst []byte, wanted bool, r *reader) ([]byte, error) {
 	form := r.byte()
 	var packed uint64
 	var value []byte
@@ -135,11 +135,11 @@ func unpackColumn(dst []byte, r *reader) []byte {
 	return append(dst, value...)
 }
 
-// predictColumnsNeededAtCommit chooses which columns of a table to buffer for an uncommitted
+// chooseColumnsToBuffer chooses which columns of a table to buffer for an uncommitted
 // transaction. It is a prediction: the capture rules and the catalog are evaluated only after the
 // commit, and a wanted column that was omitted is then an error. If neither the WAL nor
 // Catalog.NewestMatchingPrimaryKey gives the primary key, all columns are kept.
-func (d *Decoder) predictColumnsNeededAtCommit(m *relationMessage) *bufferedColumns {
+func (d *Decoder) chooseColumnsToBuffer(m *relationMessage) *bufferedColumns {
 	columns, identity := make([]string, len(m.columns)), []string(nil)
 	for i, c := range m.columns {
 		columns[i] = c.name

@@ -41,8 +41,8 @@ func builtinTypes() []builtin {
 		{pgtype.XIDOID, "xid", codec{number, decodeUint4}},
 		{pgtype.CIDOID, "cid", codec{number, decodeUint4}},
 		{xid8OID, "xid8", codec{bigNumber, decodeUint8}},
-		{pgtype.Float4OID, "float4", codec{decodeFloatText(32), decodeFloat4}},
-		{pgtype.Float8OID, "float8", codec{decodeFloatText(64), decodeFloat8}},
+		{pgtype.Float4OID, "float4", codec{floatTextDecoder(32), decodeFloat4}},
+		{pgtype.Float8OID, "float8", codec{floatTextDecoder(64), decodeFloat8}},
 		{pgtype.NumericOID, "numeric", codec{text, decodeNumeric}},
 		{pgtype.BoolOID, "bool", codec{decodeBoolText, decodeBool}},
 		{pgtype.TextOID, "text", codec{text, text}},
@@ -122,6 +122,6 @@ func textValue(b *source.Batch, text []byte) source.Value {
 }
 
 // wrongSizeError returns the error for a binary value whose length does not fit its type.
-func wrongSizeError(name string, wire []byte, want int) error {
-	return fmt.Errorf("decoding a %s: the value has %d bytes instead of %d", name, len(wire), want)
+func wrongSizeError(typeName string, wire []byte, want int) error {
+	return fmt.Errorf("decoding a %s: the value has %d bytes instead of %d", typeName, len(wire), want)
 }

@@ -56,9 +56,9 @@ func decodeNumeric(b *source.Batch, wire []byte) (source.Value, error) {
 }
 
 // appendNumeric appends the digits. ok is false if a group has more than four digits.
-func appendNumeric(dst, groups []byte, weight, scale int) (out []byte, ok bool) {
-	for i := 0; i < len(groups); i += 2 {
-		if binary.BigEndian.Uint16(groups[i:]) > 9999 {
+func appendNumeric(dst, base10000Digits []byte, weight, scale int) (out []byte, ok bool) {
+	for i := 0; i < len(base10000Digits); i += 2 {
+		if binary.BigEndian.Uint16(base10000Digits[i:]) > 9999 {
 			return dst, false
 		}
 	}
@@ -66,7 +66,7 @@ func appendNumeric(dst, groups []byte, weight, scale int) (out []byte, ok bool) 
 		dst = append(dst, '0')
 	}
 	for i := 0; i <= weight; i++ {
-		dst = appendDigitGroup(dst, groups, i)
+		dst = appendBase10000Digit(dst, base10000Digits, i)
 		if i == 0 { // without leading zeros
 			first := dst[len(dst)-4:]
 			for len(first) > 1 && first[0] == '0' {
@@ -81,13 +81,13 @@ func appendNumeric(dst, groups []byte, weight, scale int) (out []byte, ok bool) 
 	dst = append(dst, '.')
 	end := len(dst) + scale
 	for i := weight + 1; len(dst) < end; i++ {
-		dst = appendDigitGroup(dst, groups, i)
+		dst = appendBase10000Digit(dst, base10000Digits, i)
 	}
 	return dst[:end], true
 }
 
-// appendDigitGroup appends the four digits of group i, zeros if it is left out.
-func appendDigitGroup(dst, groups []byte, i int) []byte {
+// appendBase10000Digit appends the four digits of group i, zeros if it is left out.
+func appendBase10000Digit(dst, groups []byte, i int) []byte {
 	n := uint16(0)
 	if i >= 0 && 2*i < len(groups) {
 		n = binary.BigEndian.Uint16(groups[2*i:])

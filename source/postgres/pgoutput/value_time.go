@@ -89,9 +89,9 @@ func decodeTimestamptz(b *source.Batch, wire []byte) (source.Value, error) {
 }
 
 // timestampValue decodes microseconds since 2000-01-01 to the same value that decodeTimestampText
-// gives for the text form. The result is normally ISO 8601, and ends in zone, such as "Z". A date
-// before Christ keeps Postgres's own format, and uses printedZone instead, such as "+00".
-func timestampValue(b *source.Batch, wire []byte, printedZone, zone string) (source.Value, error) {
+// gives for the text form. The result is normally ISO 8601, and ends in isoZoneSuffix, such as "Z".
+// A date before Christ keeps Postgres's own format, and uses bcZoneSuffix instead, such as "+00".
+func timestampValue(b *source.Batch, wire []byte, bcZoneSuffix, isoZoneSuffix string) (source.Value, error) {
 	if len(wire) != 8 {
 		return source.Value{}, wrongSizeError("timestamp", wire, 8)
 	}
@@ -112,9 +112,9 @@ func timestampValue(b *source.Batch, wire []byte, printedZone, zone string) (sou
 	out, bc := appendDate(out, days)
 	if bc {
 		out = appendTime(append(out, ' '), micros)
-		out = append(append(out, printedZone...), " BC"...)
+		out = append(append(out, bcZoneSuffix...), " BC"...)
 	} else {
-		out = append(appendTime(append(out, 'T'), micros), zone...)
+		out = append(appendTime(append(out, 'T'), micros), isoZoneSuffix...)
 	}
 	return textValue(b, out), nil
 }

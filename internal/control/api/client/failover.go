@@ -100,7 +100,7 @@ type reply[T any] struct {
 // rankOf. If none is, it returns the highest-ranked response. It tries the next node when the
 // previous one fails, gives an insufficient response, or has not responded within askNext. The node
 // whose response is returned becomes the current node.
-func queryWithFailover[T any](ctx context.Context, node *Client, one func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
+func queryWithFailover[T any](ctx context.Context, node *Client, queryNode func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	left := append([]string{node.address}, node.others...)
@@ -111,7 +111,7 @@ func queryWithFailover[T any](ctx context.Context, node *Client, one func(contex
 		left, asked = left[1:], append(asked, address)
 		alone := node.forSingleNode(address)
 		go func() {
-			answer, err := one(ctx, alone)
+			answer, err := queryNode(ctx, alone)
 			replies <- reply[T]{address, answer, err}
 		}()
 	}

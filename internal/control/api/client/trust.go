@@ -20,12 +20,12 @@ type certTrust struct {
 	own   bool   // the client connects to http.listen, not to an explicit address
 }
 
-func loadCertTrust(file string, own bool) (certTrust, error) {
+func loadCertTrust(file string, dialsOwnNode bool) (certTrust, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return certTrust{}, fmt.Errorf("reading http.tls.cert: %w", err)
 	}
-	t := certTrust{own: own}
+	t := certTrust{own: dialsOwnNode}
 	if t.roots, err = x509.SystemCertPool(); err != nil {
 		t.roots = x509.NewCertPool() // no system CAs
 	}

@@ -119,9 +119,9 @@ func ConsumerState(c *api.Consumer) string {
 	}
 }
 
-// EntriesBehind formats the number of Raft log entries that a node has not applied. Without a
+// FormatRaftLag formats the number of Raft log entries that a node has not applied. Without a
 // leader the number comes from the node itself, so it is a lower bound.
-func EntriesBehind(n api.Node, leader string) string {
+func FormatRaftLag(n api.Node, leader string) string {
 	switch {
 	case !n.Reachable:
 		return "unreachable"

@@ -22,9 +22,9 @@ type Problem struct {
 	cause string // What without who; "" if no other component can share the cause
 }
 
-// problemOf converts a component's last error to a Problem. The Problem's headline is
+// problemFromLastError converts a component's last error to a Problem. The Problem's headline is
 // headlinePrefix followed by the cause of the error.
-func problemOf(t api.LastError, component, headlinePrefix string) Problem {
+func problemFromLastError(t api.LastError, component, headlinePrefix string) Problem {
 	fault := t.AsFault()
 	cause, detail := splitCauseAndDetail(fault.What, fault.Fix != "" || fault.Risk != "")
 	return Problem{What: headlinePrefix + cause, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: component, cause: cause}
@@ -108,16 +108,16 @@ func mergeByCause(all []Problem) (joined []Problem) {
 	return joined
 }
 
-// appendIfMissing appends more to text with the separator between, unless text already contains
+// appendIfMissing appends more to text after the separator, unless text already contains
 // more as a whole element or as its first clause.
-func appendIfMissing(text, between, more string) string {
-	if more == "" || strings.Contains(between+text+between, between+more+between) || strings.HasPrefix(text, more+"; ") {
+func appendIfMissing(text, separator, more string) string {
+	if more == "" || strings.Contains(separator+text+separator, separator+more+separator) || strings.HasPrefix(text, more+"; ") {
 		return text
 	}
-	return strings.TrimPrefix(text+between, between) + more
+	return strings.TrimPrefix(text+separator, separator) + more
 }
 
 // UncapturedTableProblem returns the problem of a table that is not fully published.
 func UncapturedTableProblem(u api.UncapturedTable) Problem {
-	return problemOf(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
+	return problemFromLastError(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// lastFullComparisonStatusLines reports the last reconciliation, which bounds how stale a document
+// lastReconciliationStatusLines reports the last reconciliation, which bounds how stale a document
 // can be.
-func lastFullComparisonStatusLines(r *api.Reconciliation) []ProgressLine {
+func lastReconciliationStatusLines(r *api.Reconciliation) []ProgressLine {
 	switch {
 	case r == nil:
 		return nil
@@ -40,7 +40,7 @@ func reconciliationProblems(s *api.Store) (found []Problem) {
 			count = "up to " + count
 		}
 		hold := record.NewMassDeleteBlockedError(s.Name, "the query no longer returns "+count)
-		p := problemOf(api.LastErrorOf(hold), "store "+s.Name, "Store "+s.Name+": ")
+		p := problemFromLastError(api.LastErrorOf(hold), "store "+s.Name, "Store "+s.Name+": ")
 		p.Buttons = []StatusPageButton{storeButton("Delete", "All documents that the query does not return are deleted.", api.ManageStore{Store: s.Name, Do: "adopt"})}
 		found = append(found, p)
 	}

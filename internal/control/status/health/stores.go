@@ -38,7 +38,7 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 	case v != nil:
 		a := ProgressLine{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
 		if !HasUnrepairedDocuments(s) { // otherwise a Problem shows the counts
-			a.Text += ": " + FormatVerification(&v.Counts)
+			a.Text += ": " + FormatStoreVerifyResult(&v.Counts)
 		}
 		all = append(all, a)
 	}
@@ -47,15 +47,15 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 			human.Pluralize(int(e.Embedded), "text"), human.Pluralize(int(e.Tokens), "token"), human.WithCommas(int64(e.Cut)),
 			human.Pluralize(int(e.Reused), "vector"), human.WithCommas(e.Pending))})
 	}
-	return slices.Concat(all, tableStatusLines(s.Tables), lastFullComparisonStatusLines(s.Reconciliation))
+	return slices.Concat(all, tableStatusLines(s.Tables), lastReconciliationStatusLines(s.Reconciliation))
 }
 
-// ProblemsOf returns the problems of a store.
-func ProblemsOf(s *api.Store) (found []Problem) {
+// ProblemsOfStore returns the problems of a store.
+func ProblemsOfStore(s *api.Store) (found []Problem) {
 	about := "Store " + s.Name
 	switch {
 	case s.Name == "":
-		found = append(found, problemOf(s.LastError, "the stores", "No store is running: "))
+		found = append(found, problemFromLastError(s.LastError, "the stores", "No store is running: "))
 	case s.Error != "":
 		found = append(found, StoreErrorProblem(s))
 	case s.BehindSeconds >= maxLag && s.Filling == nil:
@@ -72,14 +72,14 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	}
 	found = slices.Concat(found, reconciliationProblems(s), staleDocumentProblems(s))
 	for _, w := range s.Warnings {
-		found = append(found, problemOf(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
+		found = append(found, problemFromLastError(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
 	}
 	return found
 }
 
 // StoreErrorProblem returns the problem of a store that has an error.
 func StoreErrorProblem(s *api.Store) Problem {
-	p := problemOf(s.LastError, "store "+s.Name, "Store "+s.Name+" is waiting: ")
+	p := problemFromLastError(s.LastError, "store "+s.Name, "Store "+s.Name+" is waiting: ")
 	p.Fix = cmp.Or(p.Fix, fixWait)
 	return p
 }
@@ -102,8 +102,8 @@ func rejectedDocumentsProblem(s *api.Store) Problem {
 func verificationProblem(s *api.Store) Problem {
 	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted.",
 		api.ManageStore{Store: s.Name, Do: "verify", Repair: true})
-	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: FormatVerification(&s.Verification.Counts), Fix: b.Command, Buttons: []StatusPageButton{b}}
-	if v := s.Verification; record.WouldDeleteMost(v.Checked+v.Extra, v.Checked, 0) {
+	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: FormatStoreVerifyResult(&s.Verification.Counts), Fix: b.Command, Buttons: []StatusPageButton{b}}
+	if v := s.Verification; record.WouldDeleteOverHalf(v.Checked+v.Extra, v.Checked, 0) {
 		p.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + p.Fix
 	}
 	return p
@@ -121,8 +121,8 @@ func HasUnrepairedDocuments(s *api.Store) bool {
 	})
 }
 
-// FormatVerification formats the result of a verification.
-func FormatVerification(c *record.Counts) string {
+// FormatStoreVerifyResult formats the result of a verification.
+func FormatStoreVerifyResult(c *record.Counts) string {
 	if c.Differences() == 0 {
 		return "it matches its query (" + human.Pluralize(int(c.Checked), "document") + " checked)"
 	}
@@ -141,7 +141,7 @@ func StoreProblems(stores []api.Store) []Problem {
 
 func storeProblems(s *api.Status) (found []Problem) {
 	for i := range s.Stores {
-		found = append(found, ProblemsOf(&s.Stores[i])...)
+		found = append(found, ProblemsOfStore(&s.Stores[i])...)
 	}
 	if many := api.StoreCountWarning(len(s.Stores)); many != nil {
 		found = append(found, Problem{What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix})

@@ -66,7 +66,7 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 	case len(s.Pipelines) == 0:
 		v.Text = "No pipeline status is available yet"
 	case len(starting) > 0:
-		v.Text = pipelinesText(starting, "is starting", "are starting")
+		v.Text = sentenceAboutPipelines(starting, "is starting", "are starting")
 	case len(loadingStoreNames(s)) > 1:
 		v.Text = "New changes are being published, but stores " + human.ListUpTo(loadingStoreNames(s), 3) + " are still loading"
 	case len(loadingStoreNames(s)) > 0:
@@ -152,15 +152,15 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 		state := group[0].Shown()
 		switch state {
 		case "stopped":
-			about = pipelinesText(names, "has stopped: ", "have stopped: ")
+			about = sentenceAboutPipelines(names, "has stopped: ", "have stopped: ")
 		case "starting":
-			about = pipelinesText(names, "has not started yet: ", "have not started yet: ")
+			about = sentenceAboutPipelines(names, "has not started yet: ", "have not started yet: ")
 		case "paused": // the error message starts with "paused by"
-			about = pipelinesText(names, "has been ", "have been ")
+			about = sentenceAboutPipelines(names, "has been ", "have been ")
 		default:
-			about = pipelinesText(names, "is waiting: ", "are waiting: ")
+			about = sentenceAboutPipelines(names, "is waiting: ", "are waiting: ")
 		}
-		p := problemOf(group[0].LastError, "pipeline "+human.ListUpTo(names, 5), about)
+		p := problemFromLastError(group[0].LastError, "pipeline "+human.ListUpTo(names, 5), about)
 		for _, name := range names {
 			if b := resumeButton(name); strings.HasSuffix(p.Fix, b.Command) {
 				p.Buttons = append(p.Buttons, b)
@@ -175,11 +175,11 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-func pipelinesText(names []string, one, several string) string {
+func sentenceAboutPipelines(names []string, singular, plural string) string {
 	if len(names) == 1 {
-		return "Pipeline " + names[0] + " " + one
+		return "Pipeline " + names[0] + " " + singular
 	}
-	return "Pipelines " + human.ListUpTo(names, 5) + " " + several
+	return "Pipelines " + human.ListUpTo(names, 5) + " " + plural
 }
 
 func nodeProblems(s *api.Status) (found []Problem) {
@@ -187,7 +187,7 @@ func nodeProblems(s *api.Status) (found []Problem) {
 		if n.Error == "" {
 			continue
 		}
-		one := problemOf(n.LastError, "", "")
+		one := problemFromLastError(n.LastError, "", "")
 		one.cause = ""                                          // do not merge: "it" is a different node each time
 		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not respond"
 			one.What = "Node " + n.ID + " " + does
@@ -227,7 +227,7 @@ func delayedRedeliveryProblems(s *api.Status) (found []Problem) {
 			if len(e.Topics) < len(d.Topics) {
 				which = "of " + human.ListUpTo(e.Topics, 3) + " " + which
 			}
-			found = append(found, problemOf(e.LastError, "the delay messages "+which, "The delay messages "+which+" are blocked: "))
+			found = append(found, problemFromLastError(e.LastError, "the delay messages "+which, "The delay messages "+which+" are blocked: "))
 		}
 		if d.LateSeconds >= maxLag && len(d.Errors) == 0 {
 			found = append(found, Problem{

@@ -121,7 +121,7 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 	}) {
 		all := make([]Problem, len(of))
 		for i, b := range of {
-			all[i] = problemOf(b.LastError, human.Pluralize(len(of), "backfill"), "the backfill of "+b.Table+": ")
+			all[i] = problemFromLastError(b.LastError, human.Pluralize(len(of), "backfill"), "the backfill of "+b.Table+": ")
 		}
 		does, do := "is waiting", "are waiting"
 		if of[0].Ended != nil {
@@ -135,7 +135,7 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 				one.cause = ""
 			}
 		} else {
-			one = problemOf(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
+			one = problemFromLastError(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
 		one.Fix = appendIfMissing(one.Fix, "\n", commandsToDismissFailedBackfills(of))
 		found = append(found, one)
@@ -161,7 +161,7 @@ func commandsToDismissFailedBackfills(all []*api.Backfill) string {
 // unrepairedMissedChangeProblems returns the gaps (missed changes) that no backfill is repairing,
 // as one problem per pipeline and cause.
 func unrepairedMissedChangeProblems(s *api.Status) (found []Problem) {
-	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
+	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.ShouldListAsProblem() }) {
 		first, tables := gaps[0], map[string]bool{}
 		var fixes []string
 		var all []api.Gap
@@ -179,15 +179,15 @@ func unrepairedMissedChangeProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-// formatGapRanges formats the start and end positions of gaps and, if named is true, their tables.
-func formatGapRanges(gaps []api.Gap, named bool) string {
+// formatGapRanges formats the start and end positions of gaps and, optionally, their tables.
+func formatGapRanges(gaps []api.Gap, withTableNames bool) string {
 	const maxListed = 10
 	var texts []string
 	all := groupBy(gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
 	for _, same := range all[:min(len(all), maxListed)] {
 		first := same[0]
 		text := "from " + cmp.Or(first.From, "the beginning") + " to " + cmp.Or(first.To, "now")
-		if named {
+		if withTableNames {
 			tables := make([]string, len(same))
 			for i, g := range same {
 				tables[i] = g.Table

@@ -15,7 +15,7 @@ import (
 
 // RequireSupportOnAllNodes returns an error until every node can read backfills from the Raft log.
 func (b *Repository) RequireSupportOnAllNodes(ctx context.Context) error {
-	err := b.Ready(ctx, false)
+	err := b.CheckNodesSupportBackfills(ctx, false)
 	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		return &api.Refusal{Code: api.Unavailable, Fault: *fault}
 	}

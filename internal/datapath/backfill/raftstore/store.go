@@ -54,13 +54,13 @@ const (
 	recheckInterval = time.Minute
 )
 
-// Ready returns nil once it is safe to write backfills to the Raft log. A node of an older release
-// stops permanently at the first such entry, so every other node must confirm its support. Once the
-// cluster has stored a backfill, that check is skipped.
+// CheckNodesSupportBackfills returns nil once it is safe to write backfills to the Raft log. A node
+// of an older release stops permanently at the first such entry, so every other node must confirm
+// its support. Once the cluster has stored a backfill, that check is skipped.
 //
 // Fan-out backfills need a still newer release. With forFanOut, Ready therefore checks the nodes'
 // releases even after the first backfill, but ignores nodes that are unreachable.
-func (b *Repository) Ready(ctx context.Context, forFanOut bool) error {
+func (b *Repository) CheckNodesSupportBackfills(ctx context.Context, forFanOut bool) error {
 	state := b.Raft.Status()
 	b.mu.Lock()
 	known := !forFanOut || b.allSupportFanOut || time.Since(b.fanOutSupportChecked) < recheckInterval
@@ -68,7 +68,7 @@ func (b *Repository) Ready(ctx context.Context, forFanOut bool) error {
 	if state.Backfilled && known {
 		return nil
 	}
-	replies := cluster.Poll[cluster.SelfReport](ctx, b.Raft, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
+	replies := cluster.PollNodes[cluster.SelfReport](ctx, b.Raft, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
 	if fault := CheckBackfillSupport(replies); fault != nil && !state.Backfilled {
 		return fault
 	}
@@ -153,7 +153,7 @@ func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
 }
 
 // Save implements backfill.Repository.
-func (b *Repository) Save(ctx context.Context, bf backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
+func (b *Repository) Save(ctx context.Context, bf backfill.Backfill, closedGaps []source.Gap) (backfill.Backfill, error) {
 	changed := raftstate.Backfill{ID: bf.ID, Revision: bf.Revision}
 	if bf.State != "" {
 		data, err := json.Marshal(bf)
@@ -162,10 +162,10 @@ func (b *Repository) Save(ctx context.Context, bf backfill.Backfill, closed []so
 		}
 		changed.Data = string(data)
 	}
-	if changed.ID == 0 && changed.Data == "" && len(closed) == 0 {
+	if changed.ID == 0 && changed.Data == "" && len(closedGaps) == 0 {
 		return bf, nil
 	}
-	stored, err := b.Raft.SaveBackfill(ctx, b.Pipeline, changed, closed)
+	stored, err := b.Raft.SaveBackfill(ctx, b.Pipeline, changed, closedGaps)
 	if errors.Is(err, raftstate.ErrBackfillChanged) {
 		return bf, fmt.Errorf("%w: %w", backfill.ErrChanged, err)
 	}

@@ -50,7 +50,7 @@ func AssertDocumentsMatchRows(t *testing.T, open func(source.Selector) Loadable,
 			if got, _, err := documents.Keys(t.Context(), "", maxRows); err != nil || !slices.Equal(got, keys) {
 				t.Errorf("%s: got the keys %.100q and %v, want %.100q", table, got, err, keys)
 			}
-			assertSameValues(t, documents, enc, keys, rows.Changes)
+			assertDocumentFieldsMatchRows(t, documents, enc, keys, rows.Changes)
 		}
 		loader.Close(t.Context())
 		if err := reader.Close(); err != nil {
@@ -59,7 +59,7 @@ func AssertDocumentsMatchRows(t *testing.T, open func(source.Selector) Loadable,
 	}
 }
 
-func assertSameValues(t *testing.T, documents source.Documents, enc route.Encoding, keys []string, rows []source.Change) {
+func assertDocumentFieldsMatchRows(t *testing.T, documents source.Documents, enc route.Encoding, keys []string, rows []source.Change) {
 	t.Helper()
 	table, found := rows[0].Table, make([]bool, len(keys))
 	err := documents.Load(t.Context(), keys, func(i int, fields []source.Field, refused error) error {

@@ -31,9 +31,9 @@ func assertFormatsRoundTrip(t *testing.T, s source.Readable, rules []route.Rule,
 			t.Errorf("%s.%s: got type %v from its rows and %v from its description, want %v as in the log", table.Name, column, paged, now, want)
 		}
 	}
-	plain := roundTripValues(t, rules, "", logged)
+	plain := encodeAndDecodePayloads(t, rules, "", logged)
 	for _, format := range []string{route.Avro, route.Protobuf, route.JSONSchema} {
-		for i, got := range roundTripValues(t, rules, format, logged) {
+		for i, got := range encodeAndDecodePayloads(t, rules, format, logged) {
 			if !slices.Equal(got, plain[i]) {
 				t.Errorf("%s: got %.300q back from %s, want %.300q", table.Name, got, format, plain[i])
 			}
@@ -41,9 +41,9 @@ func assertFormatsRoundTrip(t *testing.T, s source.Readable, rules []route.Rule,
 	}
 }
 
-// roundTripValues returns the payload values of each change, after encoding them in a format and
-// decoding them with the format's schema text.
-func roundTripValues(t *testing.T, rules []route.Rule, format string, changes []source.Change) (all [][]string) {
+// encodeAndDecodePayloads returns the payload values of each change, after encoding them in a
+// format and decoding them with the format's schema text.
+func encodeAndDecodePayloads(t *testing.T, rules []route.Rule, format string, changes []source.Change) (all [][]string) {
 	t.Helper()
 	rules = slices.Clone(rules)
 	for i := range rules {

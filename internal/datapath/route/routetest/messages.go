@@ -11,11 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// AssertLogAndTableAgree reads tables page by page, and fails the test unless their rows produce
-// the same messages as the changes from the WAL or binlog: the same topic, key and value, byte for
-// byte, under every encoding. The changes must have created all rows of their tables. Their values
-// must also survive a round trip through every format with a schema.
-func AssertLogAndTableAgree(t *testing.T, s source.Readable, rules []route.Rule, created []source.Change) {
+// AssertBackfillMatchesStream reads tables page by page, and fails the test unless their rows
+// produce the same messages as the changes from the WAL or binlog: the same topic, key and value,
+// byte for byte, under every encoding. The changes must have created all rows of their tables.
+// Their values must also survive a round trip through every format with a schema.
+func AssertBackfillMatchesStream(t *testing.T, s source.Readable, rules []route.Rule, created []source.Change) {
 	t.Helper()
 	logged := map[string][]source.Change{}
 	for _, c := range created {

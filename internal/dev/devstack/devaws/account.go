@@ -105,8 +105,8 @@ func (a *Account) issueCredentials(w http.ResponseWriter, r *http.Request) {
 </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`, id, k.secret, k.session, expires)
 }
 
-// SetDown sets whether the account refuses requests for credentials.
-func (a *Account) SetDown(down bool) {
+// SetCredentialsEndpointDown sets whether the account refuses requests for credentials.
+func (a *Account) SetCredentialsEndpointDown(down bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.down = down
@@ -121,8 +121,9 @@ func (a *Account) ExpireCredentials() {
 	}
 }
 
-// KeysUsed returns how many different credentials have signed something that was accepted.
-func (a *Account) KeysUsed() (n int) {
+// CountAccessKeysUsed returns how many different credentials have signed something that was
+// accepted.
+func (a *Account) CountAccessKeysUsed() (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, k := range a.keys {

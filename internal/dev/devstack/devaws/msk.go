@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// RequireTokens makes a cluster authenticate SASL/OAUTHBEARER clients with verify, such as
-// Account.VerifyKafkaToken. A session lasts until its token expires, so clients re-authenticate
+// RequireOAuthBearerTokens makes a cluster authenticate SASL/OAUTHBEARER clients with verify, such
+// as Account.VerifyKafkaToken. A session lasts until its token expires, so clients re-authenticate
 // before that. The cluster does not notice a client that skips SASL.
-func RequireTokens(cluster *kfake.Cluster, verify func(token string) (expires time.Time, err error)) {
+func RequireOAuthBearerTokens(cluster *kfake.Cluster, verify func(token string) (expires time.Time, err error)) {
 	cluster.ControlKey(kmsg.SASLHandshake.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
 		response := r.ResponseKind().(*kmsg.SASLHandshakeResponse)

@@ -20,14 +20,14 @@ import (
 // passwords. The stand-in requires TLS, and an IAM token as the password.
 func (a *Account) StartRDSPostgresProxy(t testing.TB, server string) string {
 	t.Helper()
-	return a.proxy(t, server, (*handshake).authenticatePostgres)
+	return a.startAuthenticatingProxy(t, server, (*handshake).authenticatePostgres)
 }
 
 // StartRDSMySQLProxy returns the address of an RDS stand-in that proxies a MySQL or MariaDB server
 // whose user has no password. The stand-in requires TLS, and an IAM token as the password.
 func (a *Account) StartRDSMySQLProxy(t testing.TB, server string) string {
 	t.Helper()
-	return a.proxy(t, server, (*handshake).authenticateMySQL)
+	return a.startAuthenticatingProxy(t, server, (*handshake).authenticateMySQL)
 }
 
 // DropDatabaseConnections closes all connections to the RDS stand-ins, as a failover does. From
@@ -56,8 +56,8 @@ func (l *handshake) verify(token, user string) error {
 	return l.account.VerifyDatabaseToken(token, l.client.LocalAddr().String(), user)
 }
 
-// proxy accepts connections, and forwards those for which authenticate succeeds.
-func (a *Account) proxy(t testing.TB, server string, authenticate func(*handshake) error) string {
+// startAuthenticatingProxy accepts connections, and forwards those for which authenticate succeeds.
+func (a *Account) startAuthenticatingProxy(t testing.TB, server string, authenticate func(*handshake) error) string {
 	t.Helper()
 	certified := httptest.NewTLSServer(nil) // only for its certificate
 	certified.Close()

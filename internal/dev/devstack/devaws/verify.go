@@ -75,9 +75,9 @@ func (s *signedRequest) expectedSignature(secret, scope string) string {
 	}
 	path := strings.NewReplacer("%2F", "/", "+", "%20").Replace(url.QueryEscape(cmp.Or(s.path, "/")))
 	query := strings.ReplaceAll(s.query.Encode(), "+", "%20")
-	canonical := strings.Join([]string{s.method, path, query, headers.String(), s.headers, hash(s.body)}, "\n")
+	canonical := strings.Join([]string{s.method, path, query, headers.String(), s.headers, sha256Hex(s.body)}, "\n")
 	sum := []byte("AWS4" + secret)
-	for _, part := range append(strings.Split(scope, "/"), "AWS4-HMAC-SHA256\n"+s.date+"\n"+scope+"\n"+hash([]byte(canonical))) {
+	for _, part := range append(strings.Split(scope, "/"), "AWS4-HMAC-SHA256\n"+s.date+"\n"+scope+"\n"+sha256Hex([]byte(canonical))) {
 		mac := hmac.New(sha256.New, sum)
 		mac.Write([]byte(part))
 		sum = mac.Sum(nil)
@@ -85,7 +85,7 @@ func (s *signedRequest) expectedSignature(secret, scope string) string {
 	return hex.EncodeToString(sum)
 }
 
-func hash(b []byte) string {
+func sha256Hex(b []byte) string {
 	sum := sha256.Sum256(b)
 	return hex.EncodeToString(sum[:])
 }

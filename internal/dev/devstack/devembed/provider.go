@@ -51,8 +51,9 @@ type Provider struct {
 	texts, requests int
 }
 
-// Fail makes all following requests fail in the given way. Pass None to make them succeed again.
-func (p *Provider) Fail(fault Fault) {
+// SetFault makes all following requests fail in the given way. Pass None to make them succeed
+// again.
+func (p *Provider) SetFault(fault Fault) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.fault = fault
@@ -67,8 +68,8 @@ func (p *Provider) ReadAndResetRequestCounts() (texts, requests int) {
 	return texts, requests
 }
 
-// Vector returns the vector of a text, which is unrelated to every other vector.
-func Vector(model, text string, dimensions int) []float32 {
+// FakeEmbedding returns the vector of a text, which is unrelated to every other vector.
+func FakeEmbedding(model, text string, dimensions int) []float32 {
 	random := rand.New(rand.NewChaCha8(sha256.Sum256([]byte(model + "\x00" + text))))
 	vector, scale := make([]float32, dimensions), float32(math.Sqrt(12/float64(dimensions)))
 	for i := range vector {
@@ -124,7 +125,7 @@ func (p *Provider) writeEmbeddings(w http.ResponseWriter, in *request, fault Fau
 	}
 	var data []map[string]any
 	for i, text := range in.Input {
-		vector := Vector(model, text, dimensions)
+		vector := FakeEmbedding(model, text, dimensions)
 		item := map[string]any{"object": "embedding", "index": i, "embedding": vector}
 		if in.Encoding == "base64" {
 			item["embedding"], _ = binary.Append(nil, binary.LittleEndian, vector) // never fails for floats

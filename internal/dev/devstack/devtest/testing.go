@@ -75,9 +75,9 @@ var (
 // "14" to "18". Without it they use Debian's.
 const versionVariable = "DEVTEST_POSTGRES"
 
-// Version returns the tests' default Postgres version, in the form of
+// DefaultPostgresVersion returns the tests' default Postgres version, in the form of
 // devstack.PostgresConfig.Version.
-func Version() string { return os.Getenv(versionVariable) }
+func DefaultPostgresVersion() string { return os.Getenv(versionVariable) }
 
 // limitVariable is the environment variable with a duration, such as "10m", after which a test that
 // uses a server counts as hung. Without it, only the package-wide -timeout of go test applies.
@@ -124,15 +124,15 @@ func goroutineStacksOfTest(test string) string {
 }
 
 // Main runs the tests of a package, stops the servers that they started, and then calls the
-// functions in last:
+// functions in cleanups:
 //
 //	func TestMain(m *testing.M) { devtest.Main(m) }
 //
 // Without Main, the guards of package devstack stop the servers, but the test process does not wait
 // for that.
-func Main(m *testing.M, last ...func() error) {
+func Main(m *testing.M, cleanups ...func() error) {
 	code := m.Run()
-	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close, registry.close}, last...) {
+	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close, registry.close}, cleanups...) {
 		if err := stop(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = max(code, 1)
@@ -156,7 +156,7 @@ func InstallComponents(t testing.TB, components ...devstack.Component) {
 // must start its own with devstack.StartPostgres.
 func Postgres(t testing.TB) *devstack.Postgres {
 	t.Helper()
-	return SharedPostgresOfVersion(t, Version())
+	return SharedPostgresOfVersion(t, DefaultPostgresVersion())
 }
 
 // SharedPostgresOfVersion returns the process's Postgres of a version, as
@@ -302,8 +302,8 @@ func Topic(t testing.TB) string {
 	return fmt.Sprintf("t%d-%.90s-%d", serial.Add(1), strings.ReplaceAll(sanitizedTestName(t), "_", "-"), os.Getpid())
 }
 
-// Address returns an unused loopback address that no other test gets, in any process.
-func Address(t testing.TB) string {
+// FreeAddress returns an unused loopback address that no other test gets, in any process.
+func FreeAddress(t testing.TB) string {
 	t.Helper()
 	address, err := devstack.FreeAddress(t.Context())
 	if err != nil {

@@ -19,12 +19,12 @@ func installForTests(ctx context.Context, out io.Writer) error {
 }
 
 // runWithSharedServers runs a command, such as go test, whose processes share the listed servers.
-func runWithSharedServers(ctx context.Context, list string, line []string, out io.Writer) (err error) {
-	if len(line) == 0 {
+func runWithSharedServers(ctx context.Context, serverNames string, commandLine []string, out io.Writer) (err error) {
+	if len(commandLine) == 0 {
 		return errors.New("-share needs a command, as in: servers -share kafka,opensearch go test ./e2e")
 	}
 	var components []devstack.Component
-	for name := range strings.SplitSeq(list, ",") {
+	for name := range strings.SplitSeq(serverNames, ",") {
 		components = append(components, devstack.Component(name))
 	}
 	share, err := devstack.StartServerSharing(ctx, components...)
@@ -37,7 +37,7 @@ func runWithSharedServers(ctx context.Context, list string, line []string, out i
 	var installing sync.WaitGroup
 	defer installing.Wait()
 	installing.Go(func() { _ = installForTests(ctx, os.Stderr) })
-	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
+	cmd := exec.CommandContext(ctx, commandLine[0], commandLine[1:]...)
 	cmd.Env = append(os.Environ(), devstack.ShareVariable+"="+share.URL())
 	cmd.Stdout, cmd.Stderr = out, os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }

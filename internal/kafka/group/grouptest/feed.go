@@ -28,9 +28,9 @@ func (f *Feed) Close() {
 	f.closed = true
 }
 
-// Take implements group.PartitionReader. It overwrites the buffer's memory, as the reader for Kafka
-// does.
-func (f *Feed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*group.Record)) error {
+// TakeFetchedRecords implements group.PartitionReader. It overwrites the buffer's memory, as the
+// reader for Kafka does.
+func (f *Feed) TakeFetchedRecords(buffer *rdkafka.Records, maxRecords, size int, each func(*group.Record)) error {
 	if err := f.x.faultHook("Take, before"); err != nil {
 		return err
 	}

@@ -151,8 +151,8 @@ func (k *Kafka) partition(topic string, number int) *Partition {
 	return nil
 }
 
-// Purge deletes a partition's records before an existing offset, as retention does.
-func (k *Kafka) Purge(topic string, partition int32, before int64) {
+// DeleteRecordsBefore deletes a partition's records before an existing offset, as retention does.
+func (k *Kafka) DeleteRecordsBefore(topic string, partition int32, before int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if p := k.partition(topic, int(partition)); p != nil && before > p.Begin && before <= p.End() {
@@ -188,8 +188,8 @@ func (k *Kafka) RestoreLeader(topic string, partition int32) {
 	k.wakeReaders(topic)
 }
 
-// SetClock sets how far the brokers' clock is ahead of the true time.
-func (k *Kafka) SetClock(ahead time.Duration) {
+// SetClockSkew sets how far the brokers' clock is ahead of the true time.
+func (k *Kafka) SetClockSkew(ahead time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.skew = ahead

@@ -158,7 +158,7 @@ func (x *Member) Poll(limit time.Duration) (event any, err error) {
 	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
-	x.WithLock(x.noticeExpulsion)
+	x.WithLock(x.revokePartitionsIfExpelled)
 	event = x.awaitEvent(timer.C)
 	if err := x.faultHook("Poll, after"); err != nil {
 		return nil, err
@@ -167,8 +167,9 @@ func (x *Member) Poll(limit time.Duration) (event any, err error) {
 	return event, nil
 }
 
-// noticeExpulsion queues the lost-partition event for a member that was expelled. k.mu is held.
-func (x *Member) noticeExpulsion() {
+// revokePartitionsIfExpelled queues the lost-partition event for a member that was expelled. k.mu
+// is held.
+func (x *Member) revokePartitionsIfExpelled() {
 	x.heartbeat()
 	if !x.expelled {
 		return
@@ -280,7 +281,7 @@ func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 		generation = x.generation
 	})
 	if wait {
-		x.roundTrip(nil)
+		x.simulateNetworkDelay(nil)
 		if err := x.commit(positions, generation); err != nil {
 			return err
 		}

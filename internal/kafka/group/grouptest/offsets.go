@@ -14,7 +14,7 @@ import (
 
 // FetchOffsets implements group.Offsets.
 func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []group.Partition, err error) {
-	if !x.roundTrip(ctx.Done()) {
+	if !x.simulateNetworkDelay(ctx.Done()) {
 		return nil, context.Cause(ctx)
 	}
 	deaf := false
@@ -45,7 +45,7 @@ func (x *Member) FetchOffsets(ctx context.Context, topics []string) (found []gro
 
 // OffsetAtTime implements group.Offsets.
 func (x *Member) OffsetAtTime(ctx context.Context, topic string, partition int32, t time.Time) (at int64, err error) {
-	if !x.roundTrip(ctx.Done()) {
+	if !x.simulateNetworkDelay(ctx.Done()) {
 		return 0, context.Cause(ctx)
 	}
 	led := true
@@ -94,8 +94,8 @@ func (x *Member) ExcludePartitionsOfOthers(_ context.Context, positions []rdkafk
 	return kept, nil
 }
 
-// roundTrip waits for one round trip. It returns false if done is closed first.
-func (x *Member) roundTrip(done <-chan struct{}) bool {
+// simulateNetworkDelay waits for one round trip. It returns false if done is closed first.
+func (x *Member) simulateNetworkDelay(done <-chan struct{}) bool {
 	if x.k.Trip == 0 { // a timer would wait until synctest.Wait has returned
 		return true
 	}

@@ -58,7 +58,7 @@ func CopyTableToTargetAndVerify(t *testing.T, loader source.Loader, keys *route.
 		}
 	}
 	ids := slices.Sorted(maps.Keys(want))
-	if got, err := target.Reader.Hashes(ctx, generation, ids); err != nil || !maps.Equal(got, want) {
+	if got, err := target.Reader.DocumentHashes(ctx, generation, ids); err != nil || !maps.Equal(got, want) {
 		t.Errorf("%s: got the hashes %v and %v, want %v", table, got, err, want)
 	}
 	if got := listDocumentIDs(t, target.Reader); !slices.Equal(got, ids) {
@@ -68,7 +68,7 @@ func CopyTableToTargetAndVerify(t *testing.T, loader source.Loader, keys *route.
 	// inserted them, so DeleteOlder has to compute their document IDs from their primary keys.
 	_, err = conn.Exec(ctx, "TRUNCATE "+route.BookkeepingTableNamePrefix("copy", name)+"_versions")
 	must(t, err)
-	must(t, target.Writer.DeleteOlder(ctx, generation, 2))
+	must(t, target.Writer.DeleteBelowVersion(ctx, generation, 2))
 	if got := listDocumentIDs(t, target.Reader); len(got) > 0 {
 		t.Errorf("%s: got the IDs %.100q after deleting all rows", table, got)
 	}
