@@ -51,7 +51,7 @@ func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.S
 }
 
 func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*documentStatement, error) {
-	t, _, err := findTable(ctx, c.conn, q.Table, "correct the store's table name, or create the table")
+	t, err := findTable(ctx, c.conn, q.Table, "correct the store's table name, or create the table")
 	if err != nil {
 		return nil, err
 	}

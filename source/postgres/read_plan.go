@@ -44,9 +44,13 @@ func (p *pageReader) cachedPlan(ctx context.Context, name string) (*pagePlan, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	t, total, err := findTable(ctx, p.conn, name, fixDroppedTable)
+	t, err := findTable(ctx, p.conn, name, fixDroppedTable)
 	if err != nil {
 		return nil, err
+	}
+	var total int64
+	if err := p.conn.QueryRow(ctx, countSQL, t.OID).Scan(&total); err != nil {
+		return nil, classifyError(err, "inspecting table "+name)
 	}
 	primary := t.primaryKey()
 	wanted, err := p.source.selector.WantedColumns(name, attributeNames(t.Columns), primary)
@@ -99,7 +103,7 @@ const findTableSQL = `SELECT c.oid, ` + relationColumnsSQL + `
 	  AND n.nspname = $1 AND c.relname = $2`
 
 // countSQL adds up the row estimates of all partitions, because a partitioned table itself may have
-// none.
+// none. The result is -1 if the server has no estimate.
 const countSQL = `WITH RECURSIVE tree (oid) AS (
 		SELECT $1::oid
 		UNION ALL
@@ -108,26 +112,22 @@ const countSQL = `WITH RECURSIVE tree (oid) AS (
 
 const fixDroppedTable = "no action is needed if the table was dropped: its backfill ends automatically"
 
-// findTable returns a table with its columns and indexes, and its estimated number of rows, which
-// is -1 if the server has no estimate. If the table does not exist, the error suggests fixIfMissing
-// as the remedy.
-func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*table, int64, error) {
-	doing := "inspecting table " + name
+// findTable returns a table with its columns and indexes. If the table does not exist, the error
+// suggests fixIfMissing as the remedy.
+func findTable(ctx context.Context, conn *pgx.Conn, name, fixIfMissing string) (*table, error) {
 	schema, rel := source.SplitName(name)
 	heaps, err := queryTablesOrPartitions(ctx, conn, findTableSQL, schema, rel)
 	if err != nil {
-		return nil, 0, classifyError(err, doing)
+		return nil, classifyError(err, "inspecting table "+name)
 	}
 	if len(heaps) == 0 {
-		return nil, 0, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: fixIfMissing}
+		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: fixIfMissing}
 	}
 	t := &table{relation: heaps[0].relation}
 	if err := t.loadColumnsAndIndexes(ctx, conn); err != nil {
-		return nil, 0, err
+		return nil, err
 	}
-	var total int64
-	err = conn.QueryRow(ctx, countSQL, t.OID).Scan(&total)
-	return t, total, classifyError(err, doing)
+	return t, nil
 }
 
 // pageSQL returns the statement that reads one page. The condition page.Where is a column of the

@@ -42,7 +42,7 @@ func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, 
 // server refuses to prepare, so that there is no query plan.
 func (s *Source) dependencyInputForDeniedQuery(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
 	in := trace.Input{Table: q.Table}
-	t, _, err := findTable(ctx, conn, q.Table, fixDroppedTable)
+	t, err := findTable(ctx, conn, q.Table, fixDroppedTable)
 	if err != nil {
 		return in, err
 	}
