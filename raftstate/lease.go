@@ -187,6 +187,12 @@ func (l *Lease) RegisterTopicForRedelivery(ctx context.Context, p kafkasync.Pair
 	return nil
 }
 
+// TopicsWithRedelivery returns the registered topics of all pipelines.
+func (l *Lease) TopicsWithRedelivery() []kafkasync.Pair {
+	topics, _ := l.node.TopicsWithRedelivery()
+	return topics
+}
+
 // SourceSpecificState returns a value that the database source keeps with the checkpoint: the last
 // binlog file position on MySQL, and the name of the replication slot on Postgres. It is "" if
 // unknown.

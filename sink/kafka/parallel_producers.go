@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -125,26 +127,32 @@ func (s *Sink) connectParallelProducers(l *parallelProducers, topics []string) e
 		l.producers = append(l.producers, p)
 		l.watchers.Go(func() { pollProducerEvents(p, s.window, s.log, s.appended) })
 	}
-	for _, name := range topics {
-		var known extraProducerTopic
-		for i, p := range l.producers {
-			if s.window.closed.Load() {
-				return errClosed
-			}
+	opened := map[string]extraProducerTopic{}
+	for i, p := range l.producers {
+		if s.window.closed.Load() {
+			return errClosed
+		}
+		for _, name := range topics {
 			handle, err := p.Topic(name)
 			if err != nil {
 				return err
 			}
-			count, err := p.FetchPartitionCount(handle, metadataTry)
-			if err != nil {
-				return err
+			opened[name] = extraProducerTopic{append(opened[name].handles, handle), opened[name].partitions}
+		}
+		counts, err := p.FetchPartitionCounts(metadataTry)
+		if err != nil {
+			return err
+		}
+		for name, topic := range opened {
+			if counts[name] == 0 {
+				return fmt.Errorf("the broker reports no partitions for topic %s", name)
 			}
-			if known.handles = append(known.handles, handle); i == 0 || count < known.partitions {
-				known.partitions = count
+			if i == 0 || counts[name] < topic.partitions {
+				opened[name] = extraProducerTopic{topic.handles, counts[name]}
 			}
 		}
-		l.topics[name] = known
 	}
+	maps.Copy(l.topics, opened)
 	return nil
 }
 
@@ -154,8 +162,8 @@ func (s *Sink) publishInParallel(ctx context.Context, l *parallelProducers, part
 	for i, p := range partitions {
 		// The main producer partitions its records itself, and so notices added partitions.
 		producer, topic, number := s.producer, p.topic, rdkafka.PartitionByKey
-		if lane := i%(extraProducerCount+1) - 1; lane >= 0 {
-			producer, topic, number = l.producers[lane], l.topics[p.topic.Name()].handles[lane], p.number
+		if extra := i%(extraProducerCount+1) - 1; extra >= 0 {
+			producer, topic, number = l.producers[extra], l.topics[p.topic.Name()].handles[extra], p.number
 			// Detecting a truncated log needs the partition's last offset from any producer.
 			topic.MergeEndOffset(p.topic, number)
 			defer p.topic.MergeEndOffset(topic, number)

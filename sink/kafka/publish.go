@@ -50,6 +50,7 @@ func (s *Sink) Partition(m *kafkasync.Message) int32 {
 func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	s.batch.reset() // a failed call may have left records in it
+	s.openExistingTopics(ctx, s.unopenedTopics(msgs))
 	partitions := s.partitionsForParallelSend(msgs)
 	if l := s.parallelProducersIfConnected(partitions); l != nil {
 		return s.publishInParallel(ctx, l, partitions)

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
@@ -30,6 +32,9 @@ func (s *Sink) EnsureTopicsExist(ctx context.Context, topics []string) error {
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	err := s.retry(ctx, func(ctx context.Context) error { return s.awaitBroker(ctx, metadataTry) })
+	if err == nil {
+		s.openExistingTopics(ctx, topics)
+	}
 	for _, name := range topics {
 		if err != nil {
 			break
@@ -54,12 +59,61 @@ func (s *Sink) topicHandle(ctx context.Context, name string) (*rdkafka.Topic, er
 		if known, err = s.ensureTopic(ctx, name); err != nil {
 			return nil, err
 		}
-		s.topicsMu.Lock()
-		s.topics[name] = known
-		s.topicsMu.Unlock()
+		s.addTopic(known)
 	}
 	s.last = known
 	return known, nil
+}
+
+func (s *Sink) addTopic(topic *rdkafka.Topic) {
+	s.topicsMu.Lock()
+	defer s.topicsMu.Unlock()
+	s.topics[topic.Name()] = topic
+}
+
+// openExistingTopics creates the handles of many topics with two requests in all, where topicHandle
+// needs two for each topic. It skips a topic after any error: topicHandle then retries, creates the
+// topic, or reports the error.
+func (s *Sink) openExistingTopics(ctx context.Context, names []string) {
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return s.topics[name] != nil })
+	if len(names) < 2 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, adminTry)
+	defer cancel()
+	described, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(names), adminTimeoutOption(ctx))
+	if err != nil {
+		return
+	}
+	var existing []*rdkafka.Topic
+	for _, d := range described.TopicDescriptions {
+		if d.Error.Code() != ck.ErrNoError {
+			continue
+		}
+		if topic, err := s.producer.Topic(d.Name); err == nil {
+			existing = append(existing, topic)
+		}
+	}
+	if len(existing) == 0 {
+		return
+	}
+	counts, _ := s.producer.FetchPartitionCounts(metadataTry)
+	for _, topic := range existing {
+		if counts[topic.Name()] > 0 {
+			s.addTopic(topic)
+		}
+	}
+}
+
+// unopenedTopics returns the distinct topics of msgs for which the sink has no handle yet.
+func (s *Sink) unopenedTopics(msgs []kafkasync.Message) (names []string) {
+	for i := range msgs {
+		name := msgs[i].Topic
+		if (i == 0 || name != msgs[i-1].Topic) && s.topics[name] == nil && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // ensureTopic returns once the topic exists and librdkafka knows its partitions. From then on,

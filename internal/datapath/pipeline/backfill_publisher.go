@@ -40,15 +40,19 @@ type BackfillPublisher struct {
 	tombstones      *recentTombstones
 	recentlyChanged *recentlyChangedRows
 	status          *Status
-	fail            func(error) // ends the run
+	topicIDs        map[string]string // see newRedeliveryTopicRegistry
+	fail            func(error)       // ends the run
 
 	sink             sink.Sink                     // opened for the first page
 	redeliveryTopics *redeliveryTopicRegistry      // uses sink
 	parts            [maxParts][]kafkasync.Message // reused
 }
 
-func (p *Pipeline) newBackfillPublisher(lease Lease, stream *publisher, fail func(error)) *BackfillPublisher {
-	return &BackfillPublisher{open: p.cfg.OpenSink, lease: lease, seq: stream.seq, tombstones: stream.tombstones, recentlyChanged: stream.recentlyChanged, status: p.status, fail: fail}
+func (p *Pipeline) newBackfillPublisher(lease Lease, stream *publisher, topicIDs map[string]string, fail func(error)) *BackfillPublisher {
+	return &BackfillPublisher{
+		open: p.cfg.OpenSink, lease: lease, seq: stream.seq, tombstones: stream.tombstones, recentlyChanged: stream.recentlyChanged,
+		status: p.status, topicIDs: topicIDs, fail: fail,
+	}
 }
 
 // Send assigns sequence numbers to messages, publishes them and returns once they are durable.
@@ -158,7 +162,7 @@ func (o *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Me
 		if err != nil {
 			return err
 		}
-		o.sink, o.redeliveryTopics = opened, newRedeliveryTopicRegistry(opened, o.lease)
+		o.sink, o.redeliveryTopics = opened, newRedeliveryTopicRegistry(opened, o.lease, o.topicIDs)
 	}
 	if err := o.redeliveryTopics.saveNewTopicsInRaft(ctx, messages); err != nil {
 		return err

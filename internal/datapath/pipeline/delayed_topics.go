@@ -15,12 +15,13 @@ import (
 type RedeliveryTopicStore interface {
 	// RegisterTopicForRedelivery returns once a quorum has stored the topic with its delay.
 	RegisterTopicForRedelivery(ctx context.Context, pair kafkasync.Pair) error
+	// TopicsWithRedelivery returns the topics that any pipeline has registered.
+	TopicsWithRedelivery() []kafkasync.Pair
 }
 
 // redeliveryTopicRegistry records a topic and its redelivery delay in Raft, before the first
 // message with that delay is published to the topic. The order matters because package delayer
 // resends messages only from recorded topics, and must not miss one that Kafka has acknowledged.
-// Each Pipeline.Run records its topics again, because a topic may have been recreated.
 type redeliveryTopicRegistry struct {
 	sink      sink.Sink
 	raftStore RedeliveryTopicStore
@@ -34,8 +35,15 @@ type topicDelay struct {
 	delay time.Duration
 }
 
-func newRedeliveryTopicRegistry(out sink.Sink, pairs RedeliveryTopicStore) *redeliveryTopicRegistry {
-	return &redeliveryTopicRegistry{sink: out, raftStore: pairs, stored: map[topicDelay]bool{}}
+// newRedeliveryTopicRegistry returns a registry for one sink. topicIDs holds the IDs that Kafka
+// reported at the start of the run, by topic. A topic that Raft already holds with the same ID is
+// not registered again: with hundreds of topics, that would delay the first changes by seconds.
+func newRedeliveryTopicRegistry(out sink.Sink, raftStore RedeliveryTopicStore, topicIDs map[string]string) *redeliveryTopicRegistry {
+	stored := map[topicDelay]bool{}
+	for _, p := range raftStore.TopicsWithRedelivery() {
+		stored[topicDelay{p.Topic, p.Delay}] = p.ID != "" && p.ID == topicIDs[p.Topic]
+	}
+	return &redeliveryTopicRegistry{sink: out, raftStore: raftStore, stored: stored}
 }
 
 // saveNewTopicsInRaft records in Raft the topic and redelivery delay of each message. It skips

@@ -3,6 +3,7 @@ package pipeline_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,40 +13,28 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestPipeline_RegistersTopicForRedeliveryOncePerStart(t *testing.T) {
+func TestPipeline_RegistersTopicForRedeliveryAgainOnlyIfItWasRecreated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db := sourcetest.NewMemory(10, nil)
-		topics := &sinktest.Memory{Partitions: 2}
-		cluster := newFakeCluster(noCrash)
-		open := func(ctx context.Context) (sink.Sink, error) { return topics.Open(ctx) }
-		for run := range 2 {
-			ctx, cancel := context.WithCancelCause(t.Context())
-			p := newPipeline(t, db, open)
-			ended := make(chan error, 1)
-			go func() { ended <- p.Run(ctx, cluster.grant()) }()
-			synctest.Wait()
-			before := len(topics.Records())
-			for id := range int64(5) {
-				db.Commit(insert(int64(run)*10 + id))
-				if err := after(t.Context(), time.Second); err != nil {
-					t.Fatal(err)
-				}
-			}
-			cancel(errDone)
-			if err := <-ended; !errors.Is(err, errDone) {
+		w := newTopicLossFixture(&crash{})
+		publish := func(wantRegistrations int) {
+			t.Helper()
+			if err := w.run(t, func() { w.write(t, 5) }); !errors.Is(err, errDone) {
 				t.Fatal(err)
 			}
-			if n := len(cluster.pairs); n != run+1 {
-				t.Fatalf("run %d: got %d pairs told to the cluster, want one a run", run+1, n)
+			if got := len(w.cluster.pairs); got != wantRegistrations {
+				t.Fatalf("got %d registrations, want %d", got, wantRegistrations)
 			}
-			pair := cluster.pairs[run]
-			ends := int64(0)
-			for _, end := range pair.Ends {
-				ends += end
-			}
-			if pair.Delay != time.Minute || pair.ID == "" || len(pair.Ends) != 2 || ends != int64(before) {
-				t.Errorf("run %d: got %+v, want the topic's id and the ends before %d records", run+1, pair, before)
-			}
+		}
+		publish(1)
+		first := w.cluster.pairs[0]
+		if first.Delay != time.Minute || first.ID == "" || !slices.Equal(first.Ends, []int64{0, 0}) {
+			t.Errorf("got %+v, want the topic's ID and its end offsets before the first message", first)
+		}
+		publish(1)
+		w.kafka.DropTopic(sourcetest.Items)
+		publish(2)
+		if id := w.cluster.pairs[1].ID; id == "" || id == first.ID {
+			t.Errorf("got the ID %q, want that of the new topic", id)
 		}
 	})
 }

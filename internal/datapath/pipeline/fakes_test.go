@@ -150,6 +150,12 @@ func (l *fakeLease) RegisterTopicForRedelivery(ctx context.Context, pair kafkasy
 	return l.apply(ctx, "Use", func() { l.c.pairs = append(l.c.pairs, pair) })
 }
 
+func (l *fakeLease) TopicsWithRedelivery() []kafkasync.Pair {
+	l.c.mu.Lock()
+	defer l.c.mu.Unlock()
+	return slices.Clone(l.c.pairs)
+}
+
 func (l *fakeLease) Topics() []string {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()

@@ -22,12 +22,14 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	publishCtx, endPublish := wait.WithGracePeriod(ctx, flightGrace)
 	defer endPublish()
 
+	topicIDs := topics.fetchedIDs // before the monitor's goroutine starts
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
 	touched := &relatedRowQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
-		seq: newSequenceAllocator(lease.FirstMessageSequenceNumber()), redeliveryTopics: newRedeliveryTopicRegistry(out, lease), tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), relatedRows: touched,
+		seq: newSequenceAllocator(lease.FirstMessageSequenceNumber()), redeliveryTopics: newRedeliveryTopicRegistry(out, lease, topicIDs),
+		tombstones: newRecentTombstones(), recentlyChanged: newRecentlyChangedRows(), relatedRows: touched,
 	}
 	commit := &committer{
 		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, relatedRows: touched,
@@ -59,7 +61,7 @@ func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from sour
 	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
 	// Messages for documents affected by changes to joined tables (lookups) have their own Kafka
 	// producer, so that they do not wait behind the pages of a backfill.
-	backfills, lookups := p.newBackfillPublisher(lease, publish, end), p.newBackfillPublisher(lease, publish, end)
+	backfills, lookups := p.newBackfillPublisher(lease, publish, topicIDs, end), p.newBackfillPublisher(lease, publish, topicIDs, end)
 	defer p.closeAndLog("Kafka producer for backfills", backfills)
 	defer p.closeAndLog("Kafka producer for changes to joined tables", lookups)
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })

@@ -55,6 +55,10 @@ type topicMonitor struct {
 	known  map[string]sink.Topic // expected ID and end offsets, by topic
 	routes map[string]string     // each table's topic in the previous run, or ""
 	stored []string              // known and routes as stored in Raft
+
+	// fetchedIDs holds the IDs that Kafka last reported to this run, by topic; nil if Kafka has not
+	// responded. Each check replaces the map.
+	fetchedIDs map[string]string
 }
 
 // newTopicMonitor returns the monitor for a run. If the pipeline starts from scratch, the
@@ -170,7 +174,9 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 		return nil
 	}
 	known, gaps, lost := map[string]sink.Topic{}, []source.Gap(nil), error(nil)
+	m.fetchedIDs = map[string]string{}
 	for _, is := range found {
+		m.fetchedIDs[is.Name] = is.ID
 		was := m.known[is.Name]
 		if to, cause := describeMessageLoss(was, is); cause != "" {
 			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages; recording a gap (missed changes) for the affected tables",

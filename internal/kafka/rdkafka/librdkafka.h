@@ -150,8 +150,10 @@ AT(struct rd_kafka_metadata_broker, id, 0);
 _Static_assert(sizeof(struct rd_kafka_metadata_broker) == 24, "brokers of a list are not 24 bytes apart");
 AT(struct rd_kafka_metadata, topic_cnt, 16);
 AT(struct rd_kafka_metadata, topics, 24);
+AT(struct rd_kafka_metadata_topic, topic, 0);
 AT(struct rd_kafka_metadata_topic, partition_cnt, 8);
 AT(struct rd_kafka_metadata_topic, err, 24);
+_Static_assert(sizeof(struct rd_kafka_metadata_topic) == 32, "topics of a list are not 32 bytes apart");
 #undef AT
 _Static_assert(sizeof(rd_kafka_resp_err_t) == sizeof(int) && sizeof(rd_kafka_conf_res_t) == sizeof(int), "enums are not ints");
 _Static_assert(RD_KAFKA_PRODUCER == 0 && RD_KAFKA_CONSUMER == 1 && RD_KAFKA_MSG_F_COPY == 2, "numbers differ");

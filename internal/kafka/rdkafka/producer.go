@@ -137,3 +137,25 @@ func (p *Producer) FetchPartitionCount(t *Topic, limit time.Duration) (int32, er
 	found := C.ks_ask(p.handle, t.handle, C.int(limit.Milliseconds()))
 	return int32(found.count), errorFromCode(found.err)
 }
+
+// FetchPartitionCounts is FetchPartitionCount for all of the producer's topics, in one request. The
+// result lacks the topics for which the broker reports an error.
+func (p *Producer) FetchPartitionCounts(limit time.Duration) (map[string]int32, error) {
+	var metadata *C.struct_rd_kafka_metadata
+	if err := errorFromCode(C.rd_kafka_metadata(p.handle, 0, nil, &metadata, C.int(limit.Milliseconds()))); err != nil {
+		return nil, err
+	}
+	defer C.rd_kafka_metadata_destroy(metadata)
+	counts := map[string]int32{}
+	for _, t := range unsafe.Slice(metadata.topics, metadata.topic_cnt) {
+		if t.err == 0 {
+			counts[C.GoString(t.topic)] = int32(t.partition_cnt)
+		}
+	}
+	for _, t := range p.topics {
+		if count, ok := counts[t.name]; ok {
+			t.handle.count = C.int32_t(count)
+		}
+	}
+	return counts, nil
+}
