@@ -133,7 +133,11 @@ func groupMissedChangesByCause(all []api.Gap) (groups []gapView) {
 		pipeline, cause string
 		closing         bool
 	}
-	tables := map[kind][]string{}
+	type kindAndTable struct {
+		kind  kind
+		table string
+	}
+	tables, listed := map[kind][]string{}, map[kindAndTable]bool{}
 	var kinds []kind
 	for _, g := range all {
 		if g.IsInitialSnapshot() || g.ShouldListAsProblem() {
@@ -143,9 +147,9 @@ func groupMissedChangesByCause(all []api.Gap) (groups []gapView) {
 		if tables[k] == nil {
 			kinds = append(kinds, k)
 		}
-		// A table may have several ranges of missed changes, but should be listed once. Only the
-		// first ten names are searched for a duplicate.
-		if !slices.Contains(tables[k][:min(len(tables[k]), 10)], g.Table) {
+		// A table may have several ranges of missed changes, but is listed once.
+		if entry := (kindAndTable{k, g.Table}); !listed[entry] {
+			listed[entry] = true
 			tables[k] = append(tables[k], g.Table)
 		}
 	}

@@ -119,6 +119,17 @@ func TestPage_ShowsRaftDetailsOnlyOnTroubleAndSnapshotNotAsMissedChanges(t *test
 	}
 }
 
+func TestPage_CountsTableWithSeveralGapsOnce(t *testing.T) {
+	status := firstStart()
+	for i := range 40 {
+		status.Gaps = append(status.Gaps, api.Gap{Pipeline: "shop", Table: fmt.Sprint("public.t", i%20), Cause: "the slot was lost", Closing: true})
+	}
+	got := textOf(pageAt(t, "/", &reporter{status: status}).body)
+	if want := "public.t2 and 17 more of pipeline shop"; !strings.Contains(got, want) {
+		t.Errorf("got %q, want %q in it", got, want)
+	}
+}
+
 func TestPage_LoadsNoExternalResources(t *testing.T) {
 	for _, path := range []string{"/", "/tables"} {
 		body := pageAt(t, path, &reporter{status: exampleStatus()}).body
