@@ -7,7 +7,7 @@ import (
 )
 
 // ErrLocked is in the chain of the Fault for a table that another session keeps locked.
-var ErrLocked = errors.New("the read timed out after waiting one second for the lock")
+var ErrLocked = errors.New("the read timed out while waiting for the lock")
 
 // ErrExhausted is in the chain of the Fault for a table whose read exhausts a resource that all
 // sessions of the server share. Each attempt can make the application's statements fail, so retries
