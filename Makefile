@@ -82,7 +82,7 @@ test-all: ## What a change has to pass, beside make lint: all tiers but soak and
 soak: ## The soak tier, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, a long Kafka outage
 	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...
 	E2E_KILLS=100 E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_ROUNDS=1000 E2E_SOAK=1 E2E_REAL_INTERVALS=1 go test -count=1 -v -timeout 210m ./e2e
-	E2E_SOAK=1 go test -count=1 -v -timeout 20m -run TestLoad_ ./delayer
+	E2E_SOAK=1 go test -count=1 -v -timeout 20m -run TestUnderLoad_ ./delayer
 
 chaos: ## Three nodes under load and random faults for MINUTES=30; SEED=... reproduces a run; SOURCE=mysql, SOURCE=mariadb
 	@# Also checks that the chaos test fails on builds with planted bugs.

@@ -121,6 +121,48 @@ func TestDocs_ArchitectureNamesExistingFiles(t *testing.T) {
 	}
 }
 
+// "go test -run" passes if its pattern matches no test, so a renamed test would silently stop
+// running.
+func TestDocs_RunPatternsMatchExistingTests(t *testing.T) {
+	documents, _ := filepath.Glob("docs/*.md")
+	command := regexp.MustCompile(`(?m)go test .*-run '?([^\s'/` + "`" + `]+).*$`)
+	checked := 0
+	for _, document := range append(documents, "Makefile", "README.md", "CONTRIBUTING.md") {
+		text, err := os.ReadFile(document)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range command.FindAllStringSubmatch(strings.ReplaceAll(string(text), "$$", "$"), -1) {
+			dir := regexp.MustCompile(` \./[\w/]+`).FindString(match[0])
+			if dir == "" { // a fuzz target in a variable
+				continue
+			}
+			checked++
+			if !slices.ContainsFunc(testNames(t, dir[1:]), regexp.MustCompile(match[1]).MatchString) {
+				t.Errorf("%s: %q runs no test", document, match[0])
+			}
+		}
+	}
+	if checked < 10 {
+		t.Errorf("got %d commands, want those of all documents", checked)
+	}
+}
+
+func testNames(t *testing.T, dir string) (names []string) {
+	t.Helper()
+	files, _ := filepath.Glob(filepath.Join(dir, "*_test.go"))
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range regexp.MustCompile(`(?m)^func (Test\w+)`).FindAllStringSubmatch(string(text), -1) {
+			names = append(names, match[1])
+		}
+	}
+	return names
+}
+
 // matching returns the paths that end with a pattern.
 func matching(paths []string, pattern string) (found []string) {
 	for _, path := range paths {
